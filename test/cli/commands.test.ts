@@ -81,6 +81,7 @@ test('sends, shows, lists and cancels a command, and sends it again where it has
     'd/%c/set',
     'all devices',
     '1 succeeded, 1 unconfirmed, 1 not sent',
+    '-',
   ])
   expect(JSON.parse((await run('send', '--failed-in', id, ...off, '--json')).out)).toMatchObject({ total: 1 })
   expect(await run('show', 'other')).toMatchObject({ code: 4, err: containing('no command "other"') })

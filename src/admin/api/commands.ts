@@ -31,12 +31,17 @@ const recipients = z
       .max(commandLimits.namedDevices)
       .optional()
       .describe('Exact ids. Add `user` or `tenant` if several devices have an id.'),
-    failedIn: z.string().optional().describe('The ID or name of a command: its recipients with the result `failed`.'),
+    failedIn: z
+      .string()
+      .optional()
+      .describe(
+        'The ID or name of a command: its recipients with the result `failed`, unless a retry has succeeded or is still open.',
+      ),
     remainingIn: z
       .string()
       .optional()
       .describe(
-        'The ID or name of a command: the recipients to which it was not sent before it stopped, expired, or was cancelled or superseded.',
+        'The ID or name of a command: the recipients to which it was not sent before it stopped, expired, or was cancelled or superseded, unless a continuation has reached them or is still open for them.',
       ),
     all: z.literal(true).optional().describe('Needed to select all devices without a condition.'),
     ...deviceSearch,
@@ -100,6 +105,8 @@ const request = z.strictObject({
   idempotencyKey: z.string().min(1).max(200).optional().describe('A repeated request returns the first command.'),
   wait: duration(0, commandLimits.waitSeconds).optional().describe('Answer when it has finished, or after this time.'),
 })
+
+const previewRequest = request.extend({ payload: z.string().default('') })
 
 const recipient = z.object({
   id: z.string(),
@@ -175,7 +182,11 @@ const preview = z.object({
   total: counted,
   connected: counted,
   example: z.object({ id: z.string(), topic: z.string() }).nullable().describe('One recipient with its topic.'),
-  warnings: z.array(z.string()).describe('Sentences that say why devices cannot get the command.'),
+  warnings: z.array(z.string()).describe('Those that sending the command would return.'),
+  repeats: z
+    .string()
+    .optional()
+    .describe('The ID of the command that an earlier request with the idempotency key has sent.'),
   ...completeness,
 })
 
@@ -203,12 +214,12 @@ export const commandContract = contractOf(paths.commands, () => ({
     answer: sent,
   },
   preview: {
-    summary: 'The recipients that a command would have. Nothing is sent',
+    summary: 'Makes the checks of sending a command, and counts its recipients. Nothing is sent',
     scope: 'command',
     onlyReads: true,
     slow: true,
     bodyBytes,
-    body: request.pick({ to: true, topic: true }),
+    body: previewRequest,
     answer: preview,
   },
   list: {

@@ -1,11 +1,8 @@
+import assert from 'node:assert'
 import type { AttributeCondition } from '../api/attribute-conditions.ts'
 import type { CommandRequest } from '../api/commands.ts'
 import type { DeviceFilter } from '../api/devices.ts'
-import type { Progress } from '../../fleet/commands/command.ts'
-import type { Commands } from '../../fleet/commands/commands.ts'
-import { isRemaining } from '../../fleet/commands/outcomes.ts'
-import type { Device, DeviceName, ListGap } from '../../fleet/devices/device.ts'
-import { ShardedMap } from '../../base/util/sharded-map.ts'
+import type { Device, ListGap } from '../../fleet/devices/device.ts'
 import { inSlices, type Steps, visitInSteps } from '../../base/util/steps.ts'
 import { isComparison } from '../devices/comparison.ts'
 import { gapTest } from '../devices/gaps.ts'
@@ -21,19 +18,19 @@ import {
 import { AdminProblem, malformed } from '../http/problem.ts'
 import type { AdminServices } from '../services.ts'
 import { TextPattern } from '../text-pattern.ts'
+import { type Continuation, isContinuation } from './continuation.ts'
 import { Doubts, type SelectionDoubts } from './doubts.ts'
-import { commandBy } from './names.ts'
 
 type Selection = CommandRequest['to']
 type GivenName = NonNullable<Selection['devices']>[number]
 
 export interface SelectionParts extends Pick<AdminServices, 'clock'> {
-  readonly commands: Commands
   readonly scans: DeviceScans
 }
 
 /**
  * Visits each device that meets all conditions of `to` once.
+ * @param continuation applies `failedIn` and `remainingIn`, so `to` may have them only with it
  * @returns what the list cannot tell about this selection
  * @throws AdminProblem that names the field; some devices may have been visited
  */
@@ -41,22 +38,21 @@ export async function selectDevices(
   parts: SelectionParts,
   to: Selection,
   visit: (device: Device) => void,
+  continuation?: Continuation,
 ): Promise<SelectionDoubts> {
-  const { devices, failedIn, remainingIn, all, ...filter } = to
-  if (!all && devices === undefined && (failedIn ?? remainingIn) === undefined && !hasCondition(filter))
+  assert(continuation !== undefined || !isContinuation(to))
+  const { devices, failedIn: _, remainingIn: __, all, ...filter } = to
+  if (!all && devices === undefined && !isContinuation(to) && !hasCondition(filter))
     throw malformed('to: it has no condition; name devices or a group, or set all to true')
   const { where = '', ...others } = filter
   const skipped = new SkippedValues()
   const meetsWhere = filterTest({ where }, parts.clock.wall(), skipped)
   const meetsOthers = filterTest(others, parts.clock.wall(), skipped)
   const named = devices && (await inSlices(NamedDevices.of(devices), parts.clock))
-  const ofCommands: DeviceTest[] = []
-  if (failedIn !== undefined) ofCommands.push(await outcomeTest(parts, 'failedIn', failedIn))
-  if (remainingIn !== undefined) ofCommands.push(await outcomeTest(parts, 'remainingIn', remainingIn))
   const conditions = conditionsIn(where).filter(({ value, operator }) => value !== '' && !isComparison(operator))
   const spellings = conditions.map((condition) => new ValueSpelling(condition))
   const isSelected: DeviceTest = (device) => {
-    if (!meetsOthers(device) || !ofCommands.every((test) => test(device))) return false
+    if (!meetsOthers(device) || continuation?.includes(device) === false) return false
     for (const spelling of spellings) spelling.compare(device)
     return meetsWhere(device)
   }
@@ -69,19 +65,23 @@ export async function selectDevices(
   const mayBeSelected = gapTest(filter)
   const { user = '' } = filter
   const isOneUser = /^[^*]+$/.test(user) && unknown.size === 0
+  const take = (device: Device): void => {
+    if (continuation?.admit(device) === false) return
+    doubts.selected(device)
+    visit(device)
+  }
   await parts.scans.read({
     names: named?.ids ?? (isOneUser ? [user] : undefined),
     visitGap(gap) {
-      const isMeant = named ? named.offerGap(gap) : ofCommands.length === 0
+      const isMeant = named ? named.offerGap(gap) : !isContinuation(to)
       if (isMeant && mayBeSelected(gap)) doubts.gap(gap)
     },
     visit(device) {
       if (unknown.size > 0) for (const name of unknown) if (device.attribute(name) !== undefined) unknown.delete(name)
-      if (!(named ? named.offer(device, isSelected) : isSelected(device))) return
-      doubts.selected(device)
-      visit(device)
+      if (named ? named.offer(device, isSelected) : isSelected(device)) take(device)
     },
   })
+  for (const device of named?.rejectedOnly() ?? []) take(device)
   named?.check()
   const [name] = unknown
   if (name !== undefined)
@@ -136,32 +136,6 @@ function filterTest(filter: DeviceFilter, wallMs: number, skipped?: SkippedValue
   }
 }
 
-const outcomeConditions = {
-  failedIn: ({ result }: Progress): boolean => result === 'failed',
-  remainingIn: isRemaining,
-}
-
-/** Whether a device is a recipient of a command, with the outcome that the field asks for. @throws AdminProblem */
-async function outcomeTest(
-  { commands, clock }: SelectionParts,
-  field: keyof typeof outcomeConditions,
-  id: string,
-): Promise<DeviceTest> {
-  const command = commandBy(commands, id, `to.${field}: `)
-  if (command === undefined)
-    throw new AdminProblem(404, 'no-such-command', `to.${field}: there is no command ${quoted(id)}`)
-  const failed = new ShardedMap<true>()
-  // Names in MQTT contain no U+0000.
-  const ownerOf = ({ user = '', tenant = '' }: DeviceName): string => `${tenant}\0${user}`
-  const keyOf = (name: DeviceName): string => `${ownerOf(name)}\0${name.id}`
-  const steps = commands.visit(command, (name, progress) => {
-    // A user that had never connected may have a device with another id by now.
-    if (outcomeConditions[field](progress)) failed.set(name.isAnyClient ? ownerOf(name) : keyOf(name), true)
-  })
-  await inSlices(steps, clock)
-  return (device) => failed.has(keyOf(device)) || failed.has(ownerOf(device))
-}
-
 interface NamedDevice {
   readonly name: Exclude<GivenName, string>
   /** Position in `to.devices`. */
@@ -169,6 +143,13 @@ interface NamedDevice {
   /** A device has the name, whether it meets the other conditions or not. */
   isKnown: boolean
   readonly selected: Device[]
+  /** Those with `wasOnlyRejected`. They count only if the name fits no other device. */
+  readonly rejected: Device[]
+}
+
+/** The registry knows this client ID and user only from rejected connections, such as those of a device with a cloned ID. */
+function wasOnlyRejected({ id, user, lastConnectMs, lastRefusal }: Device): boolean {
+  return id !== user && lastConnectMs === undefined && lastRefusal !== undefined
 }
 
 const maxListed = 5
@@ -191,7 +172,7 @@ class NamedDevices {
   }
 
   #add(name: NamedDevice['name']): void {
-    const named = { name, index: this.#all.length, isKnown: false, selected: [] }
+    const named = { name, index: this.#all.length, isKnown: false, selected: [], rejected: [] }
     this.#all.push(named)
     if (!this.#byId.get(name.id)?.push(named)) this.#byId.set(name.id, [named])
   }
@@ -203,13 +184,22 @@ class NamedDevices {
       ...(device.hasNameOfUser ? this.#fitting(device.user, device) : []),
     ]
     const isTaken = fitting.length > 0 && isSelected(device)
+    const isHeld = isTaken && wasOnlyRejected(device)
     for (const named of fitting) {
       named.isKnown = true
       // The nameless clients of one user are all meant by its name.
       const isSameUser = (other: Device): boolean => other.user === device.user && other.tenant === device.tenant
-      if (isTaken && !named.selected.some(isSameUser)) named.selected.push(device)
+      if (isHeld) named.rejected.push(device)
+      else if (isTaken && !named.selected.some(isSameUser)) named.selected.push(device)
     }
-    return isTaken
+    return isTaken && !isHeld
+  }
+
+  /** Call it after the scan. Selects the devices that `offer` has held back, for the names that fit no other. */
+  rejectedOnly(): Set<Device> {
+    const unmatched = this.#all.filter(({ selected }) => selected.length === 0)
+    for (const { selected, rejected } of unmatched) for (const device of rejected) selected.push(device)
+    return new Set(unmatched.flatMap(({ rejected }) => rejected))
   }
 
   /** @returns whether the name of its user is named, and means the nameless clients */

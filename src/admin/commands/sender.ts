@@ -3,6 +3,7 @@ import type { Command, CommandDraft, CommandRefusal } from '../../fleet/commands
 import type { NewRecipients } from '../../fleet/commands/recipient-names.ts'
 import { commandLimits } from '../../fleet/commands/states.ts'
 import { topicFor } from '../../fleet/commands/topic-template.ts'
+import type { Device } from '../../fleet/devices/device.ts'
 import { fingerprint } from '../../base/platform/fingerprint.ts'
 import { inSlices, serial } from '../../base/util/steps.ts'
 import type { RequestSender } from '../cluster/across-nodes.ts'
@@ -12,8 +13,9 @@ import type { RequestWaits } from '../http/waits.ts'
 import { payloadOf } from '../messages/messages.ts'
 import { storeFull } from '../messages/publishing.ts'
 import type { CommandAdmin, CommandServices } from './command-admin.ts'
+import { Continuation, isContinuation } from './continuation.ts'
 import { ForbiddenTopics, type RuleServices } from './forbidden-topics.ts'
-import { checkName, commandBy } from './names.ts'
+import { checkName } from './names.ts'
 import { selectDevices, type SelectionParts, selectionText } from './selection.ts'
 import { warningsOf } from './warnings.ts'
 
@@ -25,6 +27,15 @@ interface SenderParts extends CommandServices, SelectionParts, RuleServices {
 interface Acceptance {
   readonly command: Command
   readonly repeated: boolean
+  readonly warnings: readonly string[]
+}
+
+interface Selected {
+  /** With what the selection has found out. */
+  readonly draft: CommandDraft
+  readonly recipients: NewRecipients
+  readonly continuation: Continuation
+  readonly warnings: readonly string[]
 }
 
 /** The recipients in the answer to a request with `wait`. */
@@ -39,6 +50,7 @@ export class CommandSender {
   readonly #parts: SenderParts
   /** Commands are accepted one after the other, so that a repeated request finds the command of the first one. */
   readonly #inTurn = serial()
+  readonly #continuations = serial()
 
   constructor(parts: SenderParts) {
     this.#parts = parts
@@ -50,15 +62,10 @@ export class CommandSender {
     const { wait } = request
     const draft = { ...draftOf(request), sender: senderText(sender) }
     if (wait) waits.checkRoom()
-    const forbidden = new ForbiddenTopics(this.#parts, draft.topic)
-    const { command, repeated } = this.#repeatOf(draft) ?? (await this.#create(draft, request.to, forbidden))
-    // Sending to its devices again ends the alarm of a command that has stopped itself.
-    for (const id of [request.to.failedIn, request.to.remainingIn]) {
-      const earlier = id === undefined || repeated ? undefined : commandBy(commands, id)
-      if (earlier?.stop === 'new') commands.cancel(earlier.id)
-    }
+    const accepted = this.#repeatOf(draft) ?? (await this.#inOrder(request, () => this.#create(draft, request)))
+    const { command, repeated } = accepted
     await this.#untilConfirmed(command)
-    const warnings = [...forbidden.warnings, ...warningsOf(command, commands.admissions.olderNodes)]
+    const warnings = [...accepted.warnings, ...warningsOf(command, commands.admissions.olderNodes)]
     if (wait === undefined) return { ...admin.show(command), repeated, warnings }
     await waits.until(wait, (done) => commands.whenFinished(command, done))
     // The counts are read first, so that a finished command lists no open recipient.
@@ -68,66 +75,98 @@ export class CommandSender {
   }
 
   /** @throws AdminProblem as `send` does, but not for an empty selection */
-  async preview({ to, topic }: Pick<CommandRequest, 'to' | 'topic'>): Promise<CommandPreview> {
+  async preview(request: CommandRequest, sender?: RequestSender): Promise<CommandPreview> {
     const { commands, clock } = this.#parts
-    const draft = draftOf({ to, topic, payload: '', encoding: 'utf8', expires: 1, answer: false })
-    const refusal = commands.check(draft)
-    if (refusal !== undefined && 'kind' in refusal && refusal.kind === 'invalid') throw problemOf(refusal)
-    let [total, connected] = [0, 0]
+    const draft = { ...draftOf(request), sender: senderText(sender) }
+    const earlier = this.#repeatOf(draft)?.command
+    if (earlier) {
+      const doubts = { incomplete: [...earlier.incomplete], isMissingDevices: earlier.isMissingDevices }
+      return { total: earlier.size, connected: 0, example: null, warnings: [], ...doubts, repeats: earlier.id }
+    }
+    this.#checkNode()
+    let connected = 0
     let example: CommandPreview['example'] = null
-    const recipients = commands.newRecipients()
-    const forbidden = new ForbiddenTopics(this.#parts, topic)
-    const doubts = await selectDevices(this.#parts, to, (device) => {
-      const { id, user, client, isConnected } = device
-      recipients.add(device)
-      forbidden.check(device)
-      total++
+    const visit = ({ id, user, client, isConnected }: Device): void => {
       if (isConnected) connected++
       if (example !== null && example.id <= id) return
       // The client id of a user that has never connected is not known yet.
-      const resulting = topicFor(topic, user, client ?? '%c', id)
+      const resulting = topicFor(draft.topic, user, client ?? '%c', id)
       if (resulting !== undefined) example = { id, topic: resulting }
-    })
-    const obstacle = total > 0 ? await inSlices(commands.checkRecipients(draft, recipients), clock) : undefined
+    }
+    const selected = await this.#inOrder(request, () => this.#select(draft, request, visit))
+    const { recipients, draft: complete } = selected
+    const total = recipients.size
+    const obstacle = total > 0 ? await inSlices(commands.checkRecipients(complete, recipients), clock) : undefined
     if (obstacle) throw problemOf(obstacle)
-    return { total, connected, example, ...doubts, incomplete: [...doubts.incomplete], warnings: forbidden.warnings }
+    const warnings = [...selected.warnings, ...warningsOf(draft, commands.admissions.olderNodes)]
+    const { incomplete, isMissingDevices } = complete
+    return { total, connected, example, incomplete: [...incomplete], isMissingDevices, warnings }
   }
 
   /** @throws AdminProblem when the draft is refused */
   #repeatOf(draft: CommandDraft): Acceptance | undefined {
     const earlier = this.#parts.commands.check(draft)
     if (earlier === undefined) checkName(this.#parts.commands, draft.name)
-    return earlier && { command: unlessRefused(earlier), repeated: true }
+    return earlier && { command: unlessRefused(earlier), repeated: true, warnings: [] }
   }
 
-  async #create(draft: CommandDraft, to: CommandRequest['to'], forbidden: ForbiddenTopics): Promise<Acceptance> {
-    const { commands, store } = this.#parts
-    // Checked before the scan, because the list of devices lacks those that have connected since.
-    if (store.full) throw storeFull(store)
-    const recipients = commands.newRecipients()
-    const scan = selectDevices(this.#parts, to, (device) => {
-      recipients.add(device)
-      forbidden.check(device)
+  /** A continuation must see the earlier ones, also those that another node has accepted. */
+  #inOrder<T>({ to }: CommandRequest, work: () => Promise<T>): Promise<T> {
+    if (!isContinuation(to)) return work()
+    return this.#continuations(async () => {
+      await new Promise<void>((resolve) => this.#parts.commands.whenCaughtUp(resolve))
+      return work()
     })
-    // A fault of the selection does not count if an overlapping request with the same key has been accepted.
-    await scan.catch(() => {})
-    return this.#inTurn(
-      async () => this.#repeatOf(draft) ?? scan.then((doubts) => this.#accept({ ...draft, ...doubts }, recipients)),
-    )
   }
 
-  async #accept(draft: CommandDraft, recipients: NewRecipients): Promise<Acceptance> {
-    const { commands, store, clock, waits } = this.#parts
-    if (recipients.size === 0) {
-      const why = draft.incomplete.length > 0 ? `. ${draft.incomplete.join(' ')}` : ''
-      throw new AdminProblem(409, 'no-recipients', `to: no device matches ${draft.selection}${why}`)
-    }
+  /** @throws AdminProblem */
+  #checkNode(): void {
+    const { store, waits } = this.#parts
     if (waits.isClosed) throw new AdminProblem(503, 'stopping', 'the node is stopping, so nothing was sent')
     if (store.full) throw storeFull(store)
+  }
+
+  async #select(draft: CommandDraft, request: CommandRequest, visit?: (device: Device) => void): Promise<Selected> {
+    const { commands, clock } = this.#parts
+    const continuation = await inSlices(Continuation.of(commands, request), clock)
+    const recipients = commands.newRecipients()
+    const forbidden = new ForbiddenTopics(this.#parts, draft.topic)
+    const add = (device: Device): void => {
+      recipients.add(device)
+      forbidden.check(device)
+      visit?.(device)
+    }
+    const doubts = await selectDevices(this.#parts, request.to, add, continuation)
+    const warnings = [...forbidden.warnings, ...continuation.warnings(draft)]
+    return { draft: { ...draft, ...doubts, ...continuation.links }, recipients, continuation, warnings }
+  }
+
+  async #create(draft: CommandDraft, request: CommandRequest): Promise<Acceptance> {
+    // Checked before the scan, because the list of devices lacks those that have connected since.
+    this.#checkNode()
+    const scan = this.#select(draft, request)
+    // A fault of the selection does not count if an overlapping request with the same key has been accepted.
+    await scan.catch(() => {})
+    return this.#inTurn(async () => this.#repeatOf(draft) ?? scan.then((selected) => this.#accept(selected)))
+  }
+
+  async #accept({ draft, recipients, continuation, warnings }: Selected): Promise<Acceptance> {
+    const { commands, clock } = this.#parts
+    if (recipients.size === 0) {
+      const detail = [
+        `to: no device matches ${draft.selection}`,
+        [...continuation.skipped, ...draft.incomplete].join(' '),
+      ]
+      throw new AdminProblem(409, 'no-recipients', detail.filter(Boolean).join('. '))
+    }
+    this.#checkNode()
+    continuation.check()
     const beganMs = Math.floor(clock.wall())
     const command = unlessRefused(await inSlices(commands.accept(draft, recipients), clock))
     // An earlier command with the same key can arrive from another node between two slices.
-    return { command, repeated: command.createdMs < beganMs }
+    const repeated = command.createdMs < beganMs
+    if (!repeated) continuation.takeOver()
+    return { command, repeated, warnings }
   }
 
   /** The problem names the command, because devices get it even so. */

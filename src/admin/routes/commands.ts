@@ -19,7 +19,7 @@ export function commandRoutes(
   const audited = ({ id, topic }: CommandItem): object => ({ id, topic })
   return bind(commandContract, {
     send: { handle: (request) => sender.send(request.body, request.sender), audited },
-    preview: ({ body }) => sender.preview(body),
+    preview: (request) => sender.preview(request.body, request.sender),
     list: {
       handle: ({ query }) => admin.list(query),
       withoutPayloads: forEachItem(withoutContent),

@@ -49,7 +49,7 @@ Results:
 /** `godwit commands show ID`. */
 function showCommand(io: Io): Command {
   const command = adminCommand('show', 'show the counts of a command by status and reason, or list its devices')
-    .argument('<id>', 'id of the command')
+    .argument('<id>', 'ID or name of the command')
     .addOption(new Option('--status <status>', 'list the devices with this status').choices(recipientStatuses))
     .addOption(new Option('--state <state>', 'list the devices in this state').choices(recipientStates))
     .addOption(new Option('--result <result>', 'list the devices with this result').choices(recipientResults))
@@ -83,7 +83,7 @@ function listCommand(io: Io): Command {
 /** `godwit commands cancel ID`. */
 function cancelCommand(io: Io): Command {
   return adminCommand('cancel', 'send a command to no further device')
-    .argument('<id>', 'id of the command')
+    .argument('<id>', 'ID or name of the command')
     .option('--json', 'print JSON')
     .addHelpText('after', '\nA device that already has the command can still acknowledge and answer it.')
     .action(async (id: string, flags: AdminFlags) => {

@@ -43,6 +43,8 @@ interface ColumnFormat<Row> {
   readonly right?: true
   /** Cut instead of wrapped when it is too long for the terminal. */
   readonly cut?: true
+  /** Its words are never cut or split. */
+  readonly whole?: true
 }
 
 /** A column of numbers, with `-` for a row without one. @param text the number on a terminal */
@@ -54,6 +56,11 @@ export function numbers<Row>(head: string, value: (row: Row) => number | undefin
 /** A column of texts from clients, which a terminal shows shortened. */
 export function shortened<Row>(head: string, text: (row: Row) => string | undefined): Column<Row> {
   return { head, plain: (row) => text(row) ?? '-', cut: true }
+}
+
+/** A column of IDs or names, which people copy from the terminal into the next command. */
+export function identifiers<Row>(head: string, text: (row: Row) => string | undefined): Column<Row> {
+  return { head, plain: (row) => text(row) ?? '-', whole: true }
 }
 
 /** Prints a line of JSON for each row, or `rowsText`. */
@@ -99,8 +106,15 @@ export function rowsText<Row>(rows: readonly Row[], given: readonly Column<Row>[
   }
   if (io.stdout.isTTY) {
     const cells = rows.map((row) => columns.map(({ plain, shown }) => escapeControls(String((shown ?? plain)(row)))))
-    const having = (key: 'right' | 'cut'): Set<number> => new Set(columns.flatMap((one, at) => (one[key] ? [at] : [])))
-    const format = { width: widthOf(io.stdout), hasHeads: flags.headers, right: having('right'), cut: having('cut') }
+    const having = (key: 'right' | 'cut' | 'whole'): Set<number> =>
+      new Set(columns.flatMap((one, at) => (one[key] ? [at] : [])))
+    const format = {
+      width: widthOf(io.stdout),
+      hasHeads: flags.headers,
+      right: having('right'),
+      cut: having('cut'),
+      whole: having('whole'),
+    }
     return table(flags.headers ? [heads, ...cells] : cells, format)
   }
   const lines = rows.map((row) => columns.map(({ plain }) => escapeControls(String(plain(row)))))

@@ -14,6 +14,8 @@ interface TableFormat {
   readonly right?: ReadonlySet<number>
   /** Columns that are cut even if they have several words. */
   readonly cut?: ReadonlySet<number>
+  /** Columns of IDs, whose words are never cut or split. */
+  readonly whole?: ReadonlySet<number>
 }
 
 /** The width for tables: that of the terminal, and no limit in a pipe. */
@@ -31,7 +33,7 @@ const shortHeads = new Map([['SUBSCRIPTIONS', 'SUBS']])
  * and marked with `…`. Columns that still do not fit follow in a further table, which repeats the first column.
  */
 export function table(given: readonly Cells[], format: TableFormat = {}): string {
-  const { width = Infinity, hasHeads = false, right, cut } = format
+  const { width = Infinity, hasHeads = false, right, cut, whole } = format
   const body = given.slice(hasHeads ? 1 : 0)
   let rows = given
   const measured = (at: number): TableColumn => {
@@ -39,7 +41,11 @@ export function table(given: readonly Cells[], format: TableFormat = {}): string
     const isRight = right?.has(at) ?? false
     // A time is of no use when it is cut.
     const isWhole = isRight || /^\d{4}-\d\d-\d\dT[\d:.]+Z$/.test(body[0]?.[at] ?? '')
-    return { at, full, least: isWhole ? full : Math.min(full, minWidth), isRight, wraps: !cut?.has(at) }
+    const keepsWords = whole?.has(at) ?? false
+    const words = keepsWords ? rows.flatMap((row) => (row[at] ?? '').split(' ')) : []
+    // A word that is wider than the terminal overflows in its own row only.
+    const least = words.map(textWidth).reduce((most, one) => (one > width ? most : Math.max(most, one)), minWidth)
+    return { at, full, least: isWhole ? full : Math.min(full, least), isRight, wraps: !cut?.has(at), keepsWords }
   }
   let columns = (given[0] ?? []).map((_, at) => measured(at))
   if (hasHeads && totalWidth(columns.map(({ full }) => full)) > width) {
@@ -66,6 +72,7 @@ interface TableColumn {
   readonly least: number
   readonly isRight: boolean
   readonly wraps: boolean
+  readonly keepsWords: boolean
 }
 
 function totalWidth(widths: readonly number[]): number {
@@ -92,7 +99,7 @@ function widthsOf(columns: readonly TableColumn[], width: number): readonly numb
 }
 
 function rowText(row: Cells, columns: readonly TableColumn[], widths: readonly number[]): string {
-  const cells = columns.map(({ at, wraps }, index) => linesOf(row[at] ?? '', widths[index]!, wraps))
+  const cells = columns.map((column, index) => linesOf(row[column.at] ?? '', widths[index]!, column))
   const line = (number: number): string[] =>
     cells.map(({ [number]: text = '' }, index) => {
       const padding = ' '.repeat(Math.max(0, widths[index]! - textWidth(text)))
@@ -102,12 +109,13 @@ function rowText(row: Cells, columns: readonly TableColumn[], widths: readonly n
   return Array.from({ length }, (_, number) => `${line(number).join(' '.repeat(gap)).trimEnd()}\n`).join('')
 }
 
-function linesOf(text: string, width: number, wraps: boolean): readonly string[] {
+function linesOf(text: string, width: number, { wraps, keepsWords }: TableColumn): readonly string[] {
   if (textWidth(text) <= width) return [text]
-  if (!wraps || !text.includes(' ')) return [cutText(text, width)]
+  if (!keepsWords && (!wraps || !text.includes(' '))) return [cutText(text, width)]
   const lines: string[] = []
   for (const word of text.split(' ')) {
     if (lines.length > 0 && textWidth(`${lines.at(-1)} ${word}`) <= width) lines.push(`${lines.pop()} ${word}`)
+    else if (keepsWords) lines.push(word)
     else
       for (const rest = charactersOf(word); rest.length > 0;) lines.push(rest.splice(0, fitting(rest, width)).join(''))
   }

@@ -27,6 +27,9 @@ export interface CommandDraft {
   readonly devicesPerMinute: number | undefined
   /** Describes the selection for people, such as `group=pumps`. */
   readonly selection: string
+  /** The IDs of the commands that this one continues. */
+  readonly failedIn?: string | undefined
+  readonly remainingIn?: string | undefined
   /** The sender has not named the recipients, so a nameless client need not be the device. A command of 0.7.0 lacks it. */
   readonly isSelection?: boolean | undefined
   /** Sentences that say why the selection may lack devices, within the bounds of `commandLimits`. */

@@ -21,7 +21,7 @@ import type {
   Recipient,
   RecipientName,
 } from './command.ts'
-import { chunkRowsOf, faultOfDraft, faultOfReservedTopics } from './drafts.ts'
+import { type ChunkRows, chunkRowsOf, faultOfDraft, faultOfReservedTopics } from './drafts.ts'
 import { type CommandEvent, OutcomeWriter } from './outcome-writer.ts'
 import {
   chunkSize,
@@ -204,10 +204,21 @@ export class Commands {
     return new NewRecipients(this.#parts.accountOf)
   }
 
-  /** Checks that a recipient can get the command, and stores nothing. */
+  /** Makes the remaining checks of `accept`, and stores nothing. */
   *checkRecipients(draft: CommandDraft, recipients: NewRecipients): Steps<CommandRefusal | undefined> {
     const chunks = yield* chunkRowsOf(draft, recipients, 0)
-    return Array.isArray(chunks) ? undefined : chunks
+    if (!Array.isArray(chunks)) return chunks
+    const { size } = recipients
+    const wallMs = Math.floor(this.#parts.clock.wall())
+    const header = encodeHeader({
+      ...draft,
+      id: '',
+      createdMs: wallMs,
+      expiresMs: wallMs,
+      cancelledMs: undefined,
+      size,
+    })
+    return this.#lackOfRoom(bytesOfCommand(header, chunks, size), draft.sender)
   }
 
   /** Stores a command with all its recipients, or nothing. It repeats `check`. Await `whenConfirmed` before answering the sender. */
@@ -231,9 +242,7 @@ export class Commands {
       size,
       ...(usesGateways && { usesGateways }),
     })
-    const sizes = chunks.map(({ names, outcomes }) => rowBytes(names) + rowBytes(outcomes))
-    const otherBytes = overheadBytes.command + 2 * rowBytes(header) + size * overheadBytes.open
-    let neededBytes = sizes.reduce((sum, bytes) => sum + bytes, otherBytes)
+    let neededBytes = bytesOfCommand(header, chunks, size)
     for (const [number, { names, outcomes }] of chunks.entries()) {
       if (number > 0) yield
       // Another request can have taken the key or the room during the pause.
@@ -242,7 +251,7 @@ export class Commands {
       if (instead) return instead
       catalog.rows.replace(rowKey(id, rowKinds.names, number), names)
       catalog.rows.replace(rowKey(id, rowKinds.outcomes, number), outcomes)
-      neededBytes -= sizes[number]!
+      neededBytes -= rowBytes(names) + rowBytes(outcomes)
     }
     catalog.rows.replace(rowKey(id, rowKinds.header), header)
     const stored = catalog.byId.get(id)!
@@ -550,6 +559,11 @@ export class Commands {
   #leads(): boolean {
     return isLeader(this.#parts.cluster, this.#sync?.channel ?? noChannel) && this.#isCurrent()
   }
+}
+
+function bytesOfCommand(header: string, chunks: readonly ChunkRows[], size: number): number {
+  const otherBytes = overheadBytes.command + 2 * rowBytes(header) + size * overheadBytes.open
+  return chunks.reduce((sum, { names, outcomes }) => sum + rowBytes(names) + rowBytes(outcomes), otherBytes)
 }
 
 function isNamed({ key, isAnyClient, isByTopic }: StoredName, keys: DeviceKeys): boolean {

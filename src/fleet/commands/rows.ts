@@ -122,6 +122,8 @@ export function decodeHeader(id: string, row: string): Header | undefined {
     const { name, answerIf, succeedsIf, failsIf, maxInProgress, stopAfter, usesGateways, answerWithinSeconds } = fields
     const texts = [topic, selection, fields.payload, ...incomplete]
     texts.push(...[name, answerTopic, answerIf, succeedsIf, failsIf, sender].filter((text) => text !== undefined))
+    const { failedIn, remainingIn } = fields
+    texts.push(failedIn ?? '', remainingIn ?? '')
     if (idempotency !== undefined) texts.push(idempotency.key, idempotency.fingerprint)
     const limits = [
       devicesPerMinute ?? 1,
@@ -161,6 +163,8 @@ export function decodeHeader(id: string, row: string): Header | undefined {
       usesGateways,
       devicesPerMinute,
       selection,
+      failedIn,
+      remainingIn,
       isSelection: fields.isSelection,
       incomplete,
       isMissingDevices,

@@ -5,8 +5,8 @@ import { DeviceScans } from '../../../src/admin/devices/scans.ts'
 import { clock } from '../../../src/base/platform/host.ts'
 import { acknowledge, Plant } from '../../fleet/commands/delivery/kit.ts'
 
-function doubtsOf({ broker: { commands, devices } }: Plant, to: CommandRequest['to'] = { all: true }) {
-  return selectDevices({ clock, commands, scans: new DeviceScans(devices, clock) }, to, () => {})
+function doubtsOf({ broker: { devices } }: Plant, to: CommandRequest['to'] = { all: true }) {
+  return selectDevices({ clock, scans: new DeviceScans(devices, clock) }, to, () => {})
 }
 
 function wake(plant: Plant, number: number) {

@@ -9,6 +9,7 @@ import { pagesOf } from '../../../src/admin/api/index.ts'
 import type { RouteAddress } from '../../../src/admin/api/paths.ts'
 import type { RouteSpec } from '../../../src/admin/api/route.ts'
 import { includes } from '../../../src/admin/api/scopes.ts'
+import { CommandCatalog } from '../../../src/fleet/commands/catalog.ts'
 import { startBroker, temporaryFolder } from '../../support/broker.ts'
 import { RawClient } from '../../support/raw.ts'
 
@@ -275,4 +276,69 @@ test('a preview, a command and a refusal say that clients without an id may be m
   expect(await commands.show((await commands.send(off)).id)).toMatchObject(doubts)
   const refusal = await ask('POST', '/v1/commands', { ...off, to: { state: 'silent' } })
   expect(refusal).toMatchObject({ status: 409, detail: containing('incomplete') })
+})
+
+test('a name stands for the ID of one command, and the list can be searched', async () => {
+  const { ask, commands } = await fleet()
+  const request = { ...off, name: 'Firmware 2.1', idempotencyKey: 'k' }
+  const { id } = await commands.send(request)
+  const other = await commands.send({ ...off, to: { devices: ['b'] }, topic: 'reboot' })
+  expect(await commands.send(request)).toMatchObject({ id, repeated: true })
+  expect(await ask('GET', '/v1/commands/Firmware%202.1')).toMatchObject({ id, name: request.name })
+  expect((await commands.devices(request.name)).total).toBe(3)
+  expect(await commands.cancel(request.name)).toMatchObject({ id, finished: true })
+  await expect(commands.send({ ...off, name: request.name })).rejects.toMatchObject({ code: 'name-taken' })
+  for (const name of ['', '..', 'a/b', 'a ', 'a\n', 'x'.repeat(65), other.id])
+    expect(await ask('POST', '/v1/commands', { ...off, name })).toMatchObject({
+      status: 400,
+      detail: containing('name: '),
+    })
+  const found = async (search: string) => (await commands.list({ search })).items.map((item) => item.id)
+  for (const search of ['FIRM', id, 'all dev']) expect(await found(search)).toEqual([id])
+  expect([await found('boot'), await found('nothing')]).toEqual([[other.id], []])
+  const first = await commands.list({ search: 'e', limit: 1 })
+  expect(first).toMatchObject({ total: 2, items: [{ id: other.id }] })
+  expect((await commands.list({ search: 'e', cursor: first.next })).items).toMatchObject([{ id }])
+})
+
+test('of simultaneous continuations only one gets the devices, and it warns that it has no failure limit', async () => {
+  const { ask, commands } = await fleet()
+  await commands.cancel((await commands.send({ ...off, name: 'fw', answer: true, stopAfterFailures: '5%' })).id)
+  const request = { ...off, to: { remainingIn: 'fw' } }
+  const warnings = [containing('--stop-after-failures 5%')]
+  expect(await ask('POST', '/v1/command-previews', request)).toMatchObject({ total: 3, warnings })
+  const all = await Promise.allSettled([commands.send(request), commands.send(request)])
+  expect(all).toMatchObject([
+    { value: { total: 3, warnings } },
+    { reason: { code: 'no-recipients', message: containing('Skipped 3 devices') } },
+  ])
+})
+
+test('a preview rejects what sending rejects', async () => {
+  const { ask, commands, parts } = await fleet()
+  const { id } = await commands.send({ ...off, name: 'taken', idempotencyKey: 'k' })
+  const compare = async (change: object): Promise<void> => {
+    const preview = await ask('POST', '/v1/command-previews', { ...off, ...change })
+    expect(preview['status']).toBeGreaterThanOrEqual(400)
+    expect(await ask('POST', '/v1/commands', { ...off, ...change })).toEqual(preview)
+  }
+  for (const change of [
+    { name: 'taken' },
+    { idempotencyKey: 'k' },
+    { answerTopic: 'd/#/e' },
+    { answerTopic: 'd/%u' },
+    { answer: true, answerIf: 'payload.(' },
+    { succeedsIf: 'true' },
+    { answerWithin: '1m' },
+    { payload: '*', encoding: 'base64' },
+    { devicesPerMinute: 1, expires: '10s' },
+  ])
+    await compare(change)
+  const repeat = { ...off, name: 'taken', idempotencyKey: 'k' }
+  expect(await ask('POST', '/v1/command-previews', repeat)).toMatchObject({ repeats: id, total: 3 })
+  const room = vi.spyOn(CommandCatalog.prototype, 'limitBytes', 'get').mockReturnValue(1)
+  await compare({})
+  room.mockRestore()
+  vi.spyOn(parts.store, 'full', 'get').mockReturnValue(true)
+  await compare({})
 })

@@ -1,12 +1,13 @@
 import { expect, test } from 'vitest'
+import { Continuation } from '../../../src/admin/commands/continuation.ts'
 import { selectDevices, type SelectionParts, selectionText } from '../../../src/admin/commands/selection.ts'
 import { DeviceScans } from '../../../src/admin/devices/scans.ts'
 import type { CommandRequest } from '../../../src/admin/api/commands.ts'
-import type { Progress, RecipientName } from '../../../src/fleet/commands/command.ts'
+import type { Command, Progress, RecipientName } from '../../../src/fleet/commands/command.ts'
 import type { Commands } from '../../../src/fleet/commands/commands.ts'
 import type { Device } from '../../../src/fleet/devices/device.ts'
 import type { Clock } from '../../../src/base/host.ts'
-import { visitInSteps } from '../../../src/base/util/steps.ts'
+import { finish, visitInSteps } from '../../../src/base/util/steps.ts'
 
 type To = CommandRequest['to']
 
@@ -34,7 +35,7 @@ const recipients: readonly (readonly [RecipientName, Progress['result']])[] = [
 ]
 
 /** @returns the users of the selected devices */
-async function select(to: To): Promise<string> {
+async function select(to: To, devices = fleet): Promise<string> {
   const clock: Clock = { now: () => 0, wall: () => 0, every: () => () => {}, endOfTurn: queueMicrotask }
   const list = {
     refresh: () => visitInSteps([], 0, () => {}),
@@ -42,16 +43,19 @@ async function select(to: To): Promise<string> {
     heldWithinMs: 0,
     fetchTimes: () => expect.unreachable(),
     fetchConnections: (then: (nodes: string[]) => void) => then([]),
-    visit: (visitor: (one: Device) => void) => visitInSteps(fleet, fleet.length, visitor),
+    visit: (visitor: (one: Device) => void) => visitInSteps(devices, devices.length, visitor),
   }
-  const commands: Pick<Commands, 'get' | 'visit'> = {
-    get: (id) => (id === 'old' ? ({} as never) : undefined),
+  const old = { id: '0mxxxxxxx00000000', name: 'old', topic: 't', selection: 'all devices' } as Command
+  const commands: Pick<Commands, 'get' | 'latest' | 'visit'> = {
+    get: (id) => (id === old.id ? old : undefined),
+    latest: () => [old],
     visit: (_, visitor) =>
       visitInSteps(recipients, recipients.length, ([name, result]) => visitor(name, { result } as Progress, 0)),
   }
   const users: string[] = []
-  const parts = { clock, commands, scans: new DeviceScans(list, clock) } as SelectionParts
-  await selectDevices(parts, to, ({ user = '-' }) => users.push(user))
+  const parts = { clock, scans: new DeviceScans(list, clock) } as SelectionParts
+  const continuation = finish(Continuation.of(commands as Commands, { to, topic: 't' }))
+  await selectDevices(parts, to, ({ user = '-' }) => users.push(user), continuation)
   return users.join(' ')
 }
 
@@ -72,9 +76,20 @@ test.each<[To, string]>([
   [{ devices: ['lamp'], tenant: 'north' }, 'cat'],
   [{ devices: ['p1', 'p2'], connected: true }, 'bob'],
   [{ failedIn: 'old' }, 'bob cat'],
+  [{ failedIn: '0mxxxxxxx00000000' }, 'bob cat'],
   [{ failedIn: 'old', group: 'pumps' }, 'bob'],
 ])('%j selects the devices of %j', async (to, users) => {
   expect(await select(to)).toBe(users)
+})
+
+test('a client ID that was only rejected counts if no other device has it, or if its user is named', async () => {
+  const lastRefusal = { atMs: 2, remote: '', reason: '', remedy: undefined }
+  const clone = device('p1', 'eve', { lastRefusal })
+  expect(await select({ devices: ['p1'] }, [clone, ...fleet])).toBe('ann')
+  expect(await select({ devices: ['p1', { id: 'p1', user: 'eve' }] }, [clone, ...fleet])).toBe('ann eve')
+  expect(await select({ devices: ['p1', 'p1'] }, [clone])).toBe('eve')
+  const accepted = device('p1', 'eve', { lastRefusal, lastConnectMs: 1 })
+  await expect(select({ devices: ['p1'] }, [accepted, ...fleet])).rejects.toMatchObject({ code: 'ambiguous' })
 })
 
 test.each<[To, number, string]>([

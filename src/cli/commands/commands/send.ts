@@ -23,6 +23,7 @@ import {
 import { progressText, reasonLines, statusText } from './text.ts'
 
 interface SendFlags extends FilterFlags, PayloadFlags {
+  readonly name?: string
   readonly all?: true
   readonly failedIn?: string
   readonly remainingIn?: string
@@ -59,10 +60,17 @@ export function sendCommand(io: Io): Command {
     .argument('[devices...]', 'ids of devices')
     .optionsGroup('Devices:')
   filterFlags(command)
-    .option('--failed-in <id>', 'only the devices for which this command has failed, or to which it was not sent')
-    .option('--remaining-in <id>', 'only the devices to which this command was not sent before it ended')
+    .option(
+      '--failed-in <id>',
+      'only the devices for which this command has failed or was not sent, unless a retry has succeeded or is open',
+    )
+    .option(
+      '--remaining-in <id>',
+      'only the devices that neither this command nor a continuation has reached or will reach',
+    )
     .option('--all', 'all devices')
     .optionsGroup('Command:')
+    .option('--name <name>', 'a unique name, which you can use in place of the ID')
     .requiredOption(
       '-t, --topic <topic>',
       "%u stands for the user, %c for the client id, and %d for the device: 'devices/%u/set'",
@@ -91,7 +99,7 @@ export function sendCommand(io: Io): Command {
     )
     .addOption(new Option('--rate <devices>', 'send it to so many devices a minute').argParser(integer(1, 10_000_000)))
     .option('--key <text>', 'idempotency key: a repeated call with this key sends nothing twice')
-    .option('--dry-run', 'check the selection and the topic, and count the recipients, but send nothing')
+    .option('--dry-run', 'make all checks and count the recipients, but send nothing')
     .option('--yes', 'do not ask for confirmation on a terminal')
     .optionsGroup('Output:')
     .option('--wait', 'wait until the command has finished')
@@ -114,13 +122,19 @@ async function send(ids: readonly string[], flags: SendFlags, io: Io): Promise<v
   const client = await AdminClient.of(flags, io.env)
   for (const text of emptyValueWarnings(flags)) note(io, `warning: ${text}`)
   warnOfBounds(flags, io)
+  const warn = warner(io)
   if (flags.dryRun || asks) {
     const preview = await previewOf(client, request)
-    showWarnings(preview, io)
-    warnOfGaps(preview, io)
+    warn(preview)
+    const { total, repeats } = preview
+    // A repeated call returns the first command, whichever devices match by now.
+    const mayRepeat = flags.key !== undefined && preview.warnings.includes(partialPreview)
+    if (total === 0 && !mayRepeat) throw new CliError(Exit.refused, 'no device matches')
     if (flags.dryRun && flags.json) return printJson(io, preview)
+    if (flags.dryRun && repeats)
+      return void io.stdout.write(`would send nothing: command ${repeats} was already accepted with this key\n`)
     if (flags.dryRun) return void io.stdout.write(`would send the command to ${recipientsText(preview)}\n`)
-    await confirm(io, `Send the command to ${recipientsText(preview)}?`)
+    if (!repeats) await confirm(io, `Send the command to ${recipientsText(preview)}?`)
   }
   const sent = await client.call(api.commands.send, request, Infinity).catch(explainRefusal)
   const { id, total, repeated } = sent
@@ -128,16 +142,21 @@ async function send(ids: readonly string[], flags: SendFlags, io: Io): Promise<v
   note(io, `command ${id} ${what} for ${plural(total, 'device')}`)
   if (flags.answer && flags.answerTopic === undefined)
     note(io, 'only devices with MQTT 5 can answer it; those with MQTT 3.1.1 need --answer-topic')
-  showWarnings(sent, io)
-  warnOfGaps(sent, io)
+  warn(sent)
   if (flags.wait) return report(client, { ...sent, ...(await untilFinished(client, sent, io)) }, flags, io)
   if (flags.json) printJson(io, sent)
   else io.stdout.write(`${id}\n`)
 }
 
-/** A broker of 0.7.0 sends no warnings. */
-function showWarnings({ warnings = [] }: Partial<Pick<SentCommand, 'warnings'>>, io: Io): void {
-  for (const text of warnings) note(io, `warning: ${escapeControls(text)}`)
+/** Prints each warning once, although both the preview and the command have it. A broker of 0.7.0 sends no warnings. */
+function warner(io: Io): (response: Partial<Pick<SentCommand, 'warnings' | 'incomplete'>>) => void {
+  const shown = new Set<string>()
+  return ({ warnings = [], incomplete = [] }) => {
+    for (const text of [...warnings, ...incomplete]) {
+      if (!shown.has(text)) note(io, `warning: ${escapeControls(text)}`)
+      shown.add(text)
+    }
+  }
 }
 
 /** A broker of 0.6.0 does not say whether a selection is incomplete. */
@@ -145,12 +164,26 @@ function warnOfGaps({ incomplete = [] }: Partial<Pick<CommandItem, 'incomplete'>
   for (const sentence of incomplete) note(io, `warning: ${escapeControls(sentence)}`)
 }
 
-/** @throws CliError, also if nothing could be sent because no device matches */
-async function previewOf(client: AdminClient, { to, topic, idempotencyKey }: SendRequest): Promise<CommandPreview> {
-  const preview = await client.call(api.commands.preview, { to, topic }, Infinity).catch(explainRefusal)
-  // A repeated call returns the first command, whichever devices match by now.
-  if (preview.total === 0 && idempotencyKey === undefined) throw new CliError(Exit.refused, 'no device matches')
-  return preview
+const partialPreview = 'This broker version checks only the selection and the topic in advance.'
+
+/** @throws CliError */
+async function previewOf(client: AdminClient, request: SendRequest): Promise<CommandPreview> {
+  const call = (body: InputOf<typeof api.commands.preview>): Promise<CommandPreview> =>
+    client.call(api.commands.preview, body, Infinity)
+  return call(request)
+    .catch(async (error: unknown) => {
+      // A broker of 0.8.0 accepts only these two fields.
+      if (!(error instanceof AdminRefusal && /^unrecognized key.*"payload"/i.test(error.message))) throw error
+      const { warnings = [], ...preview }: Omit<CommandPreview, 'warnings'> & { warnings?: string[] } = await call({
+        to: request.to,
+        topic: request.topic,
+      })
+      return {
+        ...preview,
+        warnings: [...warnings, partialPreview],
+      }
+    })
+    .catch(explainRefusal)
 }
 
 /** `500 devices (480 connected), such as pump-1 on devices/pump-1/set`. */
@@ -173,6 +206,7 @@ async function requestOf(ids: readonly string[], flags: SendFlags, io: Io): Prom
     throw usageError(`the message has ${bytes.length} bytes, and a command may have ${commandLimits.payloadBytes}`)
   const payload = bytes.toString('base64')
   return {
+    name: flags.name,
     to,
     topic,
     payload,
@@ -195,6 +229,7 @@ const flagsByField: ReadonlyMap<string, string> = new Map([
   ['to.failedIn', '--failed-in: '],
   ['to.remainingIn', '--remaining-in: '],
   ['to.where', '--where: '],
+  ['name', '--name: '],
   ['topic', '--topic: '],
   ['answerTopic', '--answer-topic: '],
   ['answerIf', '--answer-if: '],

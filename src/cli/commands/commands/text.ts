@@ -6,7 +6,7 @@ import {
   recipientResults,
   recipientStates,
 } from '../../../fleet/commands/states.ts'
-import { type Column, numbers, shortened } from '../../support/output.ts'
+import { type Column, identifiers, numbers, shortened } from '../../support/output.ts'
 import { countText, plural } from '../../support/text.ts'
 
 // How `godwit commands` shows commands and their recipients.
@@ -14,18 +14,20 @@ import { countText, plural } from '../../support/text.ts'
 /** A terminal shows the status in place of the states and results. Scripts rely on the order of the columns of 0.7.0. */
 export function commandColumns(isForScreen: boolean): readonly Column<CommandItem>[] {
   const status: Column<CommandItem> = { head: 'STATUS', plain: statusText }
+  const name = identifiers('NAME', (command: CommandItem) => command.name)
   const results = recipientResults.map((result) =>
     numbers(result.toUpperCase(), ({ results }: CommandItem) => results[result]),
   )
   return [
-    'id',
+    identifiers('ID', ({ id }) => id),
+    ...(isForScreen ? [name] : []),
     'created',
     { head: 'STATE', plain: stateOf },
     numbers('DEVICES', ({ total }) => total),
     ...(isForScreen ? [status] : results),
     shortened('TOPIC', ({ topic }) => topic),
-    shortened('TO', ({ selection }) => selection),
-    ...(isForScreen ? [] : [status]),
+    identifiers('TO', ({ selection }) => selection),
+    ...(isForScreen ? [] : [status, name]),
   ]
 }
 
@@ -35,7 +37,7 @@ export function recipientColumns(isForScreen: boolean): readonly Column<Recipien
   const plain = ({ state, status }: { state: string; status?: string }): string => status ?? state
   const status: Column<RecipientItem> = { head: 'STATUS', plain, shown: (row) => wordsOf(plain(row)) }
   return [
-    shortened('DEVICE', ({ id }) => id),
+    identifiers('DEVICE', ({ id }) => id),
     ...(isForScreen ? [status] : (['state', 'result'] as const)),
     'since',
     { head: 'WHY', plain: ({ problem, detail }) => problem ?? detail ?? '-' },
@@ -72,6 +74,7 @@ export function detailRows(command: CommandItem, isForScreen: boolean): readonly
   const isLong = payload !== undefined && payload.length > shownPayloadChars
   const fields: readonly (readonly [string, string | undefined])[] = [
     ['command', command.id],
+    ['name', command.name],
     ['state', stateOf(command)],
     ['status', statusText(command)],
     ['to', command.selection],

@@ -2,7 +2,7 @@ import { untilText } from '../../../peers/access/login/old-password.ts'
 import type { DeviceItem, DeviceSummary } from '../../../admin/api/devices.ts'
 import { refusalAfterGateway } from '../../../admin/api/gateway-refusal.ts'
 import { type DeviceState, deviceStates } from '../../../fleet/devices/states.ts'
-import { type Column, numbers, shortened } from '../../support/output.ts'
+import { type Column, identifiers, numbers, shortened } from '../../support/output.ts'
 import { ageText, plural } from '../../support/text.ts'
 
 // How `godwit devices` shows devices and their counts.
@@ -27,7 +27,7 @@ function attributesOf({ attributes }: DeviceItem): [name: string, value: string]
 }
 
 export const listColumns: readonly Column<DeviceItem>[] = [
-  shortened('DEVICE', ({ id }) => id),
+  identifiers('DEVICE', ({ id }) => id),
   'state',
   { head: 'CONNECTED', plain: ({ connected }) => (connected ? 'yes' : 'no') },
   {
