@@ -8,24 +8,33 @@ export function commandAlarms(stopped: readonly Command[]): AlarmCause[] {
     alarm: 'command-stopped',
     names: { command: command.id },
     text:
-      `a command for ${counted(command.size, 'device')} has stopped after ${counted(failureLimitOf(command)!, 'failure')}: ` +
+      `a command for ${counted(command.size, 'device')} has stopped after ${counted(failureLimitOf(command)!, command.control?.failed ? 'further failure' : 'failure')}: ` +
       `see godwit commands show ${command.id} --status failed`,
-    remedy:
-      'correct the cause, and continue with godwit commands send --remaining-in ID; godwit commands cancel ID only ends the alarm',
+    remedy: command.control?.isRevocable
+      ? `correct the cause and run godwit commands resume ${command.id}, or end the rollout with godwit commands cancel ${command.id}`
+      : `correct the cause, and continue with godwit commands send --remaining-in ${command.id}; godwit commands cancel ${command.id} only ends the alarm`,
   }))
 }
 
+const stallTexts: Record<Stall['cause'], (id: string) => [why: string, remedy: string]> = {
+  majority: () => [
+    'this node does not reach a majority of the cluster',
+    'it continues when the other nodes are reachable again, or are evicted',
+  ],
+  unknown: (id) => [
+    `failures and devices with an unknown outcome have reached its failure limit: see godwit commands show ${id}`,
+    `it continues when those devices succeed; to continue without them, run godwit commands resume ${id}`,
+  ],
+  stage: (id) => [
+    `devices of its current stage have not answered: see godwit commands show ${id}`,
+    'it continues when they answer or run out of time, which takes 10 minutes without --answer-within',
+  ],
+}
+
 export function stallAlarms(stalls: readonly Stall[]): AlarmCause[] {
-  return stalls.slice(0, maxPerKind + 2).map(({ command, lacksMajority }) => ({
-    alarm: 'command-stalled',
-    names: { command: command.id },
-    text:
-      `a command for ${counted(command.size, 'device')} stands still, because ` +
-      (lacksMajority
-        ? 'this node does not reach a majority of the cluster'
-        : `too many of the devices that have it have not succeeded: see godwit commands show ${command.id}`),
-    remedy: lacksMajority
-      ? 'it continues when the other nodes are reachable again, or are evicted'
-      : 'it continues when they succeed; to continue without them, run godwit commands cancel ID, and then godwit commands send --remaining-in ID',
-  }))
+  return stalls.slice(0, maxPerKind + 2).map(({ command, cause }) => {
+    const [why, remedy] = stallTexts[cause](command.id)
+    const text = `a command for ${counted(command.size, 'device')} stands still, because ${why}`
+    return { alarm: 'command-stalled', names: { command: command.id }, text, remedy }
+  })
 }

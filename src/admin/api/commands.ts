@@ -99,8 +99,11 @@ const request = z.strictObject({
   stopAfterFailures: failures
     .optional()
     .describe(
-      'Stop at this number of failed recipients, or at a part of all, such as `5%`. If an answer is expected, the devices that have the command and have not succeeded are at most this number plus those that have succeeded.',
+      'Stop at this number of failed recipients, or at a part of all, such as `5%`. If an answer is expected, the command runs in stages: the first has this many devices, and each next one twice as many.',
     ),
+  maxInProgress: wholeNumber(1, 10_000_000)
+    .optional()
+    .describe('The most devices in one stage. Needs an expected answer.'),
   devicesPerMinute: wholeNumber(1, 10_000_000).optional(),
   idempotencyKey: z.string().min(1).max(200).optional().describe('A repeated request returns the first command.'),
   wait: duration(0, commandLimits.waitSeconds).optional().describe('Answer when it has finished, or after this time.'),
@@ -154,6 +157,17 @@ const command = z.object({
   devicesPerMinute: int.optional(),
   stopAfterFailures: z.union([int, z.string()]).optional(),
   stopped: z.boolean().optional().describe('With `stopAfterFailures`: the failures have cancelled the command.'),
+  maxInProgress: int.optional(),
+  paused: z.boolean(),
+  resumable: z
+    .boolean()
+    .describe('It is paused, has stopped itself, or is held back by unknown outcomes, and a resume continues it.'),
+  stages: z
+    .array(z.object({ size: counted, statuses: z.record(status, counted) }))
+    .optional()
+    .describe(
+      'The past, current and planned stages of a rollout. Of more than 50, the first and the last entry combine several. Not in lists.',
+    ),
   created: z.iso.datetime(),
   expires: z.iso.datetime(),
   cancelled: z.iso.datetime().nullable(),
@@ -244,7 +258,20 @@ export const commandContract = contractOf(paths.commands, () => ({
     answer: pageSchema(deviceCommand),
   },
   cancel: {
-    summary: 'Stops sending a command, or ends the alarm of one that has stopped itself',
+    summary: 'Stops sending a command for good. For one that has stopped itself, it also ends the alarm',
+    scope: 'command',
+    parameters,
+    answer: command,
+  },
+  pause: {
+    summary: 'Sends a command to no further device until it is resumed',
+    scope: 'command',
+    slow: true,
+    parameters,
+    answer: command,
+  },
+  resume: {
+    summary: 'Continues a command that is paused or has stopped itself',
     scope: 'command',
     parameters,
     answer: command,

@@ -69,6 +69,8 @@ export const paths = {
     devices: get('/v1/commands/:id/devices'),
     ofDevice: get('/v1/devices/:id/commands'),
     cancel: post('/v1/commands/:id/cancel'),
+    pause: post('/v1/commands/:id/pause'),
+    resume: post('/v1/commands/:id/resume'),
   },
   config: {
     show: get('/v1/config'),

@@ -9,7 +9,7 @@ import { deviceKey } from '../../fleet/devices/keys.ts'
 import { inSlices, serial, type Steps } from '../../base/util/steps.ts'
 import type { DeviceScans } from '../devices/scans.ts'
 import { refuseStalled, untilStored } from '../full-disk.ts'
-import { missing } from '../http/problem.ts'
+import { AdminProblem, missing } from '../http/problem.ts'
 import { PageSelection } from '../page-selection.ts'
 import { mergePages, pageSteps, shortKey, showPage } from '../pages.ts'
 import type { AdminServices } from '../services.ts'
@@ -31,7 +31,7 @@ interface ListedRecipient {
 /** The search for a device with other ids. It is among the last recipients, because the connected ones come first. */
 const otherIdsSearch = { recipients: 1000, offline: 20 } as const
 
-/** Shows and cancels commands. Each node has all of them, so it asks no other node. */
+/** Shows, pauses and cancels commands. Each node has all of them, so it asks no other node. */
 export class CommandAdmin {
   readonly #services: CommandServices
   readonly #scans: DeviceScans
@@ -51,7 +51,7 @@ export class CommandAdmin {
     const total = found?.length ?? commands.size
     const latest = found ?? commands.latest(request.limit, request.cursor?.[0].toString())
     const page = await this.#read(() => pageSteps(latest, request, order, (command) => command))
-    const shown = showPage(page, (command) => commandItem(command, commands.countsOf(command)))
+    const shown = showPage(page, (command) => commandItem(command, commands))
     return mergePages([{ ...shown, total }], request.limit) as ListPage<CommandItem>
   }
 
@@ -63,13 +63,14 @@ export class CommandAdmin {
   }
 
   show(command: Command): CommandItem {
-    return { ...commandItem(command, this.#services.commands.countsOf(command)), ...payloadFields(command.payload) }
+    return { ...commandItem(command, this.#services.commands), ...payloadFields(command.payload) }
   }
 
-  /** `show`, which also says if the user of an offline recipient has connected with other ids since the command was sent. */
+  /** `show` with the stages. It also says if the user of an offline recipient has connected with other ids since the command was sent. */
   async showWithOtherIds(command: Command): Promise<CommandItem> {
     const { commands, clock } = this.#services
-    const shown = this.show(command)
+    const stages = await inSlices(commands.stagesOf(command), clock)
+    const shown = { ...this.show(command), ...(stages && { stages }) }
     if (shown.reasons.offline === undefined) return shown
     const offline = new Map<string, string>()
     const note = (name: DeviceName, { reason }: Progress): void => {
@@ -107,6 +108,33 @@ export class CommandAdmin {
     return this.show(this.find(command.id))
   }
 
+  /** @throws AdminProblem; with the code `not-confirmed`, the pause is stored and spreads when the nodes are reachable */
+  async pause(id: string): Promise<CommandItem> {
+    const command = await this.#control(id, 'pause')
+    const nodes = await new Promise<string[]>((resolve) =>
+      this.#services.commands.admissions.confirmPause(command, resolve),
+    )
+    if (nodes.length === 0) return this.show(command)
+    const detail = `command ${command.id} is paused on this node, but ${nodes.join(', ')} did not confirm the pause and may still send it; the pause applies there as soon as the nodes reconnect`
+    throw new AdminProblem(503, 'not-confirmed', detail)
+  }
+
+  /** @throws AdminProblem */
+  async resume(id: string): Promise<CommandItem> {
+    return this.show(await this.#control(id, 'resume'))
+  }
+
+  async #control(id: string, action: 'pause' | 'resume'): Promise<Command> {
+    const { commands, store } = this.#services
+    const command = this.find(id)
+    refuseStalled(store)
+    const refusal = commands[action](command.id)
+    if (refusal !== undefined)
+      throw new AdminProblem(409, `cannot-${action}`, `cannot ${action} command ${command.id}: ${refusal}`)
+    await untilStored(this.#services, (done) => commands.whenConfirmed(done))
+    return command
+  }
+
   #read<T>(steps: () => Steps<T>): Promise<T> {
     return this.#inTurn(() => inSlices(steps(), this.#services.clock))
   }
@@ -128,7 +156,7 @@ export class CommandAdmin {
     }
     const page = showPage(yield* selection.page(), ({ name, progress, command, index }) => ({
       ...recipientItem(name, progress, commands.answerOf({ command, index }), this.#services.devices),
-      command: commandItem(command, commands.countsOf(command)),
+      command: commandItem(command, commands),
     }))
     return mergePages([page], request.limit) as ListPage<DeviceCommand>
   }

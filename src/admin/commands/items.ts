@@ -1,6 +1,7 @@
 import { isUtf8 } from 'node:buffer'
 import type { CommandItem, RecipientItem } from '../api/commands.ts'
-import type { Command, CommandAnswer, CommandCounts, Progress } from '../../fleet/commands/command.ts'
+import type { Command, CommandAnswer, Progress } from '../../fleet/commands/command.ts'
+import type { Commands } from '../../fleet/commands/commands.ts'
 import { statusOf } from '../../fleet/commands/outcomes.ts'
 import { recipientReasons } from '../../fleet/commands/states.ts'
 import type { DeviceName } from '../../fleet/devices/device.ts'
@@ -15,7 +16,8 @@ export function payloadFields(bytes: Uint8Array): { payload: string; encoding: '
 }
 
 /** Without the payload. */
-export function commandItem(command: Command, counts: CommandCounts): CommandItem {
+export function commandItem(command: Command, commands: Pick<Commands, 'countsOf' | 'pauseStateOf'>): CommandItem {
+  const counts = commands.countsOf(command)
   const { id, selection, topic, answerTopic, answerIf, succeedsIf, stopAfter, devicesPerMinute, cancelledMs } = command
   return {
     id,
@@ -36,6 +38,8 @@ export function commandItem(command: Command, counts: CommandCounts): CommandIte
       stopAfterFailures: stopAfter.isPercent ? `${stopAfter.amount}%` : stopAfter.amount,
       stopped: command.stop !== undefined,
     }),
+    ...(command.maxInProgress !== undefined && { maxInProgress: command.maxInProgress }),
+    ...commands.pauseStateOf(command),
     created: timeText(command.createdMs),
     expires: timeText(command.expiresMs),
     cancelled: cancelledMs === undefined ? null : timeText(cancelledMs),

@@ -22,6 +22,10 @@ export interface CommandMethods {
   ): Promise<ListPage<RecipientItem>>
   /** Sends the command to no further device. */
   cancel(id: string): Promise<CommandItem>
+  /** Sends the command to no further device until `resume`. Rejects if a node may still send it. */
+  pause(id: string): Promise<CommandItem>
+  /** Continues a command that is paused or has stopped itself. */
+  resume(id: string): Promise<CommandItem>
 }
 
 export function commandMethods(call: ApiCall): CommandMethods {
@@ -37,5 +41,7 @@ export function commandMethods(call: ApiCall): CommandMethods {
     show: (id) => unlessMissing(call(api.commands.show, { id })),
     devices: (id, options) => call(api.commands.devices, { ...options, id }),
     cancel: (id) => call(api.commands.cancel, { id }),
+    pause: (id) => call(api.commands.pause, { id }),
+    resume: (id) => call(api.commands.resume, { id }),
   }
 }

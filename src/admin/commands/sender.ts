@@ -205,6 +205,7 @@ function draftOf(request: CommandRequest): CommandDraft {
     failsIf: request.failsIf,
     stopAfter,
     answerWithinSeconds: request.answerWithin,
+    maxInProgress: request.maxInProgress,
   }
   // The schema has put the fields of `to` into a fixed order. A repeat may have another `wait` or encoding.
   const idempotency =

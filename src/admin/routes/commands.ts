@@ -41,6 +41,8 @@ export function commandRoutes(
       })),
     },
     cancel: { handle: ({ path }) => admin.cancel(path.id), audited },
+    pause: { handle: ({ path }) => admin.pause(path.id), audited },
+    resume: { handle: ({ path }) => admin.resume(path.id), audited },
   })
 }
 

@@ -1,3 +1,4 @@
+import { hashOf } from '../../base/util/hash.ts'
 import { ChannelKind } from '../../coordination/port/channel.ts'
 import { NodeCalls, readingJson } from '../../coordination/port/node-calls.ts'
 import { f64, list, row, struct, text, variants, varint, writing } from '../../coordination/port/wire/fields.ts'
@@ -5,10 +6,11 @@ import { array, number, tuple } from '../../coordination/port/wire/shapes.ts'
 import { leaderOf } from '../../coordination/quorum/leader.ts'
 import type { BrokerServices } from '../../peers/broker-services.ts'
 import type { CommandCatalog } from './catalog.ts'
-import type { Recipient } from './command.ts'
+import type { Command, Recipient } from './command.ts'
 import { isBounded } from './drafts.ts'
 import { type Circumstances, deriveProgress, isReserved, reservation, timeOf } from './outcomes.ts'
 import { RateBudget } from './rate-budget.ts'
+import { roomOf } from './stages.ts'
 import type { StoredCommand } from './stored-command.ts'
 
 /** A recipient may get its first copy. The time names its reservation; 0: there is none that could be returned. */
@@ -25,9 +27,13 @@ interface TurnRequest {
 export const admissionCall = variants({
   ask: [0, struct({ id: text, wanted: list(varint), returned: list<Turn>(row(varint, f64)) })],
   confirm: [1, struct({ id: text, digest: f64 })],
+  confirmPause: [2, struct({ id: text })],
 })
 const turnsShape = array(tuple<[number, number]>(number, number))
 const timeoutMs = { confirm: 2000, ask: 5000 } as const
+/** A turn that is not used in this time, as on a busy connection, goes to another device. */
+export const turnMs = 1000
+const stagesKey = 'stages'
 
 interface AdmissionParts extends Pick<BrokerServices, 'clock' | 'wheel' | 'cluster' | 'store' | 'voters'> {
   readonly catalog: CommandCatalog
@@ -40,18 +46,20 @@ interface AdmissionParts extends Pick<BrokerServices, 'clock' | 'wheel' | 'clust
 }
 
 /**
- * Decides which recipients of a command with a rate or a bound get it next. The leader does this for the whole cluster.
+ * Decides which recipients of a command with a rate or stages get it next. The leader does this for the whole cluster.
  *
- *   Turns ─ ask ─▶ leader: has the rate room? has the bound? ─▶ reserves in the outcomes ─ confirm ─▶ majority ─▶ turns
+ *   Turns ─ ask ─▶ leader: has the rate room? has the stage? ─▶ reserves in the outcomes ─ confirm ─▶ majority ─▶ turns
  *
  * A node confirms when it has stored exactly the reached recipients that the leader has counted. Two majorities share a node, so a
- * leader has counted all turns that were granted before, also after a crash or beside another leader.
+ * leader has counted all turns that were granted before, also after a crash or beside another leader. It has also seen
+ * each pause that a majority has stored.
  */
 export class Admissions {
   readonly #parts: AdmissionParts
   readonly #calls: NodeCalls
   /** The requests for each command. Only the first is being decided. */
   readonly #requests = new WeakMap<StoredCommand, (() => void)[]>()
+  readonly #nodesWithStages = new Set<string>()
   #budgets = new WeakMap<StoredCommand, RateBudget>()
   /** Monotonic. What an earlier leader has spent is not known, so a budget saves nothing from before this time. */
   #leadsSinceMs: number
@@ -66,10 +74,20 @@ export class Admissions {
         const stored = call && parts.catalog.byId.get(call.id)
         if (call === undefined || !stored?.isInUse) answer(0, '[]')
         else if (call.type === 'ask') this.#enqueue(stored, call, (turns) => answer(0, JSON.stringify(turns)))
-        else if (stored.reachedDigest !== call.digest || parts.store.full) answer(0)
+        else if (parts.store.full || !(call.type === 'confirm' ? digestOf(stored) === call.digest : isHeld(stored)))
+          answer(0)
         else parts.store.whenDurable(parts.catalog.rows.lsn, () => answer(1))
       },
+      announced: (node, key, value) => {
+        if (key === stagesKey) this.#nodesWithStages[value === 0 ? 'delete' : 'add'](node)
+      },
     })
+    this.#calls.channel.announce(stagesKey, 1)
+  }
+
+  /** The nodes, reachable or not, that are not known to be later than 0.8.0. They know no stages and no pause. */
+  get nodesWithoutStages(): string[] {
+    return this.#calls.channel.members().flatMap(({ node }) => (this.#nodesWithStages.has(node) ? [] : [node]))
   }
 
   /** The reachable nodes of 0.7.0, which send without asking. */
@@ -85,6 +103,25 @@ export class Admissions {
   ask(request: TurnRequest, then: (turns: readonly Turn[] | undefined) => void): void {
     const write = writing(admissionCall, { type: 'ask', ...request })
     this.#calls.call(this.#leader(), timeoutMs.ask, write, readingJson(turnsShape, then))
+  }
+
+  /** @param then gets the nodes that may still send a paused command to further devices */
+  confirmPause(command: Command, then: (nodes: string[]) => void): void {
+    const { channel } = this.#calls
+    const { clock, wheel } = this.#parts
+    const nodes = [channel.self, ...channel.members().map(({ node }) => node)]
+    this.#calls.callAll(
+      nodes,
+      timeoutMs.confirm,
+      writing(admissionCall, { type: 'confirmPause', id: command.id }),
+      (codes) => {
+        const missing = nodes.filter((_, at) => codes[at] !== 1)
+        const isMajority = this.#isMajority(nodes.filter((_, at) => codes[at] === 1))
+        // A rollout gets no turn without a majority, so the other nodes can only use up the turns that they have.
+        if (missing.length > 0 && isBounded(command) && isMajority) wheel.at(clock.now() + turnMs, () => then([]))
+        else then(this.#parts.cluster.isIsolated === true ? ['the other nodes'] : missing)
+      },
+    )
   }
 
   isReserved({ command, index }: Recipient): boolean {
@@ -113,7 +150,7 @@ export class Admissions {
     const { clock, circumstances, store } = this.#parts
     const command = stored.header!
     this.#giveBack(stored, returned)
-    if (!this.#leads()) return then([])
+    if (!this.#leads() || isHeld(stored)) return then([])
     const ageMs = Math.max(0, clock.wall() - command.createdMs)
     const budget = this.#budgets.get(stored) ?? new RateBudget(Math.max(this.#leadsSinceMs, clock.now() - ageMs))
     this.#budgets.set(stored, budget)
@@ -129,17 +166,24 @@ export class Admissions {
     // A leader that has missed a reservation would replace it, and then return a turn that may have been used.
     if (store.full || !this.hasMajority || !this.#parts.isCurrent()) return then([])
     const turns: Turn[] = []
-    let room = stored.room(circumstances)
+    let standing = stored.standing(circumstances)
     for (const index of wanted) {
       const before = stored.outcomeOf(index)
       if (turns.length >= rateRoom || before === undefined) break
-      // An earlier turn may have been used, so its reservation is counted already, and is never returned.
-      const needed = isReserved(before) ? 0 : 1
-      if (room < needed || deriveProgress(before, command, circumstances).state !== 'waiting') continue
-      room -= needed
+      // An earlier turn may have been used, so its reservation is never returned. It may also have had no majority, so it needs room.
+      const [own, overdue] = [Number(isReserved(before)), Number(stored.overdue?.has(index) === true)]
+      const { reached, inProgress, unknown } = standing
+      const others = {
+        ...standing,
+        reached: reached - own,
+        inProgress: inProgress - own + overdue,
+        unknown: unknown - overdue,
+      }
+      if (roomOf(command, others) <= 0 || deriveProgress(before, command, circumstances).state !== 'waiting') continue
+      standing = { ...others, reached: others.reached + 1, inProgress: others.inProgress + 1 }
       const atMs = Math.max(Math.floor(clock.wall()), timeOf(before) + 1)
       this.#parts.record({ command, index }, reservation('reserved', atMs))
-      turns.push([index, needed === 0 ? 0 : atMs])
+      turns.push([index, own === 1 ? 0 : atMs])
     }
     if (turns.length === 0) return then([])
     this.#confirm(stored, (isConfirmed) => {
@@ -154,7 +198,8 @@ export class Admissions {
         this.#parts.record({ command: stored.header!, index }, reservation('returned', atMs))
   }
 
-  #confirm({ id, reachedDigest: digest }: StoredCommand, then: (isConfirmed: boolean) => void): void {
+  #confirm(stored: StoredCommand, then: (isConfirmed: boolean) => void): void {
+    const [id, digest] = [stored.id, digestOf(stored)]
     this.#parts.whenPushed(() => {
       const asked = this.#reachable().filter((node) => !this.olderNodes.includes(node))
       // They cannot confirm, and a roll-out must continue during a rolling upgrade.
@@ -188,4 +233,13 @@ export class Admissions {
   #leads(): boolean {
     return this.#leader() === this.#calls.channel.self
   }
+}
+
+function isHeld({ header }: StoredCommand): boolean {
+  return header!.control?.isPaused === true || header!.cancelledMs !== undefined
+}
+
+/** Until a command is paused or resumed, it is the digest of 0.8.0. */
+function digestOf({ reachedDigest, header }: StoredCommand): number {
+  return header!.control?.revision ? reachedDigest ^ hashOf(String(header!.control.revision)) : reachedDigest
 }

@@ -6,22 +6,22 @@ import { Heap } from '../../base/util/heap.ts'
 import { itemsPerStep, type Steps } from '../../base/util/steps.ts'
 import { MiB } from '../../base/util/units.ts'
 import { textBytes } from '../devices/table.ts'
-import type { Command } from './command.ts'
 import { failureLimitOf } from './drafts.ts'
 import { IdOrder } from './id-order.ts'
 import { OpenIndex } from './open-index.ts'
 import { chunkSize, type Circumstances, lastAnswerMs, outcomeChars } from './outcomes.ts'
 import { NameLookup } from './recipient-names.ts'
 import {
-  cancelledHeader,
-  cancelledMsOf,
+  changedHeader,
   decodeHeader,
+  type HeaderState,
   isValidRow,
   mergeRows,
+  noControl,
   partsOfKey,
   rowKey,
   rowKinds,
-  stopOf,
+  stateOfHeader,
   timeOfId,
   tombstone,
 } from './rows.ts'
@@ -45,6 +45,8 @@ export interface CatalogContext extends Circumstances {
   hasAllRows(): boolean
   /** Whether rows of earlier commands may still be on their way. */
   isCatchingUp(): boolean
+  /** Whether all nodes understand `Control`. */
+  canResume(): boolean
   /** The chunk has a new row, or was loaded. */
   chunkChanged(chunk: Chunk): void
   opened(stored: StoredCommand): void
@@ -144,10 +146,19 @@ export class CommandCatalog {
     return this.rows.get(rowKey(id, rowKinds.header)) !== tombstone
   }
 
-  cancel({ id, header }: StoredCommand, stop?: Command['stop']): void {
+  /** Ends a command for good, also one that has stopped itself. */
+  cancel(stored: StoredCommand): void {
+    const { cancelledMs = this.#context.wall(), stop, control } = stored.header!
+    this.change(stored, {
+      cancelledMs,
+      stop: stop && 'handled',
+      control: control && { ...control, isRevocable: false },
+    })
+  }
+
+  change({ id, header }: StoredCommand, changes: Partial<HeaderState>): void {
     const key = rowKey(id, rowKinds.header)
-    if (header?.cancelledMs === undefined || stop === 'handled')
-      this.rows.merge(key, cancelledHeader(this.rows.get(key)!, header?.cancelledMs ?? this.#context.wall(), stop))
+    this.rows.merge(key, changedHeader(this.rows.get(key)!, { ...header!, ...changes }))
   }
 
   /** Removes a command from all nodes. */
@@ -207,14 +218,18 @@ export class CommandCatalog {
     if (phase !== stored.phase) this.#setPhase(stored, phase)
     this.#charge(stored)
     if (phase !== 'open') release(stored)
-    else if (this.#hasTooManyFailures(stored)) this.cancel(stored, 'new')
+    else this.#stopAtLimit(stored)
   }
 
   /** Each node decides this for itself, so a command also stops in a part of the cluster that has no leader. */
-  #hasTooManyFailures(stored: StoredCommand): boolean {
-    const limit = stored.header!.cancelledMs === undefined ? failureLimitOf(stored.header!) : undefined
+  #stopAtLimit(stored: StoredCommand): void {
+    const context = this.#context
+    const { cancelledMs, control = noControl } = stored.header!
+    const limit = cancelledMs === undefined ? failureLimitOf(stored.header!) : undefined
     // The recipients that were not sent the command say nothing about it, and do not count.
-    return limit !== undefined && stored.counts(this.#context).statuses.failed >= limit
+    if (limit === undefined || stored.counts(context).statuses.failed < control.failed + limit) return
+    const revocable = context.canResume() && { control: { ...control, isRevocable: true } }
+    this.change(stored, { cancelledMs: context.wall(), stop: 'new', ...revocable })
   }
 
   #setPhase(stored: StoredCommand, phase: StoredCommand['phase']): void {
@@ -229,7 +244,7 @@ export class CommandCatalog {
     if (wasInUse && !stored.isInUse) this.order.removed()
     if (stored.settledAt >= 0) this.#settled.take(stored.settledAt).settledAt = -1
     if (phase === 'settled') this.#settled.add(stored.changedMs, stored)
-    if (phase === 'open') this.#schedule(stored, stored.header!.expiresMs)
+    if (phase === 'open' || phase === 'finished') this.#schedule(stored, stored.header!.expiresMs)
     else this.#schedule(stored, phase === 'settled' ? nextStepMs(stored) : Infinity)
   }
 
@@ -247,7 +262,8 @@ export class CommandCatalog {
 
   #timeReached(stored: StoredCommand): void {
     const context = this.#context
-    if (stored.phase === 'open') this.review(stored)
+    if (stored.phase === 'finished') this.#schedule(stored, Infinity)
+    if (stored.phase === 'open' || stored.phase === 'finished') this.review(stored)
     else if (stored.phase === 'settled' && (stored.indexed > 0 || context.wall() < nextStepMs(stored))) {
       if (context.wall() >= nextStepMs(stored)) stored.chunks.find((chunk) => chunk.indexesUnanswered)!.unload()
       this.#schedule(stored, nextStepMs(stored))
@@ -270,13 +286,18 @@ export class CommandCatalog {
     // After a crash during a removal, other rows can come before the tombstone.
     if (this.rows.get(rowKey(id, rowKinds.header)) === tombstone) return this.#beginRemoval(stored)
     const chunk = kind === rowKinds.outcomes ? stored.chunks[number] : undefined
+    const wasCancelled = stored.header?.cancelledMs !== undefined
     if (isHeader) this.#headerChanged(stored, row)
     else if (kind !== rowKinds.answer && before === undefined) stored.chunkRows++
     if (chunk) {
       chunk.rowChanged(row)
       this.#context.chunkChanged(chunk)
     }
-    if (stored.phase !== 'partial') return this.review(stored)
+    if (stored.phase !== 'partial') {
+      this.review(stored)
+      if (wasCancelled && stored.header!.cancelledMs === undefined) this.#context.opened(stored)
+      return
+    }
     if (stored.header === undefined || stored.chunkRows < 2 * Math.ceil(stored.header.size / chunkSize)) return
     this.#loading.add(stored)
     this.#loadOrder.add(0, stored)
@@ -299,10 +320,10 @@ export class CommandCatalog {
   }
 
   #headerChanged(stored: StoredCommand, row: string): void {
-    const stop = stopOf(row)
-    if (stop === 'new') this.stopped.add(stored)
+    const state = stateOfHeader(row)
+    if (state.stop === 'new') this.stopped.add(stored)
     else this.stopped.delete(stored)
-    if (stored.header) return void Object.assign(stored.header, { cancelledMs: cancelledMsOf(row), stop })
+    if (stored.header) return void Object.assign(stored.header, state)
     const header = (stored.header = decodeHeader(stored.id, row))
     if (header) this.#schedule(stored, Math.max(header.expiresMs + keptMs, this.#context.wall() + orphanMs))
     if (header?.idempotency === undefined) return
@@ -311,7 +332,7 @@ export class CommandCatalog {
     // A key can be used again when its command is forgotten, which a returning node may learn later.
     const isRepeat = later !== undefined && later.header!.createdMs < earlier.header!.expiresMs
     this.byKey.set(header.idempotency.key, isRepeat ? earlier : (later ?? earlier))
-    if (isRepeat) this.cancel(later)
+    if (isRepeat && later.header!.cancelledMs === undefined) this.cancel(later)
   }
 
   #beginRemoval(stored: StoredCommand): void {

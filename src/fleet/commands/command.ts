@@ -42,6 +42,20 @@ export interface CommandDraft {
   readonly idempotency: { readonly key: string; readonly fingerprint: string } | undefined
 }
 
+/** What pausing, resuming and stopping have changed. Nodes of 0.8.0 ignore it, so it is written only when there are none. */
+export interface Control {
+  /** Each pause and resume raises it, to at least the Unix time. */
+  readonly revision: number
+  readonly isPaused: boolean
+  /** The cancellation is a stop that a resume can undo, so its endings are not stored before the expiry. */
+  readonly isRevocable: boolean
+  /** How many devices had the command each time its stages restarted, the latest last. */
+  readonly restarts: readonly number[]
+  /** The failures and unknown outcomes at the latest restart, which no longer count against the limit. */
+  readonly failed: number
+  readonly unknown: number
+}
+
 /** Times are Unix times in milliseconds. */
 export interface Command extends CommandDraft {
   /** Unique in the cluster and safe in a URL. A later command has a greater id. */
@@ -51,6 +65,7 @@ export interface Command extends CommandDraft {
   readonly cancelledMs: number | undefined
   /** `stopAfter` has caused the cancellation. `handled`: somebody has reacted to that, which ends the alarm. */
   readonly stop?: 'new' | 'handled' | undefined
+  readonly control?: Control | undefined
   /** A recipient `isByTopic`. */
   readonly usesGateways?: boolean | undefined
   /** The number of its recipients. */
@@ -108,6 +123,11 @@ export interface CommandCounts {
   readonly states: Record<RecipientState, number>
   readonly results: Record<RecipientResult, number>
   readonly reasons: Partial<Record<RecipientReason, number>>
+}
+
+export interface Stage {
+  readonly size: number
+  readonly statuses: Record<RecipientStatus, number>
 }
 
 export interface CommandRefusal {

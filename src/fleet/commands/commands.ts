@@ -20,8 +20,10 @@ import type {
   Progress,
   Recipient,
   RecipientName,
+  Stage,
 } from './command.ts'
-import { type ChunkRows, chunkRowsOf, faultOfDraft, faultOfReservedTopics } from './drafts.ts'
+import { Controls } from './controls.ts'
+import { type ChunkRows, chunkRowsOf, faultOfDraft, faultOfReservedTopics, isBounded, isRevocable } from './drafts.ts'
 import { type CommandEvent, OutcomeWriter } from './outcome-writer.ts'
 import {
   chunkSize,
@@ -41,6 +43,7 @@ import {
 import { NewRecipients, type StoredName } from './recipient-names.ts'
 import { commandId, decodeAnswer, encodeAnswer, encodeHeader, rowKey, rowKinds } from './rows.ts'
 import { Silences, type Stall } from './silences.ts'
+import { stagesOf } from './stages.ts'
 import { commandLimits, type RecipientReason, type RecipientState, recipientStates } from './states.ts'
 import { type Chunk, emptyCounts } from './stored-command.ts'
 
@@ -74,6 +77,7 @@ export class Commands {
   readonly #catalog: CommandCatalog
   readonly #writer: OutcomeWriter
   readonly #silences: Silences
+  readonly #controls: Controls
   readonly #work: BackgroundWork
   readonly #listeners: ((command: Command) => void)[] = []
   readonly #startedMs: number
@@ -101,6 +105,7 @@ export class Commands {
       isAlone: cluster.alone && cluster.isIsolated !== true,
       hasAllRows: () => this.#isCurrent() && this.#sync?.channel.reachesAll() !== false,
       isCatchingUp: () => this.#sync?.isCatchingUp === true,
+      canResume: () => this.admissions.nodesWithoutStages.length === 0,
       chunkChanged: (chunk) => this.#dropOldReasons(chunk),
       opened: (stored) => {
         this.#silences.opened(stored)
@@ -127,6 +132,7 @@ export class Commands {
         this.#work.wake()
       },
     })
+    this.#controls = new Controls(this.#catalog, this.admissions, this.#circumstances)
     this.#silences = new Silences({
       ...this.#circumstances,
       startedMs: this.#startedMs,
@@ -195,7 +201,12 @@ export class Commands {
   /** Checks what does not depend on the recipients. @returns the earlier command if the draft repeats its request */
   check(draft: CommandDraft): Command | CommandRefusal | undefined {
     const earlier = draft.idempotency && this.#catalog.byKey.get(draft.idempotency.key)?.header
-    if (earlier === undefined) return faultOfDraft(draft) ?? faultOfReservedTopics(draft, this.#parts.isOrdinaryTopic)
+    if (earlier === undefined)
+      return (
+        faultOfDraft(draft) ??
+        faultOfReservedTopics(draft, this.#parts.isOrdinaryTopic) ??
+        this.#controls.faultOfOptions(draft)
+      )
     if (earlier.idempotency?.fingerprint === draft.idempotency?.fingerprint) return earlier
     return { kind: 'key-reused', text: `idempotencyKey: another request has used this key for command ${earlier.id}` }
   }
@@ -278,14 +289,33 @@ export class Commands {
   /** Nothing more is sent. A recipient that already has the command can still acknowledge and answer it. A `stop` becomes `handled`. */
   cancel(id: string): void {
     const stored = this.#catalog.byId.get(id)
-    if (stored?.isInUse && stored.header!.stop === 'new') this.#catalog.cancel(stored, 'handled')
-    else if (stored?.phase === 'open') this.#catalog.cancel(stored)
+    if (stored?.isInUse && (stored.header!.stop === 'new' || stored.phase === 'open')) this.#catalog.cancel(stored)
   }
 
   /** Also cancels the commands whose recipients are still on their way from other nodes. */
   cancelAll(): void {
     for (const stored of this.#catalog.byId.values())
-      if (stored.header && (stored.phase === 'open' || stored.phase === 'partial')) this.#catalog.cancel(stored)
+      if (stored.header && stored.phase !== 'settled' && stored.phase !== 'removed') this.#catalog.cancel(stored)
+  }
+
+  /** No further device gets the command. Await `whenConfirmed` and `admissions.confirmPause`. @returns why it cannot be paused */
+  pause(id: string): string | undefined {
+    return this.#controls.pause(id)
+  }
+
+  /** Continues a command that is paused, has stopped itself, or is held back by unknown outcomes. @returns why it cannot */
+  resume(id: string): string | undefined {
+    return this.#controls.resume(id)
+  }
+
+  pauseStateOf({ id }: Command): { paused: boolean; resumable: boolean } {
+    return this.#controls.stateOf(id)
+  }
+
+  /** The past, current and planned stages. Undefined: the command has none. */
+  *stagesOf(command: Command): Steps<Stage[] | undefined> {
+    const stored = this.#catalog.byId.get(command.id)
+    return stored?.isInUse && isBounded(command) ? yield* stagesOf(stored, this.#circumstances) : undefined
   }
 
   /** Calls `then` when all changes so far are durable here, and the reachable nodes have applied them or had some time for it. */
@@ -384,6 +414,17 @@ export class Commands {
     if (waiters) waiters.add(waiter)
     else then()
     return () => void waiters?.delete(waiter)
+  }
+
+  /** `whenFinished`, but it waits on while a resume can open the command again. */
+  whenOver(command: Command, then: () => void): void {
+    const stored = this.#catalog.byId.get(command.id)
+    const waiter = (): void => {
+      if (stored?.phase === 'finished' && isRevocable(command, this.#parts.clock.wall()))
+        (stored.waiters ??= new Set()).add(waiter)
+      else then()
+    }
+    this.whenFinished(command, waiter)
   }
 
   // ── delivery ───────────────────────────────────────────────────────────────────────────────────────────────────

@@ -32,6 +32,8 @@ export function faultOfDraft(draft: CommandDraft): CommandRefusal | undefined {
     return invalid(`expires: a command can wait from 1 to ${commandLimits.expiresSeconds} seconds`)
   if (draft.answerWithinSeconds !== undefined && !draft.expectsAnswer)
     return invalid('answerWithin: the command expects no answer; give an answer topic')
+  if (draft.maxInProgress !== undefined && !(draft.expectsAnswer && draft.maxInProgress >= 1))
+    return invalid('maxInProgress: it must be at least 1, and the command must expect an answer; give an answer topic')
   for (const field of conditionFields) {
     if (draft[field] === undefined) continue
     const fault = draft.expectsAnswer
@@ -65,9 +67,19 @@ export function failureLimitOf({ stopAfter, size }: Command): number | undefined
   return stopAfter?.isPercent ? Math.ceil((size * Math.round(stopAfter.amount * 1000)) / 100_000) : stopAfter?.amount
 }
 
-/** Whether the devices that have the command and have not succeeded are limited. See `StoredCommand.room`. */
-export function isBounded({ stopAfter, expectsAnswer }: CommandDraft): boolean {
-  return stopAfter !== undefined && expectsAnswer
+/** Whether a command runs in stages. See `stages.ts`. */
+export function isBounded({ stopAfter, maxInProgress, expectsAnswer }: CommandDraft): boolean {
+  return (stopAfter !== undefined || maxInProgress !== undefined) && expectsAnswer
+}
+
+/** Whether a command has stopped itself, and a resume can still undo that. */
+export function isRevocable({ control, expiresMs }: Command, wallMs: number): boolean {
+  return control?.isRevocable === true && wallMs < expiresMs
+}
+
+/** Changes with each resume, after which a sender that has dropped the command must take it again. */
+export function versionOf({ id, control }: Command): string {
+  return control?.revision ? `${id} ${control.revision}` : id
 }
 
 /** Whether each device needs a turn for its first copy. */

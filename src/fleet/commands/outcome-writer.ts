@@ -142,9 +142,8 @@ export class OutcomeWriter {
     this.#endingsLeft--
     for (let offset = 0; offset < chunk.size; offset++) {
       const outcome = chunk.outcomeAt(offset)
-      if (isEnding(outcome, command)) continue
-      const { state, reason, result, atMs } = deriveProgress(outcome, command, this.#circumstances)
-      if (result === 'open') continue
+      if (stored.prospectOf(outcome, this.#circumstances) !== 'due') continue
+      const { state, reason, atMs } = deriveProgress(outcome, command, this.#circumstances)
       chunk.record(offset, outcomeOf(state, atMs, reason, marksOf(outcome)))
       this.#endingsLeft--
     }

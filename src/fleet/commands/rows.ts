@@ -1,6 +1,6 @@
 import { cutText } from '../../base/message/own-text.ts'
 import { attempt } from '../../base/util/attempt.ts'
-import type { Command, CommandAnswer } from './command.ts'
+import type { Command, CommandAnswer, Control } from './command.ts'
 import { faultOfDraft } from './drafts.ts'
 import { isOutcomes, mergeOutcomes, timeChars, timeText } from './outcomes.ts'
 import { isNames } from './recipient-names.ts'
@@ -15,6 +15,7 @@ import { namesDevice, withPlainDevice } from './topic-template.ts'
 //   ID a INDEX    answer       its time, whether it is cut, and its payload in Base64
 //
 // Outcomes are merged one by one. Of two versions of any other row, the lesser text wins: the tombstone, or the earlier time.
+// Before that, headers are compared by `rankOf`.
 
 export const tombstone = '-'
 const notCancelled = 'z'.repeat(timeChars)
@@ -25,8 +26,19 @@ const answerPattern = /^[0-9a-z]{9}[01][\w+/]*={0,2}$/
 export const rowKinds = { header: 'h', names: 'n', outcomes: 'o', answer: 'a' } as const
 type RowKind = (typeof rowKinds)[keyof typeof rowKinds]
 
-/** The object of a command stays the same when the command is cancelled. */
-export type Header = Omit<Command, 'cancelledMs' | 'stop'> & { cancelledMs: number | undefined; stop: Command['stop'] }
+type ChangingField = 'cancelledMs' | 'stop' | 'control'
+export type HeaderState = Pick<Command, ChangingField>
+/** The object of a command stays the same when the command is paused or cancelled. */
+export type Header = Omit<Command, ChangingField> & { -readonly [Field in ChangingField]: Command[Field] }
+
+export const noControl: Control = {
+  revision: 0,
+  isPaused: false,
+  isRevocable: false,
+  restarts: [],
+  failed: 0,
+  unknown: 0,
+}
 
 type LaterField = 'incomplete' | 'isMissingDevices'
 type HeaderFields = Omit<Command, 'payload' | LaterField> &
@@ -62,7 +74,14 @@ export function partsOfKey(key: string): { id: string; kind: string; number: num
 
 export function mergeRows(known: string, other: string, key: string): string {
   if (key.charAt(idChars) === rowKinds.outcomes) return mergeOutcomes(known, other)
-  return other < known ? other : known
+  const [own, theirs] = key.charAt(idChars) === rowKinds.header ? [rankOf(known), rankOf(other)] : [0, 0]
+  return theirs > own || (theirs === own && other < known) ? other : known
+}
+
+/** A final cancellation wins over each resume, and a resume over the stop before it. Without `control`, the order is that of 0.8.0. */
+function rankOf(header: string): number {
+  const { revision, isPaused, isRevocable } = controlOf(header) ?? noControl
+  return header.startsWith(notCancelled) || isRevocable ? 2 * revision + Number(isPaused) : Infinity
 }
 
 /** Checks the row of another node. */
@@ -99,17 +118,28 @@ export function encodeHeader({
 }
 
 /** Of two rows with the same time, that with `handled` is the lesser text. */
-export function cancelledHeader(row: string, atMs: number, stop?: Command['stop']): string {
-  const json = row.slice(timeChars)
-  return [timeText(atMs), stop ? JSON.stringify({ ...(JSON.parse(json) as object), stop }) : json].join('')
+export function changedHeader(row: string, { cancelledMs, stop, control }: HeaderState): string {
+  const { stop: _, control: __, ...fields } = JSON.parse(row.slice(timeChars)) as HeaderFields
+  const json = JSON.stringify({ ...fields, control, stop })
+  return [cancelledMs === undefined ? notCancelled : timeText(cancelledMs), json].join('')
 }
 
-export function stopOf(row: string): Command['stop'] {
-  return (['new', 'handled'] as const).find((stop) => row.endsWith(`"stop":"${stop}"}`))
+export function stateOfHeader(row: string): Pick<Header, ChangingField> {
+  return {
+    cancelledMs: row.startsWith(notCancelled) ? undefined : parseInt(row.slice(0, timeChars), 36),
+    stop: (['new', 'handled'] as const).find((stop) => row.endsWith(`"stop":"${stop}"}`)),
+    control: controlOf(row),
+  }
 }
 
-export function cancelledMsOf(row: string): number | undefined {
-  return row.startsWith(notCancelled) ? undefined : parseInt(row.slice(0, timeChars), 36)
+/** Spares parsing the payload. No text of a user can match, because JSON escapes its quotes. */
+function controlOf(row: string): Control | undefined {
+  return attempt(() => {
+    const json = /"control":(\{[^}]*\})/.exec(row)?.[1]
+    const control = json === undefined ? undefined : (JSON.parse(json) as Control)
+    const numbers = control && [control.revision, control.failed, control.unknown, ...control.restarts]
+    return numbers?.every((n) => Number.isSafeInteger(n) && n >= 0) ? control : undefined
+  })
 }
 
 /** Undefined: the row is not a valid header. */
@@ -159,7 +189,6 @@ export function decodeHeader(id: string, row: string): Header | undefined {
       maxInProgress,
       answerWithinSeconds,
       stopAfter,
-      stop: stopOf(row),
       usesGateways,
       devicesPerMinute,
       selection,
@@ -172,7 +201,7 @@ export function decodeHeader(id: string, row: string): Header | undefined {
       idempotency,
       createdMs,
       expiresMs,
-      cancelledMs: cancelledMsOf(row),
+      ...stateOfHeader(row),
       size,
     }
   })

@@ -17,7 +17,7 @@ export const recipientReasons = {
   offline: 'the device is not connected',
   'not-subscribed': 'the device has connected, but with no subscription that matches the topic',
   'not-permitted': 'the rules do not permit the device to receive the topic',
-  rate: 'the rate or the limit of failures has left no room while the device was connected',
+  rate: 'the rate limit, a full stage or a pause has held the command back while the device was connected',
   'earlier-command': 'an earlier command for the device comes first',
   'earlier-question': 'the device has not answered an earlier command on the same answer topic',
   busy: 'the device has not acknowledged earlier messages',

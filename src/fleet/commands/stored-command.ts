@@ -1,7 +1,7 @@
 import { addCount } from '../../base/util/add-count.ts'
 import { hashOf } from '../../base/util/hash.ts'
 import type { CommandCounts } from './command.ts'
-import { failureLimitOf, isBounded } from './drafts.ts'
+import { isBounded, isRevocable } from './drafts.ts'
 import type { OpenIndex } from './open-index.ts'
 import {
   chunkSize,
@@ -9,6 +9,7 @@ import {
   deriveProgress,
   isEnding,
   isReached,
+  isReserved,
   isUnanswered,
   outcomeAt,
   outcomeChars,
@@ -19,6 +20,18 @@ import {
 import type { NameLookup, StoredName } from './recipient-names.ts'
 import type { Header } from './rows.ts'
 import { recipientResults, recipientStates, recipientStatuses } from './states.ts'
+
+/** The counts that decide about the stages of a rollout. */
+export interface Standing {
+  /** The devices that may have the command, and those of them that have only a reservation. */
+  reached: number
+  reserved: number
+  /** Reached devices that have no result and have not run out of time. */
+  inProgress: number
+  failed: number
+  /** Reached devices that are `unconfirmed`, or have run out of time without failing. */
+  unknown: number
+}
 
 /** The rows with one id, and what this node derives from them. */
 export class StoredCommand {
@@ -45,6 +58,8 @@ export class StoredCommand {
   /** With a bound: a hash of the recipients for which `isReached` holds, and the time of their latest outcome. */
   reachedDigest = 0
   reachedMs = 0
+  /** The recipients that have run out of time, though their outcome does not say so. `Silences` finds them. */
+  overdue: Set<number> | undefined = undefined
   /**
    *   partial     rows are missing, or are not loaded
    *   open        a recipient is open
@@ -80,40 +95,41 @@ export class StoredCommand {
     addCount(this.tally, withoutTime(outcome), change)
     if (change > 0) this.changedMs = Math.max(this.changedMs, timeOf(outcome))
     if (!isBounded(this.header!) || !isReached(outcome)) return
+    this.overdue?.delete(index)
     this.reachedDigest ^= hashOf(`${index} ${this.id}`)
     this.reachedMs = Math.max(this.reachedMs, timeOf(outcome))
   }
 
-  /** How many more devices may get a command with a bound: the reached ones without a success are at most the limit plus the successes. */
-  room(circumstances: Circumstances): number {
-    if (this.isSuspended(circumstances)) return 0
-    let room = failureLimitOf(this.header!)!
-    for (const [kind, count] of this.tally)
-      if (isReached(kind))
-        room += deriveProgress(kind, this.header!, circumstances).result === 'succeeded' ? count : -count
-    return room
-  }
-
-  /** Whether a command with a bound would have stopped itself if the devices whose PUBACK is overdue had failed. */
-  isSuspended(circumstances: Circumstances): boolean {
-    let suspects = 0
+  /** The counts as they are without a stop, under which unacknowledged devices show as failed. */
+  standing(circumstances: Circumstances): Standing {
+    const command = { ...this.header!, cancelledMs: undefined }
+    const overdue = this.overdue?.size ?? 0
+    const standing = { reached: 0, reserved: 0, inProgress: -overdue, failed: 0, unknown: overdue }
     for (const [kind, count] of this.tally) {
-      const progress = deriveProgress(kind, this.header!, circumstances)
-      if (progress.reason === 'no-acknowledgement' || statusOf(progress) === 'failed') suspects += count
+      const progress = deriveProgress(kind, command, circumstances)
+      if (statusOf(progress) === 'failed') standing.failed += count
+      if (!isReached(kind)) continue
+      standing.reached += count
+      if (isReserved(kind)) standing.reserved += count
+      if (progress.result === 'open')
+        standing[progress.reason === 'no-acknowledgement' ? 'unknown' : 'inProgress'] += count
+      else if (progress.result === 'unconfirmed') standing.unknown += count
     }
-    return suspects >= failureLimitOf(this.header!)!
+    return standing
   }
 
-  /** `open`: a recipient is open. `due`: an ending shows, and is not stored yet. */
-  has(what: 'open' | 'due', circumstances: Circumstances): boolean {
-    const header = this.header!
-    for (const kind of this.tally.keys())
-      if (
-        !isEnding(kind, header) &&
-        (deriveProgress(kind, header, circumstances).result === 'open') === (what === 'open')
-      )
-        return true
+  /** `open`: a recipient is open. `due`: an ending shows, and is not stored yet. `revocable`: a resume would open a recipient. */
+  has(what: 'open' | 'due' | 'revocable', circumstances: Circumstances): boolean {
+    for (const kind of this.tally.keys()) if (this.prospectOf(kind, circumstances) === what) return true
     return false
+  }
+
+  prospectOf(outcome: string, circumstances: Circumstances): 'open' | 'due' | 'revocable' | 'ended' {
+    const header = this.header!
+    if (isEnding(outcome, header)) return 'ended'
+    const { state, result } = deriveProgress(outcome, header, circumstances)
+    if (result === 'open') return 'open'
+    return state === 'cancelled' && isRevocable(header, circumstances.wall()) ? 'revocable' : 'due'
   }
 
   counts(circumstances: Circumstances): CommandCounts {

@@ -233,7 +233,13 @@ test('a full disk refuses a command, and one that could not be stored is named',
 test('the scope command adds only the routes of commands, also after a log-in to the dashboard', async () => {
   const routes = Object.values(contracts).flatMap((contract) => Object.values<RouteAddress & RouteSpec>(contract))
   const added = routes.filter(({ scope, payloadScope = scope }) => scope === 'command' || payloadScope === 'command')
-  expect(added.map(({ path }) => path)).toEqual(['/v1/commands', '/v1/command-previews', '/v1/commands/:id/cancel'])
+  expect(added.map(({ path }) => path)).toEqual([
+    '/v1/commands',
+    '/v1/command-previews',
+    '/v1/commands/:id/cancel',
+    '/v1/commands/:id/pause',
+    '/v1/commands/:id/resume',
+  ])
   const { ask } = await fleet()
   // Only `godwit start` has the routes of the configuration and of the log level.
   const others = routes.filter(

@@ -28,10 +28,11 @@ const order: Run = (seed) => new OrderSimulation(seed, 1).run()
 function addRoom(devices: number): () => void {
   return patch(
     StoredCommand.prototype,
-    'room',
-    (room) =>
+    'standing',
+    (standing) =>
       function (this: StoredCommand, circumstances) {
-        return room.call(this, circumstances) + devices
+        const { reached, inProgress, ...others } = standing.call(this, circumstances)
+        return { ...others, reached: reached - devices, inProgress: inProgress - devices }
       },
   )
 }

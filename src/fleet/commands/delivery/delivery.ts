@@ -12,6 +12,7 @@ import { BackgroundWork } from '../../../base/util/background-work.ts'
 import { itemsPerStep, type Steps } from '../../../base/util/steps.ts'
 import type { Command, DeviceKeys, Recipient } from '../command.ts'
 import type { Commands } from '../commands.ts'
+import { versionOf } from '../drafts.ts'
 import { AnswerConditions } from '../conditions.ts'
 import { isDelivered } from '../outcomes.ts'
 import { isUnreachable } from './backlog.ts'
@@ -303,7 +304,11 @@ export class CommandDelivery {
     const client = devices.reports.gatewayOf(name)
     if (client?.state !== 'connected') return this.#noteOffline(recipient)
     const sender = this.#clients.get(client)?.senders.get(name.id)
-    if (sender?.knows(recipient) ?? this.#clients.get(client)?.idle.get(name.id)?.includes(recipient.command.id)) return
+    if (
+      sender?.knows(recipient) ??
+      this.#clients.get(client)?.idle.get(name.id)?.includes(versionOf(recipient.command))
+    )
+      return
     const progress = commands.progressOf(recipient)
     if (!sender && (progress.result !== 'open' || isDelivered(progress))) return
     if (sender) {

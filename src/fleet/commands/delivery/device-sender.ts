@@ -6,6 +6,7 @@ import type { Session } from '../../../sessions/session.ts'
 import type { Timed } from '../../../sessions/wheel.ts'
 import type { PendingCommand } from '../../devices/problems.ts'
 import type { Command, DeviceKeys, Progress, Recipient } from '../command.ts'
+import { versionOf } from '../drafts.ts'
 import { isDelivered } from '../outcomes.ts'
 import { timeOfId } from '../rows.ts'
 import type { RecipientReason } from '../states.ts'
@@ -148,14 +149,15 @@ export class DeviceSender implements Timed {
   }
 
   knows({ command }: Recipient): boolean {
-    return this.#known.has(command.id)
+    return this.#known.has(versionOf(command))
   }
 
   /** Takes a new command, if it is for this connection. */
   add(recipient: Recipient): void {
     const keys = this.#owner.keysOf(this.#client, this.deviceId)
-    if (!isSame(keys, this.keys) || this.#addedUntilLoad-- === 0) this.load(keys)
-    else if (!this.#known.has(recipient.command.id) && this.#parts.commands.isOpenFor(recipient, keys))
+    const isResumed = recipient.command.control !== undefined && !this.knows(recipient)
+    if (!isSame(keys, this.keys) || isResumed || this.#addedUntilLoad-- === 0) this.load(keys)
+    else if (!this.#known.has(versionOf(recipient.command)) && this.#parts.commands.isOpenFor(recipient, keys))
       this.#take(recipient)
   }
 
@@ -240,8 +242,8 @@ export class DeviceSender implements Timed {
 
   #take(recipient: Recipient): void {
     const { id } = recipient.command
-    if (this.#known.has(id)) return void this.#twins.push(recipient)
-    this.#known.add(id)
+    if (this.#known.has(versionOf(recipient.command))) return void this.#twins.push(recipient)
+    this.#known.add(versionOf(recipient.command))
     const progress = this.#parts.commands.progressOf(recipient)
     if (progress.state === 'waiting' && this.#sent.has(id)) return void this.#twins.push(recipient)
     if (progress.state === 'waiting') this.#questionsOf(recipient)?.add(recipient)
@@ -475,7 +477,8 @@ export class DeviceSender implements Timed {
     const needsAck = copy.delivery.qos > 0
     this.#isBusy = needsAck && !this.#session.canLend(this.#connection.outbox, held !== undefined)
     if (this.#isBusy) return 'busy'
-    if (!isRepeat && !this.#owner.turns.admits(recipient, this.#client, this.deviceId)) return 'rate'
+    const needsTurn = !isRepeat || recipient.command.control?.isPaused === true
+    if (needsTurn && !this.#owner.turns.admits(recipient, this.#client, this.deviceId)) return 'rate'
     if (needsAck && !(isRepeat && this.#isParallel(recipient))) copy.history.sent(recipient.index, isRepeat)
     this.#questionsOf(recipient)?.asked(recipient, isRepeat)
     return void this.#send(recipient, copy)

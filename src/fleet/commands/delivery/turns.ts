@@ -1,14 +1,12 @@
 import type { Clock } from '../../../base/host.ts'
 import type { Client } from '../../../peers/connections/mqtt-client.ts'
-import type { Turn } from '../admissions.ts'
+import { type Turn, turnMs } from '../admissions.ts'
 import type { Command, Recipient } from '../command.ts'
 import type { Commands } from '../commands.ts'
 import { isPaced } from '../drafts.ts'
 
 /** The most recipients in one request. */
 const batchSize = 256
-/** A turn that is not used in this time, as on a busy connection, goes to another device. */
-const turnMs = 1000
 
 interface TurnParts {
   readonly clock: Pick<Clock, 'now' | 'endOfTurn'>
@@ -32,7 +30,7 @@ class Line {
   isAsking = false
 }
 
-/** Asks `Admissions` for the turns of the devices that could get a command with a rate or a bound now. */
+/** Asks `Admissions` for the turns of the devices that could get a command with a rate or stages now, and holds a paused one back. */
 export class Turns {
   readonly #parts: TurnParts
   readonly #wake: Wake
@@ -46,11 +44,12 @@ export class Turns {
   /** True: the first copy must be sent at once. False: the device is woken when its turn has come, or is no longer needed. */
   admits(recipient: Recipient, client: Client, deviceId: string | undefined): boolean {
     const { command, index } = recipient
-    if (!isPaced(command)) return true
+    const isPaused = command.control?.isPaused === true
+    if (!isPaced(command) && !isPaused) return true
     const line = this.#lines.get(command) ?? new Line()
     this.#lines.set(command, line)
-    if (line.granted.delete(index)) return true
-    if (!line.waiting.has(index) && line.waiting.size < batchSize) {
+    if (!isPaused && line.granted.delete(index)) return true
+    if (!isPaused && !line.waiting.has(index) && line.waiting.size < batchSize) {
       line.unanswered.add(index)
       this.#askSoon(command, line)
     }
@@ -109,6 +108,7 @@ export class Turns {
 
   #wanted(command: Command, line: Line): number[] {
     const { commands } = this.#parts
+    if (command.control?.isPaused) return []
     const first = new Set<number>()
     for (const index of line.reserved) if (!line.waiting.has(index)) line.reserved.delete(index)
     for (const indexes of [line.reserved, line.waiting.keys()])

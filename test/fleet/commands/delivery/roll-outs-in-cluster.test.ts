@@ -101,7 +101,7 @@ test('in a network split only the majority sends, and the others follow when it 
       .sort()
       .join(''),
   ).toBe('bbbbcccc')
-  expect(on('a').commands.stalls).toMatchObject([{ lacksMajority: true }])
+  expect(on('a').commands.stalls).toMatchObject([{ cause: 'majority' }])
   cluster.heal()
   cluster.until(() => reached.size === 12)
   expect(firmware.mostAtRisk).toBe(3)

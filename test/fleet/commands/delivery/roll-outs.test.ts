@@ -36,20 +36,22 @@ describe('a limit of failures with an expected answer', () => {
     const command = plant.command('deadly', { ...update, ...limit(3) })
     expect(reached().map((at) => pumps[at]!.close())).toHaveLength(3)
     expect([reached(28_000), commands.stalls]).toEqual([[], []])
-    expect([reached(3000), commands.stalls]).toEqual([[], [{ command, lacksMajority: false }]])
+    expect([reached(3000), commands.stalls]).toEqual([[], [{ command, cause: 'stage' }]])
     expect(plant.outcomes(command).filter((outcome) => outcome === 'waiting rate')).toHaveLength(7)
     commands.cancel(command.id)
     expect(commands.stalls).toEqual([])
   })
 
-  test('gives the place of a failed device to no other', () => {
+  test('begins a stage only when each device of the last one has a result', () => {
     const { plant, reached, answer } = start(10)
     plant.command('update', { ...update, ...limit(3) })
-    const [bad, good] = reached()
+    const [bad, good, slow] = reached()
     answer(bad!, '0')
     expect(reached()).toEqual([])
     answer(good!)
-    expect(reached()).toHaveLength(2)
+    expect(reached()).toEqual([])
+    answer(slow!)
+    expect(reached()).toHaveLength(6)
   })
 
   test('sends nothing before the turn is durable, and passes on the turn of a device that has left by then', () => {
@@ -163,7 +165,7 @@ describe('the time for an answer', () => {
       statuses: { succeeded: 2, sent: 1, failed: 0, waiting: 7 },
       reasons: { 'no-acknowledgement': 1 },
     })
-    expect([commands.stopped, commands.stalls]).toEqual([[], [{ command, lacksMajority: false }]])
+    expect([commands.stopped, commands.stalls]).toEqual([[], [{ command, cause: 'unknown' }]])
     // A device that the command restarts before its PUBACK must not let the roll-out continue.
     expect(payloadsOf(wake(sleeper!.at))).toEqual(['update'])
     expect(reached(6000)).toEqual([])

@@ -2,13 +2,14 @@ import { expect, test } from 'vitest'
 import { outcomeAt, outcomeOf, stateOf, timeOf, witnessFor } from '../../../../src/fleet/commands/outcomes.ts'
 import { NameLookup, namesIn, NewRecipients } from '../../../../src/fleet/commands/recipient-names.ts'
 import {
-  cancelledHeader,
+  changedHeader,
   commandId,
   decodeHeader,
   encodeAnswer,
   encodeHeader,
   isValidRow,
   mergeRows,
+  noControl,
   tombstone,
 } from '../../../../src/fleet/commands/rows.ts'
 import { type RecipientReason, recipientReasons, recipientStates } from '../../../../src/fleet/commands/states.ts'
@@ -21,8 +22,21 @@ const header = encodeHeader(command)
 const reasons = [undefined, ...Object.keys(recipientReasons)] as (RecipientReason | undefined)[]
 const waiting = outcomeOf('waiting', 0)
 
+function controlled(random: SeededRandom): string {
+  const [isPaused, isRevocable] = [random.below(2) === 0, random.below(2) === 0]
+  const control = { ...noControl, revision: random.below(3), isPaused, isRevocable }
+  return changedHeader(header, { cancelledMs: isRevocable ? 7 : random.pick([undefined, 7, 9]), control })
+}
+
 const randomRows: Record<string, (random: SeededRandom) => string> = {
-  h: (random) => random.pick([header, header, tombstone, cancelledHeader(header, random.below(100))]),
+  h: (random) =>
+    random.pick([
+      header,
+      header,
+      tombstone,
+      changedHeader(header, { cancelledMs: random.below(100) }),
+      controlled(random),
+    ]),
   a0: (random) => encodeAnswer(random.bytes(random.below(4)), 2, random.below(3)),
   o0: (random) =>
     Array.from({ length: 4 + random.below(2) }, () =>
@@ -59,7 +73,7 @@ test('for each recipient the later state wins, and then the later time', () => {
 })
 
 test('the tombstone wins over a cancellation, and that over a plain header', () => {
-  const cancelled = mergeRows(header, cancelledHeader(header, 5), `${id}h`)
+  const cancelled = mergeRows(header, changedHeader(header, { cancelledMs: 5 }), `${id}h`)
   expect(decodeHeader(id, cancelled)).toEqual({ ...command, cancelledMs: 5 })
   expect(mergeRows(cancelled, tombstone, `${id}h`)).toBe(tombstone)
 })
@@ -106,4 +120,12 @@ test('%d is plain text in a header of 0.6.0, and a placeholder in a new one', ()
   expect(decodeHeader(id, ofOldRelease)).toMatchObject({ topic: 'a/%%d/%%d/%c', answerTopic: 'caf%%d0' })
   for (const fields of [{ topic: topics.topic }, { answerTopic: topics.answerTopic }])
     expect(decodeHeader(id, encodeHeader({ ...command, ...fields }))).toMatchObject(fields)
+})
+
+test('a resume wins over the stop before it, and a cancellation over each resume', () => {
+  const stopped = changedHeader(header, { cancelledMs: 5, stop: 'new', control: { ...noControl, isRevocable: true } })
+  const resumed = changedHeader(stopped, { cancelledMs: undefined, control: { ...noControl, revision: 6 } })
+  const cancelled = changedHeader(header, { cancelledMs: 9 })
+  expect([mergeRows(header, stopped, `${id}h`), mergeRows(stopped, resumed, `${id}h`)]).toEqual([stopped, resumed])
+  expect(mergeRows(resumed, cancelled, `${id}h`)).toBe(cancelled)
 })

@@ -1,0 +1,87 @@
+import type { Admissions } from './admissions.ts'
+import type { CommandCatalog } from './catalog.ts'
+import type { CommandDraft, CommandRefusal, Control } from './command.ts'
+import { isBounded } from './drafts.ts'
+import type { Circumstances } from './outcomes.ts'
+import { noControl } from './rows.ts'
+import { isSuspended } from './stages.ts'
+import type { StoredCommand } from './stored-command.ts'
+
+const keptRestarts = 20
+
+/** Pauses and resumes commands, by changing the `Control` in their header. */
+export class Controls {
+  constructor(
+    readonly catalog: CommandCatalog,
+    readonly admissions: Admissions,
+    readonly circumstances: Circumstances,
+  ) {}
+
+  faultOfOptions(draft: CommandDraft): CommandRefusal | undefined {
+    const field = (['maxInProgress', 'failsIf'] as const).find((name) => draft[name] !== undefined)
+    const fault = field && this.#faultOfNodes()
+    return fault === undefined ? undefined : { kind: 'invalid', text: `${field}: ${fault}` }
+  }
+
+  stateOf(id: string): { paused: boolean; resumable: boolean } {
+    const stored = this.#unfinished(id)
+    const paused = stored?.header!.control?.isPaused === true
+    return { paused, resumable: paused || (stored !== undefined && this.#isAtLimit(stored)) }
+  }
+
+  pause(id: string): string | undefined {
+    const stored = this.#unfinished(id)
+    const fault = stored ? this.#faultOfNodes() : 'it has finished or was cancelled'
+    if (stored && !fault) this.catalog.change(stored, { control: { ...this.#next(stored), isPaused: true } })
+    return fault
+  }
+
+  resume(id: string): string | undefined {
+    const stored = this.#unfinished(id)
+    if (stored === undefined) return 'it has finished or was cancelled; send a new command with --remaining-in'
+    if (!this.stateOf(id).resumable) return 'it is neither paused nor stopped'
+    const { stop, control: before } = stored.header!
+    const fault = this.#faultOfNodes()
+    if (fault) return fault
+    if (isBounded(stored.header!) && !this.admissions.hasMajority)
+      return 'this node does not reach a majority of the cluster'
+    let control = { ...this.#next(stored), isPaused: false, isRevocable: false }
+    if (stop !== undefined || !before?.isPaused) {
+      const { reached, reserved, failed, unknown } = stored.standing(this.circumstances)
+      // A reservation can still be returned, so it belongs to the new first stage.
+      control = {
+        ...control,
+        failed,
+        unknown,
+        restarts: [...control.restarts, reached - reserved].slice(-keptRestarts),
+      }
+    }
+    return void this.catalog.change(stored, { cancelledMs: undefined, stop: undefined, control })
+  }
+
+  /** The command, if it can still be sent to a device, now or after a resume. */
+  #unfinished(id: string): StoredCommand | undefined {
+    const stored = this.catalog.byId.get(id)
+    if (!stored?.isInUse) return undefined
+    return stored.has(stored.header!.cancelledMs === undefined ? 'open' : 'revocable', this.circumstances)
+      ? stored
+      : undefined
+  }
+
+  #isAtLimit(stored: StoredCommand): boolean {
+    const command = stored.header!
+    return (
+      command.stop !== undefined || (isBounded(command) && isSuspended(command, stored.standing(this.circumstances)))
+    )
+  }
+
+  #next({ header }: StoredCommand): Control {
+    const control = header!.control ?? noControl
+    return { ...control, revision: Math.max(control.revision + 1, Math.floor(this.circumstances.wall())) }
+  }
+
+  #faultOfNodes(): string | undefined {
+    const nodes = this.admissions.nodesWithoutStages
+    return nodes.length === 0 ? undefined : `all nodes need a release after 0.8.0; first upgrade ${nodes.join(', ')}`
+  }
+}
