@@ -1,5 +1,6 @@
 import { expect, test } from 'vitest'
-import { csvLine, table } from '../../src/cli/support/table.ts'
+import { csvLine } from '../../src/admin/api/csv-text.ts'
+import { table } from '../../src/cli/support/table.ts'
 
 test('a narrow table cuts names, wraps sentences and keeps numbers', () => {
   const rows = [

@@ -1,3 +1,5 @@
+import { escapeControlsInLines } from './control-characters.ts'
+
 // CSV files that the commands and the dashboard write.
 
 /** A record of RFC 4180. Text that a spreadsheet would run as a formula gets `'` in front, and so does such text that has one. */
@@ -9,6 +11,16 @@ export function csvRecord(cells: readonly string[], lineEnd = '\r\n'): string {
     return `"${isFormula ? "'" : ''}${text.replaceAll('"', '""')}"`
   })
   return `${fields.join(',')}${lineEnd}`
+}
+
+/** `csvRecord` with escaped control characters, because the text can end up in a terminal. */
+export function csvLine(cells: readonly (string | number | boolean)[]): string {
+  return csvRecord(cells.map((value) => String(value).replace(/[^\r]+|\r(?!\n)/g, escapeControlsInLines)))
+}
+
+/** Excel needs a byte order mark to read UTF-8. Many scripts do not expect one, so ASCII gets none. */
+export function withByteOrderMark(text: string): string {
+  return /\P{ASCII}/u.test(text) ? `\ufeff${text}` : text
 }
 
 export interface UserWithPassword {
@@ -24,6 +36,5 @@ export function passwordsCsv(users: readonly UserWithPassword[], lineEnd: string
   const text = [columns, ...users.map((user) => columns.map((key) => String(user[key] ?? '')))]
     .map((cells) => csvRecord(cells, lineEnd))
     .join('')
-  // Excel needs the mark to read UTF-8. Many scripts do not expect it, so ASCII gets none.
-  return /\P{ASCII}/u.test(text) ? `\ufeff${text}` : text
+  return withByteOrderMark(text)
 }

@@ -17,6 +17,14 @@ const filterFields = {
   state: z.enum(deviceStates).optional(),
   connected: z.stringbool().optional(),
   id: z.string().optional().describe(`Id of the device. ${wildcard}`),
+  search: z
+    .string()
+    .min(1, 'is empty')
+    .max(500, 'has more than 500 characters')
+    .optional()
+    .describe(
+      'Part of the device ID or of an attribute value, in any letter case. With `*`, a pattern for the whole ID or value.',
+    ),
   user: z.string().optional().describe(`User name. ${wildcard}`),
   group: z.string().optional().describe('Empty: the devices without a group.'),
   tenant: z.string().optional().describe('The exact name. Empty: the devices without a tenant.'),

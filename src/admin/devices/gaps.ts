@@ -36,8 +36,8 @@ export function connectedText({ connected, most }: ListGap): string {
 
 /** Whether a missing client could meet a filter. Its state, its times and its id are not known. */
 export function gapTest(filter: DeviceFilter): (gap: ListGap) => boolean {
-  const { connected, id, user, group, tenant, where } = filter
-  const isSelected = deviceTest({ id, user, group, tenant, where }, 0)
+  const { connected, id, search, user, group, tenant, where } = filter
+  const isSelected = deviceTest({ id, search, user, group, tenant, where }, 0)
   return ({ device }) => connected !== true && isSelected(device)
 }
 

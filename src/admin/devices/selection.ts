@@ -36,13 +36,13 @@ export class SkippedValues {
 }
 
 /**
- * Whether a device meets all conditions of a filter. The test runs for all devices, so only comparisons allocate.
+ * Whether a device meets all conditions of a filter. The test runs for all devices, so only comparisons and `search` allocate.
  * @param wallMs the present Unix time
  * @throws AdminProblem when `where` is invalid
  */
 export function deviceTest(filter: DeviceFilter, wallMs: number, skipped?: SkippedValues): DeviceTest {
   const { state, connected, id, user, group, tenant, silentSeconds, reportedSeconds, oldPassword, where = '' } = filter
-  const { authentication, certificateExpiring, certificateExpiresSeconds } = filter
+  const { authentication, certificateExpiring, certificateExpiresSeconds, search } = filter
   const tests: DeviceTest[] = []
   if (state !== undefined) tests.push((device) => device.state === state)
   if (connected !== undefined) tests.push((device) => device.isConnected === connected)
@@ -56,6 +56,7 @@ export function deviceTest(filter: DeviceFilter, wallMs: number, skipped?: Skipp
     tests.push((device) => isExpiring(device.expiryNotice, wallMs) === certificateExpiring)
   if (certificateExpiresSeconds !== undefined)
     tests.push((device) => (device.certificateExpiresMs ?? Infinity) <= wallMs + certificateExpiresSeconds * 1000)
+  if (search !== undefined) tests.push(searchTest(search))
   tests.push(...conditionsIn(where).map((condition) => attributeTest(condition, skipped)))
   // These come last, so that only a device that meets the other conditions counts as skipped.
   if (silentSeconds !== undefined) {
@@ -92,6 +93,15 @@ function textTest(given: string, textOf: (device: Device) => string | undefined)
   return (device) => {
     const text = textOf(device)
     return text ? pattern.matches(text) : given === ''
+  }
+}
+
+function searchTest(search: string): DeviceTest {
+  const pattern = new TextPattern((search.includes('*') ? search : `*${search}*`).toLowerCase())
+  return (device) => {
+    if (pattern.matches(device.id.toLowerCase())) return true
+    for (const value of device.attributes.values()) if (pattern.matches(value.toLowerCase())) return true
+    return false
   }
 }
 

@@ -14,13 +14,11 @@ import { useLogin, useScope } from './login.tsx'
 import { Bans } from './pages/bans.tsx'
 import { Client } from './pages/client.tsx'
 import { Clients } from './pages/clients.tsx'
-import { Cluster } from './pages/cluster.tsx'
 import { Command, Commands } from './pages/commands.tsx'
 import { DeadLetters } from './pages/dead-letters.tsx'
 import { Delayed } from './pages/delayed.tsx'
 import { Device } from './pages/device.tsx'
 import { Devices } from './pages/devices.tsx'
-import { Diagnostics } from './pages/diagnostics.tsx'
 import { Output, Outputs } from './pages/outputs.tsx'
 import { Overview } from './pages/overview.tsx'
 import { Queues } from './pages/queues.tsx'
@@ -43,7 +41,9 @@ interface Page {
 
 // Most visits do not need these pages.
 const Access = onDemand(async () => (await import('./pages/access.tsx')).Access)
+const Cluster = onDemand(async () => (await import('./pages/cluster.tsx')).Cluster)
 const Configuration = onDemand(async () => (await import('./pages/configuration.tsx')).Configuration)
+const Diagnostics = onDemand(async () => (await import('./pages/diagnostics.tsx')).Diagnostics)
 const Exchange = onDemand(async () => (await import('./pages/exchanges.tsx')).Exchange)
 const Exchanges = onDemand(async () => (await import('./pages/exchanges.tsx')).Exchanges)
 const OutputForm = onDemand(async () => (await import('./pages/output-form.tsx')).OutputForm)

@@ -1,4 +1,5 @@
 import { type Command, Option } from 'commander'
+import { csvColumns } from '../../admin/api/device-csv.ts'
 import { type DeviceItem, type DeviceOrder, deviceOrders } from '../../admin/api/devices.ts'
 import { api } from '../../admin/api/index.ts'
 import { AdminClient, adminCommand, AdminRefusal, callAdmin, type AdminFlags } from '../support/admin/client.ts'
@@ -10,14 +11,7 @@ import { isForScreen, pairColumns, printJson, rowsText, type ShowFlags, showFlag
 import { escapeControls } from '../support/terminal.ts'
 import { plural } from '../support/text.ts'
 import { type FilterFlags, filterFlags, filterOf, warnOfBounds, withChoiceFlags } from './devices/filter.ts'
-import {
-  certificateColumn,
-  countColumns,
-  csvColumns,
-  detailRows,
-  listColumns,
-  summarySentence,
-} from './devices/text.ts'
+import { certificateColumn, countColumns, detailRows, listColumns, summarySentence } from './devices/text.ts'
 
 /** `godwit devices`: shows which devices report, which do not, and why. */
 export function devicesCommand(io: Io): Command {

@@ -8,7 +8,7 @@ import { follow } from '../support/follow.ts'
 import { type Io, note } from '../support/io.ts'
 import { escapeControls } from '../support/terminal.ts'
 import { clockText, sum } from '../support/text.ts'
-import { csvLine } from '../support/table.ts'
+import { csvLine } from '../../admin/api/csv-text.ts'
 import { runningCount } from './status.ts'
 
 interface WatchFlags extends AdminFlags, ShowFlags {

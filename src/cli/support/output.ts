@@ -1,6 +1,7 @@
 import { type Command, Option } from 'commander'
+import { csvLine } from '../../admin/api/csv-text.ts'
 import type { Io } from './io.ts'
-import { csvLine, table, widthOf } from './table.ts'
+import { table, widthOf } from './table.ts'
 import { countText } from './text.ts'
 import { escapeControls } from './terminal.ts'
 

@@ -1,6 +1,4 @@
-import { csvRecord } from '../../admin/api/csv-text.ts'
 import type { OutputStream } from './io.ts'
-import { escapeControlsInLines } from './terminal.ts'
 import { sum } from './text.ts'
 
 type Cells = readonly string[]
@@ -59,11 +57,6 @@ export function table(given: readonly Cells[], format: TableFormat = {}): string
       return rows.map((row) => rowText(row, part, widths)).join('')
     })
     .join('\n')
-}
-
-/** `csvRecord` for a terminal. */
-export function csvLine(cells: readonly (string | number | boolean)[]): string {
-  return csvRecord(cells.map((value) => String(value).replace(/[^\r]+|\r(?!\n)/g, escapeControlsInLines)))
 }
 
 interface TableColumn {

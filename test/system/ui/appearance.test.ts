@@ -10,7 +10,8 @@ import { Dashboard, press, rows, shows, submit, useBrowser } from './browser.ts'
 
 useBrowser()
 
-const loadedOnDemand = /^(mqtt|csv-import|access|configuration|exchanges|output-form|test-client)\b/
+const loadedOnDemand =
+  /^(mqtt|csv-import|csv-export|access|cluster|configuration|diagnostics|exchanges|output-form|test-client)\b/
 
 test('the bundle has less than 90 kB gzipped without the parts that are loaded on demand, and the licences of its libraries', () => {
   const folder = join(root, 'dist/dashboard')

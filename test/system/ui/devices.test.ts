@@ -1,6 +1,7 @@
 // @run first
 import { readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
+import { hashSync } from '@node-rs/bcrypt'
 import { expect, test } from 'vitest'
 import { datedCertificate } from '../../support/certificates.ts'
 import { godwit, startGodwit, temporary } from '../../support/program.ts'
@@ -106,7 +107,7 @@ test('the bar leads to a refused device and its remedy; ids and attributes stay 
   await shows(states, /2 devices.* 1 active .*1 silent/)
   await page.goto(new URL('#/devices?group=meters', ui.link).href)
   await shows(ids, /^meter-1 meter-2 spare$/)
-  await submit(main, 'Search', { Device: 'r-1' })
+  await submit(main, 'Search', { 'ID or attribute value': 'r-1' })
   await shows(ids, /^meter-1$/)
   ui.expectedErrors = /status of 404/
   await ui.follow('meter-1')
@@ -143,6 +144,72 @@ test('the bar leads to a refused device and its remedy; ids and attributes stay 
   await ui.follow('Devices', 'pump-1')
   await shows(ui.card('User'), /All its devices Name pump Groups pumps/)
   expect(await ui.card('Attributes').getByRole('button', { name: 'Edit' }).isDisabled()).toBe(true)
+})
+
+test('attributes are columns, and can be searched, broken down and exported', async () => {
+  const { ui, folder } = await start({})
+  const { page, main } = ui
+  const sites = ['North Yard', 'Köln, Süd', '=1+1']
+  const idOf = (at: number): string => `water-meter-0000-4a7f-9c21-${at}`
+  const hash = hashSync(password, 4)
+  // More than one page of the REST API.
+  const lines = Array.from({ length: 1100 }, (_, at) =>
+    [
+      idOf(at),
+      hash,
+      `"${sites[at % 3]}"`,
+      `WM-${at % 2}00`,
+      `SN${at}X`,
+      at === 1 ? 'behind the door '.repeat(8) : '',
+    ].join(','),
+  )
+  writeFileSync(join(folder, 'users.csv'), ['name,password_hash,site,model,serial,note', ...lines].join('\n'))
+  const run = (...args: string[]) => godwit([...args, '--data', join(folder, 'data')], { cwd: folder }).ended()
+  expect(await run('users', 'import', 'users.csv', '--stored')).toMatchObject({ code: 0 })
+  const ids = rows(ui.card('List')).getByRole('link')
+  const exported = async (): Promise<string> => {
+    const [download] = await Promise.all([page.waitForEvent('download'), press(main, 'Export CSV')])
+    expect(download.suggestedFilename()).toBe('devices.csv')
+    return readFileSync(await download.path(), 'utf8')
+  }
+
+  await ui.follow('Devices')
+  await ui.inspect(
+    'device-table',
+    /model note serial site .*-1 never seen .* WM-100 (behind the door ){8}SN1X Köln, Süd/,
+  )
+  const linesOf = (link: { getClientRects(): { length: number } }): number => link.getClientRects().length
+  expect(await ids.first().evaluate(linesOf)).toBe(1)
+
+  const all = await exported()
+  await shows(page.getByRole('status'), 'Exported 1,100 devices')
+  const printed = (await run('devices', 'ls', '--csv')).out
+  expect(all.split('\r\n').sort()).toEqual(`\ufeff${printed}`.split('\r\n').sort())
+  expect(all.split('\r\n')).toHaveLength(1102)
+  expect(all).toContain(`,SN2X,"'=1+1"\r\n`)
+
+  // The device is not on the first page.
+  await submit(main, 'Search', { 'ID or attribute value': 'sn1077x' })
+  await shows(ids, new RegExp(`^${idOf(1077)}$`))
+  expect((await exported()).trim().split('\r\n')).toHaveLength(2)
+  await submit(main, 'Search', { 'ID or attribute value': 'wm-1' })
+  await shows(ui.card('States'), '550 devices')
+  await press(main, 'Send command')
+  await submit(page.getByRole('dialog'), 'Preview', { Topic: '%d/set' })
+  await shows(page.getByRole('dialog'), /all devices with search=wm-1\..*goes to 550 devices/)
+  await press(page.getByRole('dialog'), 'Cancel')
+
+  await main.getByLabel('Break down by').selectOption('site')
+  await ui.inspect('device-breakdown', /Köln, Süd 184 0 0 0 184 0 =1\+1 183 .* North Yard 183 /)
+  await ui.follow('Köln, Süd')
+  await shows(ui.card('States'), /184 devices.* Connected Köln, Süd 184 0 0 0 184 0$/)
+
+  ui.expectedErrors = /status of 503/
+  await page.route('**/v1/devices?*limit=1000*', (route) =>
+    route.fulfill({ status: 503, json: { detail: 'Too busy.' } }),
+  )
+  await press(main, 'Export CSV')
+  await shows(page.getByRole('status'), 'The export failed. Too busy.')
 })
 
 test('a command is sent once, is watched until it finishes, and is sent again to the device that failed', async () => {

@@ -1,5 +1,5 @@
 import type { VNode } from 'preact'
-import type { DeviceItem } from '../../api/devices.ts'
+import type { DeviceItem, DeviceSummary } from '../../api/devices.ts'
 import { api } from '../../api/index.ts'
 import { many, number, visible } from '../format.ts'
 import { useAnswer } from '../polling.ts'
@@ -26,9 +26,11 @@ interface CountsProps {
   readonly filter: Values
   /** The state that the list below shows. Undefined: the counts are not above a list. */
   readonly current?: DeviceState | 'all'
+  /** Shown below the bar. */
+  readonly children?: (summary: DeviceSummary) => VNode
 }
 
-export function DeviceCounts({ title, filter, current }: CountsProps): VNode {
+export function DeviceCounts({ title, filter, current, children }: CountsProps): VNode {
   const { data, error } = useAnswer(api.devices.summary, { ...filter, id: patternOf(filter.id) }, 'rare')
   const linkOf = (state?: DeviceState): string => linkTo('devices', { ...filter, state })
   const total = data && (
@@ -45,6 +47,7 @@ export function DeviceCounts({ title, filter, current }: CountsProps): VNode {
       ) : (
         <Empty>The devices cannot be counted. {visible(error)}</Empty>
       )}
+      {data && children?.(data)}
       <Incomplete sentences={data?.incomplete ?? []} />
     </Card>
   )

@@ -12,6 +12,8 @@ export interface Column<Row> {
   readonly right?: boolean
   /** Left out on narrow screens. */
   readonly wide?: boolean
+  /** The cells stay on one line, except on narrow screens. */
+  readonly nowrap?: boolean
   /** Left out if none of the shown rows has a value. */
   readonly isOptional?: boolean
   /** The value of `sort` in the admin API. */
@@ -24,7 +26,7 @@ export interface Order {
 }
 
 interface TableProps<Row> {
-  readonly columns: readonly Column<Row>[]
+  readonly columns: readonly Column<Row>[] | ((rows: readonly Row[]) => readonly Column<Row>[])
   /** Shown instead of a table without rows. Explains how to get some. */
   readonly children: ComponentChildren
   /** Required for rows with buttons: the focus must stay with its row when the list changes. */
@@ -41,7 +43,8 @@ const mostNarrowColumns = 4
 export function Table<Row>(props: TableProps<Row> & { rows: readonly Row[] }): VNode {
   const { rows, children, rowKey, rowClass, order, onOrder } = props
   if (rows.length === 0) return <Empty>{children}</Empty>
-  const columns = props.columns.filter(({ head, cell, isOptional }, at) =>
+  const given = typeof props.columns === 'function' ? props.columns(rows) : props.columns
+  const columns = given.filter(({ head, cell, isOptional }, at) =>
     isOptional ? rows.some((row) => cell(row) !== undefined) : at === 0 || !isOnlyNode(head, cell(rows[0]!)),
   )
   const isStacked = props.isStacked ?? columns.filter(({ wide }) => !wide).length > mostNarrowColumns
@@ -74,8 +77,8 @@ export function Table<Row>(props: TableProps<Row> & { rows: readonly Row[] }): V
   )
 }
 
-function classOf({ right, wide }: Column<never>): string {
-  return `${right ? 'right' : ''} ${wide ? 'wide' : ''}`
+function classOf({ right, wide, nowrap }: Column<never>): string {
+  return `${right ? 'right' : ''} ${wide ? 'wide' : ''} ${nowrap ? 'nowrap' : ''}`
 }
 
 function Head<Row>({

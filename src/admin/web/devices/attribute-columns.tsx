@@ -2,14 +2,15 @@ import type { VNode } from 'preact'
 import type { DeviceItem } from '../../api/devices.ts'
 import { api, type InputOf } from '../../api/index.ts'
 import { Action } from '../components/action.tsx'
-import { Loaded } from '../components/display.tsx'
 import { Field, type Values } from '../components/form.tsx'
 import type { Column } from '../components/table.tsx'
 import { visible } from '../format.ts'
 import { useAnswer } from '../polling.ts'
 
 const storageKey = 'device-columns'
-/** The dialog offers the attributes of the first devices of the search. */
+const defaultColumns = 8
+const unwrappedChars = 40
+/** The column dialog and the breakdown offer the attributes of the first devices of the search. */
 const offered = { devices: 200, attributes: 30 } as const
 
 /** The attributes that were chosen in this browser. */
@@ -17,26 +18,40 @@ export function chosenAttributes(): string[] {
   return new URLSearchParams(localStorage.getItem(storageKey) ?? '').getAll('name')
 }
 
-/** Without a choice, one column has all attributes. */
-export function attributeColumns(chosen: readonly string[]): Column<DeviceItem>[] {
-  if (chosen.length === 0) return [{ head: 'Attributes', cell: attributesOf, wide: true }]
-  return chosen.map((name) => ({
-    head: visible(name),
-    cell: ({ attributes }) => (Object.hasOwn(attributes, name) ? visible(attributes[name]!, 80) : undefined),
-  }))
+/** The attributes to offer for a search. */
+export function useAttributeNames(search: InputOf<typeof api.devices.list>): string[] {
+  const { data } = useAnswer(api.devices.list, { ...search, limit: offered.devices }, 'rare')
+  return commonAttributes(data?.items ?? [], offered.attributes)
 }
 
-function attributesOf({ attributes }: DeviceItem): string {
-  const pairs = Object.entries(attributes).map(([name, value]) => `${name}=${value}`)
-  return visible(pairs.join(', '), 80)
+/** Without a choice, the most common attributes of the shown devices. */
+export function attributeColumns(chosen: readonly string[], rows: readonly DeviceItem[]): Column<DeviceItem>[] {
+  return (chosen.length > 0 ? chosen : commonAttributes(rows, defaultColumns)).map((name) => {
+    const cell = ({ attributes }: DeviceItem): string | undefined =>
+      Object.hasOwn(attributes, name) ? attributes[name] : undefined
+    return { head: visible(name), cell, nowrap: rows.every((row) => (cell(row) ?? '').length <= unwrappedChars) }
+  })
+}
+
+/** The names that most devices have, in alphabetical order. */
+function commonAttributes(devices: readonly DeviceItem[], most: number): string[] {
+  const counts = new Map<string, number>()
+  for (const { attributes } of devices)
+    for (const name of Object.keys(attributes)) counts.set(name, (counts.get(name) ?? 0) + 1)
+  return [...counts.keys()]
+    .sort()
+    .sort((a, b) => counts.get(b)! - counts.get(a)!)
+    .slice(0, most)
+    .sort()
 }
 
 interface ChoiceProps {
-  readonly search: InputOf<typeof api.devices.list>
+  readonly names: readonly string[]
   readonly chosen: readonly string[]
+  readonly onChange: (chosen: string[]) => void
 }
 
-export function ChooseColumns({ onChange, ...choice }: ChoiceProps & { onChange: (chosen: string[]) => void }): VNode {
+export function ChooseColumns({ names: found, chosen, onChange }: ChoiceProps): VNode {
   const run = (values: Values): Promise<string> => {
     const names = [...new Set(Object.values(values) as string[])]
     localStorage.setItem(storageKey, new URLSearchParams(names.map((name) => ['name', name])).toString())
@@ -48,39 +63,22 @@ export function ChooseColumns({ onChange, ...choice }: ChoiceProps & { onChange:
       label="Columns"
       submit="Save"
       scope="read"
-      question="Choose the attributes that get a column of their own."
+      question={`Choose the attributes to show. If you choose none, the table shows the ${defaultColumns} most common ones.`}
       run={run}
     >
-      <Choices {...choice} />
+      <div class="pairs">
+        {[...new Set([...chosen, ...found])].map((name) => (
+          <Field
+            key={name}
+            label={visible(name)}
+            name={`attribute-${name}`}
+            type="checkbox"
+            value={name}
+            defaultChecked={chosen.includes(name)}
+          />
+        ))}
+      </div>
       <Field label="Another attribute" name="other" />
     </Action>
-  )
-}
-
-function Choices({ search, chosen }: ChoiceProps): VNode {
-  const box = (name: string): VNode => (
-    <Field
-      key={name}
-      label={visible(name)}
-      name={`attribute-${name}`}
-      type="checkbox"
-      value={name}
-      defaultChecked={chosen.includes(name)}
-    />
-  )
-  const othersOf = (devices: readonly DeviceItem[]): string[] => {
-    const names = new Set(devices.flatMap(({ attributes }) => Object.keys(attributes)))
-    return [...names]
-      .filter((name) => !chosen.includes(name))
-      .sort()
-      .slice(0, offered.attributes)
-  }
-  return (
-    <div class="pairs">
-      {chosen.map(box)}
-      <Loaded from={useAnswer(api.devices.list, { ...search, limit: offered.devices }, 'rare')}>
-        {({ items }) => othersOf(items).map(box)}
-      </Loaded>
-    </div>
   )
 }

@@ -9,14 +9,16 @@ import { Badge, Card } from '../components/display.tsx'
 import { Field, Form, patternOf, type Values } from '../components/form.tsx'
 import { SendCommand } from '../components/send-command.tsx'
 import { type Column, type Order, PagedTable } from '../components/table.tsx'
-import { attributeColumns, ChooseColumns, chosenAttributes } from '../devices/attribute-columns.tsx'
+import { attributeColumns, ChooseColumns, chosenAttributes, useAttributeNames } from '../devices/attribute-columns.tsx'
+import { Breakdown } from '../devices/breakdown.tsx'
+import { ExportCsv } from '../devices/export-button.tsx'
 import { time, visible, words } from '../format.ts'
 import { refresh } from '../polling.ts'
 import { goTo, linkTo, type PageProps } from '../router.ts'
 import { ImportCsv } from './access/csv-button.tsx'
 
 const columns: Column<DeviceItem>[] = [
-  { head: 'Device', cell: (row) => <a href={linkToDevice(row)}>{visible(row.id, 120)}</a>, sort: 'id' },
+  { head: 'Device', cell: (row) => <a href={linkToDevice(row)}>{visible(row.id, 120)}</a>, sort: 'id', nowrap: true },
   {
     head: 'State',
     cell: (row) => (
@@ -25,25 +27,33 @@ const columns: Column<DeviceItem>[] = [
       </>
     ),
   },
-  { head: 'Why', cell: whyOf },
+  { head: 'Why', cell: whyOf, isOptional: true },
   {
     head: 'Connected',
     cell: ({ connected, gateway }) => (gateway?.connected ? `through ${visible(gateway.client, 60)}` : connected),
+    nowrap: true,
   },
-  { head: 'Last message', cell: lastMessageOf, sort: 'lastMessage' },
-  { head: 'Certificate expires', cell: certificateOf, isOptional: true },
-  {
-    head: 'User',
-    cell: ({ user, tenant }) => (tenant === undefined ? user : `${user ?? '–'} (${tenant})`),
-    wide: true,
-  },
-  { head: 'Groups', cell: (row) => row.groups.join(', '), wide: true },
+  { head: 'Last message', cell: lastMessageOf, sort: 'lastMessage', nowrap: true },
+  { head: 'Certificate expires', cell: certificateOf, isOptional: true, nowrap: true },
 ]
+
+function columnsFor(rows: readonly DeviceItem[], chosen: readonly string[]): Column<DeviceItem>[] {
+  const userOf = ({ user, tenant }: DeviceItem): string | undefined =>
+    tenant === undefined ? user : `${user ?? '–'} (${tenant})`
+  // A column that repeats the IDs would only push the attributes out of view.
+  const hasUsers = rows.some((row) => userOf(row) !== row.id)
+  return [
+    ...columns,
+    ...(hasUsers ? [{ head: 'User', cell: userOf, wide: true, nowrap: true, isOptional: true }] : []),
+    { head: 'Groups', cell: (row) => row.groups.join(', ') || undefined, wide: true, nowrap: true, isOptional: true },
+    ...attributeColumns(chosen, rows),
+  ]
+}
 
 /** The search is in the address, so that alarms can link to it, and the way back from a device keeps it. */
 export function Devices({ query }: PageProps): VNode {
-  const { id, user, group, where, tenant, oldPassword, certificateExpiring } = query
-  const filter = { id, user, group, where, tenant, oldPassword, certificateExpiring }
+  const { search, id, user, group, where, tenant, oldPassword, certificateExpiring, by } = query
+  const filter = { search, id, user, group, where, tenant, oldPassword, certificateExpiring }
   const state = deviceStates.find((name) => name === query.state)
   const [order, setOrder] = useState<Order>({ sort: 'id', descending: false })
   const [chosen, setChosen] = useState(chosenAttributes)
@@ -55,11 +65,13 @@ export function Devices({ query }: PageProps): VNode {
     oldPassword: oldPassword === undefined ? undefined : true,
     certificateExpiring: certificateExpiring === undefined ? undefined : true,
   }
+  const attributes = useAttributeNames(conditions)
   const actions = (
     <>
-      {isFiltered && <a href={linkTo('devices')}>Clear the filters</a>}
-      <ChooseColumns search={conditions} chosen={chosen} onChange={setChosen} />
+      {isFiltered && <a href={linkTo('devices', { by })}>Clear the filters</a>}
+      <ChooseColumns names={attributes} chosen={chosen} onChange={setChosen} />
       <ImportCsv />
+      <ExportCsv search={conditions} />
       <SendCommand
         to={isFiltered ? conditions : { ...conditions, all: true }}
         whom={
@@ -70,19 +82,29 @@ export function Devices({ query }: PageProps): VNode {
       />
     </>
   )
-  const search = (values: Values): Promise<void> | void => {
-    const link = linkTo('devices', { ...values, state })
+  const run = (values: Values): Promise<void> | void => {
+    const link = linkTo('devices', { ...values, state, by })
     return link === location.hash ? refresh() : goTo(link)
   }
   return (
     <>
-      <DeviceCounts title="States" filter={filter} current={state ?? 'all'} />
+      <DeviceCounts title="States" filter={{ ...filter, by }} current={state ?? 'all'}>
+        {(summary) => (
+          <Breakdown query={{ ...filter, state, by }} attributes={[...attributes, ...chosen]} summary={summary} />
+        )}
+      </DeviceCounts>
       <Card title={state === undefined ? 'List' : `List: ${words(state)}`} actions={actions}>
-        <Form submit="Search" run={search}>
-          <Field label="Device" name="id" defaultValue={id ?? ''} placeholder="Part of an id, or meter-*" />
+        <Form submit="Search" run={run}>
+          <Field
+            label="ID or attribute value"
+            name="search"
+            defaultValue={search ?? ''}
+            placeholder="north, or meter-*"
+          />
+          {id !== undefined && <Field label="Device" name="id" defaultValue={id} />}
           <Field label="User" name="user" defaultValue={user ?? ''} />
           <Field label="Group" name="group" defaultValue={group ?? ''} />
-          <Field label="Attributes" name="where" defaultValue={where ?? ''} placeholder="firmware<1.10,site!=north" />
+          <Field label="Attributes" name="where" defaultValue={where ?? ''} placeholder="firmware<1.10" />
           {tenant !== undefined && <Field label="Tenant" name="tenant" defaultValue={tenant} />}
           <Field
             label="Old password"
@@ -102,19 +124,21 @@ export function Devices({ query }: PageProps): VNode {
         {boundWarnings(where).map((text) => (
           <p class="notice">{visible(text, 500)}</p>
         ))}
-        <PagedTable
-          route={api.devices.list}
-          query={{ ...conditions, natural: true }}
-          pace="rare"
-          columns={[...columns, ...attributeColumns(chosen)]}
-          rowKey={linkToDevice}
-          order={order}
-          onOrder={setOrder}
-        >
-          {isFiltered
-            ? 'No device matches.'
-            : 'No devices yet. Each MQTT client is listed from its first connection, and each user as soon as you add or import it.'}
-        </PagedTable>
+        <div class="device-table">
+          <PagedTable
+            route={api.devices.list}
+            query={{ ...conditions, natural: true }}
+            pace="rare"
+            columns={(rows) => columnsFor(rows, chosen)}
+            rowKey={linkToDevice}
+            order={order}
+            onOrder={setOrder}
+          >
+            {isFiltered
+              ? 'No device matches.'
+              : 'No devices yet. Each MQTT client is listed from its first connection, and each user as soon as you add or import it.'}
+          </PagedTable>
+        </div>
       </Card>
     </>
   )

@@ -1,6 +1,6 @@
 import { untilText } from '../../../peers/access/login/old-password.ts'
 import type { DeviceItem, DeviceSummary } from '../../../admin/api/devices.ts'
-import { refusalAfterGateway } from '../../../admin/api/gateway-refusal.ts'
+import { whyOf } from '../../../admin/api/device-csv.ts'
 import { type DeviceState, deviceStates } from '../../../fleet/devices/states.ts'
 import { type Column, identifiers, numbers, shortened } from '../../support/output.ts'
 import { ageText, plural } from '../../support/text.ts'
@@ -9,17 +9,6 @@ import { ageText, plural } from '../../support/text.ts'
 
 function agoText(time: string): string {
   return `${ageText(Math.max(0, (Date.now() - Date.parse(time)) / 1000))} ago`
-}
-
-/** Why a device does not report. */
-function whyOf(device: DeviceItem): string | undefined {
-  const { state, connected, gateway, lastDisconnect, lastRefusal } = device
-  if (gateway?.connected === false)
-    return refusalAfterGateway(device) ?? `its gateway ${gateway.client} is not connected`
-  if (state === 'refused') return lastRefusal?.reason
-  if (state !== 'silent') return undefined
-  if (gateway) return `its gateway ${gateway.client} is connected, but reports nothing for it`
-  return connected ? 'connected, but publishes nothing' : lastDisconnect?.reason
 }
 
 function attributesOf({ attributes }: DeviceItem): [name: string, value: string][] {
@@ -52,45 +41,6 @@ export const certificateColumn: Column<DeviceItem> = {
   head: 'CERTIFICATE EXPIRES',
   plain: ({ certificateExpires }) => certificateExpires ?? '-',
   shown: ({ certificateExpires }) => certificateExpires?.replace(/T(\d\d:\d\d).*/, ' $1 UTC') ?? '-',
-}
-
-/** All fields, and a column for each attribute of these devices. A missing value is an empty cell. */
-export function csvColumns(devices: readonly DeviceItem[]): Column<DeviceItem>[] {
-  const names = new Set<string>()
-  for (const { attributes } of devices) for (const name of Object.keys(attributes)) names.add(name)
-  const column = (head: string, value: (device: DeviceItem) => string | undefined): Column<DeviceItem> => ({
-    head,
-    plain: (device) => value(device) ?? '',
-  })
-  return [
-    column('DEVICE', ({ id }) => id),
-    'state',
-    column('CONNECTED', ({ connected }) => (connected ? 'yes' : 'no')),
-    'lastMessage',
-    column('WHY', whyOf),
-    'user',
-    'tenant',
-    column('GROUPS', ({ groups }) => groups.join(',')),
-    'address',
-    'firstConnect',
-    'lastConnect',
-    column('LAST DISCONNECT', ({ lastDisconnect }) => lastDisconnect?.at),
-    column('LAST REFUSAL', ({ lastRefusal }) => lastRefusal?.at),
-    ...(devices.some(({ unknownUntil }) => unknownUntil !== undefined)
-      ? [column('UNKNOWN UNTIL', ({ unknownUntil }) => unknownUntil)]
-      : []),
-    ...(devices.some(({ oldPasswordUntil }) => oldPasswordUntil !== undefined)
-      ? [column('OLD PASSWORD UNTIL', ({ oldPasswordUntil }) => oldPasswordUntil)]
-      : []),
-    ...(devices.some(({ certificateExpires }) => certificateExpires !== undefined)
-      ? [column('CERTIFICATE EXPIRES', ({ certificateExpires }) => certificateExpires)]
-      : []),
-    ...[...names]
-      .sort()
-      .map((name) =>
-        column(name, ({ attributes }) => (Object.hasOwn(attributes, name) ? attributes[name] : undefined)),
-      ),
-  ]
 }
 
 type FieldRow = readonly [field: string, value: string]

@@ -13,7 +13,8 @@ import { statsOf, indexStats, tableStats, tablesText, timeOf, userQueues } from 
 import { filesIn, type OpenedData, withStore } from './open.ts'
 import type { ListedSession } from './sessions.ts'
 import { bytesText, countText, plural, sum } from '../../support/text.ts'
-import { csvLine, table, widthOf } from '../../support/table.ts'
+import { csvLine } from '../../../admin/api/csv-text.ts'
+import { table, widthOf } from '../../support/table.ts'
 
 /** Prints the sessions and retained messages of a data directory. @throws CliError when damage was found */
 export async function list(directory: string, flags: StoreListFlags, io: Io): Promise<void> {

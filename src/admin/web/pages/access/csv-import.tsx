@@ -6,6 +6,7 @@ import { api } from '../../../api/index.ts'
 import type { CsvDeviceRow, CsvUserOutcome, CsvUserRow, LineProblem } from '../../../api/user-csv.ts'
 import { call } from '../../api.ts'
 import type { Values } from '../../components/form.tsx'
+import { download } from '../../download.ts'
 import { many, visible } from '../../format.ts'
 import { proofNotice } from './shared.tsx'
 
@@ -204,11 +205,4 @@ async function base64Of(file: File): Promise<string> {
     throw new Error('The file cannot be read. If you have changed it, choose it again.')
   })
   return btoa(Array.from(new Uint8Array(bytes), (byte) => String.fromCharCode(byte)).join(''))
-}
-
-function download(name: string, text: string): void {
-  const href = URL.createObjectURL(new Blob([text], { type: 'text/csv' }))
-  Object.assign(document.createElement('a'), { href, download: name }).click()
-  // A browser may read the content after the click has returned.
-  setTimeout(() => URL.revokeObjectURL(href), 60_000)
 }
