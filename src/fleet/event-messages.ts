@@ -1,6 +1,7 @@
 import { isUtf8 } from 'node:buffer'
 import type { CommandAnswer } from './commands/command.ts'
 import type { CommandEvent } from './commands/outcome-writer.ts'
+import { causeOf, statusOf } from './commands/outcomes.ts'
 import type { Device, DeviceName } from './devices/device.ts'
 import type { DeviceEvent } from './devices/events.ts'
 import { Message } from '../base/message/message.ts'
@@ -37,9 +38,10 @@ export function commandEventMessage({ command, name, progress, answer }: Command
     command: command.id,
     id,
     user: user ?? null,
+    status: statusOf(progress),
     state: progress.state,
     result: progress.result,
-    reason: progress.reason ?? null,
+    reason: causeOf(progress) ?? null,
     answer: answer ? answerFields(answer) : null,
     time: new Date(progress.atMs).toISOString(),
   })

@@ -105,7 +105,11 @@ export class Fleet implements ClientObserver, Feature {
   }
 
   refused(peer: Peer, report: RefusalReport, reason: Reason): void {
-    if (!peer.listener.isProgram) this.devices.refused(peer, report, reason)
+    const { packet, topic } = report
+    if (!peer.listener.isProgram && packet !== 'SUBSCRIBE') this.devices.refused(peer, report, reason)
+    if (topic === undefined || !isMqttClient(peer)) return
+    if (packet === 'SUBSCRIBE') this.delivery.subscriptionRejected(peer, topic)
+    else if (packet === 'PUBLISH') this.delivery.messageRejected(peer, topic)
   }
 
   certificateRefused(refusal: CertificateRefusal): void {
@@ -116,6 +120,8 @@ export class Fleet implements ClientObserver, Feature {
     const reason = error?.message ?? 'disconnected'
     if (!isMqttClient(peer)) return this.devices.sourceClosed(peer, reason)
     if (error instanceof MqttError && error.reason === Reason.packetTooLarge) this.births.unread(peer)
+    // An oversized or malformed PUBLISH ends the connection.
+    if (error instanceof MqttError && error.facts?.topic) this.delivery.messageRejected(peer, error.facts.topic)
     const command = this.delivery.pendingFor(peer)
     this.delivery.remove(peer)
     this.devices.closed(peer, reason, error, command)

@@ -1,7 +1,7 @@
 import { existsSync } from 'node:fs'
 import { expect, test } from 'vitest'
 import { format } from '../../src/base/platform/files/store-format.ts'
-import { outcomeOf } from '../../src/fleet/commands/outcomes.ts'
+import { outcomeOf, reasonOf } from '../../src/fleet/commands/outcomes.ts'
 import { type RecipientReason, recipientReasons } from '../../src/fleet/commands/states.ts'
 import { IndexRecord } from '../../src/store/index/format.ts'
 import { RecordType } from '../../src/store/records/records.ts'
@@ -10,7 +10,10 @@ import { goldenPart, readExpected, saveExpected } from './golden/parts.ts'
 
 // An older version of the same format would take an unknown table or record for damage.
 
-const reasons = Object.keys(recipientReasons) as RecipientReason[]
+// A reason that is derived from a mark has no letter of its own.
+const reasons = (Object.keys(recipientReasons) as RecipientReason[]).filter(
+  (reason) => reasonOf(outcomeOf('waiting', 0, reason)) === reason,
+)
 const commandReasons = Object.fromEntries(reasons.map((reason) => [reason, outcomeOf('waiting', 0, reason)]))
 const numbers = { tables: tableNumbers, logRecords: RecordType, indexRecords: IndexRecord, commandReasons }
 

@@ -125,7 +125,9 @@ const recipient = z.object({
   problem: z
     .string()
     .optional()
-    .describe('While the result is open: what goes wrong at each connection of the device, and the remedy.'),
+    .describe(
+      'While the result is open: what goes wrong at each connection of the device, and the remedy. With `connection-rejected` and `answer-rejected`: its latest rejection.',
+    ),
   since: z.iso.datetime(),
   answer: z.object({ payload: z.string(), encoding, isCut: z.boolean() }).optional().describe(onlyForSenders),
   progress: z

@@ -155,7 +155,7 @@ export class CommandAdmin {
       yield
     }
     const page = showPage(yield* selection.page(), ({ name, progress, command, index }) => ({
-      ...recipientItem(name, progress, commands.answerOf({ command, index }), this.#services.devices),
+      ...recipientItem(name, progress, commands.answerOf({ command, index }), this.#services.devices, command),
       command: commandItem(command, commands),
     }))
     return mergePages([page], request.limit) as ListPage<DeviceCommand>
@@ -178,12 +178,7 @@ export class CommandAdmin {
       yield
     }
     const page = showPage(yield* selection.page(), ({ name, progress, index }) =>
-      recipientItem(
-        name,
-        progress,
-        progress.state === 'answered' ? commands.answerOf({ command, index }) : undefined,
-        this.#services.devices,
-      ),
+      recipientItem(name, progress, commands.answerOf({ command, index }), this.#services.devices, command),
     )
     return mergePages([page], request.limit) as ListPage<RecipientItem>
   }

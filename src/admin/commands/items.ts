@@ -2,7 +2,7 @@ import { isUtf8 } from 'node:buffer'
 import type { CommandItem, RecipientItem } from '../api/commands.ts'
 import type { Command, CommandAnswer, Progress } from '../../fleet/commands/command.ts'
 import type { Commands } from '../../fleet/commands/commands.ts'
-import { statusOf } from '../../fleet/commands/outcomes.ts'
+import { causeOf, statusOf } from '../../fleet/commands/outcomes.ts'
 import { recipientReasons } from '../../fleet/commands/states.ts'
 import type { DeviceName } from '../../fleet/devices/device.ts'
 import type { Devices } from '../../fleet/devices/devices.ts'
@@ -55,9 +55,15 @@ export function recipientItem(
   progress: Progress,
   answer: CommandAnswer | undefined,
   devices: Pick<Devices, 'problemOf'>,
+  { createdMs }: Command,
 ): RecipientItem {
-  const { state, result, reason, atMs } = progress
-  const problem = result === 'open' ? devices.problemOf({ id, user, tenant }) : undefined
+  const { state, result, atMs } = progress
+  const reason = causeOf(progress)
+  const rejectedSinceMs = reason === 'answer-rejected' ? createdMs : reason === 'connection-rejected' ? 0 : undefined
+  const problem =
+    result === 'open' || rejectedSinceMs !== undefined
+      ? devices.problemOf({ id, user, tenant }, rejectedSinceMs)
+      : undefined
   return {
     id,
     ...(user !== undefined && { user }),

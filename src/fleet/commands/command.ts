@@ -90,6 +90,8 @@ export interface Marks {
   readonly isContested: boolean
   /** A newer message on the topic has followed, so the command is repeated only together with such a message. */
   readonly isOvertaken: boolean
+  /** The broker has rejected a message on the answer topic, or a connection of the device. See `causeOf`. */
+  readonly isRejected: boolean
 }
 
 export interface Progress extends Marks {

@@ -41,7 +41,7 @@ import {
   witnessOf,
 } from './outcomes.ts'
 import { NewRecipients, type StoredName } from './recipient-names.ts'
-import { commandId, decodeAnswer, encodeAnswer, encodeHeader, rowKey, rowKinds } from './rows.ts'
+import { commandId, encodeAnswer, encodeHeader, rowKey, rowKinds } from './rows.ts'
 import { Silences, type Stall } from './silences.ts'
 import { stagesOf } from './stages.ts'
 import { commandLimits, type RecipientReason, type RecipientState, recipientStates } from './states.ts'
@@ -397,13 +397,10 @@ export class Commands {
     }
   }
 
+  /** Before the state `answered`, the latest progress report. */
   answerOf(recipient: Recipient): CommandAnswer | undefined {
     const [chunk, offset] = this.#placeOf(recipient)
-    if (chunk === undefined || stateOf(chunk.outcomeAt(offset)) !== 'answered') return undefined
-    const key = rowKey(recipient.command.id, rowKinds.answer, recipient.index)
-    const row = this.#catalog.rows.get(key) ?? chunk.answers?.get(offset)
-    // Another node can send the state, and be cut off before it sends the answer. That answer must not show as cut.
-    return row === undefined && this.#writer.hasRoomFor(2 * commandLimits.answerBytes) ? undefined : decodeAnswer(row)
+    return chunk && this.#writer.answerAt(chunk, offset)
   }
 
   /** Calls `then` once, when no recipient is open or the command is gone. @returns a function that ends the wait */
@@ -504,7 +501,8 @@ export class Commands {
     const lead = recipientStates.indexOf(state) - recipientStates.indexOf(present.state)
     // A reservation shows as waiting, and is stored as sent.
     if (lead < 0 || (lead === 0 && (present.result !== 'open' || state !== stateOf(before)))) return
-    const witness = state === 'waiting' && reason !== 'offline' ? this.#witness : marksOf(before)
+    const marks = stateOf(before) === 'waiting' ? noWitness : marksOf(before)
+    const witness = state === 'waiting' && reason !== 'offline' ? this.#witness : marks
     const isOfOtherNode = state === 'waiting' && witnessOf(before) !== noWitness && witnessOf(before) !== this.#witness
     // If the device has moved to another node, the end of its connection here says nothing.
     if (lead === 0 && (isOfOtherNode ? reason === 'offline' : reason === present.reason)) return
@@ -516,7 +514,7 @@ export class Commands {
     this.#catalog.review(chunk.owner)
   }
 
-  /** For a recipient to which the command was sent. */
+  /** For a recipient to which the command was sent. `isRejected` also applies while it is offline. */
   mark(recipient: Recipient, mark: keyof Marks): void {
     const [chunk, offset] = this.#placeOf(recipient)
     if (chunk === undefined || this.#progressAt(chunk, offset)[mark]) return
@@ -539,6 +537,12 @@ export class Commands {
     chunk.answers ??= new Map()
     chunk.answers.set(offset, encodeAnswer(payload, maxBytes, clock.wall()))
     this.advance(recipient, 'answered', reason)
+  }
+
+  /** A progress report proves the delivery, and restarts `answerWithinSeconds`. */
+  reported(recipient: Recipient, payload: Uint8Array, reason?: RecipientReason): void {
+    const [chunk, offset] = this.#placeOf(recipient)
+    if (chunk && this.#progressAt(chunk, offset).result === 'open') this.#writer.report(chunk, offset, payload, reason)
   }
 
   /** Calls the listener when `openFor` or `lateFor` has all recipients of a new command, also one from another node or from the store. */

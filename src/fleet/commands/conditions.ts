@@ -34,6 +34,14 @@ export class AnswerConditions {
       if (command[field] !== undefined) this.#expressions[field] = compileExpression(command[field])
   }
 
+  /** An answer that meets both conditions is a failure. */
+  meaningOf(record: OutputRecord): 'success' | 'failure' | 'progress' {
+    const hasReports = this.#expressions.failsIf !== undefined
+    if (hasReports && this.holds('failsIf', record)) return 'failure'
+    if (this.holds('succeedsIf', record)) return 'success'
+    return hasReports ? 'progress' : 'failure'
+  }
+
   /** True if the command has no such condition. A missing field or an error counts as false. */
   holds(field: ConditionField, record: OutputRecord): boolean {
     const expression = this.#expressions[field]

@@ -2,7 +2,7 @@ import { maxTopicBytes, parseFilter, parseTopicName } from '../../base/message/t
 import { itemsPerStep, type Steps } from '../../base/util/steps.ts'
 import type { Command, CommandDraft, CommandRefusal } from './command.ts'
 import { conditionFields, faultOfCondition } from './conditions.ts'
-import { chunkSize, outcomeOf } from './outcomes.ts'
+import { chunkSize, outcomeOf, withMark } from './outcomes.ts'
 import type { NewRecipients, StoredName } from './recipient-names.ts'
 import { commandLimits, type RecipientReason, recipientReasons } from './states.ts'
 import { namesDevice, topicFor } from './topic-template.ts'
@@ -41,6 +41,8 @@ export function faultOfDraft(draft: CommandDraft): CommandRefusal | undefined {
       : 'the command expects no answer; give an answer topic'
     if (fault !== undefined) return invalid(`${field}: ${fault}`)
   }
+  if (draft.failsIf !== undefined && draft.succeedsIf === undefined)
+    return invalid('failsIf: also give succeedsIf (--succeeds-if), or a success looks like a progress report')
   return (
     faultOfTopic('topic', topic) ?? (answerTopic === undefined ? undefined : faultOfTopic('answerTopic', answerTopic))
   )
@@ -122,7 +124,8 @@ export function* chunkRowsOf(
     const obstacle = obstacleFor(name, draft, recipients)
     if (obstacle) [refused, last] = [refused + 1, obstacle]
     names.push(name.text)
-    outcomes.push(obstacle ? outcomeOf('waiting', createdMs, obstacle.reason) : waiting)
+    const offline = recipients.rejected.has(name.key) ? withMark(waiting, 'isRejected') : waiting
+    outcomes.push(obstacle ? outcomeOf('waiting', createdMs, obstacle.reason) : offline)
     if (++count % chunkSize === 0 || count === size)
       rows.push({ names: names.splice(0).join(''), outcomes: outcomes.splice(0).join('') })
     if (count % itemsPerStep === 0) yield

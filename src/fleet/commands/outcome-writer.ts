@@ -11,8 +11,10 @@ import {
   outcomeAt,
   outcomeOf,
   stateOf,
+  timeOf,
 } from './outcomes.ts'
-import { decodeAnswer, rowKey, rowKinds } from './rows.ts'
+import { decodeAnswer, encodeReport, isReport, rowKey, rowKinds } from './rows.ts'
+import { commandLimits, type RecipientReason } from './states.ts'
 import type { Chunk, StoredCommand } from './stored-command.ts'
 
 /** A recipient has ended. */
@@ -78,7 +80,7 @@ export class OutcomeWriter {
     return this.#advanced.size > 0 || this.#batch.size > 0
   }
 
-  hasRoomFor(answerBytes: number): boolean {
+  #hasRoomFor(answerBytes: number): boolean {
     return this.#catalog.roomBytes - answerBytes >= this.#catalog.limitBytes * reservedPart
   }
 
@@ -87,6 +89,23 @@ export class OutcomeWriter {
     chunk.record(offset, outcome)
     const waiting = stateOf(outcome) === 'waiting' ? this.#explained : this.#advanced
     waiting.add(chunk)
+  }
+
+  report(chunk: Chunk, offset: number, payload: Uint8Array, reason: RecipientReason | undefined): void {
+    const before = chunk.outcomeAt(offset)
+    const atMs = Math.max(this.#circumstances.wall(), timeOf(before) + 1)
+    ;(chunk.answers ??= new Map()).set(offset, encodeReport(payload, atMs))
+    this.record(chunk, offset, outcomeOf('acknowledged', atMs, reason, marksOf(before)))
+    this.#catalog.review(chunk.owner)
+  }
+
+  answerAt(chunk: Chunk, offset: number): CommandAnswer | undefined {
+    const isAnswered = stateOf(chunk.outcomeAt(offset)) === 'answered'
+    const rows = [this.#catalog.rows.get(answerKey(chunk, offset)), chunk.answers?.get(offset)]
+    const [row] = rows.filter((one) => one !== undefined && isReport(one) !== isAnswered).sort()
+    // Another node can send the state, and be cut off before it sends the answer. That answer must not show as cut.
+    const isMissing = row === undefined && (!isAnswered || this.#hasRoomFor(2 * commandLimits.answerBytes))
+    return isMissing ? undefined : decodeAnswer(row)
   }
 
   /** Begins the next batch. On a full store, outcomes stay in memory. */
@@ -164,8 +183,9 @@ export class OutcomeWriter {
       for (const [offset, outcome] of unwritten) {
         if (endings >= writeStep.leastEndings && this.#clock.now() >= untilMs) break
         written.set(offset, outcome)
+        const answerRow = this.#writeAnswer(chunk, offset)
         if (!isEnding(outcome, owner.header!)) continue
-        this.#writeEnding(chunk, offset, outcome)
+        this.#publishEnding(chunk, offset, outcome, stateOf(outcome) === 'answered' ? answerRow : undefined)
         endings++
       }
       const isComplete = written.size === unwritten.size
@@ -174,14 +194,17 @@ export class OutcomeWriter {
     })
   }
 
-  /** Stores the answer of a recipient, and publishes its event. */
-  #writeEnding(chunk: Chunk, offset: number, outcome: string): void {
-    const catalog = this.#catalog
-    const command = chunk.owner.header!
+  /** Stores the answer or progress report of a recipient. @returns its row */
+  #writeAnswer(chunk: Chunk, offset: number): string | undefined {
     const answerRow = chunk.answers?.get(offset)
-    if (answerRow !== undefined && this.hasRoomFor(rowBytes(answerRow)))
-      catalog.rows.merge(rowKey(command.id, rowKinds.answer, chunk.number * chunkSize + offset), answerRow)
+    if (answerRow !== undefined && this.#hasRoomFor(rowBytes(answerRow)))
+      this.#catalog.rows.merge(answerKey(chunk, offset), answerRow)
     chunk.answers?.delete(offset)
+    return answerRow
+  }
+
+  #publishEnding(chunk: Chunk, offset: number, outcome: string, answerRow: string | undefined): void {
+    const command = chunk.owner.header!
     const before = outcomeAt(chunk.row, offset)
     // Another node may have stored the same ending meanwhile.
     if (isEnding(before, command) && stateOf(before) === stateOf(outcome)) return
@@ -189,4 +212,8 @@ export class OutcomeWriter {
     const progress = deriveProgress(outcome, command, this.#circumstances)
     this.#publish({ command, name: chunk.names.at(offset).name, progress, answer })
   }
+}
+
+function answerKey({ owner, number }: Chunk, offset: number): string {
+  return rowKey(owner.id, rowKinds.answer, number * chunkSize + offset)
 }

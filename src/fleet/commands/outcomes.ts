@@ -17,12 +17,15 @@ export const outcomeChars = 14
 export const noWitness = '---'
 /** How long a question waits for the answer to an earlier one, and how long an answer may follow the expiry of its command. */
 export const answerWaitMs = 60_000
-const markBits: Record<keyof Marks, number> = { isContested: 1, isOvertaken: 2 }
+const markBits: Record<keyof Marks, number> = { isContested: 1, isOvertaken: 2, isRejected: 4 }
 const reasonAt = 1 + timeChars
 const outcomesPattern = /^(?:[0-6][0-9a-z]{9}[-a-z][-0-9a-z]{3}){1,256}$/
 
 /** The letters are on disk. */
 const reasonLetters: Record<RecipientReason, string> = {
+  // These two are stored as the mark `isRejected`, which nodes of 0.8.0 ignore. Their letters are read as the later entries.
+  'connection-rejected': 'o',
+  'answer-rejected': 'a',
   offline: 'o',
   'not-subscribed': 's',
   'not-permitted': 'p',
@@ -129,7 +132,9 @@ export function marksOf(outcome: string): string {
 
 /** The result is the same outcome, or wins over it. */
 export function withMark(outcome: string, mark: keyof Marks): string {
-  return [outcome.slice(0, reasonAt + 1), '--', markBitsOf(outcome) | markBits[mark]].join('')
+  // The mark replaces the witness of a waiting recipient, so only a later time makes it win.
+  const start = stateOf(outcome) === 'waiting' ? outcomeOf('waiting', timeOf(outcome) + 1, 'offline') : outcome
+  return [start.slice(0, reasonAt + 1), '--', markBitsOf(outcome) | markBits[mark]].join('')
 }
 
 /** Outcomes that differ only in their time give the same text, under which they are counted. */
@@ -184,7 +189,7 @@ export function deriveProgress(outcome: string, command: Command, circumstances:
   const { state, reason, result, atMs } = deriveState(outcome, command, circumstances)
   const bits = markBitsOf(outcome)
   const [isContested, isOvertaken] = [(bits & markBits.isContested) !== 0, (bits & markBits.isOvertaken) !== 0]
-  return { state, reason, result, atMs, isContested, isOvertaken }
+  return { state, reason, result, atMs, isContested, isOvertaken, isRejected: (bits & markBits.isRejected) !== 0 }
 }
 
 function deriveState(outcome: string, command: Command, circumstances: Circumstances): Omit<Progress, keyof Marks> {
@@ -216,6 +221,13 @@ function deriveState(outcome: string, command: Command, circumstances: Circumsta
 export function isRemaining({ state, reason, isOvertaken }: Progress): boolean {
   if (reason === 'superseded') return !isOvertaken
   return (state === 'cancelled' || state === 'expired') && reason !== 'no-acknowledgement'
+}
+
+/** The reason that users see. */
+export function causeOf({ state, reason, result, isRejected }: Progress): RecipientReason | undefined {
+  if (isRejected && reason === 'offline') return 'connection-rejected'
+  const isMissing = result === 'open' || (result === 'failed' && state !== 'answered' && state !== 'refused')
+  return isRejected && isMissing ? 'answer-rejected' : reason
 }
 
 export function statusOf(progress: Progress): RecipientStatus {

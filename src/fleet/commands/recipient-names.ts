@@ -121,6 +121,8 @@ export class NewRecipients implements Iterable<StoredName> {
   usesGateways = false
   /** The keys of the devices whose gateway is no MQTT client. */
   readonly unsupported = new Set<string>()
+  /** The keys of the devices whose last attempt to connect was rejected. */
+  readonly rejected = new Set<string>()
   /** The connected devices, and the others. Names are joined to pieces, which take less memory. */
   readonly #lists = [0, 1].map(() => ({ pieces: [] as string[], rest: [] as string[] }))
   readonly #accountOf: (user: string) => string
@@ -135,6 +137,8 @@ export class NewRecipients implements Iterable<StoredName> {
     const mark = markOf(device)
     this.usesGateways ||= mark === marks.byTopic
     if (gateway !== undefined && gateway.kind !== 'mqtt') this.unsupported.add(deviceKey(device))
+    if (!device.isConnected && (device.lastRefusal?.atMs ?? 0) > (device.lastDisconnect?.atMs ?? 0))
+      if (device.state === 'refused') this.rejected.add(deviceKey(device))
     const account = user === undefined ? '' : rowText(this.#accountOf(user))
     const { pieces, rest } = this.#lists[device.isConnected ? 0 : 1]!
     rest.push(new StoredName(deviceKey(device), mark + account).text)

@@ -12,7 +12,7 @@ import { namesDevice, withPlainDevice } from './topic-template.ts'
 //   ID h          header       when the command was cancelled, and its fields as JSON; or only the tombstone
 //   ID n CHUNK    names        of up to 256 recipients; never changes
 //   ID o CHUNK    outcomes     one for each of those names
-//   ID a INDEX    answer       its time, whether it is cut, and its payload in Base64
+//   ID a INDEX    answer       its time, whether it is cut, and its payload in Base64; until then, the latest progress report
 //
 // Outcomes are merged one by one. Of two versions of any other row, the lesser text wins: the tombstone, or the earlier time.
 // Before that, headers are compared by `rankOf`.
@@ -210,6 +210,15 @@ export function decodeHeader(id: string, row: string): Header | undefined {
 export function encodeAnswer(payload: Uint8Array, maxBytes: number, atMs: number): string {
   const kept = Buffer.from(payload.subarray(0, maxBytes))
   return [timeText(atMs), Number(payload.length > maxBytes), kept.toString('base64')].join('')
+}
+
+/** Its time counts down, so a later report wins over it, and so does any answer. */
+export function encodeReport(payload: Uint8Array, atMs: number): string {
+  return encodeAnswer(payload, commandLimits.reportBytes, 36 ** timeChars - 1 - Math.floor(atMs))
+}
+
+export function isReport(row: string): boolean {
+  return row.charAt(0) >= 'i'
 }
 
 /** @param row undefined: there was no room for the answer */

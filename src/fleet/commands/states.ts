@@ -15,8 +15,9 @@ export type RecipientState = (typeof recipientStates)[number]
 /** Why a recipient is in its state, as users read it. */
 export const recipientReasons = {
   offline: 'the device is not connected',
+  'connection-rejected': 'the broker has rejected the connection of the device',
   'not-subscribed': 'the device has connected, but with no subscription that matches the topic',
-  'not-permitted': 'the rules do not permit the device to receive the topic',
+  'not-permitted': 'the rules do not permit the device to receive the topic, or its subscription was rejected',
   rate: 'the rate limit, a full stage or a pause has held the command back while the device was connected',
   'earlier-command': 'an earlier command for the device comes first',
   'earlier-question': 'the device has not answered an earlier command on the same answer topic',
@@ -24,6 +25,8 @@ export const recipientReasons = {
   'qos-0': 'the device has subscribed with QoS 0, so it cannot acknowledge the command',
   'no-acknowledgement': 'the command was sent, but the device has not acknowledged it',
   'no-answer': 'the device has acknowledged the command, but has not answered in time',
+  'answer-rejected':
+    'the broker has rejected a message of the device on the answer topic, or the connection that it needed to answer',
   'ambiguous-answer': 'the answer may be older than the command, or belong to another command',
   'error-answer': 'the answer does not meet the condition for a success',
   'gateway-acknowledged': 'only the gateway has acknowledged the command, so the device may not have got it',
@@ -68,6 +71,8 @@ export const commandLimits = {
   payloadBytes: 256 * 1024,
   /** A longer answer is cut. */
   answerBytes: 16 * 1024,
+  /** A longer progress report is cut. */
+  reportBytes: 1024,
   /** A longer message meets no condition, because conditions are evaluated without pauses. */
   testedBytes: 256 * 1024,
   conditionChars: 2000,

@@ -4,6 +4,7 @@ import type { CommandCounts } from './command.ts'
 import { isBounded, isRevocable } from './drafts.ts'
 import type { OpenIndex } from './open-index.ts'
 import {
+  causeOf,
   chunkSize,
   type Circumstances,
   deriveProgress,
@@ -136,7 +137,7 @@ export class StoredCommand {
     const { statuses, states, results, reasons } = emptyCounts()
     for (const [kind, count] of this.tally) {
       const progress = deriveProgress(kind, this.header!, circumstances)
-      const { state, result, reason } = progress
+      const [{ state, result }, reason] = [progress, causeOf(progress)]
       statuses[statusOf(progress)] += count
       states[state] += count
       results[result] += count

@@ -118,8 +118,9 @@ export class PendingChanges {
   }
 
   /** Also if it is not written yet. */
-  problemOf(key: string): RowRefusal | undefined {
+  problemOf(key: string, rejectedSinceMs = Infinity): RowRefusal | undefined {
     const refusal = this.get(key)?.refusal ?? new LazyRow(this.#context.table.rows.get(key) ?? '').refusal
+    if (refusal && refusal.atMs >= rejectedSinceMs) return refusal
     return refusal && problemOf({ refusal, disconnects: this.disconnectsOf(key) })
   }
 

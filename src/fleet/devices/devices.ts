@@ -70,6 +70,8 @@ export class Devices {
   readsMessages = false
   readonly connections: DeviceConnections
   readonly reports: TopicReports
+  /** Gets the key of a device whose connection was rejected. */
+  onRejected = (_key: string): void => {}
   readonly #parts: BrokerServices
   readonly #context: DeviceContext
   readonly #changes: PendingChanges
@@ -212,20 +214,20 @@ export class Devices {
     this.sourceClosed(client, reason)
   }
 
-  /** The fault that has ended the last connections of a device, unless it has recovered. */
-  problemOf(device: DeviceName): DeviceRefusal | undefined {
-    return this.#changes.problemOf(deviceKey(device))
+  /** The fault that has ended the last connections of a device, unless it has recovered; or its latest rejection since that time. */
+  problemOf(device: DeviceName, rejectedSinceMs?: number): DeviceRefusal | undefined {
+    return this.#changes.problemOf(deviceKey(device), rejectedSinceMs)
   }
 
   refused(peer: Peer, report: RefusalReport, reason: Reason): void {
     if (!this.#takesRefusals || this.#parts.cluster.draining || !isMqttClient(peer)) return
     if (report.packet === 'PUBLISH') this.connections.refused(peer, report)
-    else noteRefusal(this.#context, this.#changes, peer, report, reason)
+    else noteRefusal(this.#context, this.#changes, peer, report, reason, this.onRejected)
   }
 
   certificateRefused(refusal: CertificateRefusal): void {
     if (this.#takesRefusals && !this.#parts.cluster.draining)
-      noteCertificateRefusal(this.#context, this.#changes, refusal)
+      noteCertificateRefusal(this.#context, this.#changes, refusal, this.onRejected)
   }
 
   /** A message of a peer is accepted. Call it only while `readsMessages`. */

@@ -33,6 +33,7 @@ export function noteRefusal(
   client: Client,
   report: RefusalReport,
   reason: Reason,
+  onRejected: (key: string) => void,
 ): void {
   if (harmless.has(reason) || client.isTool) return
   const { users, table, clock, settings } = context
@@ -52,6 +53,7 @@ export function noteRefusal(
     if (change === undefined) return
     if (listed) change.account ||= users.accountOf(user!)
     change.refusal = rowRefusalOf(client, report, Math.floor(clock.wall()), isOwn)
+    if (isOwn || !connectionOf(id)) onRejected(keyOf(id))
   }
   const hasOwnRow = clientId !== '' && !isAssignedId(clientId) && (user === undefined || identifyBy === 'client')
   if (hasOwnRow && ((isIdentified && !(user && isLibraryId(clientId))) || connectionOf(clientId))) note(clientId, true)
@@ -75,6 +77,7 @@ export function noteCertificateRefusal(
   { users, table, clock, settings }: DeviceContext,
   changes: PendingChanges,
   refusal: CertificateRefusal,
+  onRejected: (key: string) => void,
 ): void {
   const { user, clientId, certificate } = refusal
   const listed = users.get(user)
@@ -109,5 +112,6 @@ export function noteCertificateRefusal(
     // Whoever still uses a certificate that the device has replaced is somebody else.
     const isReplaced = (devices.get(key)?.certificate?.fromMs ?? 0) > fromMs
     change.refusal = rowRefusalOf(refusal, refusal, Math.floor(clock.wall()), !isReplaced)
+    if (!isReplaced) onRejected(key)
   }
 }

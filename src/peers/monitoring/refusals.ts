@@ -18,7 +18,7 @@ interface RefusalParts {
   readonly events: EventLog
   /** Whether a file or the store has the user that a peer claims to be. */
   readonly hasUser: (peer: Peer, user: string) => boolean
-  /** Called when the connection of a peer has ended with a refusal of its CONNECT, and for each of its refused messages. */
+  /** Called when the connection of a peer has ended with a refusal of its CONNECT, and for each of its refused messages and subscriptions. */
   readonly onRefused: (peer: Peer, report: RefusalReport, reason: Reason) => void
   /** Undefined: the listener does not take user names from certificates. */
   readonly certificateUserOf: (
@@ -119,6 +119,7 @@ export class Refusals {
 
   subscription(peer: Peer, filter: string, refusal: Refusal): void {
     const report = reportOf(this.#partyOf(peer), refusal, 'SUBSCRIBE', filter)
+    this.#parts.onRefused(peer, report, refusal.reason)
     this.#parts.events.refused(report, refusal.message)
     this.#log(this.#packetLog, report, refusal)
   }

@@ -6,6 +6,7 @@ import type { Borrower } from '../../../sessions/lent-ids.ts'
 import type { Outbox } from '../../../sessions/outbox.ts'
 import type { Command, Recipient } from '../command.ts'
 import { recordOf } from '../conditions.ts'
+import { commandLimits } from '../states.ts'
 import { type Correlation, correlationOf, reservedAnswerTopic } from './command-message.ts'
 import type { CommandDelivery, DeliveryParts } from './delivery.ts'
 import type { AwaitedAnswers, DeviceSender } from './device-sender.ts'
@@ -79,10 +80,18 @@ export class ClientSenders implements Borrower {
       ({ sender }) => sender.deviceId === undefined || !this.#parts.devices.isStale(this.client, message),
     )
     const record = recordOf(message, this.#parts.formats, this.#parts.clock.wall())
+    if (message.payloadLength > commandLimits.testedBytes)
+      for (const { example, questions } of matching) if (example.answerIf ?? example.failsIf) questions.rejected()
     matching = matching.filter(({ example }) => this.#owner.conditionsOf(example).holds('answerIf', record))
     if (correlation) this.#answerById(matching, record, correlation)
     else this.#answerByOrder(matching, record)
     for (const awaited of matching) awaited.sender.resume(awaited)
+  }
+
+  /** The broker has rejected a message of the client. */
+  rejected(topic: string): void {
+    const own = topic === reservedAnswerTopic ? this.senders.get(undefined)?.awaitedOn(topic) : undefined
+    for (const { questions } of own ?? this.awaited.find(topic)) questions.rejected()
   }
 
   end(): void {
@@ -94,7 +103,9 @@ export class ClientSenders implements Borrower {
     for (const { sender, questions } of matching) {
       const recipient = sender.deviceId === deviceId ? questions.withId(commandId) : undefined
       if (recipient === undefined) continue
-      questions.answerById(recipient, this.#answerTo(sender, recipient.command, record, false))
+      const answer = this.#answerTo(sender, recipient.command, record, false)
+      if (answer.isReport) this.#owner.reports.add(recipient, answer)
+      else questions.answerById(recipient, answer)
       this.#owner.correlating.add(this.client)
     }
   }
@@ -125,8 +136,8 @@ export class ClientSenders implements Borrower {
   }
 
   #answerTo(sender: DeviceSender, command: Command, record: OutputRecord, isDoubtful: boolean): Answer {
-    const isError = !this.#owner.conditionsOf(command).holds('succeedsIf', record)
-    const reason = isError ? 'error-answer' : sender.doubtOf(command)
-    return { payload: Uint8Array.from(record.message.payload()), reason, isDoubtful }
+    const meaning = this.#owner.conditionsOf(command).meaningOf(record)
+    const reason = meaning === 'failure' ? 'error-answer' : sender.doubtOf(command)
+    return { payload: Uint8Array.from(record.message.payload()), reason, isReport: meaning === 'progress', isDoubtful }
   }
 }

@@ -6,6 +6,7 @@ import type { Devices } from '../../devices/devices.ts'
 import { deviceKey } from '../../devices/keys.ts'
 import type { PendingCommand } from '../../devices/problems.ts'
 import type { Message } from '../../../base/message/message.ts'
+import { topicMatches } from '../../../base/message/topic.ts'
 import { tenantOf } from '../../../sessions/client-key.ts'
 import type { Session } from '../../../sessions/session.ts'
 import { BackgroundWork } from '../../../base/util/background-work.ts'
@@ -22,6 +23,7 @@ import { DeviceSender } from './device-sender.ts'
 import { GatewayCommands } from './gateway-commands.ts'
 import { CommandHistory } from './history.ts'
 import { NewerMessages } from './newer-messages.ts'
+import { ProgressReports } from './progress-reports.ts'
 import { Turns } from './turns.ts'
 
 export interface DeliveryParts extends BrokerServices {
@@ -31,6 +33,8 @@ export interface DeliveryParts extends BrokerServices {
 
 /** A slice is short, because the commands that it sends cause acknowledgements and events in a later turn. */
 const slice = { ms: 1, steps: 2 * itemsPerStep } as const
+/** The latest rejected filters of a connection that are remembered. */
+const maxDeniedFilters = 16
 
 /**
  * Sends commands to the devices that are connected to this node, themselves or by a gateway. Only a device with open commands has a `DeviceSender`.
@@ -44,12 +48,14 @@ export class CommandDelivery {
   isActive = false
   readonly newer: NewerMessages
   readonly turns: Turns
+  readonly reports: ProgressReports
   /** The clients that have answered with correlation data, and so may have several open questions. */
   readonly correlating = new WeakSet<Client>()
   readonly #parts: DeliveryParts
   readonly #work: BackgroundWork
   readonly #clients = new Map<Peer | undefined, ClientSenders>()
   readonly #ofGateways: GatewayCommands
+  readonly #deniedFilters = new WeakMap<Client, readonly string[]>()
   readonly #conditions = new WeakMap<Command, AnswerConditions>()
   readonly #histories = new Map<string, CommandHistory>()
   /** A client stands for its own sender, which may not exist yet. */
@@ -61,6 +67,7 @@ export class CommandDelivery {
   constructor(parts: DeliveryParts) {
     this.#parts = parts
     this.newer = new NewerMessages(parts)
+    this.reports = new ProgressReports(parts)
     this.turns = new Turns(parts, (client, deviceId) => this.#senderFor(client, deviceId)?.due())
     this.#ofGateways = new GatewayCommands(parts, (name, recipient) => this.#offerToGateway(name, recipient))
     this.#work = new BackgroundWork(
@@ -72,6 +79,7 @@ export class CommandDelivery {
     parts.commands.onOpened((command) => this.#opened(command))
     parts.devices.connections.keyListeners.push((client) => this.#keysChanged(client))
     parts.devices.reports.listeners.push((name) => this.#gatewayChanged(name))
+    parts.devices.onRejected = (key) => this.#connectionRejected(key)
     parts.sessions.listeners.holdsBack = (client, message) => this.#holdsBack(client, message)
   }
 
@@ -101,8 +109,23 @@ export class CommandDelivery {
 
   /** A message of a peer is accepted, and may be an answer. */
   published(peer: Peer | undefined, message: Message): void {
-    if (peer && isMqttClient(peer)) this.#expectAnswer(peer, message)
+    if (peer && isMqttClient(peer)) this.#expectAnswer(peer, message.topic.shown, message)
     this.#clients.get(peer)?.published(message)
+  }
+
+  messageRejected(client: Client, topic: string): void {
+    if (!this.#parts.commands.hasOpenOrLate) return
+    this.#expectAnswer(client, topic)
+    this.#clients.get(client)?.rejected(topic)
+  }
+
+  subscriptionRejected(client: Client, filter: string): void {
+    this.#deniedFilters.set(client, [filter, ...(this.#deniedFilters.get(client) ?? [])].slice(0, maxDeniedFilters))
+  }
+
+  /** Whether the broker has rejected a subscription of the client that matches the topic. */
+  wasDenied(client: Client, topic: string): boolean {
+    return this.#deniedFilters.get(client)?.some((filter) => topicMatches(filter, topic)) === true
   }
 
   /** See `DeviceSender.pending`. */
@@ -133,6 +156,7 @@ export class CommandDelivery {
       for (const known of this.#clients.values()) this.#reviewSoon(known)
     this.#rulesVersion = rulesVersion
     this.turns.tick()
+    this.reports.flush(this.#parts.clock.now())
     if (this.#ofGateways.isDue) this.#work.wake()
   }
 
@@ -190,14 +214,24 @@ export class CommandDelivery {
   }
 
   /** Gives a sender to each device behind the client that may be answering. */
-  #expectAnswer(client: Client, message: Message): void {
+  #expectAnswer(client: Client, topic: string, message?: Message): void {
     const { commands } = this.#parts
-    const topic = message.topic.shown
-    if (topic === reservedAnswerTopic) return this.#senderFor(client, correlationOf(message)?.deviceId)?.due()
+    if (topic === reservedAnswerTopic)
+      return this.#senderFor(client, message && correlationOf(message)?.deviceId)?.due()
     for (const id of this.#ofGateways.answerTopics.devicesOn(topic, client)) {
       const keys = { topicKey: deviceKey(nameBehind(client.session!, id)) }
       const wasSent = commands.openFor(keys).some((recipient) => commands.progressOf(recipient).state !== 'waiting')
       if (wasSent || commands.lateFor(keys).length > 0) this.#senderFor(client, id)?.due()
+    }
+  }
+
+  #connectionRejected(key: string): void {
+    const { commands, devices } = this.#parts
+    // The attempt of another client says nothing about a device that is connected.
+    if (!commands.hasOpen || [...devices.connections.withKey(key)].length > 0) return
+    for (const recipient of commands.openFor({ key })) {
+      const { state, reason } = commands.progressOf(recipient)
+      if (reason === 'offline' || state !== 'waiting') commands.mark(recipient, 'isRejected')
     }
   }
 

@@ -223,6 +223,12 @@ export class DeviceSender implements Timed {
   /** Takes an answer without correlation data. */
   answer(taker: Recipient, answer: Answer): void {
     const [questions, copy] = [this.#questionsOf(taker)!, this.#copyOf(taker)]
+    if (answer.isReport) {
+      // An old report must not count as the delivery, or the command would not be repeated.
+      if (isDelivered(this.#parts.commands.progressOf(taker)) || !questions.mayBeOlder(taker, answer))
+        this.#owner.reports.add(taker, answer)
+      return
+    }
     if (copy) copy.unproven = questions.mayBeOlder(taker, answer) ? answer : undefined
     if (copy?.unproven === undefined) questions.answer(taker, answer)
   }
@@ -447,7 +453,10 @@ export class DeviceSender implements Timed {
     return {
       isDue: history !== undefined,
       hasValidTopics: topic !== undefined,
-      isPermitted: topic !== undefined && session.rights?.receives(topic) !== false,
+      isPermitted:
+        topic !== undefined &&
+        session.rights?.receives(topic) !== false &&
+        (delivery !== undefined || !this.#owner.wasDenied(this.#client, topic.shown)),
       isSubscribed: delivery !== undefined,
       isOutdated: isOvertaken || (topic !== undefined && this.#owner.newer.isRetainedAfter(command, topic.name)),
       hasQueue: this.#connection.outbox.hasUnsent,

@@ -8,6 +8,8 @@ export interface Answer {
   readonly payload: Uint8Array
   /** Why it is no success, whichever question it belongs to. */
   readonly reason: 'error-answer' | 'nameless-client' | undefined
+  /** It is only a progress report. */
+  readonly isReport: boolean
   /** A command with another answer topic or another `answerIf` would have taken it too. */
   readonly isDoubtful: boolean
   /** A bridge has repeated the retained message. That may have met `answerIf` before the command, so it identifies nothing. */
@@ -102,6 +104,11 @@ export class Questions {
   answerById(recipient: Recipient, { payload, reason }: Answer): void {
     this.#commands.answered(recipient, payload, reason)
     this.#forget(recipient.command.id)
+  }
+
+  /** The broker has rejected or cannot read a message that may be an answer. */
+  rejected(): void {
+    for (const { recipient } of this.#outstanding()) this.#commands.mark(recipient, 'isRejected')
   }
 
   /** An answer without a taker is the second one to a repeated question. */

@@ -4,6 +4,7 @@ import type { Affiliation } from '../../../../src/peers/access/identity.ts'
 import { type Action, actions, compileRules } from '../../../../src/peers/access/rules/rules.ts'
 import type { FleetBrokerOptions } from '../../../../src/fleet/fleet-broker.ts'
 import type { Command, CommandDraft } from '../../../../src/fleet/commands/command.ts'
+import { causeOf } from '../../../../src/fleet/commands/outcomes.ts'
 import type { Device } from '../../../../src/fleet/devices/device.ts'
 import type { DeviceSettings } from '../../../../src/fleet/devices/settings.ts'
 import { finish } from '../../../../src/base/util/steps.ts'
@@ -67,7 +68,8 @@ export class Plant extends Site {
     const command = commands.get(id)!
     const all: string[] = []
     finish(
-      commands.visit(command, (_, { state, reason }, index) => {
+      commands.visit(command, (_, progress, index) => {
+        const [{ state }, reason] = [progress, causeOf(progress)]
         const answer = commands.answerOf({ command, index })
         all.push([state, answer && Buffer.from(answer.payload).toString(), reason].filter(Boolean).join(' '))
       }),

@@ -150,6 +150,7 @@ test('an answer ends the wait, is published, and is kept over a restart', () => 
     command: command.id,
     id: 'pump',
     user: 'pump',
+    status: 'succeeded',
     state: 'answered',
     result: 'succeeded',
     reason: null,
