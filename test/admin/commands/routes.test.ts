@@ -176,6 +176,24 @@ test('the scope read does not see the conditions, which quote payloads', async (
   }
 })
 
+test('a progress report shows until the answer, and the scope read sees neither it nor failsIf', async () => {
+  const { ask, askAsReader, clients } = await fleet()
+  await clients.a.subscribe('d/a/set', 1)
+  const conditions = { answerTopic: 'd/%c/state', succeedsIf: 'payload == 1', failsIf: 'payload == "secret"' }
+  const sent = await ask('POST', '/v1/commands', { ...off, to: { devices: ['a'] }, ...conditions })
+  expect(sent).toMatchObject(conditions)
+  await clients.a.expect('publish')
+  const path = `/v1/commands/${sent['id'] as string}`
+  const first = async () => ((await ask('GET', `${path}/devices`))['items'] as object[])[0]
+  clients.a.publish('d/a/state', 'secret-2')
+  await expect.poll(first).toMatchObject({ status: 'delivered', progress: { payload: 'secret-2', isCut: false } })
+  for (const target of [path, `${path}/devices`, '/v1/commands', '/v1/devices/a/commands'])
+    expect(JSON.stringify(await askAsReader('GET', target))).not.toContain('secret')
+  clients.a.publish('d/a/state', '1')
+  await expect.poll(first).toMatchObject({ status: 'succeeded', answer: { payload: '1' } })
+  expect(await first()).not.toHaveProperty('progress')
+})
+
 test('wait returns the answer, which the scope read does not see', async () => {
   const { ask, askAsReader, clients } = await fleet()
   await clients.a.subscribe('d/a/set', 1)

@@ -218,3 +218,17 @@ test('a late answer counts, and nothing is left of a device that never answers',
   expect(plant.outcomes(command)).toEqual(['acknowledged no-answer', 'answered late'])
   expect(plant.broker.fleet.delivery.isActive).toBe(false)
 })
+
+test('a progress report and a denied answer concern only the device that their topic names', () => {
+  const { plant, hub, send } = start(['fan', 'lamp', 'pump'])
+  const command = send({ ...onState, succeedsIf: 'payload == 100', failsIf: 'payload == 0' })
+  acknowledge(hub)
+  plant.advance(1000)
+  plant.deny('publish', 'z/lamp')
+  hub.publish('z/fan', '50').publish('z/lamp', '100')
+  expect(plant.outcomes(command).sort()).toEqual([
+    'acknowledged 50',
+    'acknowledged answer-rejected',
+    'acknowledged gateway-acknowledged',
+  ])
+})

@@ -121,6 +121,22 @@ test.each(['before', 'after'])(
   },
 )
 
+test('a rejected connection remains the cause at the expiry, and is forgotten once the command is sent', () => {
+  const plant = plantWith({})
+  plant.visit('pump', 'pump')
+  const commands = [plant.command('short', { expiresSeconds: 10 }), plant.command('long', question)]
+  plant.guess('pump')
+  plant.advance(15_000)
+  const pump = plant.logIn('pump').subscribe('set/pump', 1)
+  plant.advance(100)
+  acknowledge(pump)
+  plant.advance(15_000)
+  expect(commands.flatMap((one) => plant.outcomes(one))).toEqual([
+    'expired connection-rejected',
+    'acknowledged no-answer',
+  ])
+})
+
 test('a rejected client of another user with the same ID says nothing about the device', () => {
   const plant = plantWith({})
   plant.visit('pump', 'pump')
