@@ -1,12 +1,11 @@
 import { describe, expect, test } from 'vitest'
 import { recipientItem } from '../../../../src/admin/commands/items.ts'
 import type { Command } from '../../../../src/fleet/commands/command.ts'
-import type { FleetBrokerOptions } from '../../../../src/fleet/fleet-broker.ts'
 import type { InProcessClient } from '../../../support/in-process-broker.ts'
 import { acknowledge, messagesOf, Plant } from './kit.ts'
 
 const question = { answerTopic: 'result/%u', answerWithinSeconds: 10 }
-const plantWith = (options: object): Plant => new Plant({ pump: {}, other: {} }, {}, options as FleetBrokerOptions)
+const plantWith = (options: object): Plant => new Plant({ pump: {}, other: {} }, {}, options)
 
 function shown({ broker: { commands, devices } }: Plant, command: Command) {
   const recipient = { command, index: 0 }
