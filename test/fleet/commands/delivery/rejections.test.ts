@@ -136,6 +136,19 @@ test('a rejected connection remains the cause at the expiry, and is forgotten on
   ])
 })
 
+test('a banned device is not reported as offline', () => {
+  const plant = plantWith({})
+  plant.visit('pump', 'pump')
+  const command = plant.command('update')
+  plant.broker.bans.add({ user: 'pump', reason: 'stolen', createdMs: 0 })
+  plant.connect()
+  plant.advance(5000)
+  expect(shown(plant, command)).toMatchObject({
+    reason: 'connection-rejected',
+    problem: expect.stringMatching(/ban/) as string,
+  })
+})
+
 test('a rejected client of another user with the same ID says nothing about the device', () => {
   const plant = plantWith({})
   plant.visit('pump', 'pump')
