@@ -1,8 +1,9 @@
 // The time of large commands, and the longest wait of another client meanwhile. devices/fleet.mjs describes that bystander.
-//   npm run -s build && node bench/commands.mjs [--connected 15000] [--sleeping 200000]
+//   npm run -s build && node bench/commands.mjs [--connected 15000] [--updated 10000] [--sleeping 200000]
 // The first command goes to devices that are connected over TCP. Its time ends when the API says that all have acknowledged it.
-// The second one goes to devices that have connected once. It is accepted, listed in pages and cancelled.
-// One client subscribes to the events of both. The broker needs a descriptor for each connected device (`ulimit -n`).
+// The second one is a staged rollout with a failure limit of 3. Its devices are connected over TCP, and succeed within a second.
+// The third one goes to devices that have connected once. It is accepted, listed in pages and cancelled.
+// One client subscribes to the events of all three. The broker needs a descriptor for each connected device (`ulimit -n`).
 // The exit code is 1 if a target is missed.
 import { fork } from 'node:child_process'
 import { once } from 'node:events'
@@ -11,13 +12,17 @@ import { parseArgs } from 'node:util'
 import { addUsers, reportAll, withBroker, withWorkers } from './devices/fleet.mjs'
 import { isTiny } from './support/size.mjs'
 
-const targets = { acknowledgedMs: 10_000, acceptedMs: 5000, waitMs: 50 }
+const targets = { acknowledgedMs: 10_000, rolloutMs: 120_000, acceptedMs: 5000, waitMs: 50 }
 /** The wait for a command or its events ends after this time. */
-const patienceSeconds = 120
+const patienceSeconds = 300
 const command = { topic: 'devices/%u/set', payload: 'off' }
 
 const { values } = parseArgs({
-  options: { connected: { type: 'string', default: '15000' }, sleeping: { type: 'string', default: '200000' } },
+  options: {
+    connected: { type: 'string', default: '15000' },
+    updated: { type: 'string', default: '10000' },
+    sleeping: { type: 'string', default: '200000' },
+  },
 })
 for (const [name, value] of Object.entries(values))
   if (!/^[1-9]\d*$/.test(value)) throw new Error(`--${name} must be a positive integer, not "${value}"`)
@@ -26,6 +31,7 @@ await withBroker('fsync', {}, async (site) => {
   await addUsers(site.node, 1, () => ['events', 'staff'])
   await withClients(['events', site.port], async (events) => {
     await measureConnected(site, Number(values.connected), events)
+    await measureRollout(site, Number(values.updated), events)
     await measureSleeping(site, Number(values.sleeping), events)
   })
 })
@@ -33,7 +39,7 @@ await withBroker('fsync', {}, async (site) => {
 async function measureConnected(site, count, events) {
   const beganMs = performance.now()
   await addUsers(site.node, count, (at) => [`connected-${at}`, 'connected'])
-  await withClients(['devices', site.port, count], (received) =>
+  await withClients(['connected', site.port, count], (received) =>
     withSteps(site, `${count} connected devices`, beganMs, async (request, step) => {
       await step('sent and acknowledged', targets.acknowledgedMs, async () => {
         const { states } = await request('/v1/commands', {
@@ -44,6 +50,30 @@ async function measureConnected(site, count, events) {
         expectCount('acknowledged recipients', states.acknowledged, count)
       })
       await step('remaining events', undefined, () => untilEvents(events, count))
+      expectCount('deliveries', await received(), count)
+    }),
+  )
+}
+
+async function measureRollout(site, count, events) {
+  const beganMs = performance.now()
+  await addUsers(site.node, count, (at) => [`updated-${at}`, 'updated'])
+  const eventsBefore = await events()
+  await withClients(['updated', site.port, count], (received) =>
+    withSteps(site, `${count} devices in a staged rollout`, beganMs, async (request, step) => {
+      await step('all have succeeded', targets.rolloutMs, async () => {
+        const { statuses } = await request('/v1/commands', {
+          ...command,
+          to: { group: 'updated' },
+          answerTopic: 'devices/%u/result',
+          succeedsIf: 'payload.ok',
+          answerWithin: 600,
+          stopAfterFailures: 3,
+          wait: patienceSeconds,
+        })
+        expectCount('successes', statuses.succeeded, count)
+      })
+      await step('remaining events', undefined, () => untilEvents(events, eventsBefore + count))
       expectCount('deliveries', await received(), count)
     }),
   )

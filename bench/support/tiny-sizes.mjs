@@ -33,7 +33,7 @@ export const tinySizes = {
   },
   cluster: { runs: ['--quick'] },
   codec: { runs: [''] },
-  commands: { runs: ['--connected 20 --sleeping 200'] },
+  commands: { runs: ['--connected 20 --updated 20 --sleeping 200'] },
   compare: { runs: ['dist/main.js --rounds 1'] },
   connects: { runs: ['--rounds 1'] },
   cycles: { runs: ['--cycles 400 --rounds 2'] },
