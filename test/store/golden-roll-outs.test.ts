@@ -60,6 +60,16 @@ describe.each(readdirSync(here).filter((name) => existsSync(join(here, name, 'ro
     expect([wake(cluster, 'pump-2').texts, wake(cluster, 'pump-1').texts]).toEqual([[], ['update']])
   })
 
+  test('a rollout continues with its next stage when the device in progress succeeds', () => {
+    const { cluster, broker } = start()
+    const [second, first] = [wake(cluster, 'pump-2'), wake(cluster, 'pump-1')]
+    cluster.publish(first, 'result/pump-1', ['{"job":7}'])
+    cluster.run(2000)
+    expect(second.texts).toEqual(['update'])
+    cluster.publish(second, 'result/pump-2', ['{"job":7}'])
+    expect(broker.commands.countsOf(broker.commands.latest(1)[0]!).statuses).toMatchObject({ succeeded: 2 })
+  })
+
   test('a withdrawn delayed message is a dead letter with what its replay needs', () => {
     const { deadLetters } = start().broker.parts
     expect(Array.from(deadLetters.numbers(), (seq) => deadLetters.letter(seq))).toMatchObject([
