@@ -1,22 +1,29 @@
 import assert from 'node:assert/strict'
 import type { Command } from '../../../src/fleet/commands/command.ts'
+import { statusOf } from '../../../src/fleet/commands/outcomes.ts'
 import type { Machine } from '../../cluster/support/machine.ts'
 import { type Outcome, outcomesOf } from './kit.ts'
 import type { Site } from './site.ts'
+import { stageAfter, type StageLimits } from './stage-rule.ts'
 import type { Identification, UpdatedDevice } from './updated-device.ts'
 
 /** What the sender of an update has asked for. Infinity: it has set no such limit. */
-export interface RollOut {
+export interface RollOut extends StageLimits {
   readonly identification: Identification
-  readonly failureLimit: number
   readonly perMinute: number
   readonly answerWithinSeconds: number
+  /** The command has `failsIf`, and devices may report their progress. */
+  readonly hasReports: boolean
 }
 
 /** Without faults, a node acts on what another one knows within this time. */
 export const reactionMs = 4000
 /** The time of a delivery varies, and timers are late. */
 const jitterMs = 1000
+/** The clocks of three nodes differ by at most this time. */
+const skewMs = 3000
+/** A stage waits this long for a device if the sender has set no time. */
+const defaultAnswerMs = 600_000
 
 /** Checks the rules of a roll-out by what the devices have got and done. */
 export class RollOutChecker {
@@ -31,6 +38,19 @@ export class RollOutChecker {
   readonly #lostCopiesMs = new Map<UpdatedDevice, number>()
   /** When devices have left while their turn was being stored. Such a turn counts for the rate, although nothing is sent. */
   readonly #unusedTurnsMs: number[] = []
+  readonly #byName: ReadonlyMap<string, UpdatedDevice>
+  /** The devices that a node has shown as out of time. */
+  readonly #timedOut = new Set<UpdatedDevice>()
+  /** The failures and unknown outcomes that the operator has accepted by resuming. */
+  #accepted = 0
+  /** The `restarts` of `stageAfter`. A crash or another node can undo a resume, so there may be several possibilities. */
+  #restarts: readonly (readonly number[])[] = [[]]
+  /** When a node first showed a turn for each device. It may have been used, so it takes a place in its stage. */
+  readonly #reservedMs = new Map<UpdatedDevice, number>()
+  /** When the nodes have confirmed a pause that still holds. */
+  #pausedMs = Infinity
+  #resumes = 0
+  #resumeMs = -Infinity
   #room = 0
   #roomSinceMs = Infinity
 
@@ -38,6 +58,7 @@ export class RollOutChecker {
     this.#site = site
     this.#plan = plan
     this.#devices = devices
+    this.#byName = new Map(devices.map((one) => [one.name, one]))
     this.#command = command
     this.#acceptedMs = site.nowMs
     this.#steady = new Map(devices.filter((one) => one.isSubscribed).map((one) => [one, one.subscribedMs]))
@@ -45,22 +66,52 @@ export class RollOutChecker {
 
   /** Call it before the device records the copy. */
   checkCopy(device: UpdatedDevice): void {
-    const { failureLimit, perMinute, identification } = this.#plan
+    const { perMinute, identification } = this.#plan
+    // A copy may have been on its way.
+    assert(this.#site.nowMs < this.#pausedMs + jitterMs, `during the pause: ${device.name} has got the update`)
     if (device.hasUpdate) {
       // A crash or a partition can hide the first sending or the answer from a node.
       const counts = identification !== 'none' && device.lastCopyMs > this.#site.calmSinceMs
       return assert(!counts || !device.hasConfirmedAnswer, `after its answer: ${device.name} has got another copy`)
     }
-    const succeeded = this.#devices.filter((one) => one.hasSucceeded).length
-    const atRisk = this.#devices.filter((one) => one.hasUpdate).length + 1 - succeeded
-    assert(
-      atRisk <= failureLimit + succeeded,
-      `beyond the bound: ${atRisk} devices have the update without a success, and ${succeeded} have succeeded`,
-    )
+    this.#checkStage(device)
     // The rate counts the first sending, and this copy is a repeat.
     if (this.#lostCopiesMs.has(device)) return
     const recent = this.#reachedSince(Math.max(this.#site.calmSinceMs, this.#site.nowMs - 60_000 + jitterMs)) + 1
     assert(recent <= perMinute, `too fast: ${recent} devices have got the update within a minute`)
+  }
+
+  /** Call it when a node has accepted a pause. @returns the function to call with the nodes that have not confirmed it */
+  notePause(): (missing: readonly string[]) => void {
+    const [site, resumes] = [this.#site, this.#resumes]
+    const isUndisturbed = site.nowMs > Math.max(site.calmSinceMs, this.#resumeMs + skewMs + jitterMs)
+    return (missing) => {
+      if (resumes !== this.#resumes) return
+      if (missing.length > 0) return assert(!isUndisturbed, `the pause is not confirmed by ${missing.join()}`)
+      this.#pausedMs = Math.min(this.#pausedMs, site.nowMs)
+    }
+  }
+
+  /** Call it before a resume. @returns the function to call if the node accepts it */
+  noteResume(machine: Machine): () => void {
+    const { nodes, nowMs, calmSinceMs } = this.#site
+    const { stop, control } = machine.broker.commands.get(this.#command.id)!
+    const { failed, unknown } = this.#suspectsAt(machine)
+    const reached = this.#outcomesAt(machine).filter(
+      ([, outcome], index) =>
+        !['waiting', 'not-sent'].includes(statusOf(outcome)) && !this.#isReservedAt(machine, index),
+    )
+    return () => {
+      ;[this.#pausedMs, this.#resumes, this.#resumeMs] = [Infinity, this.#resumes + 1, nowMs]
+      // The end of a mere pause changes neither the stages nor the counts.
+      if (stop === undefined && control?.isPaused) return
+      this.#accepted = Math.max(this.#accepted, failed + unknown)
+      const isCertain = nodes === 1 && calmSinceMs < nowMs
+      this.#restarts = [
+        ...(isCertain ? [] : this.#restarts),
+        ...this.#restarts.map((list) => [...list, reached.length]),
+      ]
+    }
   }
 
   /** Call it before a device closes its connection. */
@@ -72,14 +123,14 @@ export class RollOutChecker {
       const index = outcomes.findIndex(([one]) => one === device)
       if (index < 0) continue
       if (outcomes[index]![1].state === 'sent') return void this.#lostCopiesMs.set(device, nowMs)
-      if (machine.broker.commands.admissions.isReserved({ command: this.#command, index }))
-        return void this.#unusedTurnsMs.push(nowMs)
+      if (this.#isReservedAt(machine, index)) return void this.#unusedTurnsMs.push(nowMs)
     }
   }
 
   /** No node may claim more than a device has done, and none may keep a device waiting without a cause. */
   checkStates(): void {
     const { running, nowMs, calmSinceMs } = this.#site
+    this.#noteTimeouts()
     for (const machine of running)
       for (const [device, outcome] of this.#outcomesAt(machine)) {
         const claim = claimOf(machine, device, outcome)
@@ -109,7 +160,7 @@ export class RollOutChecker {
       if (outcomes.length < this.#devices.length) return `lost: ${machine.name} does not have the update`
       const failures = outcomes.filter(([, { result }]) => result === 'failed').length
       const isOpen = outcomes.some(([, { state }]) => state === 'waiting')
-      if (isOpen && failures >= this.#plan.failureLimit)
+      if (isOpen && failures >= this.#plan.failureLimit + this.#accepted)
         return `not stopped: ${machine.name} shows ${failures} failures`
       for (const [device, outcome] of outcomes) {
         const problem = this.#problemOf(device, outcome, machine)
@@ -119,8 +170,53 @@ export class RollOutChecker {
     return undefined
   }
 
+  /** The stage rule, by what has happened at the devices. @param device is about to get its first copy */
+  #checkStage(device: UpdatedDevice): void {
+    const { failureLimit, answerWithinSeconds } = this.#plan
+    this.#noteTimeouts()
+    // A node may have decided on a timeout just before its crash, and no node shows a timeout that the sender has not set.
+    const mayBeHidden = this.#site.calmSinceMs > this.#acceptedMs || answerWithinSeconds === Infinity
+    const hasEnded = (one: UpdatedDevice): boolean =>
+      one.answeredMs < Infinity || this.#timedOut.has(one) || (mayBeHidden && this.#mayBeOverdue(one))
+    const reached = this.#devices.filter((one) => one.hasUpdate).length
+    const ended = this.#devices.filter(hasEnded).length
+    const start = Math.min(...this.#restarts.map((restarts) => stageAfter(this.#plan, reached, restarts)[0]))
+    const place = `${device.name} is device ${reached + 1}, and the earlier stages have ${start}`
+    assert(ended >= start, `beyond the stage: ${place}, but only ${ended} have a result or have run out of time`)
+    const succeeded = this.#devices.filter((one) => one.hasSucceeded).length
+    assert(
+      start - succeeded < failureLimit + this.#accepted,
+      `beyond the failure limit: ${place}, but only ${succeeded} have succeeded`,
+    )
+  }
+
+  /** A device has its whole time for the answer, which each progress report restarts. */
+  #noteTimeouts(): void {
+    const { running, nowMs, nodes, calmSinceMs } = this.#site
+    const timeMs = this.#plan.answerWithinSeconds * 1000 - jitterMs - (nodes === 1 ? 0 : skewMs)
+    for (const machine of running)
+      for (const [index, [device, outcome]] of this.#outcomesAt(machine).entries()) {
+        const { state, reason } = outcome
+        if (!this.#reservedMs.has(device) && this.#isReservedAt(machine, index)) this.#reservedMs.set(device, nowMs)
+        const isOut = reason === 'no-answer' || (reason === 'no-acknowledgement' && state === 'sent')
+        if (!isOut || this.#timedOut.has(device)) continue
+        this.#timedOut.add(device)
+        // Faults can hide reports from the leader, and the time of a lost copy is not known at the device.
+        const isKnown = calmSinceMs < this.#acceptedMs && device.hasUpdate && !this.#lostCopiesMs.has(device)
+        const sinceMs = isKnown ? device.lastSignMs(nowMs - 2 * jitterMs) : this.#acceptedMs
+        assert(nowMs >= sinceMs + timeMs, `timed out early: ${claimOf(machine, device, outcome)}`)
+      }
+  }
+
+  #mayBeOverdue(device: UpdatedDevice): boolean {
+    const { answerWithinSeconds } = this.#plan
+    const timeMs = answerWithinSeconds < Infinity ? answerWithinSeconds * 1000 : defaultAnswerMs
+    const sinceMs = Math.min(device.firstCopyMs, this.#reservedMs.get(device) ?? Infinity)
+    return this.#site.nowMs >= sinceMs + timeMs - skewMs - 2 * jitterMs
+  }
+
   #problemOf(device: UpdatedDevice, { state, reason, result }: Outcome, machine: Machine): string | undefined {
-    const { identification, answerWithinSeconds, failureLimit } = this.#plan
+    const { identification, answerWithinSeconds, failureLimit, maxInProgress } = this.#plan
     const { fate, habit, qos } = device.firmware
     const wasCalm = this.#site.calmSinceMs < this.#acceptedMs
     const isSteady = wasCalm && habit !== 'reboots' && this.#steady.get(device) === device.subscribedMs
@@ -130,21 +226,39 @@ export class RollOutChecker {
     if (result !== 'open') return undefined
     if (state === 'waiting') return this.#roomAt(machine) > 0 && !device.isDead ? 'stands still' : undefined
     // A device without PUBACK may sleep, so it stays open. With a limit, it has a reason that counts for the limit.
-    const isOverdue = state === 'sent' && reason === (failureLimit < Infinity ? 'no-acknowledgement' : undefined)
+    const isOverdue =
+      state === 'sent' &&
+      reason === (Math.min(failureLimit, maxInProgress) < Infinity ? 'no-acknowledgement' : undefined)
     if (answerWithinSeconds < Infinity && !isOverdue) return 'silence is no failure'
+    // A pause also holds back repeats.
+    if (machine.broker.commands.pauseStateOf(this.#command).paused) return undefined
     // QoS 0 can lose the only copy.
     return state === 'sent' && qos === 1 && !device.isDead ? 'unfinished' : undefined
   }
 
-  /** How many more devices the bound admits by the outcomes that a node shows. */
+  /** How many more devices the stages admit by the outcomes that a node shows. */
   #roomAt(machine: Machine): number {
-    if (this.#isStoppedAt(machine)) return 0
+    const { stop, control } = machine.broker.commands.get(this.#command.id) ?? {}
+    const { failed, unknown } = this.#suspectsAt(machine)
+    const sinceResume = Math.max(0, failed - (control?.failed ?? 0)) + Math.max(0, unknown - (control?.unknown ?? 0))
+    if (stop !== undefined || control?.isPaused || sinceResume >= this.#plan.failureLimit) return 0
     const outcomes = this.#outcomesAt(machine)
-    const suspects = outcomes.filter(([, { result, reason }]) => result === 'failed' || reason === 'no-acknowledgement')
-    if (suspects.length >= this.#plan.failureLimit) return 0
-    const succeeded = outcomes.filter(([, { result }]) => result === 'succeeded').length
-    const reached = outcomes.filter(([device, { state }]) => device.hasUpdate || state !== 'waiting').length
-    return this.#plan.failureLimit + succeeded - (reached - succeeded)
+    const ended = outcomes.filter(([, { result, reason }]) => result !== 'open' || reason === 'no-acknowledgement')
+    const reached = outcomes.filter(([device, { state }]) => device.hasUpdate || state !== 'waiting')
+    return stageAfter(this.#plan, ended.length, control?.restarts)[1] - reached.length
+  }
+
+  /** The devices that have failed, and those whose outcome may count as unknown. */
+  #suspectsAt(machine: Machine): { failed: number; unknown: number } {
+    const suspects = { failed: 0, unknown: 0 }
+    for (const [index, [device, outcome]] of this.#outcomesAt(machine).entries()) {
+      const { result, reason } = outcome
+      const showsNoTimeout = this.#plan.answerWithinSeconds === Infinity || this.#isReservedAt(machine, index)
+      if (statusOf(outcome) === 'failed') suspects.failed++
+      else if (result === 'unconfirmed' || reason === 'no-acknowledgement') suspects.unknown++
+      else if (result === 'open' && showsNoTimeout && this.#mayBeOverdue(device)) suspects.unknown++
+    }
+    return suspects
   }
 
   /** Whether the rate has had room since this time, both as a number for each minute and as a pause between two devices. */
@@ -170,15 +284,12 @@ export class RollOutChecker {
     return sentMs.filter((atMs) => atMs > sinceMs && atMs < Infinity).length
   }
 
-  #isStoppedAt({ broker }: Machine): boolean {
-    return broker.commands.get(this.#command.id)?.stop !== undefined
+  #isReservedAt({ broker }: Machine, index: number): boolean {
+    return broker.commands.admissions.isReserved({ command: this.#command, index })
   }
 
   #outcomesAt({ broker }: Machine): [UpdatedDevice, Outcome][] {
-    return outcomesOf(broker, this.#command.id).map((outcome) => [
-      this.#devices.find(({ name }) => name === outcome.name.id)!,
-      outcome,
-    ])
+    return outcomesOf(broker, this.#command.id).map((outcome) => [this.#byName.get(outcome.name.id)!, outcome])
   }
 }
 

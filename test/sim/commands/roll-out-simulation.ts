@@ -6,17 +6,18 @@ import { reactionMs, type RollOut, RollOutChecker } from './roll-out-checker.ts'
 import { Site } from './site.ts'
 import { type Firmware, update, UpdatedDevice } from './updated-device.ts'
 
-/** The weights of the fates of the devices. The answers to an update that is `unidentified` do not name their command. */
+/** The size of the fleet, and the weights of its fates. The answers to an update that is `unidentified` do not name their command. */
 const updates = {
-  good: { works: 1, fails: 0, dies: 0 },
-  deadly: { works: 1, fails: 0, dies: 5 },
-  mixed: { works: 6, fails: 1, dies: 1 },
-  unidentified: { works: 1, fails: 1, dies: 0 },
+  good: { devices: 12, works: 1, fails: 0, dies: 0, limits: [1, 3, Infinity] },
+  deadly: { devices: 12, works: 1, fails: 0, dies: 5, limits: [1, 2, 3] },
+  mixed: { devices: 12, works: 6, fails: 1, dies: 1, limits: [1, 3, Infinity] },
+  unidentified: { devices: 12, works: 1, fails: 1, dies: 0, limits: [4, Infinity] },
+  'kills a third': { devices: 24, works: 2, fails: 0, dies: 1, limits: [2, 3] },
+  'kills 2%': { devices: 50, works: 49, fails: 0, dies: 1, limits: [1, 3] },
 } as const
 export type UpdateKind = keyof typeof updates
 export const updateKinds = Object.keys(updates) as UpdateKind[]
 
-const fleetSize = 12
 /** The pause before a node repeats a command grows with each connection that has not acknowledged it. */
 const settleMs = 600_000
 
@@ -26,13 +27,14 @@ interface Poll {
   readonly atMs: number
 }
 
-/** An update for devices that sleep, die, reboot and buffer. With an odd seed, the brokers have faults too. */
+/** An update for devices that sleep, die, reboot and buffer, which an operator may pause and resume. With an odd seed, the brokers have faults too. */
 export class RollOutSimulation {
   readonly #site: Site
   readonly #kind: UpdateKind
   readonly #hasFaults: boolean
   readonly #plan: RollOut
   readonly #devices: readonly UpdatedDevice[]
+  readonly #hasOperator: boolean
   #checker!: RollOutChecker
   #polls: Poll[] = []
 
@@ -41,18 +43,20 @@ export class RollOutSimulation {
     const { random } = site
     this.#kind = kind
     this.#hasFaults = seed % 2 === 1
+    const { devices, limits } = updates[kind]
+    this.#hasOperator = random.chance(0.5)
     this.#plan = {
       identification: kind === 'unidentified' ? 'none' : random.pick(['condition', 'correlation'] as const),
-      failureLimit: random.pick(
-        kind === 'deadly' ? [1, 2, 3] : kind === 'unidentified' ? [4, Infinity] : [1, 3, Infinity],
-      ),
-      perMinute: random.pick([8, 60, Infinity, Infinity]),
-      answerWithinSeconds: kind === 'good' ? Infinity : random.pick([10, Infinity]),
+      failureLimit: random.pick<number>(limits),
+      maxInProgress: random.pick([2, 5, Infinity, Infinity]),
+      perMinute: random.pick([devices > 12 ? 30 : 8, 60, Infinity, Infinity]),
+      answerWithinSeconds: kind === 'good' ? Infinity : random.pick(devices > 12 ? [10] : [10, Infinity]),
+      hasReports: kind !== 'unidentified' && random.chance(0.5),
     }
     site.log(`the update is ${kind}: ${JSON.stringify(this.#plan)}`)
     const copied = (device: UpdatedDevice): void => this.#checker.checkCopy(device)
     this.#devices = Array.from(
-      { length: fleetSize },
+      { length: devices },
       (_, at) => new UpdatedDevice(`pump-${at}`, this.#firmware(), site, copied),
     )
   }
@@ -64,7 +68,7 @@ export class RollOutSimulation {
     site.introduce(devices)
     // The clocks of the nodes must agree that these connections are older than the command.
     site.cluster.run(3000)
-    // If all devices sleep until then, both sides of the partition begin with the whole room of the bound.
+    // If all devices sleep until then, both sides of the partition begin with an empty first stage.
     const wakesInSplit = this.#hasFaults && site.nodes === 3 && random.chance(0.5)
     for (const device of devices.filter(() => wakesInSplit || random.chance(0.5))) {
       device.drop()
@@ -77,9 +81,14 @@ export class RollOutSimulation {
       this.#connect(0.7)
       this.#pass(1000)
     }
-    for (let step = 0; step < 30; step++) this.#step()
+    for (let step = 0; step < 30; step++) this.#step(id)
     site.repair()
     this.#settle()
+    // A pause or a stop may have held the rollout back until here.
+    if (this.#hasOperator) {
+      this.#operate('resume', id)
+      this.#settle()
+    }
     if (this.#kind === 'good')
       for (const { name, result } of outcomesOf(site.running[0]!.broker, id))
         assert(result === 'succeeded', `stands still: a good update is ${result} for ${name.id}`)
@@ -93,6 +102,7 @@ export class RollOutSimulation {
       identification: this.#plan.identification,
       qos: this.#kind !== 'good' && random.chance(0.25) ? 0 : 1,
       habit: random.pick(['acknowledges first', 'answers first', 'reboots'] as const),
+      reports: this.#plan.hasReports ? random.pick([0, 0, 1, 5]) : 0,
       fate: random.weighted<Firmware['fate']>([
         [works, 'works'],
         [fails, 'fails'],
@@ -104,12 +114,14 @@ export class RollOutSimulation {
   /** Returns when the sender has its answer. */
   #send(): string {
     const site = this.#site
-    const { identification, failureLimit, perMinute, answerWithinSeconds } = this.#plan
+    const { identification, failureLimit, maxInProgress, perMinute, answerWithinSeconds, hasReports } = this.#plan
     const { broker } = site.random.pick(site.serving)
     const draft: Partial<CommandDraft> = {
       topic: 'update/%u',
       expectsAnswer: true,
-      succeedsIf: 'payload.ok',
+      succeedsIf: 'payload.state == "done"',
+      ...(hasReports && { failsIf: 'payload.state == "failed"' }),
+      ...(maxInProgress < Infinity && { maxInProgress }),
       ...(identification !== 'correlation' && { answerTopic: 'result/%u' }),
       ...(identification === 'condition' && { answerIf: 'payload.job == 7' }),
       ...(failureLimit < Infinity && { stopAfter: { amount: failureLimit, isPercent: false } }),
@@ -124,16 +136,35 @@ export class RollOutSimulation {
     return command.id
   }
 
-  #step(): void {
+  #step(id: string): void {
     const site = this.#site
     const { random } = site
     this.#connect(0.1)
     if (random.chance(0.4)) this.#drop(random.pick(this.#devices))
     if (random.chance(0.3)) this.#poll(random.pick(this.#devices))
+    if (this.#hasOperator && random.chance(0.2)) this.#operate(random.pick(['pause', 'resume', 'resume'] as const), id)
     this.#pass(random.below(60))
     site.disturb()
     // The longest pauses let the nodes detect a partition.
     this.#pass(random.below(random.chance(0.1) ? 10_000 : random.pick([50, 200, 1000])))
+  }
+
+  #operate(action: 'pause' | 'resume', id: string): void {
+    const { serving, random, log } = this.#site
+    if (serving.length === 0) return
+    const machine = random.pick(serving)
+    const { commands } = machine.broker
+    const command = commands.get(id)
+    if (command === undefined) return
+    machine.process.enter(() => {
+      const resumed = action === 'resume' ? this.#checker.noteResume(machine) : undefined
+      const rejection = commands[action](id)
+      log(`the operator asks ${machine.name} to ${action}: ${rejection ?? 'accepted'}`)
+      if (rejection !== undefined) return
+      if (resumed) return resumed()
+      const confirmed = this.#checker.notePause()
+      commands.whenConfirmed(() => commands.admissions.confirmPause(command, confirmed))
+    })
   }
 
   #drop(device: UpdatedDevice): void {
@@ -187,7 +218,7 @@ export class RollOutSimulation {
       this.#pass(1000)
       const absent = this.#devices.find(({ isDead, isSubscribed }) => !isDead && !isSubscribed)
       const problem = absent ? `${absent.name} cannot subscribe` : this.#checker.problem()
-      quietMs = problem === undefined ? quietMs + 1000 : 0
+      quietMs = problem === undefined && !this.#devices.some(({ isInstalling }) => isInstalling) ? quietMs + 1000 : 0
       assert(problem === undefined || ms < settleMs, problem)
     }
   }

@@ -12,11 +12,15 @@ export interface Firmware {
   readonly fate: 'works' | 'fails' | 'dies'
   /** A device that reboots sends no PUBACK, and answers on its next connection. */
   readonly habit: 'acknowledges first' | 'answers first' | 'reboots'
+  /** It reports its progress so many times, `reportPauseMs` apart, before the update takes effect. */
+  readonly reports: number
 }
 
 /** The payload of the update. Other messages on its topic are polls. */
 export const update = '{"job":7}'
-const olderResult = '{"job":6,"ok":true}'
+const olderResult = '{"job":6,"state":"done"}'
+const progressReport = '{"job":7,"state":"installing"}'
+const reportPauseMs = 3000
 
 /** A device that installs an update, and answers whether that has worked. Times are those of the simulation. */
 export class UpdatedDevice extends ConnectingDevice {
@@ -28,11 +32,15 @@ export class UpdatedDevice extends ConnectingDevice {
   hasBuffered = false
   hasSentBuffered = false
   isDead = false
+  /** It is sending progress reports, and has no result yet. */
+  isInstalling = false
   readonly polls = new Set<string>()
   readonly #site: Site
   readonly #copied: (device: UpdatedDevice) => void
   #installed: IPublishPacket | undefined = undefined
   #bootedMs = 0
+  /** The progress reports that it has published. */
+  readonly #reports: { readonly connection: Connection; readonly packetId: number; readonly atMs: number }[] = []
   /** The answers that it has given since its last copy. */
   #answers: { readonly connection: Connection; readonly packetId: number }[] = []
   /** The messages of each connection that have no PUBACK yet, in their order. True: the device has handled it. */
@@ -72,6 +80,14 @@ export class UpdatedDevice extends ConnectingDevice {
     )
   }
 
+  /** The time of the first copy, or of the latest progress report before `beforeMs` that the broker has acknowledged. */
+  lastSignMs(beforeMs: number): number {
+    const report = this.#reports.findLast(
+      ({ connection, packetId, atMs }) => atMs < beforeMs && connection.client.hasAck(packetId),
+    )
+    return report?.atMs ?? this.firstCopyMs
+  }
+
   protected override start(connection: Connection, subscribe: () => unknown): void {
     const steps = [subscribe, () => this.#report(connection)]
     for (const step of this.#site.random.chance(0.5) ? steps : steps.reverse()) connection.afterWork(step)
@@ -96,22 +112,50 @@ export class UpdatedDevice extends ConnectingDevice {
   }
 
   #install(packet: IPublishPacket, connection: Connection): void {
-    const { fate, habit } = this.firmware
-    const { random, log, nowMs } = this.#site
+    const { fate, habit, reports } = this.firmware
+    if (reports > 0 && this.#installed === undefined) {
+      this.#acknowledge(packet, connection)
+      if (!this.isInstalling) this.#installSlowly(packet, reports)
+      return
+    }
+    const { nowMs } = this.#site
     const isRepeat = this.#installed !== undefined
     this.#installed = packet
     if (habit === 'acknowledges first') this.#acknowledge(packet, connection)
-    if (fate === 'dies') {
-      log(`${this.name} dies`)
-      this.isDead = true
-      if (random.chance(0.5)) this.drop()
-    } else if (habit === 'reboots' && !isRepeat) {
+    if (fate === 'dies') this.#die()
+    else if (habit === 'reboots' && !isRepeat) {
       this.#bootedMs = nowMs + 2000
       this.drop()
     } else {
       this.#answer(connection)
       if (habit !== 'acknowledges first') connection.afterWork(() => this.#acknowledge(packet, connection))
     }
+  }
+
+  /** The installation continues without a connection. */
+  #installSlowly(packet: IPublishPacket, reportsLeft: number): void {
+    const { cluster, nowMs, log } = this.#site
+    this.isInstalling = true
+    cluster.time.at(nowMs + reportPauseMs, () => {
+      const connection = this.connection!
+      if (reportsLeft > 0) {
+        if (this.isSubscribed) {
+          log(`${this.name} reports its progress`)
+          const packetId = this.#publish(connection, packet, progressReport)
+          this.#reports.push({ connection, packetId, atMs: this.#site.nowMs })
+        }
+        return this.#installSlowly(packet, reportsLeft - 1)
+      }
+      ;[this.#installed, this.isInstalling] = [packet, false]
+      if (this.firmware.fate === 'dies') this.#die()
+      else if (this.isOpen) connection.afterWork(() => this.#answer(connection))
+    })
+  }
+
+  #die(): void {
+    this.#site.log(`${this.name} dies`)
+    this.isDead = true
+    if (this.#site.random.chance(0.5)) this.drop()
   }
 
   /** An answer that names its job is repeated on each connection, because a crash of the broker can lose it. */
@@ -126,16 +170,17 @@ export class UpdatedDevice extends ConnectingDevice {
   }
 
   #answer(connection: Connection): void {
-    const { fate, identification } = this.firmware
-    const { responseTopic, correlationData } = this.#installed!.properties ?? {}
-    const text = JSON.stringify({ job: 7, ok: fate === 'works' })
+    const text = JSON.stringify({ job: 7, state: this.firmware.fate === 'works' ? 'done' : 'failed' })
     this.#site.log(`${this.name} answers ${text}`)
     this.answeredMs = Math.min(this.answeredMs, this.#site.nowMs)
-    const packetId =
-      identification === 'correlation'
-        ? connection.client.publish(responseTopic!, text, 1, { correlationData: correlationData! })
-        : connection.client.publish(`result/${this.name}`, text, 1)
-    this.#answers.push({ connection, packetId })
+    this.#answers.push({ connection, packetId: this.#publish(connection, this.#installed!, text) })
+  }
+
+  /** @returns the packet id */
+  #publish({ client }: Connection, { properties }: IPublishPacket, text: string): number {
+    return this.firmware.identification === 'correlation'
+      ? client.publish(properties!.responseTopic!, text, 1, { correlationData: properties!.correlationData! })
+      : client.publish(`result/${this.name}`, text, 1)
   }
 
   /** A PUBACK waits for those of earlier messages [MQTT-4.6.0-2]. */
