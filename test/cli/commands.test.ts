@@ -303,8 +303,8 @@ test('a roll-out stops itself, and sending to the remaining devices ends its ala
   expect(await onTerminal('show', sent.id, '--status', 'not-sent')).toMatch(/^DEVICE +STATUS .*\ndeaf +not sent /)
   // A pipe keeps the columns of 0.7.0 in their places.
   expect(cells((await run('show', sent.id, '--status', 'failed')).out)).toEqual([
-    ['DEVICE', 'STATE', 'RESULT', 'SINCE', 'WHY', 'USER', 'TENANT', 'ANSWER', 'STATUS'],
-    ['pump', 'answered', 'failed', containing('T'), containing('condition'), '-', '-', '{"ok":false}', 'failed'],
+    ['DEVICE', 'STATE', 'RESULT', 'SINCE', 'WHY', 'USER', 'TENANT', 'ANSWER', 'STATUS', 'PROGRESS'],
+    ['pump', 'answered', 'failed', containing('T'), containing('condition'), '-', '-', '{"ok":false}', 'failed', '-'],
   ])
   expect((await run('send', '--remaining-in', sent.id, ...off, '--dry-run')).out).toMatch(/1 device .* deaf/)
   await run('send', '--remaining-in', sent.id, ...off)
@@ -340,4 +340,69 @@ test('a command and its device show the remedy if the device never acknowledges'
   expect((await broker.run(['commands', 'show', id, '--state', 'sent'])).out).toMatch(
     /without acknowledging.*MQTT buffer/,
   )
+})
+
+test('a named rollout shows its stages and progress reports, and can be paused and resumed', async () => {
+  const { run, pump, acknowledge } = await fleet()
+  const conditions = ['--answer-topic', 'r/%c', '--succeeds-if', 'payload.ok', '--fails-if', 'has(payload.error)']
+  const send = ['send', 'pump', 'deaf', ...off, '--name', 'fw', ...conditions, '--stop-after-failures', '1']
+  expect(await run(...send, '--max-in-progress', '5')).toMatchObject({ code: 0 })
+  expect(await run(...send, '--dry-run')).toMatchObject({ code: 5, err: containing('--name: command ') })
+  await acknowledge()
+  pump.publish('r/pump', '{"percent":60}')
+  const shown = async () => cells((await run('show', 'fw')).out)
+  await expect.poll(shown).toEqual(
+    expect.arrayContaining([
+      ['name', 'fw'],
+      ['fails if', 'has(payload.error)'],
+      ['max in progress', '5'],
+      ['stage', 'device 1: 1 delivered'],
+      ['next stage', '1 of the remaining 1 device'],
+      ['progress', 'pump: {"percent":60}'],
+    ]),
+  )
+  const [, row] = cells((await run('show', 'fw', '--status', 'delivered')).out)
+  expect(row!.slice(-3)).toEqual(['-', 'delivered', '{"percent":60}'])
+  const listed = async () => cells((await run('ls')).out)[1]!.filter((_, at) => at === 2 || at === 11)
+  expect(await run('pause', 'fw')).toMatchObject({ code: 0, err: containing('is paused') })
+  expect(await listed()).toEqual(['paused', 'fw'])
+  expect(await run('resume', 'fw')).toMatchObject({ code: 0, err: containing('was resumed') })
+  expect(await listed()).toEqual(['open', 'fw'])
+})
+
+test.each([
+  ['--remaining-in', [], false],
+  ['--failed-in', [], false],
+  ['--failed-in', ['pump'], true],
+])('after a stop, %s %j leaves the rollout resumable: %s', async (flag, ids, isResumable) => {
+  const { run, pump, acknowledge, stopped } = await fleet()
+  const rollout = [...off, '--answer-topic', 'r', '--succeeds-if', 'payload.ok', '--stop-after-failures', '1']
+  await run('send', 'pump', 'deaf', '--name', 'fw', ...rollout)
+  await acknowledge()
+  pump.publish('r', '{"ok":false}')
+  await expect.poll(stopped).toBe(1)
+  expect(await run('send', ...ids, flag, 'fw', ...rollout)).toMatchObject({ code: 0 })
+  expect(stopped()).toBe(Number(isResumable))
+  expect((await run('resume', 'fw')).code === 0).toBe(isResumable)
+})
+
+test('a narrow terminal shows whole IDs', async () => {
+  const broker = await startAdministered({ config: { durability: 'memory' } })
+  const clientId = 'pump-in-the-north-hall-of-the-second-plant-0042'
+  await RawClient.connect(broker, 5, { clientId })
+  const id = (await broker.run(['commands', 'send', clientId, ...off])).out.trim()
+  await broker.run(['commands', 'cancel', id])
+  await broker.run(['commands', 'send', '--remaining-in', id, ...off])
+  for (const [args, texts] of [
+    [
+      ['commands', 'ls'],
+      [`\n${id} `, `remainingIn=${id}`, clientId],
+    ],
+    [['commands', 'show', id, '--status', 'not-sent'], [clientId]],
+    [['devices', 'ls'], [clientId]],
+  ] as const) {
+    const shown = broker.start(args, { terminal: true })
+    await shown.code
+    for (const text of texts) expect(shown.out.text).toContain(text)
+  }
 })

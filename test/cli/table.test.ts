@@ -28,3 +28,11 @@ test('CSV', () => {
   expect(csvLine([-1.5, 1000, '-', true, ''])).toBe('-1.5,1000,-,true,\r\n')
   expect(csvLine(['a,b', 'a"b', 'a\r\nb', 'a;=1', '\x1b'])).toBe('"a,b","a""b","a\r\nb","a;=1",\\u001b\r\n')
 })
+
+test('an ID that is wider than the terminal stays whole, and widens no other row', () => {
+  const rows = [
+    ['x'.repeat(30), '1'],
+    ['a', '2'],
+  ]
+  expect(table(rows, { width: 20, whole: new Set([0]) })).toBe(`${'x'.repeat(30)}  1\n${'a'.padEnd(17)}  2\n`)
+})

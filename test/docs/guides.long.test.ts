@@ -73,7 +73,7 @@ test('the guide to commands works as printed, and its webhook gets the outcomes'
   const events = () => requests.map(({ body }) => JSON.parse(String(body)) as { state: string })
   await expect
     .poll(() => events().map(({ state }) => state), { timeout: 30_000 })
-    .toEqual(['acknowledged', 'answered', 'cancelled', 'cancelled'])
+    .toEqual(['acknowledged', 'answered', 'cancelled'])
   const printed = JSON.parse(/```json\n([^`]*)```/.exec(text)![1]!) as object
   expect(Object.keys(events()[1]!)).toEqual(Object.keys(printed))
   expect(printed).toEqual({ ...events()[1], command: 'ID', time: '2026-03-01T12:00:00.000Z' })

@@ -123,7 +123,7 @@ export class Continuation {
       // `failedIn` with another topic sends something else to the failed devices, such as a request for their logs.
       const isSameUpdate = linksOf(command).remainingIn || [source.topic, this.#topic].includes(command.topic)
       if (!isSameUpdate) continue
-      const remaining = command.stop && new RecipientMap<true>()
+      const remaining = command.stop === 'new' ? new RecipientMap<true>() : undefined
       if (remaining) this.#stopped.set(command, remaining)
       // `source` may be the retry for a device that has failed in an earlier command.
       const isFree = conditions[command.id > source.id ? field : 'failedIn']

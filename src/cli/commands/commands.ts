@@ -1,5 +1,5 @@
 import { type Command, Option } from 'commander'
-import type { RecipientFilter } from '../../admin/api/commands.ts'
+import type { CommandItem, RecipientFilter } from '../../admin/api/commands.ts'
 import { api } from '../../admin/api/index.ts'
 import { recipientResults, recipientStates, recipientStatuses } from '../../fleet/commands/states.ts'
 import { adminCommand, type AdminFlags, callAdmin } from '../support/admin/client.ts'
@@ -7,8 +7,16 @@ import { type ListFlags, listFlags, showList } from '../support/admin/list.ts'
 import { commandGroup } from '../support/flags.ts'
 import { type Io, note, usageError } from '../support/io.ts'
 import { isForScreen, pairColumns, printJson, rowsText } from '../support/output.ts'
+import { plural } from '../support/text.ts'
 import { explainOldBroker, sendCommand } from './commands/send.ts'
-import { commandColumns, detailRows, recipientColumns, statusText } from './commands/text.ts'
+import {
+  commandColumns,
+  detailRows,
+  type FieldRow,
+  progressRows,
+  recipientColumns,
+  statusText,
+} from './commands/text.ts'
 
 /** `godwit commands`: sends commands to devices, and shows the outcome for each device. */
 export function commandsCommand(io: Io): Command {
@@ -16,6 +24,8 @@ export function commandsCommand(io: Io): Command {
     .addCommand(sendCommand(io))
     .addCommand(showCommand(io))
     .addCommand(listCommand(io))
+    .addCommand(controlCommand('pause', io))
+    .addCommand(controlCommand('resume', io))
     .addCommand(cancelCommand(io))
 }
 
@@ -69,7 +79,25 @@ async function show(id: string, flags: ListFlags & RecipientFilter, io: Io): Pro
   if (flags.csv || flags.limit) throw usageError('--csv and --limit are for a list of devices: add --status')
   const command = await callAdmin(flags, io, api.commands.show, { id, node })
   if (flags.json) return printJson(io, command)
-  io.stdout.write(rowsText(detailRows(command, isScreen), pairColumns(), { headers: false }, io))
+  const rows = [...detailRows(command, isScreen), ...(await reportRows(command, flags, io))]
+  io.stdout.write(rowsText(rows, pairColumns(), { headers: false }, io))
+}
+
+const listedReports = 10
+
+/** The latest progress reports of the first devices that are in progress. */
+async function reportRows(command: CommandItem, flags: AdminFlags, io: Io): Promise<FieldRow[]> {
+  const rows: FieldRow[] = []
+  if (command.failsIf === undefined) return rows
+  const { id } = command
+  for (const status of ['delivered', 'sent'] as const) {
+    if (command.statuses[status] === 0) continue
+    const query = { id, status, limit: listedReports, node: flags.node }
+    const { items, total } = await callAdmin(flags, io, api.commands.devices, query)
+    rows.push(...progressRows(items))
+    if (total > items.length) rows.push(['progress', `--status ${status} lists all ${plural(total, 'device')}`])
+  }
+  return rows
 }
 
 /** `godwit commands ls`. */
@@ -80,9 +108,38 @@ function listCommand(io: Io): Command {
   )
 }
 
+const controls = {
+  pause: {
+    summary: 'send a command to no further device until you resume it',
+    help: 'Devices that already have the command can still answer it. A pause does not postpone the expiry.',
+    done: 'is paused',
+  },
+  resume: {
+    summary: 'continue a command that is paused or has stopped itself',
+    help: 'The command keeps its settings and counts. After a stop, it begins with a small stage again, and its failure limit applies to further failures.',
+    done: 'was resumed',
+  },
+} as const
+
+/** `godwit commands pause ID` and `godwit commands resume ID`. */
+function controlCommand(action: keyof typeof controls, io: Io): Command {
+  const { summary, help, done } = controls[action]
+  return adminCommand(action, summary)
+    .argument('<id>', 'ID or name of the command')
+    .option('--json', 'print JSON')
+    .addHelpText('after', `\n${help}`)
+    .action(async (id: string, flags: AdminFlags) => {
+      const command = await callAdmin(flags, io, api.commands[action], { id }).catch((error: unknown) =>
+        explainOldBroker(error, action),
+      )
+      if (flags.json) return printJson(io, command)
+      note(io, `command ${command.id} ${done}: ${statusText(command)}`)
+    })
+}
+
 /** `godwit commands cancel ID`. */
 function cancelCommand(io: Io): Command {
-  return adminCommand('cancel', 'send a command to no further device')
+  return adminCommand('cancel', 'send a command to no further device, and end it for good')
     .argument('<id>', 'ID or name of the command')
     .option('--json', 'print JSON')
     .addHelpText('after', '\nA device that already has the command can still acknowledge and answer it.')

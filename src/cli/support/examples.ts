@@ -60,11 +60,13 @@ godwit cluster rotate-key finish --cluster ./cluster
 godwit commands send --group pumps --where firmware=1.2 --topic 'devices/%u/set' -m off --expires 1d
 godwit commands send --group pumps --where 'site!=north' -t 'devices/%u/set' -m off --dry-run
 godwit commands send pump-7 -t 'devices/%u/get' -m status --answer-topic 'devices/%u/result' --expires 30s --wait
-godwit commands send --all -t 'devices/%u/update' -f update.json --rate 100 --expires 7d --key update-1.3
+godwit commands send --all -t 'devices/%u/update' -f update.json --rate 100 --expires 7d --name firmware-1.3
 godwit commands send --failed-in ID -t 'devices/%u/set' -m off
 godwit commands show ID
 godwit commands show ID --status failed
 godwit commands ls
+godwit commands pause firmware-1.3
+godwit commands resume firmware-1.3
 godwit commands cancel ID
 source <(godwit completion bash)                                      # in ~/.bashrc
 source <(godwit completion zsh)                                       # in ~/.zshrc, after compinit

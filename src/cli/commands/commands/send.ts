@@ -33,6 +33,8 @@ interface SendFlags extends FilterFlags, PayloadFlags {
   readonly answerTopic?: string
   readonly answerIf?: string
   readonly succeedsIf?: string
+  readonly failsIf?: string
+  readonly maxInProgress?: number
   readonly answerWithin?: number
   readonly stopAfterFailures?: string
   readonly rate?: number
@@ -87,7 +89,14 @@ export function sendCommand(io: Io): Command {
       'expect an answer on this topic, also with MQTT 3.1.1; may have %u, %c, %d, + and #',
     )
     .option('--answer-if <expression>', "only such a message is the answer: 'payload.id == 7'")
-    .option('--succeeds-if <expression>', "any other answer is a failure: 'payload.ok'")
+    .option(
+      '--succeeds-if <expression>',
+      "such an answer is a success; without --fails-if, any other is a failure: 'payload.ok'",
+    )
+    .option(
+      '--fails-if <expression>',
+      "such an answer is a failure, and one that meets neither expression is a progress report: 'has(payload.error)'",
+    )
     .option(
       '--answer-within <time>',
       'a device fails if it has not answered this long after it acknowledged; one that does not acknowledge in this time counts for --stop-after-failures until it does',
@@ -95,7 +104,12 @@ export function sendCommand(io: Io): Command {
     )
     .option(
       '--stop-after-failures <devices>',
-      'stop when so many have failed, such as 3 or 5%; with an answer, so many get it first, and two more for each success',
+      'stop when so many have failed, such as 3 or 5%; with an answer, the first stage has so many devices, and each next stage twice as many',
+    )
+    .addOption(
+      new Option('--max-in-progress <devices>', 'the most devices in one stage; needs an answer').argParser(
+        integer(1, 10_000_000),
+      ),
     )
     .addOption(new Option('--rate <devices>', 'send it to so many devices a minute').argParser(integer(1, 10_000_000)))
     .option('--key <text>', 'idempotency key: a repeated call with this key sends nothing twice')
@@ -108,10 +122,10 @@ export function sendCommand(io: Io): Command {
     .action((ids: readonly string[], flags: SendFlags) => send(ids, flags, io).catch(explainOldBroker))
 }
 
-/** A broker of 0.5.0 does not know the paths. @throws CliError */
-export function explainOldBroker(error: unknown): never {
+/** A broker of 0.5.0 does not know the paths, and one of 0.8.0 cannot pause or resume. @throws CliError */
+export function explainOldBroker(error: unknown, action = 'send'): never {
   if (!(error instanceof AdminRefusal && error.error === 'not-found')) throw error
-  throw new CliError(Exit.failure, 'the broker is too old to send commands: update it to this version of godwit')
+  throw new CliError(Exit.failure, `the broker is too old to ${action} commands: update it to this version of godwit`)
 }
 
 async function send(ids: readonly string[], flags: SendFlags, io: Io): Promise<void> {
@@ -216,8 +230,10 @@ async function requestOf(ids: readonly string[], flags: SendFlags, io: Io): Prom
     answerTopic,
     answerIf,
     succeedsIf,
+    failsIf: flags.failsIf,
     answerWithin,
     stopAfterFailures,
+    maxInProgress: flags.maxInProgress,
     devicesPerMinute,
     idempotencyKey,
   }
@@ -234,6 +250,8 @@ const flagsByField: ReadonlyMap<string, string> = new Map([
   ['answerTopic', '--answer-topic: '],
   ['answerIf', '--answer-if: '],
   ['succeedsIf', '--succeeds-if: '],
+  ['failsIf', '--fails-if: '],
+  ['maxInProgress', '--max-in-progress: '],
   ['answerWithin', '--answer-within: '],
   ['stopAfterFailures', '--stop-after-failures: '],
   ['expires', '--expires: '],
@@ -296,7 +314,9 @@ async function report(client: AdminClient, command: SentCommand, flags: SendFlag
     return
   }
   for (const line of reasonLines(command)) note(io, line)
-  if (command.stopped)
+  if (command.stopped && command.resumable)
+    note(io, `the command has stopped itself; to continue it, run ${io.invocation} commands resume ${id}`)
+  else if (command.stopped)
     note(io, `the command has stopped itself; --remaining-in ${id} selects the devices that did not get it`)
   const ambiguous = (command.reasons as Partial<Record<string, number>>)['ambiguous-answer']
   if (results.failed === 0 && ambiguous)

@@ -45,6 +45,7 @@ export function recipientColumns(isForScreen: boolean): readonly Column<Recipien
     { head: 'TENANT', plain: ({ tenant }) => tenant ?? '-' },
     shortened('ANSWER', ({ answer }) => answer && payloadText(answer)),
     ...(isForScreen ? [] : [status]),
+    shortened('PROGRESS', ({ progress }) => progress && payloadText(progress)),
   ]
 }
 
@@ -52,9 +53,10 @@ function wordsOf(status: string): string {
   return status.replace('-', ' ')
 }
 
-function stateOf({ cancelled, stopped, finished }: CommandItem): string {
+function stateOf({ cancelled, stopped, paused, finished }: CommandItem): string {
   if (stopped) return 'stopped'
   if (cancelled !== null) return 'cancelled'
+  if (paused) return 'paused'
   return finished ? 'finished' : 'open'
 }
 
@@ -64,14 +66,17 @@ function payloadText({ payload, encoding }: Pick<CommandItem, 'payload' | 'encod
 
 const shownPayloadChars = 200
 
-type FieldRow = readonly [field: string, value: string]
+function excerptOf(text: string): string {
+  return text.length > shownPayloadChars ? `${text.slice(0, shownPayloadChars)}… (--json shows all of it)` : text
+}
+
+export type FieldRow = readonly [field: string, value: string]
 
 /** Scripts also get a row for each state. */
 export function detailRows(command: CommandItem, isForScreen: boolean): readonly FieldRow[] {
   const { answerTopic, devicesPerMinute, states } = command
   const countedStates = isForScreen ? [] : recipientStates.filter((state) => states[state] > 0)
   const payload = payloadText(command)
-  const isLong = payload !== undefined && payload.length > shownPayloadChars
   const fields: readonly (readonly [string, string | undefined])[] = [
     ['command', command.id],
     ['name', command.name],
@@ -81,12 +86,14 @@ export function detailRows(command: CommandItem, isForScreen: boolean): readonly
     // A broker of 0.6.0 does not send this field.
     ...((command as Partial<CommandItem>).incomplete ?? []).map((sentence) => ['incomplete', sentence] as const),
     ['topic', command.topic],
-    ['payload', isLong ? `${payload.slice(0, shownPayloadChars)}… (--json shows all of it)` : payload],
+    ['payload', payload && excerptOf(payload)],
     ['answer', answerTopic ?? (command.answer ? 'by correlation data' : undefined)],
     ['answer if', command.answerIf],
     ['succeeds if', command.succeedsIf],
+    ['fails if', command.failsIf],
     ['answer within', command.answerWithin === undefined ? undefined : formatDuration(command.answerWithin)],
     ['stop after failures', command.stopAfterFailures?.toString()],
+    ['max in progress', command.maxInProgress?.toString()],
     ['rate', devicesPerMinute === undefined ? undefined : `${plural(devicesPerMinute, 'device')} a minute`],
     ['created', command.created],
     ['expires', command.expires],
@@ -94,13 +101,44 @@ export function detailRows(command: CommandItem, isForScreen: boolean): readonly
     ['devices', String(command.total)],
     ...countedStates.map((state) => [state, String(states[state])] as const),
     ...reasonLines(command).map((line) => ['reason', line] as const),
+    ...stageRows(command),
   ]
   return fields.filter((field): field is FieldRow => field[1] !== undefined)
 }
 
+/** A row for each stage that has begun, and one for the devices of all later stages. */
+function stageRows({ stages = [], total, finished, resumable }: CommandItem): FieldRow[] {
+  const rows: FieldRow[] = []
+  let before = 0
+  for (const { size, statuses } of stages) {
+    if (statuses.waiting + statuses['not-sent'] === size) break
+    // The range says more than a number, because one entry can combine several stages.
+    rows.push(['stage', `${rangeText(before + 1, before + size)}: ${countsText(statuses)}`])
+    before += size
+  }
+  const next = stages[rows.length]
+  if (next && (resumable || !finished))
+    rows.push(['next stage', `${countText(next.size)} of the remaining ${plural(total - before, 'device')}`])
+  return rows
+}
+
+function rangeText(first: number, last: number): string {
+  return first === last ? `device ${countText(first)}` : `devices ${countText(first)} to ${countText(last)}`
+}
+
+export function progressRows(recipients: readonly RecipientItem[]): FieldRow[] {
+  return recipients.flatMap(({ id, progress }) =>
+    progress ? [['progress', `${id}: ${excerptOf(payloadText(progress)!)}`] as const] : [],
+  )
+}
+
 /** `480 succeeded, 15 waiting, 5 not sent`: the most frequent status first. A broker of 0.7.0 counts only states. */
 export function statusText({ statuses, states }: CommandItem): string {
-  return Object.entries((statuses as Record<string, number> | undefined) ?? states)
+  return countsText((statuses as Record<string, number> | undefined) ?? states)
+}
+
+function countsText(counts: Record<string, number>): string {
+  return Object.entries(counts)
     .filter(([, count]) => count > 0)
     .sort(([, a], [, b]) => b - a)
     .map(([status, count]) => `${countText(count)} ${wordsOf(status)}`)
@@ -122,5 +160,5 @@ export function progressText(command: CommandItem): string {
   const { total, results } = command
   const ended = total - results.open
   const bar = '#'.repeat(Math.floor((barWidth * ended) / total)).padEnd(barWidth, '-')
-  return `[${bar}] ${countText(ended)} of ${countText(total)}: ${statusText(command)}`
+  return `[${bar}] ${countText(ended)} of ${countText(total)}${command.paused ? ', paused' : ''}: ${statusText(command)}`
 }
