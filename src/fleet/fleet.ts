@@ -83,7 +83,7 @@ export class Fleet implements ClientObserver, Feature {
   }
 
   get readsMessages(): boolean {
-    return this.devices.readsMessages || this.delivery.isActive || this.commands.hasOpen
+    return this.devices.readsMessages || this.delivery.isActive || this.commands.maySend
   }
 
   get reservesCertificates(): boolean {
@@ -153,7 +153,7 @@ export class Fleet implements ClientObserver, Feature {
   }
 
   commandMsOf(message: Message): number {
-    return this.commands.hasOpen ? this.delivery.newer.commandMsOf(message) : 0
+    return this.commands.maySend ? this.delivery.newer.commandMsOf(message) : 0
   }
 
   holds(client: Client, packetId: number): boolean {

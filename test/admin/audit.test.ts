@@ -52,6 +52,8 @@ const changes: readonly Change[] = [
   ['POST /v1/devices/lamp/attributes', { attributes: { a: 'b' } }, 'done', { ...lamp, attributes: { a: 'b' } }],
   ['POST /v1/commands', { to: { devices: ['lamp'] }, topic: 'b', payload: 'sesame' }, 'done', { topic: 'b' }],
   ['POST /v1/commands/x/cancel', undefined, 'failed', { id: 'x' }],
+  ['POST /v1/commands/x/pause', undefined, 'failed', { id: 'x' }],
+  ['POST /v1/commands/x/resume', undefined, 'failed', { id: 'x' }],
   ['POST /v1/devices/lamp/revoke', { reason: 'stolen' }, 'failed', { ...lamp, reason: 'stolen' }],
   ['DELETE /v1/devices/lamp', undefined, 'done', lamp],
   ['POST /v1/sessions/lamp/queue', { messages: [message] }, 'done', { ...lamp, ...topics }],

@@ -11,8 +11,8 @@ export function commandAlarms(stopped: readonly Command[]): AlarmCause[] {
       `a command for ${counted(command.size, 'device')} has stopped after ${counted(failureLimitOf(command)!, command.control?.failed ? 'further failure' : 'failure')}: ` +
       `see godwit commands show ${command.id} --status failed`,
     remedy: command.control?.isRevocable
-      ? `correct the cause and run godwit commands resume ${command.id}, or end the rollout with godwit commands cancel ${command.id}`
-      : `correct the cause, and continue with godwit commands send --remaining-in ${command.id}; godwit commands cancel ${command.id} only ends the alarm`,
+      ? 'correct the cause and run godwit commands resume ID, or end the rollout with godwit commands cancel ID'
+      : 'correct the cause, and continue with godwit commands send --remaining-in ID; godwit commands cancel ID only ends the alarm',
   }))
 }
 
@@ -23,7 +23,7 @@ const stallTexts: Record<Stall['cause'], (id: string) => [why: string, remedy: s
   ],
   unknown: (id) => [
     `failures and devices with an unknown outcome have reached its failure limit: see godwit commands show ${id}`,
-    `it continues when those devices succeed; to continue without them, run godwit commands resume ${id}`,
+    'it continues when those devices succeed; to continue without them, run godwit commands resume ID',
   ],
   stage: (id) => [
     `devices of its current stage have not answered: see godwit commands show ${id}`,

@@ -16,6 +16,7 @@ import type { AdminServices } from '../services.ts'
 import { withOtherIds } from './doubts.ts'
 import { commandItem, payloadFields, recipientItem } from './items.ts'
 import { commandBy, searchTest } from './names.ts'
+import { stagesOf } from './stages.ts'
 
 export interface CommandServices extends Pick<AdminServices, 'clock' | 'store'> {
   readonly commands: Commands
@@ -69,7 +70,7 @@ export class CommandAdmin {
   /** `show` with the stages. It also says if the user of an offline recipient has connected with other ids since the command was sent. */
   async showWithOtherIds(command: Command): Promise<CommandItem> {
     const { commands, clock } = this.#services
-    const stages = await inSlices(commands.stagesOf(command), clock)
+    const stages = await inSlices(stagesOf(commands, command), clock)
     const shown = { ...this.show(command), ...(stages && { stages }) }
     if (shown.reasons.offline === undefined) return shown
     const offline = new Map<string, string>()

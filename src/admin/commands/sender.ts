@@ -65,7 +65,7 @@ export class CommandSender {
     const accepted = this.#repeatOf(draft) ?? (await this.#inOrder(request, () => this.#create(draft, request)))
     const { command, repeated } = accepted
     await this.#untilConfirmed(command)
-    const warnings = [...accepted.warnings, ...warningsOf(command, commands.admissions.olderNodes)]
+    const warnings = [...accepted.warnings, ...warningsOf(command, commands.admissions)]
     if (wait === undefined) return { ...admin.show(command), repeated, warnings }
     await waits.until(wait, (done) => commands.whenFinished(command, done))
     // The counts are read first, so that a finished command lists no open recipient.
@@ -98,7 +98,7 @@ export class CommandSender {
     const total = recipients.size
     const obstacle = total > 0 ? await inSlices(commands.checkRecipients(complete, recipients), clock) : undefined
     if (obstacle) throw problemOf(obstacle)
-    const warnings = [...selected.warnings, ...warningsOf(draft, commands.admissions.olderNodes)]
+    const warnings = [...selected.warnings, ...warningsOf(draft, commands.admissions)]
     const { incomplete, isMissingDevices } = complete
     return { total, connected, example, incomplete: [...incomplete], isMissingDevices, warnings }
   }

@@ -1,8 +1,9 @@
+import type { Admissions } from '../../fleet/commands/admissions.ts'
 import type { CommandDraft } from '../../fleet/commands/command.ts'
-import { isPaced } from '../../fleet/commands/drafts.ts'
+import { isBounded, isPaced } from '../../fleet/commands/drafts.ts'
 
-/** Why the rate or the limit of failures of a command may not protect the devices. @param olderNodes those of 0.7.0 */
-export function warningsOf(command: CommandDraft, olderNodes: readonly string[]): string[] {
+/** Why the rate or the limit of failures of a command may not protect the devices. */
+export function warningsOf(command: CommandDraft, { olderNodes, nodesWithoutStages }: Admissions): string[] {
   const { stopAfter, expectsAnswer, answerTopic, answerIf } = command
   const warnings: string[] = []
   if (stopAfter && !expectsAnswer)
@@ -16,6 +17,10 @@ export function warningsOf(command: CommandDraft, olderNodes: readonly string[])
   if (isPaced(command) && olderNodes.length > 0)
     warnings.push(
       `More devices can get the command than its rate and its limit of failures permit, until these nodes are upgraded: ${olderNodes.join(', ')}.`,
+    )
+  else if (isBounded(command) && nodesWithoutStages.length > 0)
+    warnings.push(
+      `The rollout may not wait for each stage to finish, and cannot be paused or resumed, until these nodes are upgraded: ${nodesWithoutStages.join(', ')}.`,
     )
   return warnings
 }

@@ -127,11 +127,6 @@ export interface CommandCounts {
   readonly reasons: Partial<Record<RecipientReason, number>>
 }
 
-export interface Stage {
-  readonly size: number
-  readonly statuses: Record<RecipientStatus, number>
-}
-
 export interface CommandRefusal {
   /** `invalid`: the text begins with the name of a field. `key-reused`: another request had the idempotency key. */
   readonly kind: 'invalid' | 'key-reused' | 'full'

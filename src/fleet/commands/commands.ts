@@ -20,10 +20,9 @@ import type {
   Progress,
   Recipient,
   RecipientName,
-  Stage,
 } from './command.ts'
 import { Controls } from './controls.ts'
-import { type ChunkRows, chunkRowsOf, faultOfDraft, faultOfReservedTopics, isBounded, isRevocable } from './drafts.ts'
+import { type ChunkRows, chunkRowsOf, faultOfDraft, faultOfReservedTopics } from './drafts.ts'
 import { type CommandEvent, OutcomeWriter } from './outcome-writer.ts'
 import {
   chunkSize,
@@ -40,10 +39,9 @@ import {
   witnessFor,
   witnessOf,
 } from './outcomes.ts'
-import { NewRecipients, type StoredName } from './recipient-names.ts'
+import { isNamed, NewRecipients } from './recipient-names.ts'
 import { commandId, encodeAnswer, encodeHeader, rowKey, rowKinds } from './rows.ts'
 import { Silences, type Stall } from './silences.ts'
-import { stagesOf } from './stages.ts'
 import { commandLimits, type RecipientReason, type RecipientState, recipientStates } from './states.ts'
 import { type Chunk, emptyCounts } from './stored-command.ts'
 
@@ -151,6 +149,11 @@ export class Commands {
   get stopped(): Command[] {
     const wallMs = this.#parts.clock.wall()
     return [...this.#catalog.stopped].flatMap(({ header }) => (header && wallMs < header.expiresMs ? [header] : []))
+  }
+
+  /** Whether a recipient is open, or may be after a resume. */
+  get maySend(): boolean {
+    return this.hasOpen || this.#catalog.stopped.size > 0
   }
 
   get stalls(): Stall[] {
@@ -312,12 +315,6 @@ export class Commands {
     return this.#controls.stateOf(id)
   }
 
-  /** The past, current and planned stages. Undefined: the command has none. */
-  *stagesOf(command: Command): Steps<Stage[] | undefined> {
-    const stored = this.#catalog.byId.get(command.id)
-    return stored?.isInUse && isBounded(command) ? yield* stagesOf(stored, this.#circumstances) : undefined
-  }
-
   /** Calls `then` when all changes so far are durable here, and the reachable nodes have applied them or had some time for it. */
   whenConfirmed(then: () => void): void {
     let left = 2
@@ -403,25 +400,20 @@ export class Commands {
     return chunk && this.#writer.answerAt(chunk, offset)
   }
 
-  /** Calls `then` once, when no recipient is open or the command is gone. @returns a function that ends the wait */
-  whenFinished({ id }: Command, then: () => void): () => void {
+  /**
+   * Calls `then` once, when no recipient is open or the command is gone. @returns a function that ends the wait
+   * @param outlastsStop also waits while a resume can open the command again
+   */
+  whenFinished({ id }: Command, then: () => void, outlastsStop = false): () => void {
     const stored = this.#catalog.byId.get(id)
-    const waiter = (): void => then()
-    const waiters = stored?.phase === 'open' || stored?.phase === 'partial' ? (stored.waiters ??= new Set()) : undefined
-    if (waiters) waiters.add(waiter)
-    else then()
-    return () => void waiters?.delete(waiter)
-  }
-
-  /** `whenFinished`, but it waits on while a resume can open the command again. */
-  whenOver(command: Command, then: () => void): void {
-    const stored = this.#catalog.byId.get(command.id)
     const waiter = (): void => {
-      if (stored?.phase === 'finished' && isRevocable(command, this.#parts.clock.wall()))
+      const mayReopen = outlastsStop && stored?.phase === 'finished' && stored.has('revocable', this.#circumstances)
+      if (stored?.phase === 'open' || stored?.phase === 'partial' || mayReopen)
         (stored.waiters ??= new Set()).add(waiter)
       else then()
     }
-    this.whenFinished(command, waiter)
+    waiter()
+    return () => void stored?.waiters?.delete(waiter)
   }
 
   // ── delivery ───────────────────────────────────────────────────────────────────────────────────────────────────
@@ -609,9 +601,4 @@ export class Commands {
 function bytesOfCommand(header: string, chunks: readonly ChunkRows[], size: number): number {
   const otherBytes = overheadBytes.command + 2 * rowBytes(header) + size * overheadBytes.open
   return chunks.reduce((sum, { names, outcomes }) => sum + rowBytes(names) + rowBytes(outcomes), otherBytes)
-}
-
-function isNamed({ key, isAnyClient, isByTopic }: StoredName, keys: DeviceKeys): boolean {
-  if (isByTopic) return key === keys.topicKey
-  return key === keys.key || key === keys.userKey || (isAnyClient && key === keys.anyClientKey)
 }

@@ -49,12 +49,8 @@ export class Controls {
     if (stop !== undefined || !before?.isPaused) {
       const { reached, reserved, failed, unknown } = stored.standing(this.circumstances)
       // A reservation can still be returned, so it belongs to the new first stage.
-      control = {
-        ...control,
-        failed,
-        unknown,
-        restarts: [...control.restarts, reached - reserved].slice(-keptRestarts),
-      }
+      const restarts = [...control.restarts, reached - reserved].slice(-keptRestarts)
+      control = { ...control, failed, unknown, restarts }
     }
     return void this.catalog.change(stored, { cancelledMs: undefined, stop: undefined, control })
   }
@@ -62,17 +58,14 @@ export class Controls {
   /** The command, if it can still be sent to a device, now or after a resume. */
   #unfinished(id: string): StoredCommand | undefined {
     const stored = this.catalog.byId.get(id)
-    if (!stored?.isInUse) return undefined
-    return stored.has(stored.header!.cancelledMs === undefined ? 'open' : 'revocable', this.circumstances)
-      ? stored
-      : undefined
+    const prospect = stored?.header?.cancelledMs === undefined ? 'open' : 'revocable'
+    return stored?.isInUse && stored.has(prospect, this.circumstances) ? stored : undefined
   }
 
   #isAtLimit(stored: StoredCommand): boolean {
     const command = stored.header!
-    return (
-      command.stop !== undefined || (isBounded(command) && isSuspended(command, stored.standing(this.circumstances)))
-    )
+    if (command.stop !== undefined) return true
+    return isBounded(command) && isSuspended(command, stored.standing(this.circumstances))
   }
 
   #next({ header }: StoredCommand): Control {

@@ -1,7 +1,7 @@
 import type { Device } from '../devices/device.ts'
 import { deviceKey, nameOf } from '../devices/keys.ts'
 import { rowText } from '../devices/row.ts'
-import type { RecipientName } from './command.ts'
+import type { DeviceKeys, RecipientName } from './command.ts'
 
 // A row of names has this text for each recipient, with U+0002 for each dot:
 //
@@ -150,4 +150,9 @@ export class NewRecipients implements Iterable<StoredName> {
   *[Symbol.iterator](): Iterator<StoredName> {
     for (const { pieces, rest } of this.#lists) for (const piece of [...pieces, rest.join('')]) yield* namesIn(piece)
   }
+}
+
+export function isNamed({ key, isAnyClient, isByTopic }: StoredName, keys: DeviceKeys): boolean {
+  if (isByTopic) return key === keys.topicKey
+  return key === keys.key || key === keys.userKey || (isAnyClient && key === keys.anyClientKey)
 }

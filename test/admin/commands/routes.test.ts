@@ -58,6 +58,8 @@ test('a bad request names its field, and sends nothing', async () => {
     [{ succeedsIf: 'true' }, 400, /^succeedsIf: the command expects no answer/],
     [{ answerWithin: '1m' }, 400, /^answerWithin: the command expects no answer/],
     [{ answer: true, answerWithin: 0 }, 400, /^answerWithin: /],
+    [{ maxInProgress: 5 }, 400, /^maxInProgress: .*expect an answer/],
+    [{ answer: true, maxInProgress: 0 }, 400, /^maxInProgress: /],
     [{ stopAfterFailures: '0%' }, 400, /^stopAfterFailures: /],
     [{ stopAfterFailures: '101%' }, 400, /^stopAfterFailures: /],
     [{ stopAfterFailures: 0.1 }, 400, /^stopAfterFailures: /],
@@ -365,4 +367,20 @@ test('a preview rejects what sending rejects', async () => {
   room.mockRestore()
   vi.spyOn(parts.store, 'full', 'get').mockReturnValue(true)
   await compare({})
+})
+
+test('pauses and resumes a command, and shows its stages', async () => {
+  const { ask, askAsReader, commands } = await fleet()
+  const { id } = await commands.send({ ...off, answer: true, stopAfterFailures: 1, maxInProgress: 2 })
+  expect(await askAsReader('POST', `/v1/commands/${id}/pause`)).toMatchObject({ status: 403 })
+  expect(await ask('POST', `/v1/commands/${id}/resume`)).toMatchObject({ status: 409, error: 'cannot-resume' })
+  expect(await commands.pause(id)).toMatchObject({ paused: true, resumable: true, finished: false })
+  expect(await commands.show(id)).toMatchObject({
+    maxInProgress: 2,
+    stages: [1, 2].map((size) => ({ size, statuses: { waiting: size } })),
+  })
+  expect((await commands.list()).items[0]).not.toHaveProperty('stages')
+  expect(await commands.resume(id)).toMatchObject({ paused: false, resumable: false })
+  await commands.cancel(id)
+  expect(await ask('POST', `/v1/commands/${id}/pause`)).toMatchObject({ status: 409, error: 'cannot-pause' })
 })

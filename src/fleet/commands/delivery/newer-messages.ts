@@ -11,7 +11,7 @@ const maxComparedTemplates = 32
 const mark = '\u0001'
 
 interface NewerMessageParts extends Pick<BrokerServices, 'clock' | 'retained'> {
-  readonly commands: Pick<Commands, 'whenOver'>
+  readonly commands: Pick<Commands, 'whenFinished'>
 }
 
 /** The open commands with one topic, which has this text before its first placeholder and after its last one. */
@@ -44,7 +44,7 @@ export class NewerMessages {
     use.commands++
     uses.set(topic, use)
     this.#latestMs = Math.max(this.#latestMs, timeOfId(command.id))
-    this.#parts.commands.whenOver(command, () => void (--use.commands === 0 && uses.delete(topic)))
+    this.#parts.commands.whenFinished(command, () => void (--use.commands === 0 && uses.delete(topic)), true)
   }
 
   /** 0: the message is neither queued nor retained, or no open command can have its topic. */

@@ -57,6 +57,8 @@ export class Questions {
 
   add(recipient: Recipient): void {
     const { id } = recipient.command
+    // A question that was cancelled before its sending waits again after a resume.
+    if (recipient.command.control?.restarts.length) this.#forget(id)
     if (!this.#asked.has(id)) this.#unasked.set(id, recipient)
   }
 

@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import type { CommandDraft } from '../../../../src/fleet/commands/command.ts'
+import type { Command, CommandDraft } from '../../../../src/fleet/commands/command.ts'
 import type { TestClient } from '../../../cluster/support/client.ts'
 import { TestCluster } from '../../../cluster/support/test-cluster.ts'
 import { accept, outcomesOf } from '../../../sim/commands/kit.ts'
@@ -46,7 +46,16 @@ function start(nodes = ['a', 'b', 'c']) {
   }
   const wake = (node: string, isAlive = (_id: string) => true): void =>
     ids.filter((id) => id[0] === node && isAlive(id)).forEach(connect)
-  return { cluster, on, send, leave, wake, reached, firmware }
+  /** @returns the nodes that may still send the command */
+  const pause = (node: string, command: Command): string[] => {
+    const { commands } = on(node)
+    let missing: string[] | undefined
+    expect(commands.pause(command.id)).toBeUndefined()
+    commands.whenConfirmed(() => commands.admissions.confirmPause(command, (nodes) => (missing = nodes)))
+    cluster.until(() => missing !== undefined)
+    return missing!
+  }
+  return { cluster, on, pause, send, leave, wake, reached, firmware }
 }
 
 test('a good update reaches the devices of all nodes within the bound', () => {
@@ -139,4 +148,65 @@ test('a message from a later connection is no success, although the clock of the
   pump.publish('devices/b0/result', 'the result of an earlier job')
   cluster.run(200)
   expect(outcomesOf(on('b'), command.id).find(({ name }) => name.id === 'b0')).toMatchObject({ result: 'open' })
+})
+
+test.each([[{}], [bounded]])(
+  'a pause of %j holds on all nodes after a power failure, until one of them resumes it',
+  (draft) => {
+    const { cluster, on, pause, send, leave, wake, reached, firmware } = start()
+    const nodes = ['a', 'b', 'c']
+    leave()
+    firmware.isGood = true
+    const command = send(draft)
+    expect(pause('b', command)).toEqual([])
+    for (const node of nodes) cluster.crash(node, 'power')
+    for (const node of nodes) cluster.restart(node)
+    cluster.until(() => nodes.every((node) => cluster.machine(node).ready))
+    for (const node of nodes) wake(node)
+    cluster.run(20_000)
+    expect([reached.size, on('c').commands.resume(command.id)]).toEqual([0, undefined])
+    cluster.until(() => reached.size === 12)
+  },
+)
+
+test.each([
+  ['b', bounded, [], ''],
+  ['a', bounded, ['b', 'c'], 'bbbbcccc'],
+  ['b', {}, ['a'], 'aaaa'],
+])('in a split, a pause on %s of %j reports that %j may still send', (node, draft, missing, expected) => {
+  const { cluster, pause, send, leave, wake, reached, firmware } = start()
+  leave()
+  firmware.isGood = true
+  const command = send(draft)
+  cluster.partition(['a'], ['b', 'c'])
+  expect(pause(node, command)).toEqual(missing)
+  for (const one of ['a', 'b', 'c']) wake(one)
+  cluster.run(30_000)
+  cluster.heal()
+  cluster.run(30_000)
+  expect(
+    [...reached]
+      .map((id) => id[0])
+      .sort()
+      .join(''),
+  ).toBe(expected)
+})
+
+test('a stopped rollout can be resumed after a restart, while a node is down', () => {
+  const { cluster, on, send, wake, reached, firmware } = start()
+  const { id } = send({ ...bounded, answerWithinSeconds: 5 })
+  cluster.until(() => on('b').commands.stopped.length === 1)
+  cluster.run(5000)
+  for (const node of ['a', 'b', 'c']) cluster.crash(node, 'power')
+  for (const node of ['b', 'c']) cluster.restart(node)
+  cluster.until(() => cluster.machine('b').ready && cluster.machine('c').ready)
+  cluster.run(5000)
+  firmware.isGood = true
+  expect([reached.size, on('b').commands.resume(id)]).toEqual([3, undefined])
+  cluster.restart('a')
+  cluster.until(() => cluster.machine('a').ready)
+  for (const node of ['a', 'b', 'c']) wake(node)
+  cluster.until(() => reached.size === 12)
+  cluster.run(10_000)
+  expect(on('a').commands.countsOf(on('a').commands.get(id)!).statuses).toMatchObject({ succeeded: 9, failed: 3 })
 })

@@ -1,4 +1,6 @@
 import { describe, expect, test, vi } from 'vitest'
+import { stagesOf } from '../../../../src/admin/commands/stages.ts'
+import { finish } from '../../../../src/base/util/steps.ts'
 import type { CommandDraft } from '../../../../src/fleet/commands/command.ts'
 import { DeviceTopic } from '../../../../src/fleet/devices/gateways/device-topic.ts'
 import type { InProcessClient } from '../../../support/in-process-broker.ts'
@@ -25,10 +27,62 @@ describe('a limit of failures with an expected answer', () => {
   test.each([
     [limit(1), [1, 2, 4, 8, 15]],
     [limit(10, true), [3, 6, 12, 9, 0]],
-  ])('%j doubles the reach of a good update with each round', (stopAfter, expected) => {
-    const { plant, reached, answer } = start(30)
-    plant.command('good', { ...update, ...stopAfter })
+    [{ ...limit(2), maxInProgress: 7 }, [2, 4, 7, 7, 7, 3]],
+    [{ ...limit(20), maxInProgress: 12 }, [12, 12, 6]],
+    [{ maxInProgress: 14 }, [14, 14, 2]],
+  ])('%j sends a good update in stages of %j', (stopAfter, expected) => {
+    const { plant, reached, answer, commands } = start(30)
+    const command = plant.command('good', { ...update, ...stopAfter })
     expect(expected.map(() => reached().map((at) => answer(at)).length)).toEqual(expected)
+    expect(finish(stagesOf(commands, command))!.map(({ size }) => size)).toEqual(expected.filter(Boolean))
+  })
+
+  test('lists a bounded number of stages, with the status of each device', () => {
+    const { plant, reached, answer, commands } = start(100)
+    const command = plant.command('update', { ...update, ...limit(5), maxInProgress: 1 })
+    for (let stage = 0; stage < 40; stage++) answer(reached()[0]!, stage === 38 ? '0' : '1')
+    reached()
+    const stages = finish(stagesOf(commands, command))!
+    expect([stages.length, stages.reduce((sum, { size }) => sum + size, 0)]).toEqual([50, 100])
+    expect([stages[0], ...stages.slice(22, 26), stages.at(-1)]).toMatchObject(
+      [{ succeeded: 17 }, { failed: 1 }, { succeeded: 1 }, { delivered: 1 }, { waiting: 1 }, { waiting: 35 }].map(
+        (statuses) => ({ statuses }),
+      ),
+    )
+  })
+
+  test('lets whoever wakes fill a stage, and raises no alarm while the others sleep', () => {
+    const { plant, pumps, wake, reached, answer, commands } = start(20)
+    for (const pump of pumps.slice(2)) pump.close()
+    plant.command('good', { ...update, ...limit(3) })
+    expect(reached().map((at) => answer(at))).toHaveLength(2)
+    expect([reached(60_000), commands.stalls]).toEqual([[], []])
+    for (let at = 10; at < 20; at++) pumps[at] = wake(at)
+    expect([0, 1, 2].map(() => reached().map((at) => answer(at)).length)).toEqual([1, 6, 3])
+  })
+
+  test('without a time for answers, waits ten minutes for a silent device, which then counts against the limit', () => {
+    const { plant, reached, answer, commands } = start(30)
+    const command = plant.command('update', { ...update, ...limit(2) })
+    const answerAllButOne = (devices: number[]): number => devices.slice(1).map((at) => answer(at)).length + 1
+    expect(answerAllButOne(reached())).toBe(2)
+    expect(reached(590_000)).toEqual([])
+    expect(answerAllButOne(reached(15_000))).toBe(4)
+    expect([reached(640_000), commands.stalls]).toEqual([[], [{ command, cause: 'unknown' }]])
+    expect(commands.resume(command.id)).toBeUndefined()
+    expect([0, 1].map(() => reached().map((at) => answer(at)).length)).toEqual([2, 4])
+    expect(commands.countsOf(command).statuses.failed).toBe(0)
+  })
+
+  test('does not take a reservation whose return was lost for a sent command', () => {
+    const { plant, pumps, wake, reached, commands } = start(2)
+    for (const pump of pumps) pump.close()
+    const command = plant.command('update', { ...update, ...limit(1), answerWithinSeconds: 5 })
+    commands.admissions.ask({ id: command.id, wanted: [0], returned: [] }, () => {})
+    plant.advance(40_000)
+    expect(plant.outcomes(command)[0]).toBe('waiting rate')
+    for (const at of [0, 1]) pumps[at] = wake(at)
+    expect(reached().map((at) => `p${at}`)).toEqual([commands.nameOf({ command, index: 0 })!.id])
   })
 
   test('keeps a deadly update from the others, and reports that it stands still', () => {
@@ -101,6 +155,117 @@ describe('a limit of failures with an expected answer', () => {
       return messages.length
     })
     expect(rounds).toEqual([2, 4, 4])
+  })
+})
+
+describe('pause and resume', () => {
+  test.each([
+    ['no limit', { topic: 'set/%c' }, 4],
+    ['a rate', { topic: 'set/%c', devicesPerMinute: 600 }, 4],
+    ['stages', { ...update, ...limit(3) }, 2],
+  ])('a pause holds back first copies and repeats of a command with %s', (_, draft, expected) => {
+    const { plant, pumps, wake, reached, commands } = start(4)
+    for (const pump of pumps.slice(1)) pump.close()
+    const command = plant.command('update', draft)
+    plant.advance(500)
+    expect([payloadsOf(pumps[0]!), commands.pause(command.id)]).toEqual([['update'], undefined])
+    for (const at of pumps.keys()) pumps[at] = wake(at)
+    expect([reached(60_000), commands.stalls]).toEqual([[], []])
+    expect(commands.pauseStateOf(command)).toEqual({ paused: true, resumable: true })
+    expect([commands.resume(command.id), commands.resume(command.id)]).toEqual([
+      undefined,
+      'it is neither paused nor stopped',
+    ])
+    expect(reached().filter((at) => expected === 4 || at > 0)).toHaveLength(expected)
+  })
+
+  test.each([false, true])(
+    'a stopped rollout restarts small, and stops after as many further failures (busy senders: %s)',
+    (isBusy) => {
+      const { plant, reached, answer, commands } = start(30)
+      if (isBusy) plant.command('unsubscribed', { topic: 'other/%c' })
+      plant.advance(6000)
+      const command = plant.command('update', { ...update, ...limit(2) })
+      const round = (failures: number): number =>
+        reached(3000).map((at, n) => answer(at, n < failures ? '0' : '1')).length
+      expect([round(0), round(3), round(0), commands.stopped]).toEqual([2, 4, 0, [command]])
+      expect(commands.countsOf(command).statuses).toMatchObject({ succeeded: 3, failed: 3, 'not-sent': 24 })
+      expect([commands.resume(command.id), commands.stopped]).toEqual([undefined, []])
+      expect([round(1), round(0), round(1), round(0), commands.stopped]).toEqual([2, 4, 8, 0, [command]])
+      expect(
+        finish(stagesOf(commands, command))!
+          .map(({ size, statuses }) => `${statuses.failed}/${size}`)
+          .join(' '),
+      ).toBe('0/2 3/4 1/2 0/4 1/8 0/10')
+    },
+  )
+
+  test('a resume reaches the devices behind a gateway', () => {
+    const plant = new Plant({ pump: {} }, { topics: [new DeviceTopic('z/%d')] })
+    const hub = plant.logIn('hub', 'pump').subscribe('z/+/set', 1)
+    for (let at = 0; at < 4; at++) hub.publish(`z/s${at}`, 'state')
+    plant.advance(6000)
+    const draft = { ...update, topic: 'z/%d/set', answerTopic: 'z/%d/done', ...limit(1) }
+    const { id } = plant.command('update', draft, (device) => device.id !== 'hub')
+    const round = (answer: string): number => {
+      plant.advance(3000)
+      const messages = messagesOf(hub)
+      for (const message of messages) puback(hub, message)
+      for (const { topic } of messages) hub.publish(topic.replace('set', 'done'), answer)
+      return messages.length
+    }
+    expect([round('0'), round('1'), plant.broker.commands.resume(id), round('1'), round('1')]).toEqual([
+      1,
+      0,
+      undefined,
+      1,
+      2,
+    ])
+  })
+
+  test('a resume does not undo a retained message from the time of the stop', () => {
+    const { plant, pumps, reached, answer, commands } = start(2)
+    const command = plant.command('update', { ...update, ...limit(1) })
+    const [first] = reached()
+    answer(first!, '0')
+    plant.advance(3000)
+    pumps[first!]!.send({
+      cmd: 'publish',
+      topic: `set/p${1 - first!}`,
+      payload: 'newer',
+      qos: 0,
+      dup: false,
+      retain: true,
+    })
+    expect(payloadsOf(pumps[1 - first!]!)).toEqual(['newer'])
+    commands.resume(command.id)
+    expect([reached(), plant.outcomes(command).sort()]).toEqual([[], ['answered 0 error-answer', 'refused superseded']])
+  })
+
+  test.each(['cancellation', 'expiry'])('a stop becomes final with the %s', (ending) => {
+    const { plant, reached, answer, commands } = start(3)
+    const command = plant.command('update', { ...update, ...limit(1), expiresSeconds: 60 })
+    answer(reached()[0]!, '0')
+    const isOver = vi.fn<() => void>()
+    commands.whenFinished(command, isOver, true)
+    plant.advance(5000)
+    expect([commands.pauseStateOf(command).resumable, isOver.mock.calls.length]).toEqual([true, 0])
+    if (ending === 'cancellation') commands.cancel(command.id)
+    plant.advance(ending === 'expiry' ? 60_000 : 3000)
+    expect([commands.pauseStateOf(command).resumable, isOver.mock.calls.length]).toEqual([false, 1])
+    expect([commands.resume(command.id), commands.pause(command.id)].join()).toMatch(
+      /^it has finished.*,it has finished/,
+    )
+  })
+
+  test('needs all nodes to be upgraded, and a stop before that is final', () => {
+    const { plant, reached, answer, commands } = start(3)
+    vi.spyOn(commands.admissions, 'nodesWithoutStages', 'get').mockReturnValue(['old'])
+    expect(() => plant.command('update', { ...update, maxInProgress: 1 })).toThrow(/^maxInProgress: .*upgrade old$/)
+    const command = plant.command('update', { ...update, ...limit(1) })
+    expect(commands.pause(command.id)).toMatch(/upgrade old$/)
+    answer(reached()[0]!, '0')
+    expect([command.stop, command.control, commands.pauseStateOf(command).resumable]).toEqual(['new', undefined, false])
   })
 })
 
