@@ -133,8 +133,8 @@ export function progressRows(recipients: readonly RecipientItem[]): FieldRow[] {
 }
 
 /** `480 succeeded, 15 waiting, 5 not sent`: the most frequent status first. A broker of 0.7.0 counts only states. */
-export function statusText({ statuses, states }: CommandItem): string {
-  return countsText((statuses as Record<string, number> | undefined) ?? states)
+export function statusText({ statuses, states }: Pick<CommandItem, 'states'> & Partial<CommandItem>): string {
+  return countsText(statuses ?? states)
 }
 
 function countsText(counts: Record<string, number>): string {
