@@ -1,11 +1,13 @@
 import { ReplicatedTable } from '../../coordination/tables/table.ts'
 import type { Store } from '../../store/port.ts'
 import { textCodec } from '../../store/tables/codecs.ts'
+import { sessionShareOf } from '../../base/quotas/quotas.ts'
 import { addCount } from '../../base/util/add-count.ts'
 import { Heap } from '../../base/util/heap.ts'
 import { itemsPerStep, type Steps } from '../../base/util/steps.ts'
 import { MiB } from '../../base/util/units.ts'
 import { textBytes } from '../devices/table.ts'
+import type { CommandRefusal } from './command.ts'
 import { failureLimitOf } from './drafts.ts'
 import { IdOrder } from './id-order.ts'
 import { OpenIndex } from './open-index.ts'
@@ -121,8 +123,19 @@ export class CommandCatalog {
     return this.limitBytes - this.bytes + this.#spareBytes
   }
 
-  bytesOf(sender: string | undefined): number {
-    return this.#senderBytes.get(sender) ?? 0
+  /** Undefined: the sender's fair-share quota has room. */
+  lackOfRoom(neededBytes: number, sender: string | undefined): CommandRefusal | undefined {
+    const { roomBytes, limitBytes } = this
+    const ownBytes = this.#senderBytes.get(sender) ?? 0
+    const leftBytes = sessionShareOf(limitBytes, limitBytes - roomBytes, ownBytes) - ownBytes
+    if (neededBytes <= leftBytes) return undefined
+    const [needed, left, limit, own] = [neededBytes, Math.max(0, leftBytes), limitBytes, ownBytes].map((bytes) =>
+      (bytes / MiB).toFixed(1),
+    )
+    return {
+      kind: 'full',
+      text: `the command needs ${needed} MiB, and open commands leave ${left} of ${limit} MiB to ${sender ?? 'its sender'}, whose own take ${own} MiB: cancel some, select fewer devices, or raise memory.limitBytes`,
+    }
   }
 
   /** Reads the rows of the store. */

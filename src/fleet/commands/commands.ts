@@ -3,10 +3,8 @@ import { ChannelKind, noChannel } from '../../coordination/port/channel.ts'
 import { LargeTableSync } from '../../coordination/tables/large-tables.ts'
 import { isLeader } from '../../coordination/quorum/leader.ts'
 import { whyFull } from '../../store/port.ts'
-import { sessionShareOf } from '../../base/quotas/quotas.ts'
 import { BackgroundWork } from '../../base/util/background-work.ts'
 import type { Steps } from '../../base/util/steps.ts'
-import { MiB } from '../../base/util/units.ts'
 import { Admissions } from './admissions.ts'
 import { CommandCatalog, overheadBytes, rowBytes } from './catalog.ts'
 import type {
@@ -276,17 +274,7 @@ export class Commands {
   #lackOfRoom(neededBytes: number, sender: string | undefined): CommandRefusal | undefined {
     const { store } = this.#parts
     if (store.full) return { kind: 'full', text: `the command cannot be stored: ${whyFull(store)}` }
-    const { roomBytes, limitBytes } = this.#catalog
-    const ownBytes = this.#catalog.bytesOf(sender)
-    const leftBytes = sessionShareOf(limitBytes, limitBytes - roomBytes, ownBytes) - ownBytes
-    if (neededBytes <= leftBytes) return undefined
-    const [needed, left, limit, own] = [neededBytes, Math.max(0, leftBytes), limitBytes, ownBytes].map((bytes) =>
-      (bytes / MiB).toFixed(1),
-    )
-    return {
-      kind: 'full',
-      text: `the command needs ${needed} MiB, and open commands leave ${left} of ${limit} MiB to ${sender ?? 'its sender'}, whose own take ${own} MiB: cancel some, select fewer devices, or raise memory.limitBytes`,
-    }
+    return this.#catalog.lackOfRoom(neededBytes, sender)
   }
 
   /** Nothing more is sent. A recipient that already has the command can still acknowledge and answer it. A `stop` becomes `handled`. */

@@ -2,7 +2,7 @@ import { connectAsync } from 'mqtt'
 import { expect, onTestFinished, test } from 'vitest'
 import { Cluster, type Node } from '../../support/cluster.ts'
 import { main } from '../../support/program.ts'
-import { buildRelease, format12Release, hasRelease } from '../../support/releases.ts'
+import { buildRelease, format12Release, hasRelease, previousRelease } from '../../support/releases.ts'
 
 const sleepers = ['sleeper-1', 'sleeper-2', 'sleeper-3']
 const update = {
@@ -46,7 +46,7 @@ test.skipIf(!hasRelease(format12Release))(
     expect(await node.ask(switching)).toMatchObject(slow)
     expect(await outcomesOf(node, updating)).toEqual(before)
 
-    // Three devices have the update without a success, which is the limit plus the one success.
+    // The first stage has two devices, and only one device has a result.
     const woken = await Promise.all(sleepers.map((id) => wake(node, id)))
     const [installing, silent, unacknowledged] = await Promise.all(awake.slice(1).map((id) => wake(node, id)))
     const ofSleepers = async (path: string): Promise<string[]> => {
@@ -70,6 +70,49 @@ test.skipIf(!hasRelease(format12Release))(
     })
     expect([installing!.got, silent!.got]).toEqual([[], []])
     expect(woken.flatMap(({ got }) => got).sort()).toEqual([slow.payload, update.payload, update.payload])
+  },
+)
+
+test.skipIf(!hasRelease(previousRelease))(
+  'the rollouts of 0.8.0 survive a rolling upgrade, after which they can be paused',
+  { timeout: 300_000 },
+  async () => {
+    const place = { host: '127.0.0.1', commandPrefix: [], main: await buildRelease(previousRelease) }
+    const cluster = await Cluster.start(['a', 'b'], () => ({ ...place }))
+    const [a, b] = [cluster.node('a'), cluster.node('b')]
+    const patient = { timeout: 30_000 }
+    const upgrade = async (node: Node): Promise<void> => {
+      await node.stop()
+      node.main = main
+      await node.start()
+      await cluster.untilConnected()
+    }
+    for (const id of sleepers) await (await wake(a, id)).leave()
+    const broken = await wake(a, 'broken')
+    await expect.poll(() => a.ask('/v1/devices'), patient).toMatchObject({ items: { length: 4 } })
+    const rollout = { ...update, stopAfterFailures: 1 }
+    const stopped = await send(a, ['broken', ...sleepers], rollout)
+    await expect.poll(() => broken.got, patient).toEqual([update.payload])
+    await broken.answer(false)
+    const afterStop = { stopped: true, statuses: { failed: 1, 'not-sent': 3 } }
+    await expect.poll(() => a.ask(stopped), patient).toMatchObject(afterStop)
+    const open = await send(a, sleepers, rollout)
+
+    await upgrade(b)
+    await expect(b.ask(`${open}/pause`, 'POST')).rejects.toThrow('first upgrade a')
+    await expect(send(b, sleepers, { ...rollout, maxInProgress: 1 })).rejects.toThrow('first upgrade a')
+    const first = await wake(b, sleepers[0]!)
+    await expect.poll(() => first.got, patient).toEqual([update.payload])
+
+    await upgrade(a)
+    expect(await a.ask(stopped)).toMatchObject({ ...afterStop, resumable: false })
+    await expect(a.ask(`${stopped}/resume`, 'POST')).rejects.toThrow('--remaining-in')
+    await expect.poll(() => b.ask(`${open}/pause`, 'POST').catch(() => {}), patient).toMatchObject({ paused: true })
+    await first.answer(true)
+    const others = await Promise.all(sleepers.slice(1).map((id) => wake(a, id)))
+    await expect.poll(() => a.ask(open), patient).toMatchObject({ statuses: { succeeded: 1 }, reasons: { rate: 2 } })
+    await a.ask(`${open}/resume`, 'POST')
+    await expect.poll(() => others.flatMap(({ got }) => got), patient).toEqual([update.payload, update.payload])
   },
 )
 
