@@ -22,10 +22,12 @@ const faults = { 2: 'offline', 4: 'password', 5: 'unused', 7: 'mute', 23: 'offli
 const pumps = Array.from({ length: 120 }, (_, at) => ({
   name: `pump-${at + 1}`,
   site: ['north', 'south', 'west'][at % 3],
+  firmware: at % 5 === 1 ? '1.9.4' : '2.0.3',
   fault: faults[at + 1],
 }))
 const clients = []
 const timers = []
+let updates = 0
 
 const database = await startPostgres(temporaryFolder(), databasePort)
 const broker = await startBroker()
@@ -68,10 +70,10 @@ async function logIn(name, filter, options) {
 
 async function startFleet() {
   const users = [
-    ...pumps.map(({ name, site }) => `${name},${password},pumps,${site}`),
-    ...['control-room', 'archiver'].map((name) => `${name},${password},backends,`),
+    ...pumps.map(({ name, site, firmware }) => `${name},${password},pumps,${site},${firmware}`),
+    ...['control-room', 'archiver'].map((name) => `${name},${password},backends,,`),
   ]
-  writeFileSync(join(folder, 'users.csv'), ['name,password,groups,site', ...users].join('\n'))
+  writeFileSync(join(folder, 'users.csv'), ['name,password,groups,site,firmware', ...users].join('\n'))
   await godwit('users', 'import', 'users.csv', '--stored')
   await logIn('control-room', 'pumps/+/telemetry')
   const neverAcknowledges = {
@@ -91,6 +93,13 @@ async function startPump({ name, fault }, number) {
   if (fault === 'password')
     connect(url, { clientId: name, username: name, password: 'outdated', reconnectPeriod: 0 }).on('error', () => {})
   if (fault !== undefined) return
+  await client.subscribeAsync(`pumps/${name}/update`, { qos: 1 })
+  client.on('message', (topic) => {
+    if (!topic.endsWith('/update')) return
+    // One pump fails, and the fourth stage is still in progress in the screenshot.
+    const result = ++updates === 12 ? { error: 'checksum' } : updates <= 36 ? { ok: true } : { percent: 40 }
+    client.publish(`pumps/${name}/result`, JSON.stringify(result), { qos: 1 })
+  })
   let step = number
   const report = () => {
     const around = (mean, range) => Number((mean + range * Math.sin(step / 5)).toFixed(2))
@@ -103,6 +112,11 @@ async function startPump({ name, fault }, number) {
 async function takePictures(page) {
   const follow = (name) => page.getByRole('link', { name, exact: true }).first().click()
   const press = (name) => page.locator('main').getByRole('button', { name, exact: true }).first().click()
+  const post = (path, body) =>
+    page.evaluate(
+      ([path, body]) => fetch(path, { method: 'POST', headers: { 'content-type': 'application/json' }, body }),
+      [path, JSON.stringify(body)],
+    )
   /** Waits for a text, so that a changed dashboard gives an error instead of a wrong picture. */
   const save = async (name, text, fullPage = false) => {
     await page.locator('main').getByText(text).first().waitFor()
@@ -123,6 +137,22 @@ async function takePictures(page) {
   await follow('Commands')
   await page.locator(`main a[href*="${id}"]`).first().click()
   await save('command', 'pump-1')
+  await post('v1/commands', {
+    name: 'firmware-2.1',
+    to: { group: 'pumps', connected: true },
+    topic: 'pumps/%u/update',
+    payload: '2.1',
+    answerTopic: 'pumps/%u/result',
+    succeedsIf: 'has(payload.ok)',
+    failsIf: 'has(payload.error)',
+    answerWithin: '10m',
+    stopAfterFailures: 3,
+  })
+  await follow('Commands')
+  await follow('firmware-2.1')
+  await page.getByText('35 succeeded').first().waitFor()
+  await post('v1/commands/firmware-2.1/pause', {})
+  await save('rollout', 'Sending is paused')
   await follow('Clients')
   await follow('archiver')
   await page.getByLabel('Topic', { exact: true }).fill('pumps/pump-20/status')

@@ -14,7 +14,7 @@ import { useLogin, useScope } from './login.tsx'
 import { Bans } from './pages/bans.tsx'
 import { Client } from './pages/client.tsx'
 import { Clients } from './pages/clients.tsx'
-import { Command, Commands } from './pages/commands.tsx'
+import { Commands } from './pages/commands.tsx'
 import { DeadLetters } from './pages/dead-letters.tsx'
 import { Delayed } from './pages/delayed.tsx'
 import { Device } from './pages/device.tsx'
@@ -42,6 +42,7 @@ interface Page {
 // Most visits do not need these pages.
 const Access = onDemand(async () => (await import('./pages/access.tsx')).Access)
 const Cluster = onDemand(async () => (await import('./pages/cluster.tsx')).Cluster)
+const Command = onDemand(async () => (await import('./pages/command.tsx')).Command)
 const Configuration = onDemand(async () => (await import('./pages/configuration.tsx')).Configuration)
 const Diagnostics = onDemand(async () => (await import('./pages/diagnostics.tsx')).Diagnostics)
 const Exchange = onDemand(async () => (await import('./pages/exchanges.tsx')).Exchange)

@@ -176,7 +176,7 @@ test('attributes are columns, and can be searched, broken down and exported', as
   await ui.follow('Devices')
   await ui.inspect(
     'device-table',
-    /model note serial site .*-1 never seen .* WM-100 (behind the door ){8}SN1X Köln, Süd/,
+    /model serial site note .*-1 never seen .* WM-100 SN1X Köln, Süd (behind the door ){8}/,
   )
   const linesOf = (link: { getClientRects(): { length: number } }): number => link.getClientRects().length
   expect(await ids.first().evaluate(linesOf)).toBe(1)

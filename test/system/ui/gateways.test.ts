@@ -146,7 +146,8 @@ test('a roll-out stops at an error in an answer, and is sent to the remaining se
   )
   await failedPart.click()
   await shows(rows(ui.card('Recipients: failed')).locator('[data-label=Status]'), /^failed$/)
-  await ui.act(main, 'End the alarm', 'The alarm was ended.')
+  await ui.act(main, 'End rollout', 'The rollout was ended.')
+  await ui.card('Command').getByRole('button', { name: 'Resume' }).waitFor({ state: 'detached' })
 
   await press(main, 'Send to the remaining')
   await shows(dialog, 'goes to 1 device')

@@ -12,8 +12,11 @@ import { Code } from './display.tsx'
 import { Field, type Values } from './form.tsx'
 import { contentOf, PayloadFields } from './payload-fields.tsx'
 
+type Selection = InputOf<typeof api.commands.send>['to']
+
 interface SendProps {
-  readonly to: InputOf<typeof api.commands.send>['to']
+  /** Undefined: the dialog asks for the devices. */
+  readonly to?: Selection
   /** Completes "Send a command to …". */
   readonly whom: string
   /** The command to send again. Its payload stays, because a text field would change bytes such as line ends. */
@@ -22,8 +25,27 @@ interface SendProps {
 }
 
 export function SendCommand({ to, whom, earlier, label = 'Send command' }: SendProps): VNode {
-  const preview = async ({ topic = '' }: Values): Promise<VNode> => {
-    const { total, connected, example, incomplete, warnings } = await call(api.commands.preview, { to, topic })
+  const requestOf = (values: Values): InputOf<typeof api.commands.send> => {
+    const { name, topic = '', answerTopic, answerIf, succeedsIf, failsIf, stopAfterFailures } = values
+    return {
+      name,
+      to: to ?? selectionOf(values),
+      topic,
+      ...(earlier ? { payload: earlier.payload!, encoding: earlier.encoding } : contentOf(values)),
+      expires: secondsOf('Expires after', values.expires),
+      devicesPerMinute: numberOf(values.rate),
+      answer: values.answer !== undefined,
+      answerTopic,
+      answerIf,
+      succeedsIf,
+      failsIf,
+      answerWithin: secondsOf('Answer within', values.answerWithin),
+      stopAfterFailures,
+      maxInProgress: numberOf(values.maxInProgress),
+    }
+  }
+  const preview = async (values: Values): Promise<VNode> => {
+    const { total, connected, example, incomplete, warnings } = await call(api.commands.preview, requestOf(values))
     if (total === 0) throw new Error('No device is selected.')
     if (example === null) throw new Error('Topic: no selected device has a name that can stand for %d, %u or %c.')
     return (
@@ -37,35 +59,14 @@ export function SendCommand({ to, whom, earlier, label = 'Send command' }: SendP
     )
   }
   const run = async (values: Values): Promise<string> => {
-    const {
-      topic = '',
-      expires,
-      rate,
-      answer,
-      answerTopic,
-      answerIf,
-      succeedsIf,
-      stopAfterFailures,
-      idempotencyKey,
-    } = values
-    const { id, total, warnings } = await call(api.commands.send, {
-      to,
-      topic,
-      ...(earlier ? { payload: earlier.payload!, encoding: earlier.encoding } : contentOf(values)),
-      expires: secondsOf('Expires after', expires),
-      devicesPerMinute: rate === undefined ? undefined : Number(rate),
-      answer: answer !== undefined,
-      answerTopic,
-      answerIf,
-      succeedsIf,
-      answerWithin: secondsOf('Answer within', values.answerWithin),
-      stopAfterFailures,
-      idempotencyKey,
+    const { id, name, total, warnings } = await call(api.commands.send, {
+      ...requestOf(values),
+      idempotencyKey: values.idempotencyKey,
     }).catch((error: Error) => {
       if (!error.message.startsWith('idempotencyKey: another')) throw error
       throw new Error('The command was already sent with your earlier input. You find it under Commands.')
     })
-    await goTo(linkTo('command', { id }))
+    await goTo(linkTo('command', { id, name }))
     return [`The command for ${many(total, 'device')} was accepted.`, ...warnings].join(' ')
   }
   return (
@@ -78,8 +79,32 @@ export function SendCommand({ to, whom, earlier, label = 'Send command' }: SendP
       preview={preview}
       run={run}
     >
+      {!to && <SelectionFields />}
       <Fields earlier={earlier} />
     </Action>
+  )
+}
+
+function numberOf(text: string | undefined): number | undefined {
+  return text === undefined ? undefined : Number(text)
+}
+
+/** @throws Error for empty fields, which must not select the whole fleet by accident */
+function selectionOf({ id, group, where, all }: Values): Selection {
+  const hasCondition = (id ?? group ?? where) !== undefined
+  if (hasCondition === (all !== undefined))
+    throw new Error('Either enter a device ID, a group or attributes, or check All devices.')
+  return hasCondition ? { id, group, where } : { all: true }
+}
+
+function SelectionFields(): VNode {
+  return (
+    <div class="pairs">
+      <Field label="Group" name="group" />
+      <Field label="Attributes" name="where" placeholder="e.g. firmware<1.10" />
+      <Field label="Device ID" name="id" placeholder="e.g. meter-*" />
+      <Field label="All devices" name="all" type="checkbox" />
+    </div>
   )
 }
 
@@ -103,6 +128,7 @@ function Fields({ earlier }: Pick<SendProps, 'earlier'>): VNode {
   return (
     <>
       <input type="hidden" name="idempotencyKey" value={key} />
+      <Field label="Name" name="name" placeholder="optional, e.g. firmware-2.1" />
       <Field
         label="Topic"
         name="topic"
@@ -123,13 +149,24 @@ function Fields({ earlier }: Pick<SendProps, 'earlier'>): VNode {
           placeholder="no limit"
         />
       </div>
-      <Field
-        label="Stop after failures"
-        name="stopAfterFailures"
-        defaultValue={earlier?.stopAfterFailures?.toString()}
-        placeholder="e.g. 5, or 10%"
-        hint="If you expect an answer, so many devices get the command first, and two more for each success."
-      />
+      <div class="pairs">
+        <Field
+          label="Stop after failures"
+          name="stopAfterFailures"
+          defaultValue={earlier?.stopAfterFailures?.toString()}
+          placeholder="e.g. 5, or 10%"
+          hint="If you expect an answer, this is also the size of the first stage."
+        />
+        <Field
+          label="Max in progress"
+          name="maxInProgress"
+          type="number"
+          min={1}
+          defaultValue={earlier?.maxInProgress?.toString()}
+          placeholder="no limit"
+          hint="Stages double in size, up to this number of devices."
+        />
+      </div>
       <details open={earlier?.answer}>
         <summary>Expect an answer</summary>
         <Field label="By correlation data (MQTT 5)" name="answer" type="checkbox" defaultChecked={earlier?.answer} />
@@ -152,14 +189,21 @@ function Fields({ earlier }: Pick<SendProps, 'earlier'>): VNode {
             defaultValue={earlier?.succeedsIf}
             placeholder="e.g. payload.ok == true"
           />
+          <Field
+            label="The answer is a failure if"
+            name="failsIf"
+            defaultValue={earlier?.failsIf}
+            placeholder="e.g. has(payload.error)"
+            hint="Other answers are then progress reports."
+          />
+          <Field
+            label="Answer within"
+            name="answerWithin"
+            defaultValue={earlier?.answerWithin === undefined ? undefined : formatDuration(earlier.answerWithin)}
+            placeholder="e.g. 10m"
+            hint="A device that is silent for longer has failed."
+          />
         </div>
-        <Field
-          label="Answer within"
-          name="answerWithin"
-          defaultValue={earlier?.answerWithin === undefined ? undefined : formatDuration(earlier.answerWithin)}
-          placeholder="e.g. 10m"
-          hint="A device that is silent for longer has failed."
-        />
       </details>
     </>
   )

@@ -24,13 +24,17 @@ export function useAttributeNames(search: InputOf<typeof api.devices.list>): str
   return commonAttributes(data?.items ?? [], offered.attributes)
 }
 
-/** Without a choice, the most common attributes of the shown devices. */
+/** Without a choice, the most common attributes of the shown devices. Those with long values come last. */
 export function attributeColumns(chosen: readonly string[], rows: readonly DeviceItem[]): Column<DeviceItem>[] {
-  return (chosen.length > 0 ? chosen : commonAttributes(rows, defaultColumns)).map((name) => {
+  const columnOf = (name: string): Column<DeviceItem> => {
     const cell = ({ attributes }: DeviceItem): string | undefined =>
       Object.hasOwn(attributes, name) ? attributes[name] : undefined
     return { head: visible(name), cell, nowrap: rows.every((row) => (cell(row) ?? '').length <= unwrappedChars) }
-  })
+  }
+  if (chosen.length > 0) return chosen.map(columnOf)
+  return commonAttributes(rows, defaultColumns)
+    .map(columnOf)
+    .sort((a, b) => Number(b.nowrap) - Number(a.nowrap))
 }
 
 /** The names that most devices have, in alphabetical order. */

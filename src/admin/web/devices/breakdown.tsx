@@ -33,7 +33,7 @@ export function Breakdown({ query, attributes, summary: { by: rows, otherValues 
       cell: (row: Row) => row.states[state] && link(row, number(row.states[state]), state),
       right: true,
     })),
-    { head: 'Connected', cell: (row) => row.connected, right: true },
+    { head: 'Connected', cell: (row) => row.connected, right: true, wide: true },
   ]
   return (
     <div class="breakdown">
