@@ -12,3 +12,7 @@ for (const kind of updateKinds) {
 test('a leader that returns from a network split does not return a turn that another one has granted', () => {
   expect(() => new RollOutSimulation(13, 3, 'mixed').run()).not.toThrow()
 })
+
+test('a message that passes the repeat of a paused command does not fail the device', () => {
+  expect(() => new RollOutSimulation(15, 1, 'unidentified').run()).not.toThrow()
+})

@@ -411,6 +411,9 @@ export class DeviceSender implements Timed {
       case 'behind-queue':
         return 'busy'
       case 'send':
+        // The newer message passes a paused command too, which must not end the command for this device.
+        if (progress.isOvertaken && recipient.command.control?.isPaused)
+          copy.history!.passedInPause.add(recipient.index)
         return this.#sendIfAdmitted(recipient, offer, copy as Required<Copy>)
       case 'not-permitted':
       case 'not-subscribed':
