@@ -28,7 +28,7 @@ export const recipientReasons = {
   'answer-rejected':
     'the broker has rejected a message of the device on the answer topic, or the connection that it needed to answer',
   'ambiguous-answer': 'the answer may be older than the command, or belong to another command',
-  'error-answer': 'the answer does not meet the condition for a success',
+  'error-answer': 'the answer meets the failure condition, or does not meet the success condition',
   'gateway-acknowledged': 'only the gateway has acknowledged the command, so the device may not have got it',
   'nameless-client':
     'a client without a fixed id has got the command, and may not be the device; if its user has one device, set devices.identifyBy: user',
