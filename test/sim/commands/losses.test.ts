@@ -9,15 +9,14 @@ import { stageAfter } from './stage-rule.ts'
 // How many devices a deadly update costs before its rollout stops. With TEST_CASES, the test prints the figures.
 
 const limits = { failureLimit: 3, maxInProgress: Infinity }
-const fleetSize = givenCases === undefined ? bySize(200, 1000) : 1000
 
 test.each([
-  ['a third', 1 / 3],
-  ['2%', 0.02],
+  ['a third', 1 / 3, 100],
+  ['2%', 0.02, givenCases === undefined ? bySize(200, 1000) : 1000],
 ])(
   'an update that kills %s of the devices costs only the stages up to the third death',
   { timeout: 900_000 },
-  (name, share) => {
+  (name, share, fleetSize) => {
     const fleet = new AwakeFleet()
     const losses = Array.from({ length: caseCount(10, 200) }, (_, seed) => {
       const random = new SimulationRandom(seed)
@@ -53,13 +52,14 @@ class AwakeFleet {
 
   /** @returns the number of devices that have died when the rollout has ended */
   update(deaths: readonly boolean[]): number {
-    // The broker keeps finished commands for a week, which would fill its memory for commands.
-    if (this.#updates++ % 50 === 0) this.#start()
+    // Idle test clients lose their connection after some 20 simulated minutes, and must all be awake.
+    if (this.#updates++ % 20 === 0) this.#start(deaths.length)
     ;[this.#deaths, this.#reached] = [deaths, 0]
     const { broker } = this.#site.running[0]!
     const { id } = accept(broker, listOf(broker), 'update', {
       topic: 'update/%u',
-      answerTopic: 'result/%u',
+      // On a shared topic, a device would wait for its answer to the update that has killed it.
+      answerTopic: `result/%u/${this.#updates}`,
       answerIf: 'payload.ok',
       answerWithinSeconds: 10,
       stopAfter: { amount: limits.failureLimit, isPercent: false },
@@ -72,7 +72,7 @@ class AwakeFleet {
     return deaths.slice(0, this.#reached).filter(Boolean).length
   }
 
-  #start(): void {
+  #start(fleetSize: number): void {
     const { cluster } = (this.#site = new Site(this.#updates, 1))
     for (let at = 0; at < fleetSize; at++) {
       const name = `pump-${at}`
@@ -80,7 +80,9 @@ class AwakeFleet {
       cluster.subscribe(client, `update/${name}`, 1)
       client.onPacket = ({ cmd }) => {
         if (cmd === 'publish' && !this.#deaths[this.#reached++])
-          cluster.time.at(cluster.time.now() + 500, () => client.publish(`result/${name}`, '{"ok":true}', 1))
+          cluster.time.at(cluster.time.now() + 500, () =>
+            client.publish(`result/${name}/${this.#updates}`, '{"ok":true}', 1),
+          )
       }
     }
     cluster.run(10_000)
