@@ -16,6 +16,7 @@ import {
 import { StoredRuleIndex } from '../peers/access/rules/stored-rules.ts'
 import type { Broker } from '../broker/broker.ts'
 import type { Config } from './config/config.ts'
+import { conditionKeys } from '../peers/access/rules/conditions.ts'
 import { permissionsSchema } from './config/permissions.ts'
 import { configuresRules } from './config/rule-sources.ts'
 import type { Host, PasswordHasher } from '../base/host.ts'
@@ -250,6 +251,9 @@ function ruleFault(rule: StoredRule): string | undefined {
   if (error) return `${error.issues[0]!.path.join('.')}: ${error.issues[0]!.message}`
   const { who, actions, topics, priority, filters } = data
   if ((priority ?? filters) !== undefined) return 'priority and filters are only for the rules of a configuration file'
+  // A node of 0.8.0 would ignore the conditions, and apply the rule to more clients.
+  const condition = conditionKeys.find((key) => who[key] !== undefined)
+  if (condition) return `who.${condition} is only for the rules of a configuration file`
   const lists = [
     ['who.users', who.users, maxNameChars],
     ['who.groups', who.groups, maxNameChars],

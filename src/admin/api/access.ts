@@ -83,7 +83,10 @@ const rulePage = pageSchema(
   z.object({
     number: int.nullable().describe('Null for a line of an acl_file, and for a stored rule.'),
     id: z.string().optional().describe('Of a stored rule.'),
-    clients: clients.optional().describe('`who` as it was given.'),
+    clients: clients
+      .extend({ address: names, userPattern: z.string().optional(), clientIdPattern: z.string().optional() })
+      .optional()
+      .describe('`who` as it was given.'),
     priority: z.int().optional().describe('Of a rule in `permissions`, if it is not 0.'),
     filters: z.enum(['exact', 'wildcard']).optional().describe('Of a rule in `permissions`.'),
     effect,

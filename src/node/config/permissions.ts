@@ -1,4 +1,6 @@
 import { z } from 'zod'
+import { compileNamePattern } from '../../peers/access/rules/conditions.ts'
+import { parseNetwork } from '../../peers/connections/address.ts'
 import { hasPlaceholder } from '../../peers/access/rules/placeholders.ts'
 import {
   type Action,
@@ -20,12 +22,24 @@ import { externalRuleSourcesAt, uncoveredWarnings } from './rule-sources.ts'
 import { nonEmptyText, object } from './schema-parts.ts'
 import { didYouMean } from './suggest.ts'
 
-const whoIs = 'everybody, anonymous, or a map with users, groups, clientIds or anonymous'
+const whoIs =
+  'everybody, anonymous, or a map with users, groups, clientIds, anonymous, address, userPattern or clientIdPattern'
 
 /** A list of names, compared exactly. */
 const names = z.array(nonEmptyText, 'must be a list').min(1, 'must name one, or be left out').optional()
 
 const yes = z.literal(true, 'must be true, or be left out').optional()
+
+const range = parsedText('must be an address or a CIDR range', (text) => {
+  if (parseNetwork(text) && !text.includes('%')) return text
+  throw new Error('must be an IP address or a CIDR range, such as 10.0.0.0/8 or 2001:db8::/32')
+})
+
+const namePattern = parsedText('must be a regular expression', (text) => {
+  if (text === '') throw new Error('must not be empty')
+  compileNamePattern(text)
+  return text
+}).optional()
 
 const who = object(
   {
@@ -34,6 +48,15 @@ const who = object(
     users: names.describe('User names.'),
     groups: names.describe('Groups of users.'),
     clientIds: names.describe('Client ids.'),
+    address: z
+      .preprocess(
+        (given) => (typeof given === 'string' ? [given] : given),
+        z.array(range, 'must be an address, a CIDR range or a list of them').min(1, 'must name one, or be left out'),
+      )
+      .optional()
+      .describe('Only clients that connect from one of these IP addresses or CIDR ranges. A single one needs no list.'),
+    userPattern: namePattern.describe('Only clients whose user name contains a match of this RE2 pattern.'),
+    clientIdPattern: namePattern.describe('Only clients whose client ID contains a match of this RE2 pattern.'),
   },
   whoIs,
 ).refine((value) => Object.keys(value).length > 0, {
@@ -56,7 +79,9 @@ const rule = object(
       .describe('A rule that denies wins over all rules that allow, unless they have a higher `priority`.'),
     who: z
       .preprocess((given) => (given === 'everybody' || given === 'anonymous' ? { [given]: true } : given), who)
-      .describe('Clients that the rule applies to: all that at least one of these keys names.'),
+      .describe(
+        'Clients that the rule applies to: those that one of `everybody`, `anonymous`, `users`, `groups` and `clientIds` names (default: all), and that meet each of the other keys.',
+      ),
     actions: z
       .array(action, 'must be a list of actions')
       .min(1, 'must list an action')

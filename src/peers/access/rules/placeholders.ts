@@ -1,3 +1,5 @@
+import type { Network } from '../../connections/address.ts'
+
 // The topics of rules: filters in which a level may be %c (the client id) or %u (the user name).
 
 /** The levels of a topic or filter. */
@@ -13,6 +15,8 @@ export interface Subject {
   readonly user: string | undefined
   readonly groups: readonly string[]
   readonly clientId: string
+  /** Undefined: it is unknown, or no rule depends on it. */
+  readonly address?: Network | undefined
 }
 
 /** A topic filter of a rule. */

@@ -1,5 +1,6 @@
 import { parseFilter } from '../../../base/message/topic.ts'
 import { ShardedMap } from '../../../base/util/sharded-map.ts'
+import { compileConditions, type Condition, type Conditions, conditionTexts, hasConditions } from './conditions.ts'
 import { hasPlaceholder, isUsable, levelsOf, type Pattern, patternOf, type Subject } from './placeholders.ts'
 import { type RequestedTopic, joined, RuleTree } from './rule-tree.ts'
 import { finish, itemsPerStep, type Steps } from '../../../base/util/steps.ts'
@@ -21,8 +22,8 @@ export function actionsOf(bits: number): Action[] {
   return actions.filter((action) => (bits & Act[action]) !== 0)
 }
 
-/** The clients that a rule applies to: those that match at least one field. */
-export interface Who {
+/** The clients that a rule applies to: those that one of these fields names, and that meet all conditions. */
+export interface Who extends Conditions {
   readonly everybody?: true
   /** Clients without a user name. */
   readonly anonymous?: true
@@ -59,6 +60,8 @@ export interface Statement extends Pick<Rule, 'priority' | 'filters'> {
   readonly actions: number
   readonly patterns: readonly Pattern[]
   readonly who: Who
+  /** Only if `who` has conditions. */
+  readonly condition?: Condition
   /** The rule as text, for explanations. */
   readonly text: string
   readonly place: RulePlace | undefined
@@ -151,13 +154,15 @@ export class RuleStage implements Stage {
   covering(requested: RequestedTopic, subject: Subject): Statement[] {
     const found: Statement[] = []
     this.#each(subject, (tree) => tree.covering(requested, subject, found))
-    return found.filter((statement) => statement.filters === undefined || isForFilter(statement, requested))
+    return found.filter(
+      (one) => (one.filters === undefined || isForFilter(one, requested)) && one.condition?.(subject) !== false,
+    )
   }
 
   overlapping(requested: RequestedTopic, subject: Subject): Statement[] {
     const found: Statement[] = []
     this.#each(subject, (tree) => tree.overlapping(requested, subject, found))
-    return found
+    return found.filter(({ condition }) => condition?.(subject) !== false)
   }
 
   inOrder(found: readonly Statement[]): Statement[] {
@@ -165,7 +170,9 @@ export class RuleStage implements Stage {
     return this.statements.filter((statement) => wanted.has(statement))
   }
 
-  #addTree(tree: RuleTree<Statement>, { everybody, plain, anonymous, users, groups, clientIds }: Who): void {
+  #addTree(tree: RuleTree<Statement>, who: Who): void {
+    const { plain, anonymous, users, groups, clientIds } = who
+    const everybody = namesEverybody(who)
     if (everybody && plain) this.#plain = joined(this.#plain, tree)
     else if (everybody) this.#everybody = joined(this.#everybody, tree)
     if (everybody) return
@@ -248,7 +255,7 @@ export function checkTopic(text: string): string {
 /** Statements that have no effect for this client, because its id or name cannot be inserted into their topics. */
 export function* unusable(policy: Policy, subject: Subject): Generator<readonly [Statement, Pattern]> {
   for (const statement of policy.stages.flatMap(({ withPlaceholders }) => withPlaceholders)) {
-    if (!isFor(statement.who, subject)) continue
+    if (!isFor(statement.who, subject) || statement.condition?.(subject) === false) continue
     for (const pattern of statement.patterns) if (!isUsable(pattern, subject)) yield [statement, pattern]
   }
 }
@@ -263,6 +270,7 @@ export function statementOf(rule: Rule): Statement {
     actions: rule.actions.reduce((bits, action) => bits | Act[action], 0),
     patterns: rule.topics.map((topic) => patternOf(topic, rule.effect === 'deny')),
     who: rule.who,
+    ...(hasConditions(rule.who) && { condition: compileConditions(rule.who, rule.effect === 'allow') }),
     text: ruleText(rule),
     place: rule.place,
     ...refinementsOf(rule),
@@ -283,9 +291,15 @@ export function refinementText({ priority, filters }: Pick<Rule, 'priority' | 'f
   return parts.length === 0 ? '' : ` (${parts.join(', ')})`
 }
 
-function isFor({ everybody, plain, anonymous, users, groups, clientIds }: Who, subject: Subject): boolean {
+/** Conditions that stand alone narrow the set of all clients. */
+export function namesEverybody(who: Who): boolean {
+  return who.everybody ?? (hasConditions(who) && !(who.anonymous ?? who.users ?? who.groups ?? who.clientIds))
+}
+
+function isFor(who: Who, subject: Subject): boolean {
+  const { plain, anonymous, users, groups, clientIds } = who
   const { user, clientId } = subject
-  if (everybody) return !plain || hasNoWildcard(subject)
+  if (namesEverybody(who)) return !plain || hasNoWildcard(subject)
   return (
     (isAnonymous(subject) ? anonymous === true : users?.includes(user!) === true) ||
     clientIds?.includes(clientId) === true ||
@@ -302,6 +316,12 @@ export function ruleText(rule: Rule): string {
 }
 
 export function whoText(who: Who): string {
+  if (!hasConditions(who)) return namesText(who)
+  const names = namesEverybody(who) ? 'clients' : `${namesText(who)}, only`
+  return `${names} with ${conditionTexts(who).join(' and ')}`
+}
+
+function namesText(who: Who): string {
   if (who.everybody) return 'everybody'
   const named = (name: string, list: readonly string[] | undefined): string[] =>
     list === undefined || list.length === 0 ? [] : [`${name}${list.length > 1 ? 's' : ''} ${list.join(', ')}`]
