@@ -47,6 +47,7 @@ import { ConnectedPeers } from './connect/connected-peers.ts'
 import { MqttHandler } from './mqtt-handler.ts'
 import { remedies } from '../base/message/remedies.ts'
 import { finish, type Steps } from '../base/util/steps.ts'
+import { defaultSharedSettings } from '../routing/shared-strategy.ts'
 
 /** An ended session with more subscriptions leaves the tree over several turns. */
 const maxRemovedAtOnce = 10_000
@@ -117,6 +118,7 @@ export class Broker implements BrokerSide {
     this.sessions = sessions
     this.stored = parts.stored
     this.tree = parts.tree
+    this.tree.configureGroups(options.sharedSubscriptions ?? defaultSharedSettings)
     this.retained = parts.retained
     this.tenants = parts.tenants
     this.ledger = parts.ledger
@@ -373,6 +375,8 @@ export class Broker implements BrokerSide {
     parts.deadLetters.policy = settings.deadLetters
     parts.formats.rules = settings.formats ?? []
     this.bans.loops.settings = settings.reconnectLoops ?? defaultReconnectLoops
+    this.tree.configureGroups(settings.sharedSubscriptions ?? defaultSharedSettings)
+    parts.cluster.strategiesChanged()
     for (const feature of this.#features) feature.configure?.(settings)
     parts.topics.fitInto(settings.memoryLimitBytes ?? Infinity)
     parts.activity.fitInto(settings.memoryLimitBytes ?? Infinity)

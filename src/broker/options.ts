@@ -18,6 +18,7 @@ import type { Rates } from '../peers/limits/rates/throttle.ts'
 import type { ConfiguredTenants } from '../peers/limits/tenants.ts'
 import type { MqttHandler, MqttParts } from './mqtt-handler.ts'
 import type { FormatRule } from '../payloads/formats/formats.ts'
+import type { SharedSettings } from '../routing/shared-strategy.ts'
 
 export interface BrokerCoreOptions {
   readonly host: Host
@@ -52,6 +53,8 @@ export interface BrokerCoreOptions {
   readonly temporaryRefusals?: TemporaryRefusals | undefined
   /** Default: loops are only listed. */
   readonly reconnectLoops?: ReconnectLoopSettings | undefined
+  /** Default: all groups are `balanced`. */
+  readonly sharedSubscriptions?: SharedSettings | undefined
   /** The queues and streams of the configuration. */
   readonly destinations?: Definitions | undefined
   readonly formats?: readonly FormatRule[] | undefined
@@ -78,6 +81,7 @@ export interface BrokerSettings extends Pick<
   | 'presence'
   | 'temporaryRefusals'
   | 'reconnectLoops'
+  | 'sharedSubscriptions'
   | 'destinations'
   | 'formats'
 > {

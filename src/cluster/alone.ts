@@ -1,5 +1,6 @@
 import type { Cluster, Forwarded } from '../coordination/port/cluster-port.ts'
 import { noChannel } from '../coordination/port/channel.ts'
+import { noRank } from '../routing/shared-strategy.ts'
 
 const notForwarded: Forwarded = { nodes: 0, recorded: false, wait: undefined }
 
@@ -19,6 +20,7 @@ export const alone: Cluster = {
   *restore() {},
   locateSession: (_request, then) => then({ epoch: 0 }),
   subscriptionChanged() {},
+  strategiesChanged() {},
   persistenceChanged() {},
   sessionBarrier: () => undefined,
   subscribeBarrier: () => undefined,
@@ -55,6 +57,8 @@ export const alone: Cluster = {
     refusal: () => undefined,
     subscriptions: { hasPersistent: () => false },
     isSubscribed: () => false,
+    hasGroups: () => false,
+    rankIn: () => noRank,
     membersOf: () => 0,
     hasCapacityIn: () => false,
     move: () => false,

@@ -11,7 +11,7 @@ import {
 } from '../coordination/port/cluster-port.ts'
 import type { Host } from '../base/host.ts'
 import type { Message } from '../base/message/message.ts'
-import type { ParsedFilter, Topic } from '../base/message/topic.ts'
+import { parseFilter, type ParsedFilter, type Topic } from '../base/message/topic.ts'
 import type { OpenChannel } from '../coordination/port/channel.ts'
 import type { Match } from '../routing/delivery.ts'
 import type { LocalSubscriber } from '../sessions/local-subscriber.ts'
@@ -29,6 +29,7 @@ import { convertClusterState } from './older-formats/cluster-state.ts'
 import { FirstJoin } from './first-join.ts'
 import { Forwarding } from './forwarding/forwarding.ts'
 import { LostRelays } from './forwarding/lost-relays.ts'
+import { announceMember } from './forwarding/hashed-members.ts'
 import { LostSubscribers } from './forwarding/lost-subscribers.ts'
 import { PersistedTables } from './forwarding/persisted-tables.ts'
 import { sharedMembersOf } from './forwarding/shared-members.ts'
@@ -351,12 +352,28 @@ export class ClusterNode implements Cluster {
   }
 
   subscriptionChanged(session: LocalSubscriber, filter: ParsedFilter, present: boolean): void {
-    if (!this.handover.isHidden(session))
-      this.#subscriptions.changed(filter, session.persistent, present, session.clientId)
+    if (this.handover.isHidden(session)) return
+    this.#subscriptions.changed(filter, session.persistent, present, session.clientId)
+    this.#announceMember(session, filter, present)
+  }
+
+  strategiesChanged(): void {
+    for (const group of this.broker.tree.groups())
+      for (const { subscriber } of group.deliveries) this.#announceMember(subscriber, group, true)
+  }
+
+  #announceMember(session: LocalSubscriber, filter: ParsedFilter, present: boolean): void {
+    if (filter.group === undefined || isOfNode(filter.filter) || this.handover.isHidden(session)) return
+    const isHashed = this.broker.tree.strategyOf(filter.group) !== 'balanced'
+    announceMember(this.gossip.own, session, filter, present && isHashed)
   }
 
   persistenceChanged(session: Session): void {
     if (!this.handover.isHidden(session)) this.#subscriptions.persistence(session)
+    for (const name of session.subscriptions.keys()) {
+      const group = name.startsWith('$share/') ? this.broker.tree.group(parseFilter(name)) : undefined
+      if (group?.has(session) === true) this.#announceMember(session, group, true)
+    }
     this.handover.began(session)
   }
 

@@ -98,6 +98,7 @@ export class TableChanges {
 
   #subscriptionChanged(node: NodeId, key: string, value: number, before = 0): void {
     if (key.startsWith(KeyKind.channel)) return this.#channels.tableChanged(node, key, value)
+    if (key.startsWith(KeyKind.member)) return this.#parts.forwarding.hashedMembers.changed(node, key, value)
     if (!isSubscriptionKey(key)) return
     try {
       this.#parts.forwarding.changeSubscriptions(node, key, value, before)

@@ -358,6 +358,7 @@ function reloadableOf(config: Config) {
     devices: config.devices,
     temporaryRefusals: config.temporaryRefusals,
     reconnectLoops,
+    sharedSubscriptions: config.sharedSubscriptions,
     destinations,
     formats: config.formats,
   }

@@ -11,6 +11,7 @@ import { protocolNamesOf, protocols } from './config/protocols.ts'
 import { defaultDeviceSettings } from '../fleet/devices/settings.ts'
 import { comparableTarget, type OutputDefinition } from '../outputs/definition.ts'
 import { fingerprint } from '../base/platform/fingerprint.ts'
+import { defaultSharedSettings } from '../routing/shared-strategy.ts'
 
 const { other, access, accessIfBoth, opens } = SettingEffect
 
@@ -51,6 +52,7 @@ export function* comparedSettings(config: Config, hooks: Hooks): Steps<ComparedS
       ['overflow', other, overflow],
       ['limits.queueMessages', other, limits.queueMessages],
       ['limits.queueBytes', other, limits.queueBytes],
+      ...sharedRows(config),
     ],
     listeners: listenerRows(listeners),
     formats: [['formats', other, formatsOf(config)]],
@@ -79,6 +81,15 @@ export function outputDigest({ to, settings }: Pick<OutputDefinition, 'to' | 'se
 
 function formatsOf({ formats }: Config): unknown {
   return formats?.map(({ filter, format }) => [filter, format.name, format.settings])
+}
+
+/** Defaults are left out, so that they equal the settings of a node of 0.8.0. */
+function sharedRows({ sharedSubscriptions = defaultSharedSettings }: Config): SettingRow[] {
+  const { strategy, groups } = sharedSubscriptions
+  return [
+    ['sharedSubscriptions.strategy', other, strategy !== defaultSharedSettings.strategy && strategy],
+    ['sharedSubscriptions.groups', other, setOf([...groups].filter(([, own]) => own !== strategy))],
+  ]
 }
 
 /** Earlier releases cannot have these settings, and `accessIfBoth` is the only effect with which they ignore them. */

@@ -13,6 +13,10 @@ export interface Subscriber {
    * `SubscriberTable` changes it.
    */
   subscriberNumber?: number
+  /** The session key. The hash strategies of shared subscriptions identify a member by it. */
+  readonly clientId?: string
+  /** Whether its queue has no room for another message. @param isPersistent as `Message.persistent` */
+  isQueueFull?(qos: number, isPersistent: boolean): boolean
   /** Whether it may be sent messages on the topic. */
   mayReceive(topic: Topic): boolean
 }

@@ -1,5 +1,7 @@
+import type { Message } from '../base/message/message.ts'
 import type { Topic, TopicFilter } from '../base/message/topic.ts'
 import { MergedDelivery, type Delivery, type Grant, type Subscriber, packGrant } from './delivery.ts'
+import { availableRank, keyOf, memberIdOf, noRank, scoreOf, type SharedStrategy } from './shared-strategy.ts'
 
 /** Number of members that `pick` compares. */
 const candidateCount = 8
@@ -11,12 +13,17 @@ const runLength = 16
  *
  *   members  m0 m1 m2 m3 m4 m5 m6 m7 m8 m9
  *                  └── compared: 8 ──┘          if m4 is picked, the next search begins at m5
+ *
+ * That is the strategy `balanced`. The hash strategies compare the scores of all members instead: see `scoreOf`.
  */
 export class SharedGroup<S extends Subscriber> {
   readonly #members: Delivery<S>[] = []
+  /** The `memberIdOf` of each member. */
+  readonly #ids: number[] = []
   readonly #indexes = new Map<S, number>()
   /** As a client writes it: `$share/group/filter`. */
   readonly name: string
+  strategy: SharedStrategy = 'balanced'
   #nextIndex = 0
   /** How many more messages the member before `#nextIndex` may get without a comparison. */
   #leftInRun = 0
@@ -47,8 +54,10 @@ export class SharedGroup<S extends Subscriber> {
     const member = new MergedDelivery<S>(subscriber, this).add(packGrant({ ...grant, noLocal: false }))
     const index = this.#indexes.get(subscriber)
     this.#members[index ?? this.#members.length] = member
-    if (index === undefined) this.#indexes.set(subscriber, this.#members.length - 1)
-    return index !== undefined
+    if (index !== undefined) return true
+    this.#indexes.set(subscriber, this.#members.length - 1)
+    this.#ids.push(memberIdOf(subscriber.clientId ?? ''))
+    return false
   }
 
   /** True when it was a member. The last member takes its index. */
@@ -56,13 +65,57 @@ export class SharedGroup<S extends Subscriber> {
     const index = this.#indexes.get(subscriber)
     if (index === undefined) return false
     const last = this.#members.pop()!
+    const lastId = this.#ids.pop()!
     if (last.subscriber !== subscriber) {
       this.#members[index] = last
+      this.#ids[index] = lastId
       this.#indexes.set(last.subscriber, index)
     }
     this.#indexes.delete(subscriber)
     this.#leftInRun = 0
     return true
+  }
+
+  /** Picks the member for a message by the group's strategy. @param isPersistent as `Message.persistent` */
+  pickFor(message: Message, isPersistent: boolean, except?: S): Delivery<S> | undefined {
+    return this.strategy === 'balanced'
+      ? this.pick(message.topic, except)
+      : this.#ownerOf(message, isPersistent, except)
+  }
+
+  /** The member that `pickFor` would return. */
+  peekFor(message: Message, isPersistent: boolean): Delivery<S> | undefined {
+    return this.strategy === 'balanced' ? this.peek(message.topic) : this.#ownerOf(message, isPersistent, undefined)
+  }
+
+  /**
+   * With a hash strategy, the node with the highest rank gets the message. The score is the highest of all members, even of one
+   * without permission, because the other nodes do not know the permissions and must select the same node.
+   */
+  rankFor(message: Message, isPersistent: boolean, except?: S): number {
+    const owner = this.#ownerOf(message, isPersistent, except)
+    if (owner === undefined) return noRank
+    const key = keyOf(this.strategy, message)
+    let top = 0
+    for (let i = 0; i < this.#ids.length; i++)
+      if (this.#members[i]!.subscriber !== except) top = Math.max(top, scoreOf(key, this.#ids[i]!))
+    return isAvailable(owner, message, isPersistent) ? top + availableRank : top
+  }
+
+  #ownerOf(message: Message, isPersistent: boolean, except: S | undefined): Delivery<S> | undefined {
+    const key = keyOf(this.strategy, message)
+    let owner: Delivery<S> | undefined
+    let top = noRank
+    for (let i = 0; i < this.#ids.length; i++) {
+      const score = scoreOf(key, this.#ids[i]!)
+      if (score + availableRank <= top) continue
+      const member = this.#members[i]!
+      const rank = isAvailable(member, message, isPersistent) ? score + availableRank : score
+      if (rank <= top || member.subscriber === except || !member.subscriber.mayReceive(message.topic)) continue
+      owner = member
+      top = rank
+    }
+    return owner
   }
 
   /** The member that `pick` would return. */
@@ -117,4 +170,15 @@ export class SharedGroup<S extends Subscriber> {
     }
     return best
   }
+}
+
+/** False: the member is offline and would drop the message. A slow member is available, because it applies backpressure. */
+export function isAvailable(
+  { subscriber, qos }: Delivery<Subscriber>,
+  message: Message,
+  isPersistent: boolean,
+): boolean {
+  if (subscriber.online) return true
+  const copyQos = Math.min(qos, message.qos)
+  return copyQos > 0 && subscriber.isQueueFull?.(copyQos, isPersistent) !== true
 }

@@ -15,6 +15,7 @@ import { type HashKey, TopicPath } from './path.ts'
 import { SubscriptionChanges, CachedMatch, compact, LargeMatches, outdated } from './cached-match.ts'
 import { SubscriberTable } from './subscriber-table.ts'
 import { SharedGroup } from './shared.ts'
+import { defaultSharedSettings, type SharedSettings, type SharedStrategy } from './shared-strategy.ts'
 
 /** Up to about 8 MiB, as deliveries are shared; 100 MiB if each subscription has its own id. */
 const maxLargeMatchEntries = 1_000_000
@@ -46,6 +47,9 @@ export interface TreeOptions<S, D = Delivery<S>> {
 export class SubscriptionTree<S extends Subscriber, D = Delivery<S>> {
   /** The other trees of a broker use the same secret. */
   readonly hashKey: HashKey
+  /** The settings give some group the strategy `hash-client`. */
+  hashesClients = false
+  #sharedSettings = defaultSharedSettings
   readonly #filters: FilterTrie
   readonly #lists: SubscriptionLists
   readonly #subscribers = new SubscriberTable<S, D & Merger>()
@@ -142,6 +146,19 @@ export class SubscriptionTree<S extends Subscriber, D = Delivery<S>> {
     this.#subscribers.retire(owner)
     this.#lastMerged = undefined
     this.#changes.addAll()
+  }
+
+  /** Sets the strategies of existing and future shared subscriptions. */
+  configureGroups(settings: SharedSettings): void {
+    this.#sharedSettings = settings
+    this.hashesClients = [settings.strategy, ...settings.groups.values()].includes('hash-client')
+    for (const shared of this.groups()) shared.strategy = this.strategyOf(shared.group)
+  }
+
+  /** @param group the GROUP of `$share/GROUP/FILTER` */
+  strategyOf(group: string): SharedStrategy {
+    const { strategy, groups } = this.#sharedSettings
+    return groups.size === 0 ? strategy : (groups.get(group) ?? strategy)
   }
 
   /** The groups of all shared subscriptions. */
@@ -319,6 +336,7 @@ export class SubscriptionTree<S extends Subscriber, D = Delivery<S>> {
     // Matches refer to the group, so a change of its members does not affect them.
     if (entry !== 0) return !this.#groups[this.#lists.grant(entry)]!.join(subscriber, grant)
     const shared = new SharedGroup<S>(group, filter)
+    shared.strategy = this.strategyOf(group)
     shared.join(subscriber, grant)
     const index = this.#freeGroups.pop() ?? this.#groups.length
     this.#groups[index] = shared

@@ -6,6 +6,7 @@ import type { Tenant } from './tenant.ts'
 
 /** What messages are routed to on this node: the session of a client, or an `InternalSubscriber`. */
 export interface LocalSubscriber extends Subscriber, LosingSubscriber {
+  readonly clientId: string
   /** Other nodes store its messages while this node is down. */
   readonly persistent: boolean
   readonly subscriptions: { readonly size: number; keys(): Iterable<string> }

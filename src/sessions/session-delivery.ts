@@ -110,6 +110,10 @@ export abstract class SessionDelivery extends SessionRights implements LocalSubs
     if (outbox.nextExpiry !== 0) this.context.scheduler.scheduleExpiry(this, outbox.nextExpiry)
   }
 
+  isQueueFull(qos: number, isPersistent: boolean): boolean {
+    return this.isFullFor(qos, isPersistent)
+  }
+
   /** Whether the queue is full and the overflow policy is to refuse the publish. */
   rejectsOverflow(qos: number, isPersistent: boolean): boolean {
     return qos > 0 && this.context.limits.overflow === 'reject' && this.isFullFor(qos, isPersistent)

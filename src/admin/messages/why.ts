@@ -151,8 +151,8 @@ function* spaceChecks(broker: Broker, publisher: Session, message: Message): Gen
   const why = broker.publishing.capacity.refusal(message, publisher, durability, false)?.message
   if (why === undefined) return
   const { deliveries, groups } = tree.match(message.topic)
-  const recipients = [...deliveries, ...groups.flatMap((group) => group.peek(message.topic) ?? [])]
   const isPersistent = isStorable(broker, message)
+  const recipients = [...deliveries, ...groups.flatMap((group) => group.peekFor(message, isPersistent) ?? [])]
   const full = recipients.find(({ subscriber, qos }) =>
     subscriber.rejectsOverflow(Math.min(qos, message.qos), isPersistent),
   )
@@ -281,8 +281,10 @@ function* deliveryChecks(
   const plain = match.deliveries.find(({ subscriber }) => subscriber === session)
   const delivery = isOwn ? plain?.own : plain
   const groups = match.groups.filter((group) => group.has(session))
-  const picked = groups.slice(0, maxNamedSubscriptions).map((group) => ({ group, next: group.peek(topic) }))
-  const own = groups.find((group) => group.peek(topic)?.subscriber === session)?.peek(topic)
+  if (broker.tree.hashesClients) broker.parts.publisherOrigins.setOriginForDestination(message)
+  const nextOf = (group: (typeof groups)[number]) => group.peekFor(message, isStorable(broker, message))
+  const picked = groups.slice(0, maxNamedSubscriptions).map((group) => ({ group, next: nextOf(group) }))
+  const own = groups.map(nextOf).find((member) => member?.subscriber === session)
   if (plain !== undefined && delivery === undefined && own === undefined)
     yield { check: 'subscriptions', result: 'no', found: 'it is its own message, and the subscription has No Local' }
   yield receivePermission(session, message)
@@ -349,8 +351,9 @@ function subscriptionText(session: Session, subscribed: string, packed: number):
 }
 
 /** Each node prefers its own members of a shared group for messages that are published there. */
-function conditionOf({ group }: SharedGroup<LocalSubscriber>): Pick<Check, 'condition'> {
-  return { condition: `if it is published on the same node: group ${group} has members on other nodes, too` }
+function conditionOf({ group, strategy }: SharedGroup<LocalSubscriber>): Pick<Check, 'condition'> {
+  const when = strategy === 'balanced' ? 'it is published on the same node' : `${strategy} selects this node`
+  return { condition: `if ${when}: group ${group} has members on other nodes, too` }
 }
 
 /** @param isOnly the client gets the message only through a shared subscription */
@@ -366,6 +369,10 @@ function sharedCheck(
   if (next.subscriber === session)
     return { check: 'shared', result: 'ok', found: `${name}: it is the next of ${group.members} members` }
   const other = next.subscriber
+  if (group.strategy !== 'balanced') {
+    const found = `${name} uses ${group.strategy}, which selects ${clientIdOf(other.clientId)} among the members on this node`
+    return { check: 'shared', result: isOnly ? 'no' : 'note', found }
+  }
   const reason =
     other.online && !session.online
       ? 'which is online'

@@ -127,7 +127,8 @@ export class SubscriptionAdmin {
       filters: filters.map((filter) => shownFilter(filter)),
       ...omission(omitted),
       allowed: subscriber.mayReceive(topic),
-      ...(group && { next: group.peek(topic) === delivery }),
+      // With a hash strategy, the members do not take turns.
+      ...(group?.strategy === 'balanced' && { next: group.peek(topic) === delivery }),
     }
   }
 

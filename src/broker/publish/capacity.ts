@@ -104,6 +104,7 @@ export class Capacity {
       if (clusterRoom.lacksRoomFor(message, retained)) return noCapacity(clusterRoom.refuseTopic())
     }
     let match = tree.match(message.topic)
+    if (tree.hashesClients) identifyForGroups(this.#parts, match, message)
     if (this.#clustered && match.groups.length > 0) match = withoutFullGroups(this.#parts, match, message, durability)
     const why = this.#clustered && isPublished ? cluster.forwarding.refusal(message, durability, match) : undefined
     if (why !== undefined) return this.#clusterRefusal(why, remedies.nodeQueueFull)
@@ -130,7 +131,7 @@ export class Capacity {
       if (why !== undefined) return why
     }
     for (const group of groups) {
-      const member = group.peek(message.topic)
+      const member = group.peekFor(message, store.hasDisk && durability !== 'memory')
       const why = member && refusedBy(member)
       if (why !== undefined) return why
     }
@@ -144,12 +145,23 @@ export class Capacity {
   }
 }
 
+/** `hash-client` reads the client ID from the origin, which stays with a message in the store and on other nodes. */
+export function identifyForGroups(
+  { cluster, publisherOrigins }: CapacityParts,
+  match: Match<LocalSubscriber>,
+  message: Message,
+): void {
+  if (match.groups.length > 0 || cluster.forwarding.hasGroups(message.topic))
+    publisherOrigins.setOriginForDestination(message)
+}
+
 /** The fractional parts of this number's multiples are spread evenly, so they divide messages without a counter for each group. */
 const goldenRatio = (Math.sqrt(5) - 1) / 2
 
 /**
  * Leaves out the shared subscriptions whose member here is full or offline while that of another node is not, so that they are
  * forwarded. While the members here are behind, those of other nodes get an equal part, but no more, because their pace is unknown.
+ * With a hash strategy, it leaves out those for which another node has the higher rank.
  */
 export function withoutFullGroups(
   { cluster, ledger, limits, store }: Pick<BrokerServices, 'cluster' | 'ledger' | 'limits' | 'store'>,
@@ -162,6 +174,11 @@ export function withoutFullGroups(
   for (let i = groups.length - 1; i >= 0; i--) {
     const group = groups[i]!
     const remote = cluster.forwarding.membersOf(group.name)
+    if (remote > 0 && group.strategy !== 'balanced') {
+      if (cluster.forwarding.rankIn(group.name, message, durability) > group.rankFor(message, isPersistent))
+        groups = groups.toSpliced(i, 1)
+      continue
+    }
     const member = remote > 0 ? group.peek(message.topic) : undefined
     if (member === undefined) continue
     const { online, outbox } = member.subscriber as Session

@@ -72,7 +72,7 @@ export class LocalDelivery {
   toGroups(message: Message, groups: Match<LocalSubscriber>['groups'], skipsFullQueues: boolean): Outcome {
     let outcome = 0
     for (let i = 0; i < groups.length; i++) {
-      const member = groups[i]!.pick(message.topic)
+      const member = groups[i]!.pickFor(message, message.persistent)
       outcome |=
         member === undefined ? matched | unserved : this.toRecipient(message, member, undefined, skipsFullQueues)
     }

@@ -11,13 +11,15 @@ import { publisherFactsIn } from '../../base/message/origin.ts'
 import { assert } from '../../base/message/reason.ts'
 import { parseFilter, type Topic } from '../../base/message/topic.ts'
 import type { Delivery, Match } from '../../routing/delivery.ts'
+import { isAvailable } from '../../routing/shared.ts'
+import { noRank } from '../../routing/shared-strategy.ts'
 import { InternalSubscriber, type LocalSubscriber } from '../../sessions/local-subscriber.ts'
 import type { DeliveryOptions } from '../../sessions/outbox-context.ts'
 import { CatchUpBudget, type FeedTotals } from '../../sessions/held-traffic.ts'
 import { Session } from '../../sessions/session.ts'
 import { type Durability, type Lsn, recordDurability } from '../../store/port.ts'
 import { handlings } from './admission/ingresses.ts'
-import { type CapacityParts, withoutFullGroups } from './capacity.ts'
+import { type CapacityParts, identifyForGroups, withoutFullGroups } from './capacity.ts'
 import type { BridgeMesh } from './deduplication/bridge-mesh.ts'
 import { type LocalDelivery, Outcome } from './local-delivery.ts'
 import { PartitionCopies } from './partition-copies.ts'
@@ -185,6 +187,7 @@ export class MessageRouter {
       this.#mayReachDestination(message.topic, match)
     )
       publisherOrigins.setOriginForDestination(message)
+    if (tree.hashesClients) identifyForGroups(parts, match, message)
     if (clustered) {
       if (match.groups.length > 0) match = withoutFullGroups(parts, match, message, durability)
       if (parts.absentDestinations.keepPublished(message, handling.repeatedBy === 'publisher'))
@@ -332,7 +335,7 @@ export class MessageRouter {
       outcome |= this.#delivery.toSubscriptions(message, match.deliveries, forwarded, false)
     }
     for (const name of groups) {
-      const member = this.#memberOf(name, match, message.topic)
+      const member = this.#memberOf(name, match, forwarded)
       if (member === undefined) onUnserved(name)
       else outcome |= this.#delivery.toRecipient(message, member, forwarded, false)
     }
@@ -366,9 +369,22 @@ export class MessageRouter {
   }
 
   /** The recipient that another node has named: a member of a shared subscription, or a queue or stream. */
-  #memberOf(name: string, { groups }: Match<LocalSubscriber>, topic: Topic): Delivery<LocalSubscriber> | undefined {
+  #memberOf(
+    name: string,
+    { groups }: Match<LocalSubscriber>,
+    { message, durability }: ForwardedMessage,
+  ): Delivery<LocalSubscriber> | undefined {
     if (isDestinationKey(name)) return this.#parts.absentDestinations.hosted(name)
-    for (const group of groups) if (group.name === name) return group.pick(topic)
+    for (const group of groups) {
+      if (group.name !== name) continue
+      const member = group.pickFor(message, message.persistent)
+      if (group.strategy === 'balanced' || member === undefined || message.qos === 0) return member
+      // The sender may not know yet that the queue is full. It gives a returned message to the next member.
+      const isReturned =
+        !isAvailable(member, message, message.persistent) &&
+        this.#parts.cluster.forwarding.hasCapacityIn(name, durability, true)
+      return isReturned ? undefined : member
+    }
     return undefined
   }
 
@@ -473,11 +489,15 @@ export class MessageRouter {
   // ── Single copies for shared subscriptions ─────────────────────────────────────────────────────────────────────
 
   /** Delivers a message to a member of a shared subscription that had none on the publisher's node. See `BrokerSide`. */
-  deliverToGroup(message: Message, group: string, durability: Durability): Lsn | undefined {
+  deliverToGroup(message: Message, name: string, durability: Durability, rankElsewhere = noRank): Lsn | undefined {
     const { tree, now } = this.#parts
-    const member = tree.group(parseFilter(group))?.pick(message.topic)
+    const group = tree.group(parseFilter(name))
+    const isPersistent = this.#persists(durability)
+    if (group === undefined || (rankElsewhere !== noRank && rankElsewhere > group.rankFor(message, isPersistent)))
+      return undefined
+    const member = group.pickFor(message, isPersistent)
     if (member === undefined || message.expiresAtMs <= now()) return undefined
-    message.persistent = this.#persists(durability)
+    message.persistent = isPersistent
     return this.#delivery.inOwnRecord(message, member, durability)
   }
 
@@ -499,9 +519,13 @@ export class MessageRouter {
     const group = filter === undefined ? (options as Delivery<LocalSubscriber>).group : tree.group(parseFilter(filter))
     // An expired message must not be delivered to another member [MQTT-3.3.2-5].
     if (message.expiresAtMs <= now()) return false
-    const next = group?.pick(message.topic, from)
     const durability = this.durabilityOf(message.topic)
     message.persistent = this.#persists(durability)
+    const isElsewhere =
+      group !== undefined &&
+      group.strategy !== 'balanced' &&
+      cluster.forwarding.rankIn(group.name, message, durability) > group.rankFor(message, message.persistent, from)
+    const next = isElsewhere ? undefined : group?.pickFor(message, message.persistent, from)
     const name = filter ?? group?.name
     if (!next && (name === undefined || !cluster.forwarding.move(message, durability, name))) return false
     // The new recipient counts the copy again.

@@ -27,6 +27,7 @@ import { keepForOthers, type SubscriberKeeper } from './eviction.ts'
 import { forwardingFrames } from './frames.ts'
 import { kindOf, LocalFullSubscriptions } from './full-subscriptions.ts'
 import { GroupNodes, isAmong, noNodes } from './group-nodes.ts'
+import { HashedMembers } from './hashed-members.ts'
 import { type QueueLoss, StreamDeliveryOptions } from './stream.ts'
 import { UnservedMessages } from './unserved.ts'
 import { FrameType } from '../transport/wire.ts'
@@ -74,6 +75,7 @@ export class Forwarding implements ClusterModule, NodeQueueContext, StreamReceiv
   readonly deliverToMoved: StreamReceiverContext['deliverToMoved']
   readonly deliverToReturned: StreamReceiverContext['deliverToReturned']
   readonly subscriptions: RemoteSubscriptions<NodeQueue>
+  readonly hashedMembers = new HashedMembers()
   readonly ledger = new Ledger()
   readonly outboxes: OutboxContext
   /** Messages for shared subscriptions that had no member left on any node. */
@@ -111,7 +113,9 @@ export class Forwarding implements ClusterModule, NodeQueueContext, StreamReceiv
     this.deliverToReturned = parts.deliverToReturned
     this.settings = parts.settings
     this.subscriptions = parts.subscriptions
-    this.#groupNodes = new GroupNodes(parts.subscriptions)
+    this.#groupNodes = new GroupNodes(parts.subscriptions, this.hashedMembers, (group) =>
+      this.#broker.tree.strategyOf(group),
+    )
     this.#delayedUnsubscribes = new DelayedUnsubscribes({
       now: () => this.now(),
       isLinkedToAll: parts.isLinkedToAll,
@@ -286,7 +290,9 @@ export class Forwarding implements ClusterModule, NodeQueueContext, StreamReceiv
     const rejecting = full.any ? full.rejecting(message.topic, kindOf(code)) : undefined
     if (rejecting !== undefined) return subscriberIsFull(rejecting)
     for (const { name } of groups) {
-      const queue = isAmong(local.groups, name) ? undefined : this.#groupNodes.pick(name, code, noNodes, true)
+      const queue = isAmong(local.groups, name)
+        ? undefined
+        : this.#groupNodes.pickFor(message, name, code, noNodes, true)
       if (queue === undefined) continue
       if (full.rejectsFor(queue, name, kindOf(code))) return subscriberIsFull(queue)
       const reason = queue.refusal(message, this.subscriptions.group(name)!.persists(queue), isStored, ahead)
@@ -305,7 +311,7 @@ export class Forwarding implements ClusterModule, NodeQueueContext, StreamReceiv
     const { deliveries, groups } = this.subscriptions.match(message.topic)
     const selected = this.#groupNodes.selected
     const code = encodeDurability(durability, this.store)
-    if (groups.length > 0) this.#groupNodes.select(groups, local.groups, code)
+    if (groups.length > 0) this.#groupNodes.select(message, groups, local.groups, code)
     for (let i = 0; i < deliveries.length; i++) {
       const delivery = deliveries[i]!
       const { subscriber, isPersistent } = delivery
@@ -349,6 +355,15 @@ export class Forwarding implements ClusterModule, NodeQueueContext, StreamReceiv
   isSubscribed(topic: Topic, isIgnored: (node: NodeId) => boolean): boolean {
     const { deliveries, groups } = this.subscriptions.match(topic)
     return groups.length > 0 || deliveries.some(({ subscriber }) => !isIgnored(subscriber.node))
+  }
+
+  hasGroups(topic: Topic): boolean {
+    return this.subscriptions.match(topic).groups.length > 0
+  }
+
+  /** See `Cluster.forwarding.rankIn`. */
+  rankIn(group: string, message: Message, durability: Durability): number {
+    return this.#groupNodes.rank(message, group, encodeDurability(durability, this.store), noNodes)
   }
 
   /** How many members other nodes have of this shared subscription. */
@@ -412,12 +427,13 @@ export class Forwarding implements ClusterModule, NodeQueueContext, StreamReceiv
     if (isForSessions(name)) return false
     const pendingWait = wait?.over === false ? wait : undefined
     const durability = decodeDurability(durabilityCode, this.store)
-    const lsn = this.broker.publishing.router.deliverToGroup(message, name, durability)
+    const rank = this.#groupNodes.rank(message, name, durabilityCode, tried)
+    const lsn = this.broker.publishing.router.deliverToGroup(message, name, durability, rank)
     if (lsn !== undefined) {
       if (pendingWait && lsn > pendingWait.lsn) pendingWait.lsn = lsn
       return true
     }
-    const queue = this.#groupNodes.pick(name, durabilityCode, tried, false) ?? fallback
+    const queue = this.#groupNodes.pickFor(message, name, durabilityCode, tried, false) ?? fallback
     if (queue === undefined || message.expiresAtMs <= this.now()) return false
     message.persistent = this.store.hasDisk && durability !== 'memory'
     const persists = queue === fallback || this.subscriptions.group(name)!.persists(queue)

@@ -1,7 +1,10 @@
+import type { Message } from '../../base/message/message.ts'
 import type { SharedGroup } from '../../routing/shared.ts'
+import { availableRank, keyOf, noRank, type SharedStrategy } from '../../routing/shared-strategy.ts'
 import type { LocalSubscriber } from '../../sessions/local-subscriber.ts'
 import type { NodeId } from '../transport/peers.ts'
 import { kindOf } from './full-subscriptions.ts'
+import type { HashedMembers } from './hashed-members.ts'
 import type { NodeQueue } from './node-queue.ts'
 import { pickMember } from './pick-member.ts'
 import type { RemoteSubscriptions } from './subscriptions.ts'
@@ -18,20 +21,31 @@ export class GroupNodes {
   /** The shared subscriptions of the current message, by the node that was selected for them. The caller empties it. */
   readonly selected = new Map<NodeQueue, SelectedGroups>()
   readonly #subscriptions: RemoteSubscriptions<NodeQueue>
+  readonly #members: HashedMembers
+  readonly #strategyOf: (group: string) => SharedStrategy
+  /** The node that the last call of `rank` has found. */
+  #topNode: NodeQueue | undefined = undefined
 
-  constructor(subscriptions: RemoteSubscriptions<NodeQueue>) {
+  constructor(
+    subscriptions: RemoteSubscriptions<NodeQueue>,
+    members: HashedMembers,
+    strategyOf: (group: string) => SharedStrategy,
+  ) {
+    this.#members = members
+    this.#strategyOf = strategyOf
     this.#subscriptions = subscriptions
   }
 
   /** Selects a node for each shared subscription without a member on this node. */
   select(
+    message: Message,
     groups: readonly SharedGroup<NodeQueue>[],
     local: readonly SharedGroup<LocalSubscriber>[],
     durabilityCode: number,
   ): void {
     for (const { name } of groups) {
       if (isAmong(local, name)) continue
-      const queue = this.pick(name, durabilityCode, noNodes, false)
+      const queue = this.pickFor(message, name, durabilityCode, noNodes, false)
       if (queue === undefined) continue
       const selected = this.selected.get(queue)
       const persistent = this.#subscriptions.group(name)!.persists(queue)
@@ -43,8 +57,47 @@ export class GroupNodes {
     }
   }
 
-  /** See `pickMember`. @param name of the shared subscription */
-  pick(name: string, durabilityCode: number, tried: readonly NodeId[], peek: boolean): NodeQueue | undefined {
+  /** The node for a message, by the strategy of the shared subscription `name`. See `pickMember` for the last two parameters. */
+  pickFor(
+    message: Message,
+    name: string,
+    durabilityCode: number,
+    tried: readonly NodeId[],
+    peek: boolean,
+  ): NodeQueue | undefined {
+    if (this.rank(message, name, durabilityCode, tried) !== noRank) return this.#topNode
+    return this.#pick(name, durabilityCode, tried, peek)
+  }
+
+  /**
+   * The highest rank of the other nodes; `noRank` with the strategy `balanced`. The persistent members of an unreachable node keep
+   * their keys while the queue for that node has room.
+   */
+  rank(message: Message, name: string, durabilityCode: number, tried: readonly NodeId[]): number {
+    const group = this.#subscriptions.group(name)
+    const strategy = group === undefined ? 'balanced' : this.#strategyOf(group.group)
+    if (group === undefined || strategy === 'balanced') return noRank
+    const key = keyOf(strategy, message)
+    const { full } = this.#subscriptions
+    let top = noRank
+    for (const queue of group.nodes()) {
+      const { node, reachable } = queue
+      if (queue.isEvicted || tried.includes(node) || !(reachable || group.persists(queue))) continue
+      const score = this.#members.topScore(name, node, key, !reachable)
+      if (score === noRank) continue
+      const drops = reachable
+        ? full.isOffline(queue, name) && (message.qos === 0 || full.isFull(queue, name, kindOf(durabilityCode)))
+        : message.qos === 0 || queue.full
+      const rank = drops ? score : score + availableRank
+      // A worker that has left an unreachable node is a member on two nodes.
+      if (rank < top || (rank === top && !reachable)) continue
+      top = rank
+      this.#topNode = queue
+    }
+    return top
+  }
+
+  #pick(name: string, durabilityCode: number, tried: readonly NodeId[], peek: boolean): NodeQueue | undefined {
     const group = this.#subscriptions.group(name)
     const { full } = this.#subscriptions
     const states = full.any ? full.statesOf(name, kindOf(durabilityCode)) : undefined
@@ -53,7 +106,7 @@ export class GroupNodes {
 
   /** Whether the node that would be selected next can take a message. */
   hasCapacity(name: string, durabilityCode: number, mustBeOnline: boolean): boolean {
-    const queue = this.pick(name, durabilityCode, noNodes, true)
+    const queue = this.#pick(name, durabilityCode, noNodes, true)
     const { full } = this.#subscriptions
     if (queue?.reachable !== true || queue.full || full.isFull(queue, name, kindOf(durabilityCode))) return false
     return !mustBeOnline || !full.isOffline(queue, name)

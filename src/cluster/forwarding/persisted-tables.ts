@@ -6,6 +6,7 @@ import type { NodeTable } from '../../store/tables/node-rows.ts'
 import { Column, type PackedKeys } from '../../store/tables/packed-keys.ts'
 import type { Table } from '../../store/tables/table.ts'
 import type { ClusterTables } from '../tables.ts'
+import { MemberKind } from './hashed-members.ts'
 import { SubscriberKind } from './subscriptions.ts'
 import type { NodeId } from '../transport/peers.ts'
 import { itemsPerStep, type Steps } from '../../base/util/steps.ts'
@@ -181,6 +182,8 @@ export function persistentPart(key: string, value: number): number {
     // Every node has this key, so nodes without sessions are stored as well.
     case KeyKind.nodeState:
       return value
+    case KeyKind.member:
+      return value === MemberKind.persistent ? value : 0
     case KeyKind.claim:
       return value % 2 === 1 ? value : 0
     default:

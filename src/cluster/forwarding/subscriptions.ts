@@ -174,6 +174,9 @@ export class RemoteGroup<P> {
   /** On all other nodes together. */
   members = 0
 
+  /** @param group the GROUP of `$share/GROUP/FILTER` */
+  constructor(readonly group = '') {}
+
   get empty(): boolean {
     return this.#weights.size === 0
   }
@@ -301,7 +304,7 @@ export class RemoteSubscriptions<P extends RemoteNode> {
     const full = `$share/${name}`
     const filter = parseFilter(full)
     let group = this.#groups.get(full)
-    if (group === undefined) this.#groups.set(full, (group = new RemoteGroup<P>()))
+    if (group === undefined) this.#groups.set(full, (group = new RemoteGroup<P>(filter.group)))
     const before = group.has(node)
     group.set(node, kind, value)
     if (!before && group.has(node)) this.#tree.subscribe(node, filter, grant)

@@ -11,6 +11,7 @@
 //                       plus 16 for each persistent recipient after the first, see `NodeDelivery.recipients`
 //   g<group>/<filter>   members of a shared subscription, rounded down to a power of two
 //   p<group>/<filter>   the same, of members with a persistent session
+//   h<id>/<group>/<filter>   a member of a shared subscription with a hash strategy: 1, or 2 if its session is persistent
 //   c<hash>             the node has the session of the client id with this hash: 2 × epoch, plus 1 if it is persistent
 //   m<hash>             the node relays late messages of a session that has moved: see `relayValueOf`
 //   e<hash>/<id>        the session with this creation id has ended up to this epoch, although another node claims it
@@ -27,6 +28,7 @@ export const KeyKind = {
   filter: 'f',
   group: 'g',
   persistentGroup: 'p',
+  member: 'h',
   claim: 'c',
   relay: 'm',
   ended: 'e',

@@ -130,8 +130,12 @@ export interface DestinationBacklog {
 interface LocalRouter {
   /** The durability of messages that come through no listener. */
   durabilityOf(topic: Topic): Durability
-  /** Delivers to a member of a shared subscription on this node. @returns as `deliverForwarded`; undefined: there is no member */
-  deliverToGroup(message: Message, group: string, durability: Durability): Lsn | undefined
+  /**
+   * Delivers to a member of a shared subscription on this node.
+   * @param rankElsewhere with a hash strategy, the highest rank of the other nodes
+   * @returns as `deliverForwarded`; undefined: there is no member, or another node has the higher rank
+   */
+  deliverToGroup(message: Message, group: string, durability: Durability, rankElsewhere?: number): Lsn | undefined
 }
 
 /** What the cluster needs from the broker. */
@@ -257,6 +261,8 @@ export interface Cluster {
    */
   locateSession(request: SessionRequest, then: (decision: SessionDecision) => void): void
 
+  /** A reload may have changed the strategies of shared subscriptions. */
+  strategiesChanged(): void
   /** `session.persistent` has changed. */
   persistenceChanged(session: Session): void
   /** CONNACK for a new persistent session waits until the other nodes know its owner; undefined: it need not wait. */
@@ -352,6 +358,10 @@ export interface Cluster {
     }
     /** Whether another node has a subscription for the topic. @param isIgnored selects nodes of which only shared ones count */
     isSubscribed(topic: Topic, isIgnored: (node: string) => boolean): boolean
+    /** Whether another node has a shared subscription for the topic. */
+    hasGroups(topic: Topic): boolean
+    /** For a shared subscription with a hash strategy: the highest rank of the other nodes. See `SharedGroup.rankFor`. */
+    rankIn(group: string, message: Message, durability: Durability): number
     /** How many members other nodes have of this shared subscription (`$share/group/filter`). */
     membersOf(group: string): number
     /**

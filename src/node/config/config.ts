@@ -46,6 +46,7 @@ import { cacheWithin, defaultStore, failoverStore, type StoreConfig } from './st
 import { expandHome } from '../../base/platform/files/home.ts'
 import { formatsOf } from './formats.ts'
 import type { FormatRule } from '../../payloads/formats/formats.ts'
+import type { SharedSettings } from '../../routing/shared-strategy.ts'
 
 /** The complete configuration with all defaults. Only `loadConfig` creates one, and it is never changed. */
 export interface Config {
@@ -111,6 +112,7 @@ export interface Config {
   readonly presence?: boolean | undefined
   readonly devices?: DevicesConfig | undefined
   readonly reconnectLoops?: ReconnectLoopSettings | undefined
+  readonly sharedSubscriptions?: SharedSettings | undefined
   /** Queues and streams. */
   readonly destinations?: Definitions | undefined
   readonly formats?: readonly FormatRule[] | undefined
@@ -271,6 +273,7 @@ export function* readConfig(sources: ConfigSources): Steps<Config> {
     presence: file?.values.presence,
     devices,
     reconnectLoops: file?.values.reconnectLoops,
+    sharedSubscriptions: file?.values.sharedSubscriptions,
     destinations: destinationEntries.length > 0 ? new Map(destinationEntries) : undefined,
     outputs: outputs.length > 0 ? outputs : undefined,
     connectors: connectors.length > 0 ? new Map(connectors.map((one) => [one.name, one])) : undefined,

@@ -22,6 +22,7 @@ import { outputsSchema } from './outputs.ts'
 import { publicUrl } from './public-url.ts'
 import { ratesSchema } from './rates.ts'
 import { reconnectLoopsSchema } from './reconnect-loops.ts'
+import { sharedSubscriptionsSchema } from './shared-subscriptions.ts'
 import { replicaSchema } from './replica.ts'
 import { destinationsSchema } from './destinations.ts'
 import type { StoreConfig } from './store.ts'
@@ -420,6 +421,9 @@ export const fileSchema = object(
     reconnectLoops: reconnectLoopsSchema
       .optional()
       .describe('When a client counts as reconnecting in a loop, and whether it is banned then.'),
+    sharedSubscriptions: sharedSubscriptionsSchema
+      .optional()
+      .describe('Which member of a shared subscription receives a message. Use the same settings on all nodes.'),
     tracing: tracingSchema
       .optional()
       .describe('Sends traces of messages to an OpenTelemetry collector. Changes need a restart.'),

@@ -209,7 +209,7 @@ export class Tracing {
         recipients.push(recipientOf(subscriber, Math.min(qos, granted)))
     }
     for (const group of match.groups) {
-      const member = group.peek(topic)
+      const member = group.peekFor(message, message.persistent)
       if (member?.subscriber instanceof Session && recipients.length < maxRecipients)
         recipients.push(recipientOf(member.subscriber, Math.min(qos, member.qos)))
     }

@@ -6,6 +6,7 @@ import { array, boolean, number, object } from '../../../coordination/port/wire/
 import { attempt } from '../../../base/util/attempt.ts'
 import { parseFilter } from '../../../base/message/topic.ts'
 import type { Delivery } from '../../../routing/delivery.ts'
+import { groupNameOf } from '../../../routing/shared-strategy.ts'
 import type { Session } from '../../../sessions/session.ts'
 import type { RecordReader } from '../../../store/records/codec.ts'
 import { MiB } from '../../../base/util/units.ts'
@@ -95,6 +96,10 @@ export class ConnectedMembers {
     const filter = attempt(() => parseFilter(group))
     const members = (filter && this.#parts.tree.group(filter)?.deliveries) ?? []
     return members.filter(({ subscriber }) => subscriber.online) as Member[]
+  }
+
+  isHashed(group: string): boolean {
+    return this.#parts.tree.strategyOf(groupNameOf(group)) !== 'balanced'
   }
 
   /** The next of these members that can take the message. `full`: one of them can take it later. `refused`: none may get it. */

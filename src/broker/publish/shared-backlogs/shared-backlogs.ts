@@ -264,9 +264,11 @@ export class SharedBacklogs {
     const nodes = cluster.sharedMembers.nodesOf(group.name)
     if (members.length + nodes.length === 0) return
     const { backlog } = source
-    if (!cluster.handover.isSettled(backlog.session)) {
+    // With a hash strategy, a member keeps its messages, so that they stay in order. A reload can change the strategy.
+    const isOwner = this.#members.isHashed(group.name) && backlog.session.subscriptions.has(group.name)
+    if (isOwner || !cluster.handover.isSettled(backlog.session)) {
       group.sources.delete(source)
-      this.#defer(source, group, clock.now() + busyMs)
+      this.#defer(source, group, clock.now() + (isOwner ? refusedMs : busyMs))
       return this.#wake(group)
     }
     if (backlog.nextOf(group.name).length < perStep) this.#scan(source)

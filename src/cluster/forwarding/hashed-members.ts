@@ -1,0 +1,59 @@
+import type { ParsedFilter } from '../../base/message/topic.ts'
+import { memberIdOf, noRank, scoreOf } from '../../routing/shared-strategy.ts'
+import type { LocalSubscriber } from '../../sessions/local-subscriber.ts'
+import { KeyKind, keyName } from '../gossip/keys.ts'
+import type { NodeId } from '../transport/peers.ts'
+import type { SubscriptionTable } from './subscriptions.ts'
+
+/** The values of `KeyKind.member`. */
+export const MemberKind = { clean: 1, persistent: 2 } as const
+
+/** Announces a member of a shared subscription with a hash strategy to the other nodes, or withdraws it. */
+export function announceMember(
+  table: SubscriptionTable,
+  { clientId, persistent }: LocalSubscriber,
+  { group, filter }: ParsedFilter,
+  isPresent: boolean,
+): void {
+  const key = `${KeyKind.member}${memberIdOf(clientId).toString(36)}/${group}/${filter}`
+  const value = !isPresent ? 0 : persistent ? MemberKind.persistent : MemberKind.clean
+  if (table.get(key) !== value) table.set(key, value)
+}
+
+interface NodeMembers {
+  readonly all: Set<number>
+  readonly persistent: Set<number>
+}
+
+/** The members that other nodes have announced with `announceMember`. */
+export class HashedMembers {
+  /** By `$share/<group>/<filter>`. */
+  readonly #groups = new Map<string, Map<NodeId, NodeMembers>>()
+
+  /** A `KeyKind.member` key of a node's table has changed. */
+  changed(node: NodeId, key: string, value: number): void {
+    const text = keyName(key)
+    const id = parseInt(text, 36)
+    const name = `$share${text.slice(text.indexOf('/'))}`
+    const nodes = this.#groups.get(name) ?? new Map<NodeId, NodeMembers>()
+    const members = nodes.get(node) ?? { all: new Set(), persistent: new Set() }
+    if (value === 0) members.all.delete(id)
+    else members.all.add(id)
+    if (value === MemberKind.persistent) members.persistent.add(id)
+    else members.persistent.delete(id)
+    if (members.all.size > 0) nodes.set(node, members)
+    else nodes.delete(node)
+    if (nodes.size > 0) this.#groups.set(name, nodes)
+    else this.#groups.delete(name)
+  }
+
+  /** The highest score among the members of a node that has this shared subscription. */
+  topScore(name: string, node: NodeId, key: number, onlyPersistent: boolean): number {
+    const members = this.#groups.get(name)?.get(node)
+    // A node of release 0.8.0, or one with another strategy, announces no members. It counts as one, so that they still get work.
+    if (members === undefined) return scoreOf(key, memberIdOf(node))
+    let top = noRank
+    for (const id of onlyPersistent ? members.persistent : members.all) top = Math.max(top, scoreOf(key, id))
+    return top
+  }
+}
