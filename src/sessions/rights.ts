@@ -20,6 +20,8 @@ export interface Rights {
   receivesAll(filter: TopicFilter): boolean
   /** False when no rule allows any topic that the filter matches. Rules that deny do not count. */
   receivesAny(filter: TopicFilter): boolean
+  /** The rights of the same client on a connection from `remote` (`ADDRESS:PORT`). Absent: they are the same. */
+  from?(remote: string): Rights
 }
 
 /** The permissions that are checked. */

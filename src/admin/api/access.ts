@@ -1,4 +1,5 @@
 import { z } from 'zod'
+import { parseAddress } from '../../peers/access/rules/conditions.ts'
 import { isName } from '../../peers/access/identity.ts'
 import { actions, checkTopic } from '../../peers/access/rules/rules.ts'
 import { attributeValues } from './devices.ts'
@@ -165,6 +166,11 @@ export const ruleQuestion = z.object({
   topic: z.string().describe('A topic name for `pub`, a filter for `sub`.'),
   user: z.string().default('').describe('Empty: an anonymous client.'),
   client: z.string().default('').describe('Client id.'),
+  address: z
+    .string()
+    .refine((text) => parseAddress(text) !== undefined, 'must be an IP address')
+    .optional()
+    .describe('IP address of the client, for rules with `address`.'),
   retain: z.stringbool().default(false),
   will: z.stringbool().default(false),
 })

@@ -1,5 +1,5 @@
 import { explain } from '../../peers/access/rules/explain.ts'
-import { ClientPermissions } from '../../peers/access/rules/permissions.ts'
+import { ClientPermissions, QueuingPermissions } from '../../peers/access/rules/permissions.ts'
 import { banTargetText } from '../../peers/access/bans/bans.ts'
 import type { Check, RecentMessageRecord } from '../api/diagnostics.ts'
 import { queueUseText } from '../api/queue-text.ts'
@@ -180,6 +180,7 @@ function* delayChecks({ parts }: Broker, { owner }: Session, message: Message): 
   if (why !== undefined) yield { check: 'room', result: 'no', found: why }
 }
 
+const noAddress = '; its address is not known until it connects again'
 const beforeLogIn = 'its permissions are not known before its next log-in'
 
 function publishPermission(session: Session, address: Address, retain: boolean): Check {
@@ -193,7 +194,8 @@ function publishPermission(session: Session, address: Address, retain: boolean):
   if (!(rights instanceof ClientPermissions)) return { check, result: denial ? 'no' : 'ok', found: beforeLogIn }
   const { decisions } = explainPublishing({ ...permitted, ...rights.basis }, address, actions)
   const { action, why } = decisions.find(({ allowed }) => !allowed) ?? decisions[0]!
-  return denial ? notPermitted(session, action, address.topic.shown, why) : { check, result: 'ok', found: why }
+  const doubt = rights instanceof QueuingPermissions ? noAddress : ''
+  return denial ? notPermitted(session, action, address.topic.shown, why + doubt) : { check, result: 'ok', found: why }
 }
 
 function receivePermission(session: Session, { topic }: Message): Check {
@@ -201,9 +203,10 @@ function receivePermission(session: Session, { topic }: Message): Check {
   const check = 'receive'
   if (rights === undefined) return { check, result: 'ok', found: 'there are no rules for it' }
   if (!(rights instanceof ClientPermissions)) return { check, result: 'ok', found: beforeLogIn }
-  const { policies, subject } = rights.basis
+  const isQueuing = rights instanceof QueuingPermissions
+  const { policies, subject } = (isQueuing ? rights.anywhere : rights).basis
   const { allowed, why } = explain(policies, subject, 'receive', topic.shown)
-  if (rights.receives(topic)) return { check, result: 'ok', found: why }
+  if (rights.receives(topic)) return { check, result: 'ok', found: isQueuing ? why + noAddress : why }
   if (!allowed || !hasOriginal(topic.shown)) return notPermitted(session, 'receive', topic.shown, why)
   const original = originalOf(topic.shown)
   return notPermitted(

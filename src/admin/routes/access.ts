@@ -1,3 +1,4 @@
+import { parseAddress } from '../../peers/access/rules/conditions.ts'
 import type { z } from 'zod'
 import type { Policy } from '../../peers/access/rules/rules.ts'
 import type { StoredAccess, StoredUser } from '../../peers/access/stored-access.ts'
@@ -90,7 +91,7 @@ function testRules(
   const { user, action, client, retain, will } = query
   if (action === 'sub' && (retain || will)) throw malformed('action: retain and will need pub')
   const known = userIn(access, user)
-  const subject = { user, groups: known?.groups ?? [], clientId: client }
+  const subject = { user, groups: known?.groups ?? [], clientId: client, address: parseAddress(query.address ?? '') }
   const hasTenant = known?.tenant !== undefined
   const answer = parseField('topic', () =>
     answerOf(policies, subject, { ...query, hasTenant, reservations, destinations }),

@@ -102,7 +102,7 @@ export class Wills {
     const key = String(++this.#lastNumber)
     const by = this.#leftBy(session, will)
     let isDecided = false
-    this.#check(publishers.offline(session), message, (result) => {
+    this.#check(publishers.offline(session, will), message, (result) => {
       isDecided = true
       const outcome = this.#decide(by, message, result, (topic) => publishers.rememberOffline(session, by, topic))
       if (outcome instanceof MqttError) this.#refuse(session, message, outcome)
@@ -127,7 +127,7 @@ export class Wills {
     if (!permissions.areOfOtherNode || will === undefined || !this.canRoute) return false
     const address = admission.address('will', topics.named(will.topic))
     if (address instanceof MqttError) return false
-    const permitted = admission.publishers.offline(session).permitted()
+    const permitted = admission.publishers.offline(session, will).permitted()
     const denial = publishDenial(permitted, address, publishActions(will.retain, true))
     return (denial ?? admission.rules.withdrawal(this.#leftBy(session, will))) !== undefined
   }

@@ -1,4 +1,5 @@
-import { Argument, Command } from 'commander'
+import { isIP } from 'node:net'
+import { Argument, Command, InvalidArgumentError } from 'commander'
 import { namesStore, otherBroker, storeDataHelp, type StoreFlags, storeFlags } from '../support/access/flags.ts'
 import type { ListFlags } from '../support/admin/list.ts'
 import { anyOf, ConfigOption } from '../support/config-option.ts'
@@ -20,12 +21,16 @@ export interface AclSetFlags extends AclFlags {
   readonly client?: readonly string[]
   readonly anonymous?: true
   readonly everybody?: true
+  readonly address?: readonly string[]
+  readonly userPattern?: string
+  readonly clientPattern?: string
   /** The number of a rule in the file, or the id of a stored one. */
   readonly rule?: number | string
 }
 
 export interface AclTestFlags extends AclFlags {
   readonly client?: string
+  readonly address?: string
   readonly group?: readonly string[]
   readonly retain?: true
   readonly will?: true
@@ -48,6 +53,11 @@ const aclFileHelp = 'acl_file of Mosquitto, instead of a configuration file'
 const dryRunHelp = 'print the new file instead of saving it; with --stored, show which clients would be affected'
 const ruleNumber = integer(1, 1_000_000_000)
 const numberOrId = (text: string): number | string => (/^[\da-f]{16}$/.test(text) ? text : ruleNumber(text))
+
+function ipAddress(text: string): string {
+  if (isIP(text) === 0) throw new InvalidArgumentError('It is an IP address like 192.0.2.1.')
+  return text
+}
 
 /** The commands for the store; undefined: those for files apply. @param rule an id implies `--stored` */
 async function storedRules(flags: AclFlags, { env }: Io, rule?: number | string) {
@@ -90,6 +100,9 @@ function setCommand(io: Io): Command {
     .option('--client <id>', 'for any client with this id, whatever its user; may be repeated', repeated)
     .option('--anonymous', 'for clients without a user name')
     .option('--everybody', 'for all clients')
+    .option('--address <range>', 'only for clients from this IP address or CIDR range; may be repeated', repeated)
+    .option('--user-pattern <regexp>', 'only for user names that match this RE2 pattern')
+    .option('--client-pattern <regexp>', 'only for client IDs that match this RE2 pattern')
     .option('--rule <number>', 'replace the rule with this number or id in godwit acl ls', numberOrId)
     .option('-y, --yes', 'do not ask')
     .addOption(configOption())
@@ -134,6 +147,7 @@ function testCommand(io: Io): Command {
     .addArgument(new Argument('<action>', 'pub or sub').choices(['pub', 'sub']))
     .argument('<topic>', 'topic for pub, topic filter for sub')
     .option('--client <id>', 'client id, for rules that name client ids or contain %c')
+    .option('--address <ip>', 'IP address of the client, for rules with an address', ipAddress)
     .option('--group <name>', 'group of the user, in addition to those in the users file; may be repeated', repeated)
     .option('--retain', 'pub: check a retained message')
     .option('--will', 'pub: check a will')

@@ -2,6 +2,7 @@ import { isExternalSource } from '../../../peers/access/identity.ts'
 import { certificateOf } from '../../../peers/connections/certificate-facts.ts'
 import type { ClientInfo } from '../../../peers/connections/hooks.ts'
 import { ClientPermissions, type Holder } from '../../../peers/access/rules/permissions.ts'
+import type { WillPacket } from '../../../mqtt/packets.ts'
 import type { Topic } from '../../../base/message/topic.ts'
 import type { LeftBy, StoredPublisher } from '../../../peers/access/authorization/stored-publisher.ts'
 import { clientIdOf, tenantOf } from '../../../sessions/client-key.ts'
@@ -45,9 +46,9 @@ export class Publishers {
   }
 
   /** The session of a will. */
-  offline(session: Session): MessagePublisher {
+  offline(session: Session, { left }: WillPacket): MessagePublisher {
     const { clientId: client, username } = session
-    return this.#detached({ client, username, remote: '', version: 5 }, () => session.rights)
+    return this.#detached({ client, username, remote: '', willRemote: left?.remote, version: 5 }, () => session.rights)
   }
 
   stored(publisher: StoredPublisher): MessagePublisher {
@@ -112,13 +113,17 @@ export class Publishers {
     return isConnected && session.authName === publisher.authName ? session.rights : permissions.ofStored(publisher)
   }
 
+  /** Address rules apply to the connection that has left the message, wherever its client is now. */
   #detached(
-    { client, username, remote, version }: StoredPublisher,
+    { client, username, remote, willRemote = remote, version }: StoredPublisher,
     rights: () => Rights | undefined,
   ): MessagePublisher {
     const tenant = tenantOf(client)
     return {
-      permitted: () => ({ hasTenant: tenant !== undefined, rights: rights() }),
+      permitted() {
+        const current = rights()
+        return { hasTenant: tenant !== undefined, rights: current?.from?.(willRemote) ?? current }
+      },
       info: () => ({ id: clientIdOf(client), username, tenant, remote, version }),
     }
   }

@@ -64,7 +64,7 @@ export interface RuleAnswer extends RuleResult {
 /** Whether a client may do something, and which rules decide. @throws MqttError for an invalid topic */
 export function answerOf(policies: readonly Policy[], subject: Subject, question: Question): RuleAnswer {
   const { user = '', groups, clientId } = subject
-  const rights = new Permissions(policies).limiting({ user, groups }, clientId)
+  const rights = new Permissions(policies).limiting({ user, groups }, clientId)?.at(subject.address)
   const basis = { policies, subject, rights, hasTenant: question.hasTenant === true }
   const decide = question.action === 'pub' ? mayPublish : maySubscribe
   const result = decide(basis, question)

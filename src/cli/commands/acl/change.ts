@@ -71,9 +71,12 @@ export async function removeRule(number: number, flags: AclFlags, io: Io): Promi
   await applyChanges([definitionsChange(file, ['permissions'])], flags, io)
 }
 
-export function whoOf({ everybody, anonymous, user, group, client }: AclSetFlags): string | object {
+export function whoOf(flags: AclSetFlags): string | object {
+  const { everybody, anonymous, user, group, client, address, userPattern, clientPattern } = flags
+  const conditions = definedOnly({ address, userPattern, clientIdPattern: clientPattern })
   const who = definedOnly({ anonymous, users: user, groups: group, clientIds: client })
   const isNamed = Object.keys(who).length > 0
+  if (Object.keys(conditions).length > 0 && !(isNamed && everybody)) return { ...who, ...conditions }
   if (isNamed === (everybody ?? false))
     throw usageError('name the clients: either --everybody, or any of --user, --group, --client and --anonymous')
   return isNamed ? who : 'everybody'
@@ -83,7 +86,11 @@ export function parseRule(written: object): Rule {
   const { data, error } = permissionsSchema.element.safeParse(written, { reportInput: true })
   if (data) return data as Rule
   const issue = error.issues[0]!
-  throw usageError(escapeControls(`${issue.path.slice(0, -1).join('.')}: ${issueText(issue, issue.input)}`))
+  throw usageError(
+    escapeControls(
+      `${issue.path.filter((key) => typeof key === 'string').join('.')}: ${issueText(issue, issue.input)}`,
+    ),
+  )
 }
 
 function readRulesFile({ config }: AclFlags, { env }: Io): RulesFile {

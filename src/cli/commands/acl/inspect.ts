@@ -1,4 +1,5 @@
 import { logInRefusal } from '../../../peers/access/identity.ts'
+import { parseAddress } from '../../../peers/access/rules/conditions.ts'
 import { readAclFile } from '../../../peers/access/rules/acl-file.ts'
 import type { LineError } from '../../../peers/access/login/mosquitto-passwords.ts'
 import {
@@ -70,7 +71,7 @@ export function listRules(flags: AclListFlags, io: Io): void {
 /** @param number null for a line of an acl_file */
 function rowOf(statement: Statement, number: number | null) {
   const { source, line } = statement.place!
-  const who = statement.who.everybody ? { everybody: true as const } : statement.who
+  const { plain: _, ...who } = statement.who
   return { number, ...statementFields(statement), who, source, line }
 }
 
@@ -87,7 +88,12 @@ const columns: readonly Column<ReturnType<typeof rowOf>>[] = [
 export function testAccess(question: Question, flags: AclTestFlags, io: Io): boolean {
   const { policies, config } = readRules(flags, io)
   const { groups = [], tenant, ...limits } = config?.auth?.users?.users.get(question.user) ?? {}
-  const subject = { user: question.user, groups: [...groups, ...(flags.group ?? [])], clientId: flags.client ?? '' }
+  const subject = {
+    user: question.user,
+    groups: [...groups, ...(flags.group ?? [])],
+    clientId: flags.client ?? '',
+    address: parseAddress(flags.address ?? ''),
+  }
   const { retain, will } = flags
   if (question.action === 'sub' && (retain || will)) throw usageError('--retain and --will need pub')
   const byRules = checkUsage('', () =>

@@ -1,3 +1,4 @@
+import { hasConditions } from '../../../peers/access/rules/conditions.ts'
 import { ruleText } from '../../../peers/access/rules/rules.ts'
 import type { RulePage } from '../../../admin/api/access.ts'
 import { api } from '../../../admin/api/index.ts'
@@ -29,6 +30,8 @@ export async function listRules(flags: AclListFlags, io: Io): Promise<void> {
 
 export async function setRule(given: RuleArguments, flags: AclSetFlags, io: Io): Promise<void> {
   const rule = parseRule({ ...given, who: whoOf(flags) })
+  if (hasConditions(rule.who))
+    throw usageError('a stored rule cannot have an address or a pattern: add the rule to a file with --config')
   const replaces = flags.rule === undefined ? undefined : storedId(flags.rule)
   const call = await storeCalls(flags, io)
   await warnOfStoredRule(rule, replaces, call, io)
@@ -52,8 +55,8 @@ export async function removeRule(rule: number | string, flags: AclFlags, io: Io)
 
 export async function testAccess(question: Question, flags: AclTestFlags, io: Io): Promise<boolean> {
   if (flags.group) throw usageError('--group needs a file: a running broker uses the groups of the user')
-  const { client, retain, will } = flags
-  const answer = await (await storeCalls(flags, io))(api.access.test, { ...question, client, retain, will })
+  const { client, address, retain, will } = flags
+  const answer = await (await storeCalls(flags, io))(api.access.test, { ...question, client, address, retain, will })
   if (flags.json) printJson(io, answer)
   else showAnswer(question, answer, io)
   return answer.allowed

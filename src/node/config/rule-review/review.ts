@@ -4,6 +4,7 @@ import {
   type Action,
   actionsOf,
   allowsEverySubscription,
+  namesEverybody,
   type Policy,
   type Statement,
   type Who,
@@ -211,6 +212,7 @@ export class RuleReview {
     const wins = (other: Entry): boolean =>
       (other.statement.actions & Act[action]) !== 0 &&
       other.statement.filters === undefined &&
+      other.statement.condition === undefined &&
       outranks(other) &&
       covers(levelsFor(other.pattern, client), levels)
     for (const key of this.#keysOf(client)) {
@@ -266,7 +268,7 @@ function* ranked({ stages }: Policy): Generator<readonly [Statement, rank: numbe
 const everybody: Client = { kind: 'everybody', name: '' }
 
 function clientsOf(who: Who): Client[] {
-  if (who.everybody) return [everybody]
+  if (namesEverybody(who)) return [everybody]
   const named = (kind: Client['kind'], names: readonly string[] = []): Client[] => names.map((name) => ({ kind, name }))
   return [
     ...named('anonymous', who.anonymous && ['']),

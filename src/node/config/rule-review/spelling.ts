@@ -20,6 +20,8 @@ export function spellingMistakes(statement: Statement, isAclLine: boolean): Mist
     const message = placeholderMistake(pattern, isAclLine, isOnlyAnonymous) ?? wildcardMistake(pattern, isAclLine)
     if (message !== undefined) found.push([`topics.${at}`, message])
   }
+  if (who.anonymous && who.userPattern !== undefined)
+    found.push(['who.userPattern', 'never matches anonymous clients; give them a rule of their own'])
   for (const key of nameKeys) {
     if (who[key]?.some(isList))
       found.push([`who.${key}`, 'a name with a comma is one name; give several names one by one'])

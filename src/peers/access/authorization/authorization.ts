@@ -92,14 +92,15 @@ export class SessionPermissions {
     const rules = this.#rules.get(client.listener.authName)
     assert(rules !== undefined, 'a reload keeps the rules of open listeners')
     const holder = this.#identities.holderOf(client)
-    return rules.permissions.limiting(holder, client.clientId, session?.sharesId)
+    return rules.permissions.limiting(holder, client.clientId, session?.sharesId)?.from(client.remote)
   }
 
   /** @param before the permissions of the session before the reload */
   renewed(session: PeerSession, before: Rights | undefined): Rights | undefined {
     if (session.connection) return this.of(session.connection, session)
-    if (before instanceof ClientPermissions && before.hasExternalRules) return before
-    const rights = this.#ofOffline(session)
+    const earlier = before instanceof ClientPermissions ? before : undefined
+    if (earlier?.hasExternalRules) return earlier.offline(earlier)
+    const rights = this.#ofOffline(session, earlier)
     return rights && this.areOfOtherNode ? queuingAll(rights) : rights
   }
 
@@ -122,16 +123,17 @@ export class SessionPermissions {
 
   #ofOffline(
     session: Pick<PeerSession, 'username' | 'clientId' | 'authName' | 'sharesId' | 'account'>,
+    before?: ClientPermissions,
   ): Rights | undefined {
     const { username, clientId: key, authName, sharesId, account } = session
     const rules = this.#rules.get(authName)
     if (!rules || rules.policySet.isUnused) return untilLogIn
     const clientId = clientIdOf(key)
-    if (username === undefined) return rules.permissions.limiting(undefined, clientId, sharesId)
+    if (username === undefined) return rules.permissions.limiting(undefined, clientId, sharesId)?.offline(before)
     // The groups of a user who may return to its file are unknown, and it must not miss messages for lack of them.
     if (isAccountOfFile(account) && rules.policySet.misses?.(username)) return untilLogIn
     const holder = rules.policySet.named(username)
-    return holder === undefined ? untilLogIn : rules.permissions.limiting(holder, clientId, sharesId)
+    return holder === undefined ? untilLogIn : rules.permissions.limiting(holder, clientId, sharesId)?.offline(before)
   }
 
   /** Whether the files or the store have a user for the listener of a client. */
@@ -191,6 +193,7 @@ function queuingAll(rights: Rights): Rights {
     may: (actions, topic) => rights.may(actions, topic),
     denies: (actions, topic) => rights.denies(actions, topic),
     publishes: (topic) => rights.publishes(topic),
+    from: (remote) => queuingAll(rights.from?.(remote) ?? rights),
   }
 }
 

@@ -9,6 +9,7 @@ export interface Conditions {
   readonly address?: readonly string[]
   /** An RE2 pattern that is searched for in the user name. It never matches an anonymous client. */
   readonly userPattern?: string
+  /** Likewise for the client ID. */
   readonly clientIdPattern?: string
 }
 
@@ -25,10 +26,17 @@ export function compileConditions({ address, userPattern, clientIdPattern }: Con
   const ranges = address?.map((text) => parseNetwork(text)!)
   const isUser = userPattern === undefined ? undefined : compileNamePattern(userPattern)
   const isClientId = clientIdPattern === undefined ? undefined : compileNamePattern(clientIdPattern)
-  return ({ user, clientId, address: own }) =>
-    (!ranges || (own ? ranges.some((range) => contains(range, own)) : !allows)) &&
-    (!isUser || (user !== undefined && user !== '' && isUser(user))) &&
-    (!isClientId || isClientId(clientId))
+  const isAddress = (own: Subject['address']): boolean =>
+    own === undefined ? !allows : own === 'any' ? allows : ranges!.some((range) => contains(range, own))
+  return ({ user = '', clientId, address: own }) =>
+    (!ranges || isAddress(own)) &&
+    (!isUser || (user !== '' && isUser(user))) &&
+    (!isClientId || (clientId !== '' && isClientId(clientId)))
+}
+
+/** One address, not a range. Undefined: the text is none. */
+export function parseAddress(text: string): Network | undefined {
+  return text.includes('/') ? undefined : parseNetwork(text)
 }
 
 /** An IPv6 range such as `::/0` contains no IPv4 address, although it contains their mapped form. */

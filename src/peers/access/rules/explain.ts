@@ -9,6 +9,7 @@ import {
   type RulePlace,
   type Statement,
   unusable,
+  usesAddresses,
 } from './rules.ts'
 
 /** Why an action is allowed or denied. */
@@ -123,7 +124,7 @@ export function explainReceiving(policies: readonly Policy[], subject: Subject, 
  * Rules for this client that have no effect, because its client id or user name cannot be inserted into their topics.
  */
 export function explainUnusable(policies: readonly Policy[], subject: Subject): string[] {
-  return policies.flatMap((policy) =>
+  const notes = policies.flatMap((policy) =>
     [...unusable(policy, subject)].map(([statement, pattern]) => {
       const used = [
         ...(pattern.text.includes('%c') ? ['client id'] : []),
@@ -137,8 +138,10 @@ export function explainUnusable(policies: readonly Policy[], subject: Subject): 
       return `${placeText(statement.place)}${what} in ${pattern.text}, so that this topic ${statement.allows ? 'allows' : 'denies'} nothing`
     }),
   )
+  return usesAddresses(policies) && subject.address === undefined ? [...notes, noAddress] : notes
 }
 
+const noAddress = 'no address was given, so rules with an address count only if they deny'
 const noRules = 'there are no rules, so everything is allowed'
 const notInAcl = 'the acl of its log-in does not allow it'
 const alwaysSubscribes = 'an acl_file allows every subscription, and keeps back the messages that may not be read'

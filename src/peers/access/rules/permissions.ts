@@ -1,6 +1,8 @@
 import { originalOf } from '../../../base/message/dead-letter-topic.ts'
 import { clientFilter } from '../../../mqtt/tenant-topic-prefix.ts'
 import type { Topic, TopicFilter } from '../../../base/message/topic.ts'
+import { hostOf } from '../../connections/address.ts'
+import { parseAddress } from './conditions.ts'
 import { Decisions } from './decisions.ts'
 import { type Identity, isExternalSource } from '../identity.ts'
 import type { Pattern, Subject } from './placeholders.ts'
@@ -15,6 +17,7 @@ import {
   type Policy,
   type Statement,
   unusable,
+  usesAddresses,
   verdict,
 } from './rules.ts'
 import { hasOriginal } from '../../../base/message/original-topic.ts'
@@ -44,6 +47,7 @@ export class Permissions {
   readonly decisions: Decisions
   readonly #effects: PermissionEffects
   #policies: readonly Policy[]
+  #usesAddresses: boolean
   #generation = 1
   /** The last client number. Clients get new numbers after a reload, which invalidates their cached results. */
   #numbers = 0
@@ -53,6 +57,7 @@ export class Permissions {
 
   constructor(policies: readonly Policy[], effects: PermissionEffects = {}, decisions = new Decisions()) {
     this.#policies = policies
+    this.#usesAddresses = usesAddresses(policies)
     this.#effects = effects
     this.decisions = decisions
   }
@@ -66,9 +71,14 @@ export class Permissions {
     return this.#policies
   }
 
+  get usesAddresses(): boolean {
+    return this.#usesAddresses
+  }
+
   /** Replaces the policies, also for connected clients. */
   reload(policies: readonly Policy[]): void {
     this.#policies = policies
+    this.#usesAddresses = usesAddresses(policies)
     this.#generation++
   }
 
@@ -147,6 +157,24 @@ export class ClientPermissions {
     this.#own = own
     this.#restriction = restriction
     this.#decisions = all.decisions
+  }
+
+  /** The permissions of the same client on a connection from `remote` (`ADDRESS:PORT`). */
+  from(remote: string): ClientPermissions {
+    return this.#all.usesAddresses ? this.at(parseAddress(hostOf(remote))) : this
+  }
+
+  at(address: Subject['address'], Kind = ClientPermissions): ClientPermissions {
+    const withoutId = this.#withoutId && { ...this.#withoutId, address }
+    const subject = { ...this.#subject, address }
+    return new Kind(this.#all, subject, withoutId, this.#own, this.#restriction, this.hasExternalRules)
+  }
+
+  /** The permissions of the same client while it is offline. @param before its earlier ones, which may know its last address */
+  offline(before: ClientPermissions | undefined): ClientPermissions {
+    if (!this.#all.usesAddresses) return this
+    const address = before && before.#subject.address
+    return address ? this.at(address) : this.at(undefined, QueuingPermissions)
   }
 
   /** For explanations. */
@@ -317,5 +345,25 @@ export class ClientPermissions {
     const { policies } = this.#all
     this.#policies = this.#own.length === 0 ? policies : [...policies, ...this.#own]
     this.#number = this.#all.addClient(this.#subject, this.#policies)
+  }
+}
+
+/**
+ * For an offline session whose last address is unknown, as after a restart or a move. It queues what its client could receive at
+ * some address, because each message is checked again before it is sent. For all other actions, no address allows anything.
+ */
+export class QueuingPermissions extends ClientPermissions {
+  readonly anywhere = this.at('any')
+
+  override receives(topic: Topic): boolean {
+    return this.anywhere.receives(topic)
+  }
+
+  override receivesAll(filter: TopicFilter): boolean {
+    return this.anywhere.receivesAll(filter)
+  }
+
+  override receivesAny(filter: TopicFilter): boolean {
+    return this.anywhere.receivesAny(filter)
   }
 }

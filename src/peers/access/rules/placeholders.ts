@@ -15,8 +15,8 @@ export interface Subject {
   readonly user: string | undefined
   readonly groups: readonly string[]
   readonly clientId: string
-  /** Undefined: it is unknown, or no rule depends on it. */
-  readonly address?: Network | undefined
+  /** Undefined: it is unknown, or no rule depends on it. `any`: whichever address gives the client the most rights. */
+  readonly address?: Network | 'any' | undefined
 }
 
 /** A topic filter of a rule. */

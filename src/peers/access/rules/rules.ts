@@ -76,6 +76,8 @@ export interface Policy {
   readonly unmatched?: number
   /** Only for an empty policy that represents the rules of a database or of tokens: their key in the configuration. */
   readonly externalSource?: string
+  /** Some of its rules depend on the address of the client. */
+  readonly usesAddresses?: true
 }
 
 /** Rules that only take rights away: an action must be allowed by them, and also without them. */
@@ -83,6 +85,10 @@ export interface Restriction {
   readonly rules: readonly Rule[]
   /** The actions (bits of `Act`) that stay possible where no rule matches. */
   readonly unmatched: number
+}
+
+export function usesAddresses(policies: readonly Policy[]): boolean {
+  return policies.some((policy) => policy.usesAddresses)
 }
 
 /** An `acl_file` has no rules for subscriptions: it only says which topics a client may read. */
@@ -204,7 +210,8 @@ function addByName(tree: RuleTree<Statement>, names: readonly string[], byName: 
 }
 
 export function compileRules(rules: readonly Rule[]): Policy {
-  return { stages: [finish(RuleStage.of(rules.map(statementOf)))], always: 0 }
+  const policy = { stages: [finish(RuleStage.of(rules.map(statementOf)))], always: 0 }
+  return rules.some(({ who }) => who.address) ? { ...policy, usesAddresses: true } : policy
 }
 
 export function compileRestriction({ rules, unmatched }: Restriction): Policy {

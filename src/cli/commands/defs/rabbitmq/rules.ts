@@ -2,7 +2,7 @@
 import { groupBy } from '../../../../base/util/group-by.ts'
 import { covers, overlaps } from '../../../../node/config/rule-review/pattern-index.ts'
 import { levelsOf } from '../../../../peers/access/rules/placeholders.ts'
-import { type Action, actions, type Rule, ruleText } from '../../../../peers/access/rules/rules.ts'
+import { type Action, actions, namesEverybody, type Rule, ruleText } from '../../../../peers/access/rules/rules.ts'
 import { allTopics, type Grants } from './grants.ts'
 
 /**
@@ -39,7 +39,7 @@ export function denyingRules(user: string, own: readonly Rule[], present: readon
   for (const rule of present) {
     const { effect, who, priority = 0 } = rule
     // A client can choose any id.
-    if (effect === 'deny' || !(who.everybody ?? who.clientIds ?? who.users?.includes(user))) continue
+    if (effect === 'deny' || !(namesEverybody(who) || (who.clientIds ?? who.users?.includes(user)))) continue
     const denial = { effect: 'deny', who: { users: [user] }, ...(priority !== 0 && { priority }) } as const
     // A rule that allows these features has no effect, but one that denies them has.
     const topics = rule.topics.filter((topic) => !/^\$(?:delayed|tx)\//.test(topic))
