@@ -126,3 +126,19 @@ test('lists the lines of an acl_file, with which the last rule can be removed', 
   expect(saved()).toBe(auth)
   expect(JSON.parse((await acl('ls', '--json')).out)).toMatchObject({ rules: [{ number: null, topics: ['a/#'] }] })
 })
+
+test('a rule with an address and patterns is added, listed and tested', async () => {
+  const who = ['--user', 'ann', '--address', '10.0.0.0/8', '--client-pattern', '^p']
+  expect((await acl('set', 'allow', 'publish', '$x', ...who)).code).toBe(0)
+  expect((await acl('ls')).out).toContain('user ann, only with address 10.0.0.0/8 and client id matching /^p/')
+  const ask = (...words: string[]) => acl('test', 'ann', 'pub', '$x', '--client', 'p1', ...words)
+  expect((await ask('--address', '10.1.2.3')).code).toBe(0)
+  expect((await ask('--address', '11.1.2.3')).code).toBe(5)
+  expect((await ask('--address', '10.0.0.0/8')).code).toBe(2)
+  expect(await ask()).toMatchObject({ code: 5, err: expect.stringContaining('no address was given') as string })
+})
+
+test('a stored rule cannot have an address', async () => {
+  const { code, err } = await acl('set', 'allow', 'publish', 'a', '--user', 'ann', '--address', '::1', '--stored')
+  expect([code, err]).toEqual([2, expect.stringContaining('a stored rule cannot have an address')])
+})

@@ -41,7 +41,8 @@ const rule = (change: string): string =>
   `permissions:\n  - ${['effect: allow', 'who: everybody', 'actions: [publish]', 'topics: [a]']
     .map((line) => (line.startsWith(change.slice(0, change.indexOf(':'))) ? change : line))
     .join('\n    ')}`
-const whoIs = 'must be everybody, anonymous, or a map with users, groups, clientIds or anonymous'
+const whoIs =
+  'must be everybody, anonymous, or a map with users, groups, clientIds, anonymous, address, userPattern or clientIdPattern'
 
 describe('reports errors', () => {
   for (const [file, wanted] of [
@@ -84,4 +85,18 @@ describe('reports errors', () => {
     ],
   ] as const)
     test(file, () => expect(errorText({ file })).toBe(wanted))
+})
+
+test.for([
+  ['address: 10.0.0.0/33', /who\.address.*CIDR range/],
+  ['address: [10.0.0.1, example.com]', /who\.address.*CIDR range/],
+  ['address: "fe80::1%eth0"', /who\.address.*CIDR range/],
+  ['address: []', /who\.address.*must name one/],
+  ['address: 10', /who\.address.*must be an IP address/],
+  ['userPattern: "(?=a)"', /who\.userPattern.*unsupported/],
+  ['clientIdPattern: "["', /who\.clientIdPattern.*missing closing/],
+  ['clientIdPattern: ""', /who\.clientIdPattern.*empty/],
+] as const)('rejects who: { %s }', ([who, error]) => {
+  const file = `permissions: [{ effect: allow, who: { ${who} }, actions: [publish], topics: [a] }]`
+  expect(errorText({ file })).toMatch(error)
 })

@@ -73,6 +73,8 @@ test.each<[string[], RegExp, Setting?]>([
   [['allow publish a users:pannel'], /outside the store, did you/, { stored: { isComplete: false } }],
   [['deny publish #', 'allow publish,retain a/b users:bob'], /1.topics.0: a\/b is never allowed .* higher priority/],
   [['deny receive a/+ groups:lamps', 'allow subscribe,receive a/%u users:panel'], /never allowed/],
+  [['deny publish #', 'allow publish a address:10.0.0.0/8'], /never allowed/],
+  [['allow subscribe a address:10.0.0.0/8'], /without receive/],
   [['deny publish a/b', 'allow publish a/# everybody 1'], /0.topics.0: a\/b is never denied/],
   [['allow publish a'], /narrow or remove/, { stored: { rules: [ruleOf('deny publish #')] } }],
   [[], /acl:2:1: %u and %c are not replaced in a topic line/, { acl: 'user bob\ntopic a/%u/#' }],
@@ -85,6 +87,8 @@ test.each<[string[], RegExp, Setting?]>([
 })
 
 test.each<[string[], Setting?]>([
+  [['deny publish # address:10.0.0.0/8', 'allow publish a users:bob']],
+  [['allow subscribe a users:bob', 'allow receive a address:10.0.0.0/8']],
   [[admins, devices, 'deny retain #', 'deny receive devices/+/key']],
   [['allow subscribe #', 'allow receive a/%u/#']],
   [['allow subscribe a/# users:panel', 'allow receive a/+/state groups:lamps']],

@@ -1,6 +1,7 @@
 import { z } from 'zod'
 import { fieldWithStar, parseFingerprint } from '../../../peers/access/bans/bans.ts'
-import type { Rule } from '../../../peers/access/rules/rules.ts'
+import { hasConditions } from '../../../peers/access/rules/conditions.ts'
+import { type Rule, ruleText } from '../../../peers/access/rules/rules.ts'
 import { ruleId, type StoredUser } from '../../../peers/access/stored-access.ts'
 import { batchLength, sumOfPreviews } from '../../../admin/api/access-changes.ts'
 import type { AccessPreview } from '../../../admin/api/access.ts'
@@ -13,8 +14,9 @@ import { permissionsSchema } from '../../../node/config/permissions.ts'
 import type { Problem } from '../../../node/config/problem.ts'
 import { definedOnly } from '../../../base/util/defined-only.ts'
 import { allOf } from '../../support/admin/all-items.ts'
-import type { Io } from '../../support/io.ts'
+import { CliError, Exit, type Io } from '../../support/io.ts'
 import { withProgress } from '../../support/progress.ts'
+import { escapeControls } from '../../support/terminal.ts'
 import { countText } from '../../support/text.ts'
 import type { DefinitionChange, DefinitionsFile } from './definitions.ts'
 import { namedExchanges, readExchanges } from './exchanges.ts'
@@ -82,6 +84,12 @@ export function storedIn(file: DefinitionsFile, takesAll: boolean): DefinitionsF
   const rules = [...((permissions ?? []) as unknown[]), ...Object.values<unknown>({ ...storedRules })].map(
     (rule) => permissionsSchema.element.parse(rule) as Rule,
   )
+  const narrowed = rules.find(({ who }) => hasConditions(who))
+  if (narrowed)
+    throw new CliError(
+      Exit.config,
+      `${escapeControls(ruleText(narrowed))}: a stored rule cannot have an address or a pattern; put it under permissions, and import it with --config`,
+    )
   const isCurrent = ({ expiresAt }: ExportedBan): boolean =>
     expiresAt === undefined || Date.parse(expiresAt) > Date.now()
   const asListed = (ban: ExportedBan): ExportedBan =>
