@@ -100,6 +100,12 @@ test.for<[string, object, object, string[]]>([
   ['their authority', mutual('/ca.pem'), mutual('/other.pem'), ['node-open log-in']],
   ['a revocation list', mutual('/ca.pem'), mutual('/ca.pem', { crl: ['/ca.crl'] }), ['node-open log-in']],
   ['a rule', { permissions: [rule('a')] }, { permissions: [rule('#')] }, ['node-open permissions']],
+  [
+    'the address of a rule',
+    { permissions: [{ ...rule('a'), who: { address: '10.0.0.0/8' } }] },
+    { permissions: [{ ...rule('a'), who: { address: '0.0.0.0/0' } }] },
+    ['node-open permissions'],
+  ],
   ['the acl_file', logIn(), logIn('/passwd', '/wider'), ['node-open permissions']],
   ['the acl_file of a listener', listener(logIn()), listener(logIn('/passwd', '/wider')), ['node-open permissions']],
   ['a copy of the hooks', { hooks: '/hooks.mjs' }, { hooks: '/other/hooks.mjs' }, []],
