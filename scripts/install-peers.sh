@@ -1,16 +1,16 @@
 #!/usr/bin/env bash
 # Installs the Debian packages that test/system/interop, test/system/faults, test/system/net and the benchmarks use, and stops their services.
-# Installs Node-RED and @platformatic/kafka into .peers, and with micromamba also Helm, Docker Compose, oauth2-proxy, librdkafka and RabbitMQ.
+# Installs Node-RED, @platformatic/kafka and aedes-persistence-redis into .peers, and with micromamba also Helm, Docker Compose, oauth2-proxy, librdkafka and RabbitMQ.
 # Does nothing when all of them are installed.
 # With the argument `replica`: those of test/system/postgres; with `ui`: those of test/system/ui; with `platforms`: those of test/system/platforms.
 # With `replica` and micromamba, it also installs MySQL, unless TEST_SIZE is smaller than `full`.
 # With `platforms` and micromamba, it also installs the control plane of Kubernetes.
 set -euo pipefail
 
-packages=(gcc haproxy influxdb iproute2 kcat libbearssl-dev libc6-dev libmbedtls-dev libpaho-mqtt-dev librabbitmq-client-java libwolfssl-dev mosquitto mosquitto-clients nats-server postgresql prometheus python3-celery python3-confluent-kafka python3-kafka python3-paho-mqtt python3-pika python3-stomp strace systemd)
+packages=(gcc haproxy influxdb iproute2 kcat libbearssl-dev libc6-dev libmbedtls-dev libpaho-mqtt-dev librabbitmq-client-java libwolfssl-dev mosquitto mosquitto-clients nats-server postgresql prometheus python3-celery python3-confluent-kafka python3-kafka python3-paho-mqtt python3-pika python3-stomp redis-server strace systemd)
 command -v javac >/dev/null || packages+=(default-jdk-headless)
-services=(haproxy influxdb mosquitto nats-server postgresql prometheus)
-programs=(gcc haproxy influxd ip tc javac kcat mosquitto mosquitto_passwd mosquitto_pub mosquitto_sub mosquitto_rr nats-server prometheus promtool strace)
+services=(haproxy influxdb mosquitto nats-server postgresql prometheus redis-server)
+programs=(gcc haproxy influxd ip tc javac kcat mosquitto mosquitto_passwd mosquitto_pub mosquitto_sub mosquitto_rr nats-server prometheus promtool redis-server strace)
 module=paho.mqtt.client,confluent_kafka,kafka,pika,celery,stomp
 if [ "${1:-}" = replica ]; then
   packages=(etcd-server haproxy mariadb-server patroni pgbouncer postgresql python3-confluent-kafka python3-etcd python3-paho-mqtt)
@@ -47,6 +47,14 @@ if [ "${1:-peers}" = peers ] && [ ! -e "$peers/platformatic/$platformatic" ]; th
   mkdir -p "$peers/platformatic"
   npm install --prefix "$peers/platformatic" --ignore-scripts --no-audit --no-fund --loglevel=error "@platformatic/kafka@$platformatic"
   touch "$peers/platformatic/$platformatic"
+fi
+
+aedes_redis=12.0.0
+if [ "${1:-peers}" = peers ] && [ ! -e "$peers/aedes-redis/$aedes_redis" ]; then
+  echo "peers: installing aedes-persistence-redis $aedes_redis"
+  mkdir -p "$peers/aedes-redis"
+  npm install --prefix "$peers/aedes-redis" --ignore-scripts --no-audit --no-fund --loglevel=error "aedes-persistence-redis@$aedes_redis"
+  touch "$peers/aedes-redis/$aedes_redis"
 fi
 
 # Debian 12 has neither Helm nor oauth2-proxy, and only an old Docker Compose.

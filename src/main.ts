@@ -47,6 +47,6 @@ process.exitCode = await run(process.argv.slice(2), processIo())
 // An interrupted command may have requests in progress, which would keep the process running. The empty write flushes stdout.
 if (process.exitCode === Exit.interrupted) process.stdout.write('', () => process.exit())
 if (process.exitCode === Exit.failure) await systemCalls?.skipNativeDestructors()
-// Neither a blocked stderr nor a connection of the module in `hooks` may keep the process running.
-if (process.argv[2] === 'start' || process.argv.slice(2, 4).join(' ') === 'config check')
+// Neither a blocked stderr nor a connection of the module in `hooks` or `--aedes` may keep the process running.
+if (process.argv[2] === 'start' || ['config check', 'store import'].includes(process.argv.slice(2, 4).join(' ')))
   setTimeout(() => process.exit(), 3000).unref()

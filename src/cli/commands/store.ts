@@ -1,14 +1,15 @@
 import { Command } from 'commander'
-import { anyOf, locatingOption } from '../support/config-option.ts'
+import { anyOf, ConfigOption, locatingOption } from '../support/config-option.ts'
 import { integer, commandGroup, type CommonFlags } from '../support/flags.ts'
 import { usageError, type Io } from '../support/io.ts'
 import { csvOption } from '../support/output.ts'
 
-/** `godwit store`: inspects a data directory that no broker is using. */
+/** `godwit store`: inspects or fills a data directory that no broker is using. */
 export function storeCommand(io: Io): Command {
-  return commandGroup('store', 'inspect a data directory that no broker is using')
+  return commandGroup('store', 'inspect an offline data directory, or import into one')
     .addCommand(verifyCommand(io))
     .addCommand(listCommand(io))
+    .addCommand(importCommand(io))
 }
 
 const help = `
@@ -55,6 +56,31 @@ function listCommand(io: Io): Command {
     .action(async (directory: string | undefined, flags: StoreListFlags) => {
       const { list } = await import('./store/list.ts')
       await list(directoryOf(directory ?? flags.data), flags, io)
+    })
+}
+
+export interface StoreImportFlags {
+  readonly aedes: string
+  readonly config?: string
+  readonly data?: string
+  readonly json?: true
+}
+
+const importHelp = `
+Stop Aedes first. The data directory must be new. The command imports everything or nothing, and does not change the
+source. The module runs as code. It may also export clientIds, a list of further sessions to import.`
+
+function importCommand(io: Io): Command {
+  return new Command('import')
+    .description('import the sessions and messages of an Aedes broker')
+    .requiredOption('--aedes <module>', 'JavaScript file whose default export is the persistence of Aedes')
+    .addOption(new ConfigOption('configuration file of the node'))
+    .option('--data <directory>', 'data directory (default: the one that godwit start uses)')
+    .option('--json', 'print JSON')
+    .addHelpText('after', importHelp)
+    .action(async (flags: StoreImportFlags) => {
+      const { importStore } = await import('./store/import.ts')
+      await importStore(flags, io)
     })
 }
 

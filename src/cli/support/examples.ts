@@ -204,6 +204,7 @@ godwit status --json
 godwit store verify ./godwit-data
 godwit store ls ./godwit-data
 godwit store ls ./godwit-data --retained --limit 20 --json
+godwit store import --aedes ./persistence.mjs --data ./godwit-data
 godwit sub -t 'lamp/#' -v --watch
 godwit sub -t 'lamp/#' -F %J --pretty
 godwit sub --unix /run/mosquitto.sock -t 'lamp/#' --message-rate

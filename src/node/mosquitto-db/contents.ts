@@ -38,7 +38,7 @@ class Rows<Column extends string> {
 export const Copy = { qos2: 1, retain: 2, sent: 4, released: 8, idShift: 4 } as const
 
 /** Unused numbers between in-flight messages take memory in a queue. This limits them for the whole file. */
-const maxUnusedNumbers = 4_000_000
+export const maxUnusedNumbers = 4_000_000
 
 export class MosquittoSession implements Subscriber {
   readonly online = false

@@ -18,7 +18,7 @@ export interface ImportOptions {
   readonly importsDamaged: boolean
 }
 
-class ImportRefusal extends Error {}
+export class ImportRefusal extends Error {}
 
 /**
  * Imports a mosquitto.db if the data directory, which the caller has locked, has no store yet.
@@ -84,15 +84,20 @@ async function transfer(file: string, bytes: FileBytes, folder: ImportFolder, op
 }
 
 /** Runs the steps as fast as the disk takes their records, and closes the store. */
-async function writeAll(store: DiskStore, steps: Generator<void, void>): Promise<void> {
+export async function writeAll(
+  store: DiskStore,
+  steps: Generator<void, void> | AsyncGenerator<void, void>,
+): Promise<void> {
   const failed = new Promise<never>((_, reject) => {
     store.onFailure((error) => reject(new ImportRefusal(`the disk has failed (${error.message})`)))
     store.onProgress(() => store.stalled && reject(new ImportRefusal('the disk of the data directory is full')))
   })
+  // The disk may fail while a step waits for its source. The next sync reports it.
+  failed.catch(() => {})
   const synced = (): Promise<void> =>
     Promise.race([failed, new Promise<void>((resolve) => store.whenDurable(store.sync(), resolve))])
   try {
-    while (!steps.next().done) await synced()
+    while (!(await steps.next()).done) await synced()
     await synced()
   } catch (error) {
     await store.close().catch(() => {})

@@ -39,10 +39,10 @@ export const remarks = {
   noBridge: 'queues of bridges are imported as ordinary sessions, because no bridge has their name or their topics',
 } as const
 
-const neverSeconds = 0xffff_ffff
+export const neverSeconds = 0xffff_ffff
 /** No listener has this name, so the session queues all its messages, and the rules apply when its client connects. */
 const unknownOwner = { username: undefined, authName: '(mosquitto.db)' } as const
-const offline = { will: undefined, willDueMs: Infinity, online: false } as const
+export const offline = { will: undefined, willDueMs: Infinity, online: false } as const
 
 /** Writes the content of a mosquitto.db to an empty store. Each message is one record, however many queues have it. */
 export class MosquittoTransfer {

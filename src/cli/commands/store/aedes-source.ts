@@ -1,0 +1,170 @@
+import { existsSync } from 'node:fs'
+import { createRequire } from 'node:module'
+import { pathToFileURL } from 'node:url'
+import type { AedesSource, SourcePacket, SourceSubscription } from '../../../node/aedes-import/transfer.ts'
+import { ImportRefusal } from '../../../node/mosquitto-db/import.ts'
+import { plural } from '../../support/text.ts'
+
+/** The part of aedes-persistence 10 and 11 that an import calls. */
+interface Persistence {
+  setup(broker: object): Promise<void>
+  countOffline(): Promise<{ clientsCount: number }>
+  subscriptionsByClient(client: { id: string }): Promise<SourceSubscription[] | null>
+  outgoingStream(client: { id: string }): AsyncIterable<SourcePacket>
+  createRetainedStream(filter: string): AsyncIterable<SourcePacket>
+  streamWill(brokers: object): AsyncIterable<unknown>
+  destroy(): Promise<void>
+}
+
+interface SourceModule {
+  readonly default?: Partial<Persistence> | Promise<Partial<Persistence>>
+  readonly clientIds?: Iterable<unknown> | AsyncIterable<unknown>
+}
+
+const completes = (_topic: string, _listener: unknown, done?: () => void): void => done?.()
+/** What `setup` uses of a broker. It emits no events, so the persistence has nothing to store. */
+const idleBroker = { id: 'godwit-import', subscribe: completes, unsubscribe: completes, on(): void {} }
+
+/** Reads the persistence that a module exports, without changing its data. Its methods throw ImportRefusal. */
+export class AedesModule implements AedesSource {
+  /** The sessions with subscriptions that the source counts, but that were not found. */
+  unlisted = 0
+  readonly #persistence: Persistence
+  readonly #namedIds: SourceModule['clientIds']
+  readonly #clientIds = new Set<string>()
+  #counted = 0
+
+  private constructor(persistence: Persistence, namedIds: SourceModule['clientIds']) {
+    this.#persistence = persistence
+    this.#namedIds = namedIds
+  }
+
+  static async load(file: string): Promise<AedesModule> {
+    if (!existsSync(file)) throw new ImportRefusal('the file does not exist')
+    const module = await reading(() => import(pathToFileURL(file).href) as Promise<SourceModule>)
+    const persistence = await reading(async () => module.default)
+    if (typeof persistence?.setup !== 'function' || typeof persistence.outgoingStream !== 'function')
+      throw new ImportRefusal('its default export must be a persistence for Aedes 1, as given to Aedes.createBroker')
+    if (typeof module.clientIds === 'string') throw new ImportRefusal('its export clientIds must be a list')
+    return new AedesModule(persistence as Persistence, module.clientIds)
+  }
+
+  /** The number of client IDs that are known so far. */
+  get size(): number {
+    return this.#clientIds.size
+  }
+
+  async open(): Promise<void> {
+    adaptDrivers((clientId) => this.#clientIds.add(clientId))
+    await reading(async () => {
+      await this.#persistence.setup(idleBroker)
+      for await (const clientId of this.#namedIds ?? []) {
+        if (typeof clientId !== 'string') throw new ImportRefusal('its export clientIds must contain only strings')
+        this.#clientIds.add(clientId)
+      }
+    })
+    this.#counted = await this.#count()
+  }
+
+  async *sessions(): AsyncGenerator<{ clientId: string; subscriptions: SourceSubscription[] }> {
+    let found = 0
+    for (const id of this.#clientIds) {
+      const subscriptions = (await reading(() => this.#persistence.subscriptionsByClient({ id }))) ?? []
+      if (subscriptions.length > 0) found++
+      if (subscriptions.length > 0 || (await this.#hasQueue(id))) yield { clientId: id, subscriptions }
+    }
+    if ((await this.#count()) !== this.#counted)
+      throw new ImportRefusal('the source changed during the import. Stop all Aedes processes first')
+    this.unlisted = Math.max(0, this.#counted - found)
+    if (this.unlisted > 0 && this.#namedIds === undefined)
+      throw new ImportRefusal(
+        `the source counts ${plural(this.#counted, 'session')}, but lists only ${found}. ` +
+          'Export the client IDs from the module as clientIds',
+      )
+  }
+
+  queue(id: string): AsyncIterable<SourcePacket> {
+    return streaming(() => this.#persistence.outgoingStream({ id }))
+  }
+
+  /** In Aedes, `#` also matches topics that begin with `$`. */
+  retained(): AsyncIterable<SourcePacket> {
+    return streaming(() => this.#persistence.createRetainedStream('#'))
+  }
+
+  wills(): AsyncIterable<unknown> {
+    return streaming(() => this.#persistence.streamWill({}))
+  }
+
+  async close(): Promise<void> {
+    // Nothing was written, so an error has no consequences.
+    await reading(() => this.#persistence.destroy()).catch(() => {})
+  }
+
+  async #count(): Promise<number> {
+    return (await reading(() => this.#persistence.countOffline())).clientsCount
+  }
+
+  async #hasQueue(id: string): Promise<boolean> {
+    for await (const _ of this.queue(id)) return true
+    return false
+  }
+}
+
+type Class = { readonly prototype: Record<string, (...values: unknown[]) => unknown> }
+
+/**
+ * Replaces methods of the packages that the module has loaded, for the rest of this process. The persistences keep their
+ * connections in private fields, so there is no instance to wrap.
+ */
+function adaptDrivers(found: (clientId: string) => void): void {
+  const skip = (): Promise<number> => Promise.resolve(0)
+  for (const [file, loaded] of Object.entries(createRequire(import.meta.url).cache)) {
+    const is = (name: string): boolean => file.replaceAll('\\', '/').endsWith(name)
+    const exported = loaded?.exports as Class & Record<'Cluster' | 'Collection', Class>
+    // The interface cannot list sessions, but `setup` adds each subscription to this tree. The import needs no tree, so it stays empty.
+    if (is('/qlobber/aedes/qlobber-sub.js'))
+      exported.prototype['add'] = function (this: unknown, _filter, subscription) {
+        found((subscription as { clientId: string }).clientId)
+        return this
+      }
+    if (is('/ioredis/built/index.js'))
+      for (const { prototype } of [exported, exported.Cluster]) {
+        // Reading a queue or the wills removes the entries whose packets are gone.
+        prototype['lrem'] = skip
+        // `outgoingStream` ends silently after `maxSessionDelivery` messages.
+        const range = prototype['lrange']!
+        prototype['lrange'] = function (this: unknown, key, start) {
+          return range.call(this, key, start, -1)
+        }
+      }
+    // `setup` creates and drops indexes, and marks subscriptions for expiry.
+    if (is('/mongodb/lib/index.js'))
+      for (const name of ['createIndex', 'dropIndex', 'updateMany']) exported.Collection.prototype[name] = skip
+  }
+}
+
+async function reading<T>(read: () => Promise<T>): Promise<T> {
+  try {
+    return await read()
+  } catch (error) {
+    throw refusalOf(error)
+  }
+}
+
+async function* streaming<T>(open: () => AsyncIterable<T>): AsyncGenerator<T> {
+  try {
+    yield* open()
+  } catch (error) {
+    throw refusalOf(error)
+  }
+}
+
+function refusalOf(error: unknown): ImportRefusal {
+  if (error instanceof ImportRefusal) return error
+  const { message = String(error), cause, code } = Object(error) as Partial<NodeJS.ErrnoException>
+  // Level opens its database in the background, and does not pass on why that has failed.
+  if (code === 'LEVEL_ITERATOR_NOT_OPEN')
+    return new ImportRefusal('LevelDB cannot be opened. Stop Aedes, which locks it, and check the file permissions')
+  return new ImportRefusal(`the source failed: ${message}${cause instanceof Error ? ` (${cause.message})` : ''}`)
+}

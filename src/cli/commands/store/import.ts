@@ -1,0 +1,119 @@
+import { resolve } from 'node:path'
+import { TopicTable } from '../../../base/message/topic.ts'
+import { openDataFolder } from '../../../base/platform/files/data-folder.ts'
+import { ImportFolder } from '../../../base/platform/files/import-files.ts'
+import { clock } from '../../../base/platform/host.ts'
+import { definedOnly } from '../../../base/util/defined-only.ts'
+import { AedesTransfer, remarks } from '../../../node/aedes-import/transfer.ts'
+import type { Config } from '../../../node/config/config.ts'
+import { ImportRefusal, writeAll } from '../../../node/mosquitto-db/import.ts'
+import { openDiskStore } from '../../../store/disk-store.ts'
+import { dataFault } from '../../support/errors.ts'
+import { CliError, Exit, type Io, note } from '../../support/io.ts'
+import { printRecord } from '../../support/output.ts'
+import { type Progress, withProgress } from '../../support/progress.ts'
+import { escapeControls } from '../../support/terminal.ts'
+import { countText, plural } from '../../support/text.ts'
+import { loadAsStart } from '../config/load.ts'
+import type { StoreImportFlags } from '../store.ts'
+import { AedesModule } from './aedes-source.ts'
+
+const notListed = [
+  'sessions without subscriptions, unless the module exports them in clientIds',
+  'QoS 2 messages from clients that wait for PUBREL; one that its client sends again is delivered twice',
+]
+const claimNote =
+  'Aedes stores no user with a session, so each belongs to the first client that connects with its client ID.'
+/** The store logs only failures, which end the import with an error. */
+const log = { debug(): void {}, info(): void {}, warn(): void {}, error(): void {} }
+
+/** Gives a new data directory the content of an Aedes persistence. @throws CliError; nothing is imported then */
+export async function importStore({ aedes, config: file, data, json }: StoreImportFlags, io: Io): Promise<void> {
+  const config = loadAsStart(definedOnly({ config: file, data }), io.env)
+  const obstacle = obstacleIn(config)
+  if (obstacle !== undefined) throw new CliError(Exit.config, `nothing was imported: ${obstacle}`)
+  const report = await withProgress(io, (progress) => importInto(config, aedes, progress)).catch((error: unknown) => {
+    if (error instanceof ImportRefusal)
+      throw new CliError(Exit.failure, `nothing was imported from ${aedes}: ${error.message}`)
+    throw dataFault(config.data, error) ?? error
+  })
+  const { counts, warnings } = report
+  const directory = resolve(config.data)
+  if (json) return printRecord(io, { directory, ...counts, warnings, notListed })
+  io.stdout.write(`Imported ${countsText(counts)} into ${escapeControls(directory)}.\n`)
+  for (const warning of warnings) note(io, `warning: ${warning}`)
+  note(io, `${claimNote}\nAedes cannot list these, so they are not imported:\n- ${notListed.join('\n- ')}`)
+}
+
+function obstacleIn({ store, replica, cluster, auth }: Config): string | undefined {
+  if (store === undefined) return 'the durability is memory, so this node has no data directory'
+  // An empty data directory means that the node is to be restored from its replica.
+  if (replica) return 'import and start once without replica, and add it afterwards'
+  if (cluster?.join.length) return 'this node joins a cluster. Import on one node, before it joins'
+  if (auth?.sameClientId === 'separate')
+    return 'Aedes stores no user with a session, so no user could resume one while auth.sameClientId is separate'
+  return undefined
+}
+
+interface ImportReport {
+  readonly counts: AedesTransfer['counts']
+  readonly warnings: readonly string[]
+}
+
+async function importInto(config: Config, file: string, progress: Progress): Promise<ImportReport> {
+  const draft = new ImportFolder(config.data)
+  const requireNoStore = (): void => {
+    if (!draft.hasStore) return
+    const advice = 'Name a new directory with --data, or remove this one, which deletes all data of godwit'
+    throw new CliError(Exit.data, `nothing was imported: ${config.data} already has data. ${advice}`)
+  }
+  // Before it is opened, which would convert an older format, and again with the lock.
+  requireNoStore()
+  const folder = await openDataFolder(config.data, true)
+  let source: AedesModule | undefined
+  try {
+    requireNoStore()
+    draft.clear()
+    source = await AedesModule.load(file)
+    return await transferAll(source, draft, folder.storeId, config, progress)
+  } finally {
+    if (!draft.hasStore) draft.clear()
+    await folder.close()
+    await source?.close()
+  }
+}
+
+async function transferAll(
+  source: AedesModule,
+  draft: ImportFolder,
+  storeId: number,
+  config: Config,
+  progress: Progress,
+): Promise<ImportReport> {
+  let status = (): string => `listing sessions: ${countText(source.size)} found`
+  progress.poll(() => status())
+  await source.open()
+  const disk = draft.begin()
+  const { store } = openDiskStore({ ...config.store, disk, clock, log, storeId, topics: new TopicTable() })
+  const transfer = new AedesTransfer(source, store, config.limits, clock.now())
+  const { counts } = transfer
+  status = () => `importing: ${countText(counts.sessions)} of ${countsText({ ...counts, sessions: source.size })}`
+  await writeAll(store, transfer.run())
+  // LevelDB creates a database at a mistyped path, and the directory would not take a second import.
+  if (counts.sessions + counts.retained === 0)
+    throw new ImportRefusal('the source has no sessions and no retained messages. Check its path or address')
+  draft.commit('from Aedes')
+  const warnings = Object.entries(transfer.remarks).flatMap(([kind, count]) =>
+    count > 0 ? `${remarks[kind as keyof typeof remarks]} (${countText(count)})` : [],
+  )
+  if (source.unlisted > 0)
+    warnings.push(`sessions that are missing from clientIds are not imported (${countText(source.unlisted)})`)
+  return { counts, warnings }
+}
+
+function countsText({ sessions, subscriptions, queued, retained }: AedesTransfer['counts']): string {
+  return (
+    `${plural(sessions, 'session')}, ${plural(subscriptions, 'subscription')}, ` +
+    `${plural(queued, 'queued message')} and ${plural(retained, 'retained message')}`
+  )
+}

@@ -1,0 +1,136 @@
+import { existsSync, writeFileSync } from 'node:fs'
+import { createRequire } from 'node:module'
+import { join } from 'node:path'
+import { Level } from 'level'
+import { expect, test } from 'vitest'
+import { AuthFiles } from '../../support/auth.ts'
+import { startBroker } from '../../support/broker.ts'
+import { root } from '../../support/program.ts'
+import { as, logInAt, nodeOf, passwordLine } from '../kit.ts'
+import {
+  type Backend,
+  connect,
+  guideModule,
+  type Persistence,
+  Project,
+  sleeper,
+  take,
+  testBackend,
+  withAedes,
+} from './kit.ts'
+
+const level = createRequire(import.meta.url)('aedes-persistence-level') as (db: Level) => Persistence
+
+function levelBackend(): Backend {
+  const project = new Project(join(root, 'node_modules'))
+  const path = join(project.folder, 'aedes-db')
+  const dump = async (): Promise<unknown> => {
+    const db = new Level(path, { valueEncoding: 'hex' })
+    return db
+      .iterator()
+      .all()
+      .finally(() => db.close())
+  }
+  return { project, module: guideModule('aedes-persistence-level'), open: () => level(new Level(path)), dump }
+}
+
+testBackend(levelBackend)
+
+/** Two sessions, each with two messages. `patched` adds code that changes the persistence `p`. */
+async function twoSessions() {
+  const backend = levelBackend()
+  await withAedes(backend, async (port, publish) => {
+    for (const id of ['a', 'b']) await sleeper(port, id, ['set/#', 1])
+    for (const topic of ['set/secret', 'set/open']) await publish(topic, 'x')
+  })
+  const patched = (code: string): string =>
+    `${backend.module.replace('export default', 'const p =')}\nconst queue = p.outgoingStream.bind(p)\n${code}\nexport default p`
+  return { ...backend, patched }
+}
+
+const queueOfB = (body: string): string =>
+  `p.outgoingStream = async function* (client) { yield* queue(client); if (client.id === 'b') { ${body} } }`
+
+test.for([
+  ['the source fails midway', queueOfB("throw new Error('gone')"), 'the source failed: gone'],
+  ['a topic is invalid', queueOfB("yield { topic: 'a/#', payload: '' }"), 'the session "b" is invalid'],
+  ["a topic is a tenant's", queueOfB("yield { topic: '$tenant/n/a', payload: '' }"), 'reserved for tenants'],
+  ['a payload is an object', queueOfB("yield { topic: 'a', payload: {} }"), 'neither text nor bytes'],
+  ['sessions are not listed', 'p.setup = async () => {}', 'counts 2 sessions, but lists only 0'],
+  ['the source changes', queueOfB("await p.cleanSubscriptions({ id: 'a' })"), 'the source changed'],
+  ['the export is no persistence', 'p.setup = undefined', 'its default export must be a persistence'],
+  ['the module has a syntax error', '{', 'the source failed'],
+] as const)('nothing is imported if %s', async ([, code, message]) => {
+  const { project, patched } = await twoSessions()
+  expect(await project.import(patched(code)).ended()).toMatchObject({
+    code: 1,
+    out: '',
+    err: expect.stringContaining(message) as string,
+  })
+  expect([project.hasStore, existsSync(join(project.data, 'import.new'))]).toEqual([false, false])
+})
+
+test('an import shows progress, leaves nothing when it is killed, and succeeds only once', async () => {
+  const { project, patched, module } = await twoSessions()
+  const stuck = project.import(patched(queueOfB('await new Promise(() => {})')))
+  await stuck.err.until('importing: 1 of 2 sessions, 2 subscriptions, 4 queued messages')
+  await stuck.kill()
+  expect([project.hasStore, existsSync(join(project.data, 'import.new/log'))]).toEqual([false, true])
+  const { out } = await project.import(module, '--json').ended()
+  expect(JSON.parse(out)).toMatchObject({ sessions: 2, queued: 4, warnings: [] })
+  expect(await project.import(module).ended()).toMatchObject({
+    code: 3,
+    err: expect.stringContaining('already has data') as string,
+  })
+  const [client] = await connect((await startBroker({ data: project.data })).port, 'a')
+  expect(await take(client, 2)).toEqual(['set/secret x', 'set/open x'])
+}, 30_000)
+
+test('an empty or locked source is an error', async () => {
+  const backend = levelBackend()
+  const errorOf = async (): Promise<string> => (await backend.project.import(backend.module).ended()).err
+  expect(await errorOf()).toContain('has no sessions and no retained messages')
+  expect(await withAedes(backend, errorOf)).toContain('LevelDB cannot be opened. Stop Aedes')
+  expect(backend.project.hasStore).toBe(false)
+})
+
+test('clientIds names the sessions that are not listed', async () => {
+  const { project, patched } = await twoSessions()
+  const code = `p.setup = async () => {}
+    await p.outgoingEnqueue({ clientId: 'c' }, { topic: 't', payload: 'x', qos: 1, brokerId: 'b', brokerCounter: 1 })
+    export const clientIds = ['a', 'c', 'unknown']`
+  const { out, err } = await project.import(patched(code)).ended()
+  expect(out).toContain('2 sessions, 1 subscription, 3 queued messages')
+  expect(err).toContain('missing from clientIds are not imported (1)')
+})
+
+test.for([
+  ['durability: memory', 'has no data directory'],
+  ['auth: { stored: true, sameClientId: separate }', 'auth.sameClientId is separate'],
+] as const)('the import rejects the configuration %s', async ([yaml, message]) => {
+  const { project, module } = levelBackend()
+  writeFileSync(join(project.folder, 'godwit.yaml'), yaml)
+  expect(await project.import(module).ended()).toMatchObject({
+    code: 3,
+    err: expect.stringContaining(message) as string,
+  })
+})
+
+test('the first authenticated client claims a session, and its rules apply', async () => {
+  const { project, module } = await twoSessions()
+  await project.import(module).ended()
+  const files = new AuthFiles()
+  const passwords = files.write('passwd', passwordLine('ann', 'secret') + passwordLine('bob', 'secret', 2))
+  const acl = files.write(
+    'acl',
+    'user ann\ntopic readwrite set/#\ntopic deny set/secret\nuser bob\ntopic write set/#\n',
+  )
+  const yaml = `listeners: [{ url: 'tcp://127.0.0.1:0' }]\nauth: { mosquitto: { password_file: ${passwords}, acl_file: ${acl} } }`
+  const port = (await nodeOf(files, yaml, project.data)).ports[0]!
+  expect((await logInAt(port, { clientId: 'a', ...as('ann', 'wrong') }))[1]).toBe(0x86)
+  const [bob] = await logInAt(port, as('bob', 'secret'))
+  await bob.publish('set/new', 'y', { qos: 1, messageId: 1 }).expect('puback')
+  const [ann, isPresent] = await connect(port, 'a', as('ann', 'secret'))
+  expect([isPresent, await take(ann, 2)]).toEqual([true, ['set/open x', 'set/new y']])
+  expect((await logInAt(port, { clientId: 'a', ...as('bob', 'secret') }))[1]).toBe(0x85)
+})
