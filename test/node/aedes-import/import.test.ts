@@ -94,6 +94,15 @@ test('an empty or locked source is an error', async () => {
   expect(backend.project.hasStore).toBe(false)
 })
 
+test('what differs after the import is reported', async () => {
+  const { project, patched } = await twoSessions()
+  const code = `await p.putWill({ id: 'a' }, { topic: 'gone', payload: 'x' })
+    await p.storeRetained({ topic: 'r', payload: 'x', properties: { contentType: 'text/plain' } })`
+  writeFileSync(join(project.folder, 'godwit.yaml'), 'limits: { queueMessages: 1 }')
+  const { err } = await project.import(patched(code)).ended()
+  expect(err).toMatch(/last wills .*\(1\)\n.*MQTT 5 properties \(1\)\n.*limits.queueMessages.*\(2\)/)
+})
+
 test('clientIds names the sessions that are not listed', async () => {
   const { project, patched } = await twoSessions()
   const code = `p.setup = async () => {}
