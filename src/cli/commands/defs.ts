@@ -48,14 +48,15 @@ Named entries, such as users, are added or replaced one by one; the list of perm
 is changed if a definition is invalid. A running broker gets the changes at once.
 
 The definitions.json of RabbitMQ adds tenants, users, permissions, exchanges, queues and bindings to a running broker,
-and changes no existing user. The dynamic-security.json of Mosquitto becomes users and permissions. Warnings name what
-cannot be carried over.`
+and changes no existing user. The dynamic-security.json of Mosquitto becomes users and permissions. The acl.conf of
+EMQX replaces the permissions of the configuration file; whatever none of its rules matches is denied. Warnings name
+what cannot be carried over.`
 
 const virtualHostHelp = "for RabbitMQ's export of one virtual host: its name"
 
 function importCommand(io: Io): Command {
   return showFlags(command('import', 'write definitions to the configuration file, the users file and the store'))
-    .argument('<file>', 'file of godwit defs export, of RabbitMQ, dynamic-security.json of Mosquitto, or - for stdin')
+    .argument('<file>', 'file of godwit defs export, RabbitMQ, Mosquitto or EMQX (see below), or - for stdin')
     .option('--data <directory>', applyHelp)
     .option('--virtual-host <name>', virtualHostHelp)
     .option('--prune', 'also remove definitions that are not in the file')

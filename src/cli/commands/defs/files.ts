@@ -54,9 +54,7 @@ export interface JsonFile {
 }
 
 /** @throws CliError */
-export async function readJson(file: string, io: Io): Promise<JsonFile> {
-  const source = file === '-' ? 'stdin' : file
-  const text = await textOf(file, io)
+export function jsonFileOf(source: string, text: string): JsonFile {
   return { source, text, json: jsonOf(source, text) }
 }
 

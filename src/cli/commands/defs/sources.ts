@@ -6,8 +6,9 @@ import type { DefsFlags } from '../defs.ts'
 import { CliError, Exit, type Io, note, usageError } from '../../support/io.ts'
 import { escapeControls } from '../../support/terminal.ts'
 import { changesBetween, type DefinitionChange, type DefinitionsFile, storedSections } from './definitions.ts'
+import { importAcl, isEmqxAcl } from './emqx/acl.ts'
 import { namedExchanges } from './exchanges.ts'
-import { definitionsIn, type Installation, type JsonFile, readInstallation, readJson } from './files.ts'
+import { definitionsIn, type Installation, type JsonFile, jsonFileOf, readInstallation, textOf } from './files.ts'
 import { isOfRabbitmq, parseRabbitmq } from './rabbitmq/file.ts'
 import { planImport } from './rabbitmq/plan.ts'
 import { readStored, storedIn } from './stored.ts'
@@ -52,9 +53,12 @@ interface Comparison {
 /** The changes from a broker to an exported file. An export of only files, or of only a store, leaves the other part alone. */
 export async function compare(file: string, flags: DefsFlags, io: Io): Promise<Comparison> {
   const files = await filesOf(flags, true, io)
-  const read = await readJson(file, io)
-  if (isOfRabbitmq(read.json)) return compareRabbitmq(read, files, flags, io)
+  const source = file === '-' ? 'stdin' : file
+  const text = await textOf(file, io)
+  const read = isEmqxAcl(source, text) ? undefined : jsonFileOf(source, text)
+  if (read && isOfRabbitmq(read.json)) return compareRabbitmq(read, files, flags, io)
   if (flags.virtualHost !== undefined) throw usageError('--virtual-host is only for the definitions of RabbitMQ')
+  if (!read) return compareEmqx(source, text, files)
   const given = definitionsIn(read, files, io)
   const forFiles = Object.fromEntries(
     Object.entries(given).filter(([key]) => !storedSections.some((one) => one === key)),
@@ -82,6 +86,20 @@ export async function compare(file: string, flags: DefsFlags, io: Io): Promise<C
     call,
     ofStore: changesBetween(current, { ...current, ...(isWhole && { storedOutputs: {} }), ...forStore }),
   }
+}
+
+/** Replaces only the `permissions` of the configuration. */
+function compareEmqx(source: string, text: string, files: Installation | undefined): Comparison {
+  if (!files)
+    throw usageError(`${source} needs a configuration file, because stored rules have no order: use --config FILE`)
+  const { permissions, warnings } = importAcl(source, text)
+  // Objects that rules share would be written as YAML anchors.
+  const written: unknown = JSON.parse(JSON.stringify(permissions))
+  const ofFiles = changesBetween(files.definitions, { ...files.definitions, permissions: written })
+  const replaced = ofFiles.some(({ action }) => action === 'change')
+    ? [`the rules of ${source} replace all permissions in ${files.config.source}`]
+    : []
+  return { files, ofFiles, call: undefined, ofStore: [], warnings: [...warnings, ...replaced] }
 }
 
 async function compareRabbitmq(
