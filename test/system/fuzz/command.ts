@@ -5,6 +5,7 @@ import { parseArgs } from 'node:util'
 import { fuzzAmqp } from './amqp.ts'
 import { campaign, type Found } from './campaign.ts'
 import { CorpusCollector } from './corpus-collector.ts'
+import { fuzzEmqxAcl } from './emqx-acl.ts'
 import { fuzzKafka } from './kafka.ts'
 import { fuzzProxy } from './proxy.ts'
 import { corpusFolder, foundFolder } from './seed-scripts.ts'
@@ -24,8 +25,8 @@ Mutates real sequences of packets, of several clients, and runs them on brokers 
 leak or answer wrongly, and an honest pair of clients beside them must notice nothing. What breaks a broker is
 minimised and written to ${foundFolder}, where it is tested from then on.
 Then an AMQP, a STOMP and a Kafka listener each get a tenth as many odd and damaged frames, and the decoder of PROXY
-headers as many with certificates. The reader of WebSocket frames is compared with that of ws. The seed
-repeats what they break.
+headers as many with certificates. The reader of WebSocket frames is compared with that of ws, and the importer of
+EMQX's acl.conf gets damaged files. The seed repeats what they break.
 
   --frames N   packets that a broker reads (2000000)
   --seed N     for the same ones again (by the clock)
@@ -82,7 +83,14 @@ export async function command(args: readonly string[], screen: Screen): Promise<
   }
   if (grow) screen.result(`corpus    ${grown.length} scripts more\n`)
   let hasFault = false
-  const others = { amqp: fuzzAmqp, stomp: fuzzStomp, kafka: fuzzKafka, proxy: fuzzProxy, websocket: fuzzWebSocket }
+  const others = {
+    amqp: fuzzAmqp,
+    stomp: fuzzStomp,
+    kafka: fuzzKafka,
+    proxy: fuzzProxy,
+    websocket: fuzzWebSocket,
+    'acl.conf': fuzzEmqxAcl,
+  }
   for (const [name, fuzz] of Object.entries(others)) {
     const { frames: sent, outcomes, fault } = fuzz(Math.ceil(frames / 10), seed)
     screen.result(`${name.padEnd(10)}${sent} frames, ${outcomes.size} kinds of answers, ${fault ?? 'no fault'}\n`)

@@ -56,8 +56,11 @@ type Report = (at: Position, message: string) => void
 /** A final `{deny, all}` is the default here. As a rule, it would also override stored rules and those of a database. */
 function reachableOf(entries: readonly Entry[], warn: Report): readonly Entry[] {
   const last = entries.findIndex(
-    ({ clients, actions, topics, unsupported }) =>
-      clients[0]?.everybody && actions === everyAction && topics === 'all' && !unsupported,
+    ({ effect, clients, actions, topics, unsupported }) =>
+      clients[0]?.everybody &&
+      actions === everyAction &&
+      !unsupported &&
+      (topics === 'all' || (effect === 'deny' && topics.some(isEverything))),
   )
   if (last < 0) {
     warn(
@@ -70,6 +73,10 @@ function reachableOf(entries: readonly Entry[], warn: Report): readonly Entry[] 
   const next = entries[last + 1]
   if (next) warn(next.at, `left out with all later rules: line ${entries[last]!.at.line} matches everything first`)
   return entries.slice(0, entries[last]!.effect === 'deny' ? last : last + 1)
+}
+
+function isEverything({ filter, isExact, unsupported }: EntryTopic): boolean {
+  return filter === '#' && !isExact && !unsupported
 }
 
 /** An entry with only the topics that can be expressed. */
@@ -93,20 +100,30 @@ function expressible(entries: readonly Entry[], warn: Report, reject: Report): E
   }))
   let rejected = 0
   for (const [index, { at, effect, actions, topics, unsupported, favoursRetained }] of all.entries()) {
+    const laterAllowing = (bits: number, filters: readonly string[]): Expressed | undefined => {
+      if (effect === 'allow') return undefined
+      const overlaps = ({ filter }: EntryTopic): boolean => filters.some((other) => mayOverlap(filter, other))
+      return kept.find(
+        (one, place) => place > index && one.effect === 'allow' && one.actions & bits && one.topics.some(overlaps),
+      )
+    }
     const parts = unsupported
       ? [{ why: unsupported, what: 'rule', topics }]
-      : topics.flatMap((topic) => (topic.unsupported ? [{ why: topic.unsupported, what: 'topic', topics: [topic] }] : []))
+      : topics.flatMap((topic) =>
+          topic.unsupported ? [{ why: topic.unsupported, what: 'topic', topics: [topic] }] : [],
+        )
     for (const { why, what, topics: lost } of parts) {
-      const isOpenedBy = (later: Expressed, place: number): boolean =>
-        place > index &&
-        later.effect === 'allow' &&
-        (later.actions & actions) !== 0 &&
-        later.topics.some((one) => lost.some((other) => mayOverlap(one.filter, other.filter)))
-      const later = effect === 'deny' ? kept.find(isOpenedBy) : undefined
+      const later = laterAllowing(
+        actions,
+        lost.map(({ filter }) => filter),
+      )
       if (!later) warn(at, `this ${what} is left out, which grants no access: ${why}`)
       else reject(at, `cannot import this denial, and line ${later.at.line} could allow what it denies: ${why}`)
       if (later && ++rejected === 20) return []
     }
+    for (const opened of kept[index]!.topics.flatMap(({ filter, isExact }) => (isExact ? [] : openedFilter(filter))))
+      if (!isFixed(opened) && actions & Act.subscribe && laterAllowing(Act.subscribe, [opened]))
+        warn(at, `all wildcard subscriptions within ${opened} are denied; EMQX denies only some of them`)
     if (favoursRetained && !unsupported)
       warn(at, 'a client may publish a retained message only where it may also publish other messages')
   }
@@ -154,22 +171,31 @@ function rulesOf(entries: readonly Expressed[]): Rule[] {
 function partsOf(
   { effect, actions, topics }: Expressed,
   roots: readonly string[],
-): { actions: number; topics: string[]; filters?: 'exact' }[] {
+): { actions: number; topics: string[]; filters?: Rule['filters'] }[] {
   const exact = topics.filter(({ isExact }) => isExact).map(({ filter }) => filter)
   const written = topics.filter(({ isExact }) => !isExact).map(({ filter }) => filter)
   const reserved = written
     .filter((filter) => /^[+#]/.test(filter))
     .flatMap((filter) => roots.map((root) => (filter === '#' ? `${root}/#` : root + filter.slice(1))))
   const plain = [...written, ...reserved]
-  // In EMQX, "+" also matches the "#" of a subscription, so denying a/+ denies the filter a/#.
-  const wider = (effect === 'deny' ? plain : []).flatMap((filter) => {
-    const prefix = /^([^+]*)\+(\/#)?$/.exec(filter)?.[1]
-    return prefix === undefined || hasPlaceholder(prefix) ? [] : [`${prefix}#`]
-  })
+  const wider = effect === 'deny' ? plain.flatMap(openedFilter) : []
+  const filtering = actions & subscribing & ~Act.receive
   return [
     { actions, topics: plain },
-    { actions: actions & subscribing & ~Act.receive, topics: [...exact, ...wider], filters: 'exact' },
+    { actions: filtering, topics: [...exact, ...wider.filter(isFixed)], filters: 'exact' },
+    { actions: filtering, topics: wider.filter((filter) => !isFixed(filter)), filters: 'wildcard' },
     // If an exact filter is denied, other filters may still deliver its messages.
     { actions: effect === 'allow' ? actions & Act.receive : 0, topics: exact },
   ]
+}
+
+/** In EMQX, "+" also matches the "#" of a subscription, so a denial of a/+ or a/+/# denies the filter a/#. */
+function openedFilter(filter: string): string[] {
+  const opened = filter.replace(/\+(\/#)?$/, '#')
+  return opened === filter ? [] : [opened]
+}
+
+/** Whether `filters: exact` can name all subscriptions that this result of `openedFilter` stands for. */
+function isFixed(filter: string): boolean {
+  return !filter.includes('+') && !hasPlaceholder(filter)
 }

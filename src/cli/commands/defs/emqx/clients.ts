@@ -1,8 +1,8 @@
-import { RE2JS } from 're2js'
 import { attempt } from '../../../../base/util/attempt.ts'
 import { definedOnly } from '../../../../base/util/defined-only.ts'
-import { AddressRange } from '../../../../peers/access/address-range.ts'
+import { compileNamePattern } from '../../../../peers/access/rules/conditions.ts'
 import type { Who } from '../../../../peers/access/rules/rules.ts'
+import { parseNetwork } from '../../../../peers/connections/address.ts'
 import { type Term, TermError } from './terms.ts'
 
 // Converts the client condition of a rule. Nested `and` and `or` are multiplied out, and each alternative becomes one `who`.
@@ -40,8 +40,8 @@ function whoOf({ user, clientId, ...rest }: Conditions): Who[] {
   if (user === undefined) return [{ ...(clientId !== undefined && { clientIds: [clientId] }), ...rest }]
   if (clientId === undefined) return [{ users: [user], ...rest }]
   // A client matches `users` or `clientIds`, so requiring both needs a pattern.
-  if (rest.clientIdPattern !== undefined && !RE2JS.compile(rest.clientIdPattern).matcher(clientId).find()) return []
-  return [{ users: [user], ...rest, clientIdPattern: `^${RE2JS.quote(clientId)}$` }]
+  if (rest.clientIdPattern !== undefined && !compileNamePattern(rest.clientIdPattern)(clientId)) return []
+  return [{ users: [user], ...rest, clientIdPattern: `^${clientId.replace(/[\\.+*?()|[\]{}^$]/g, '\\$&')}$` }]
 }
 
 function alternativesOf(term: Term, isVersion5: boolean): Conditions[] {
@@ -105,17 +105,16 @@ function nameOf(key: 'user' | 'clientId', term: Term, isVersion5: boolean): Cond
   const isPattern = isAtom(head, 're') && pattern !== undefined && more.length === 0
   const text = textOf(isPattern ? pattern : term, 'a name in double quotes, or {re, "PATTERN"}')
   if (text === '') throw new Unsupported('a name or pattern is empty')
-  if (text.includes('${')) throw new Unsupported('a name or pattern cannot contain "${"')
   if (!isPattern) return { [key]: text }
   if (/\p{Cc}/u.test(text)) throw new Unsupported('the pattern has a control character; write \\\\d for \\d')
-  if (!attempt(() => RE2JS.compile(text)))
+  if (!attempt(() => compileNamePattern(text)))
     throw new Unsupported(`${quoted(text)} is not an RE2 pattern, which has no lookarounds or backreferences`)
   return { [`${key}Pattern`]: text }
 }
 
 function addressOf(term: Term): string {
   const text = textOf(term, 'an address in double quotes')
-  if (AddressRange.parse(text)) return text
+  if (parseNetwork(text) && !text.includes('%')) return text
   throw new TermError(term, `${quoted(text)} is not an IP address or a range such as 10.0.0.0/8`)
 }
 

@@ -89,7 +89,7 @@ class TermReader {
   #quoted(quote: string): string {
     const start = this.#position
     let value = ''
-    for (this.#at++; this.#text[this.#at] !== quote; ) {
+    for (this.#at++; this.#text[this.#at] !== quote;) {
       const character = this.#text[this.#at++]
       // Erlang allows a line break here, but no name or topic has one, and the error should name this line.
       if (character === undefined || character === '\n') throw new TermError(start, `the closing ${quote} is missing`)
@@ -125,7 +125,7 @@ class TermReader {
 
   /** Skips comments and white space, which in Erlang includes the no-break space. */
   #peek(): string | undefined {
-    for (let blank; (blank = this.#match(/[ \t\r\f\v\u00a0]+|%[^\n]*|\n/y)) !== undefined; )
+    for (let blank; (blank = this.#match(/[ \t\r\f\v\u00a0]+|%[^\n]*|\n/y)) !== undefined;)
       if (blank === '\n') [this.#line, this.#lineStart] = [this.#line + 1, this.#at]
     return this.#text[this.#at]
   }
