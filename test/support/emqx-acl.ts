@@ -19,12 +19,12 @@ type Part = readonly [text: string, matches: (request: AclRequest) => boolean]
 
 const users = ['ann', 'bob', 'a', 'a/b', 'dev-1']
 const clientIds = ['a', 'b', 'dev-1', 'a.b', 'axb', 'a/b']
-const addresses = ['10.0.0.1', '10.1.0.1', '192.0.2.7', '[2001:db8::1]']
+const addresses = ['10.0.0.1', '10.1.0.1', '192.0.2.7', '2001:db8::1']
 const ranges = [
   ['10.0.0.0/8', '10.'],
   ['10.1.0.0/16', '10.1.'],
   ['192.0.2.7', '192.0.2.7'],
-  ['2001:db8::/32', '[2001'],
+  ['2001:db8::/32', '2001'],
 ] as const
 
 export function randomClient(random: SeededRandom): AclClient {
