@@ -56,8 +56,8 @@ const devicesOf = (texts: readonly string[], turn: number): string[] =>
     .sort()
 
 /** Each device has one worker, which has received all its turns once and in order. */
-function expectSticky(received: readonly (readonly string[])[], turns: readonly number[]): void {
-  for (const device of devices) {
+function expectSticky(received: readonly (readonly string[])[], turns: readonly number[], of = devices): void {
+  for (const device of of) {
     const lists = received.map((texts) => texts.filter((text) => text.startsWith(`${device} `)))
     expect(lists.filter((list) => list.length > 0)).toEqual([turns.map((turn) => `${device} ${turn}`)])
   }
@@ -190,4 +190,63 @@ test('a node that announces no members counts as one, and a reload announces and
   workers[3]!.received.length = 0
   publish(cluster, 'b', 3)
   expect(workers[3]!.texts).toHaveLength(devices.length)
+})
+
+test('wills and delayed messages go to the worker of their client', () => {
+  const cluster = start()
+  const workers = startWorkers(cluster)
+  for (const device of devices) {
+    const client = cluster.client('c', device, { will: { topic: 'readings/gone', payload: `${device} 2` } })
+    cluster.publish(client, 'readings/now', [`${device} 0`])
+    cluster.publish(client, '$delayed/1/readings/later', [`${device} 1`])
+    cluster.run(2500)
+    client.drop()
+  }
+  cluster.run(1000)
+  expectSticky(textsOf(workers), [0, 1, 2])
+})
+
+test.each([1, 2, 3])(
+  'a worker that moves between nodes keeps its devices, and no message is lost (seed %i)',
+  (seed) => {
+    const networkConditions = { latencyMs: [1, 8], syncMs: [1, 5], spikeProbability: 0.01 } as const
+    const config = { ...configOf({}, 'fsync'), sharedSubscriptions: settingsOf('hash-client') }
+    const cluster = new TestCluster(nodes, { joinsAll: true, networkConditions, configOf: () => config }, seed)
+    const workers = startWorkers(cluster)
+    const publishers = devices.map((device, n) => cluster.client(nodes[n % 3]!, device))
+    const turns = Array.from({ length: 30 }, (_, turn) => turn)
+    const moved: TestClient[] = []
+    for (const turn of turns) {
+      if (turn === 5) moved.push(cluster.dial(nodes[1 + (seed % 2)]!, 'worker-0', persistent))
+      publishers.forEach((client, n) => client.publish('readings/x', `${devices[n]} ${turn}`, 1))
+      cluster.run(10)
+    }
+    cluster.audit()
+    const texts = textsOf([...workers, ...moved]).flat()
+    expectSticky(
+      textsOf(workers.slice(1)),
+      turns,
+      devices.filter((device) => !moved[0]!.texts.includes(`${device} 29`)),
+    )
+    expect(new Set(texts).size).toBe(devices.length * turns.length)
+  },
+)
+
+test('each tenant has its own members', () => {
+  const cluster = start(undefined, { logIns: true })
+  const tenants = ['north', 'south'].map((tenant) => {
+    const username = `ann@${tenant}`
+    const workers = ['a', 'a', 'b'].map((node, n) => cluster.client(node, `worker-${n}`, { username }))
+    for (const worker of workers) cluster.subscribe(worker, filter, 1)
+    return { username, workers }
+  })
+  for (const { username } of tenants)
+    for (const [turn, node] of nodes.entries())
+      for (const device of devices) {
+        const client = cluster.client(node, device, { username })
+        cluster.publish(client, `readings/${turn}`, [`${device} ${turn}`])
+        client.disconnect()
+      }
+  cluster.run(300)
+  for (const { workers } of tenants) expectSticky(textsOf(workers), [0, 1, 2])
 })
