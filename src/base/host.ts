@@ -250,6 +250,8 @@ export class DamagedIndexError extends Error {
   override readonly name = 'DamagedIndexError'
 }
 
+export type PasswordDigest = 'md5' | 'ripemd160' | 'sha1' | 'sha224' | 'sha256' | 'sha384' | 'sha512'
+
 /** Parameters of a password hash, which is slow by design. */
 export type PasswordWork =
   | {
@@ -263,7 +265,7 @@ export type PasswordWork =
     }
   | {
       readonly kind: 'pbkdf2'
-      readonly digest: 'sha256' | 'sha512'
+      readonly digest: PasswordDigest
       readonly password: Bytes
       readonly salt: Bytes
       readonly iterations: number
@@ -280,12 +282,11 @@ export type PasswordWork =
       /** This digest of the password, in hexadecimal, takes its place. */
       readonly prehash?: 'sha256'
     }
-  /** SHA-512 of the password followed by the salt. */
-  | { readonly kind: 'sha512'; readonly password: Bytes; readonly salt: Bytes }
-  /** The digest of the salt followed by the password. */
+  /** One digest of the password with the salt before or after it. */
   | {
-      readonly kind: 'rabbitmq'
-      readonly digest: 'sha256' | 'sha512' | 'md5'
+      readonly kind: 'digest'
+      readonly digest: PasswordDigest
+      readonly saltPosition: 'prefix' | 'suffix'
       readonly password: Bytes
       readonly salt: Bytes
     }

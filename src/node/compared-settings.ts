@@ -1,5 +1,6 @@
 import type { Hooks } from '../peers/connections/hooks.ts'
 import type { Policy, Rule } from '../peers/access/rules/rules.ts'
+import { bodyShape } from '../peers/access/login/http-body.ts'
 import { verifierText } from '../peers/access/login/scram.ts'
 import { itemsPerStep, type Steps } from '../base/util/steps.ts'
 import type { FileUser } from '../peers/access/login/users-file.ts'
@@ -159,8 +160,11 @@ function* logInRows({ tenants }: Config, entrances: readonly Entrance[], hooks: 
     ['auth.sameClientId', other, auths.some(({ sameClientId }) => sameClientId === 'separate')],
     ['auth.certificate', access, each(({ certificate }) => certificate)],
     ['auth.http', access, each(({ http }) => http?.url)],
+    // Not its constants: their digest would let its reader test guesses of an API key.
+    ['auth.http.body', access, each(({ http }) => http?.body && bodyShape(http.body))],
     // Each node may have a copy of the database at an address of its own.
     ['auth.sql', accessIfBoth, setOf(auths.map(({ sql }) => sql && [sql.query, sql.rulesQuery, sql.goAuth]))],
+    ['auth.sql.hash', access, each(({ sql }) => sql?.hash)],
     ['auth.jwt', access, each(({ jwt }) => jwt && { ...jwt, keys: setOf(jwt.keys), source: jwt.source?.url })],
     [fileUsersKey, access, setOf(users)],
     // Two hashes of the same password differ, too.

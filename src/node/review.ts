@@ -102,7 +102,7 @@ function same(before: AuthConfig | undefined, after: AuthConfig | undefined) {
     certificate: before?.certificate === after?.certificate,
     psk: after?.psk === true,
     sql: isSameSql(before?.sql, after?.sql),
-    http: before?.http?.url === after?.http?.url,
+    http: before?.http?.url === after?.http?.url && before?.http?.body === after?.http?.body,
   }
 }
 

@@ -23,6 +23,15 @@ for (const [page, tags] of [
     new OperatorGuide().follow(page, (text) => text.replaceAll('PASSWORD', "'a password'")),
   )
 
+// test/system/postgres/log-ins.test.ts runs its example with a database.
+test('the guide to EMQX works as printed', async () => {
+  const page = 'docs/guides/emqx.md'
+  const guide = new OperatorGuide()
+  const text = readFileSync(join(root, page), 'utf8')
+  writeFileSync(join(guide.folder, 'users.csv'), /```csv\n([^`]*)```/.exec(text)![1]!)
+  await guide.follow(page)
+})
+
 // test/system/process/install.long.test.ts installs the package.
 test('the quick start works after the installation', () =>
   new OperatorGuide().follow('docs/guides/quick-start.md', (text) => text.replace(/```sh\nnpm [^`]*```/, '')))

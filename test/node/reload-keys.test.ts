@@ -217,6 +217,7 @@ const authRows: Row[] = [
   ['auth.psk', 'off', keyed, { auth: { psk: false } }, ['ann'], ['meter']],
   ['auth.scram', 'off', { auth: { ...byPassword, scram: true } }, { auth: { scram: false } }, ['ann', 'stored'], []],
   ['auth.http auth.http.url', 'changed', { auth: { users: 'only-bob', http: http('allow') } }, { auth: { http: http('deny') } }, ['bob'], ['ann']],
+  ['auth.http.body', 'changed', { auth: { users: 'only-bob', http: http('allow') } }, { auth: { http: http('allow', { body: { name: '${username}' } }) } }, ['bob'], ['ann']],
   ['auth.http.allowPlaintext auth.http.timeoutMs auth.http.concurrency auth.http.waiting auth.http.cacheSeconds auth.http.cacheEntries auth.http.tokenFile', 'changed', { auth: { http: http('allow') } },
     { auth: { http: http('allow', { allowPlaintext: true, timeoutMs: 9000, concurrency: 2, waiting: 9, cacheSeconds: 0, cacheEntries: 0, tokenFile: 'secret' }) } }, ['ann'], []],
   ['auth.sameClientId', 'takeover', passwords, { auth: { sameClientId: 'takeover' } }, ['ann'], []],
@@ -232,7 +233,7 @@ const withoutRow = {
   'decides on permissions, not on connects': 'auth.mosquitto.acl_file own.auth.mosquitto.acl_file',
   'secures the way to a server, whose decisions stay': 'auth.jwt.ca auth.http.ca auth.sql.passwordFile',
   'needs a database, see config/auth-sql.test.ts':
-    'auth.sql auth.sql.url auth.sql.query auth.sql.rulesQuery auth.sql.goAuth auth.sql.goAuth.aclQuery auth.sql.goAuth.superuserQuery',
+    'auth.sql auth.sql.url auth.sql.query auth.sql.hash auth.sql.hash.algorithm auth.sql.hash.saltPosition auth.sql.hash.macFun auth.sql.hash.iterations auth.sql.rulesQuery auth.sql.goAuth auth.sql.goAuth.aclQuery auth.sql.goAuth.superuserQuery',
 }
 
 test('each TLS and authentication key has a row', () => {

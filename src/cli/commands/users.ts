@@ -1,5 +1,6 @@
 import { Command, InvalidArgumentError, Option } from 'commander'
 import { keepOldRule, keepOldSeconds } from '../../admin/api/keep-old.ts'
+import { emqxAlgorithms, type EmqxScheme, macFunctions, saltPositions } from '../../peers/access/login/emqx-scheme.ts'
 import { namesStore, otherBroker, storeDataHelp, type StoreFlags, storeFlags } from '../support/access/flags.ts'
 import { adminCommand } from '../support/admin/client.ts'
 import type { ListFlags } from '../support/admin/list.ts'
@@ -60,7 +61,8 @@ interface RemoveUserFlags extends FileFlags {
   readonly missing?: true
 }
 
-export interface ImportUsersFlags extends FileFlags, KeepOldFlags {
+export interface ImportUsersFlags extends FileFlags, KeepOldFlags, Omit<EmqxScheme, 'algorithm'> {
+  readonly hash?: EmqxScheme['algorithm']
   readonly replace?: true
   readonly scram?: true
   /** The new file for generated passwords. */
@@ -285,13 +287,24 @@ cannot be read, or when it would change an existing user and --replace is not gi
 
 Further columns, such as site or imei, become attributes of the user's devices; those that may hold secrets are left out.
 Attributes need a running broker, also with a users file. Changing them needs no --replace, and disconnects nobody.
-A file from godwit devices ls --csv changes only the attributes of its devices, unless it has passwords or --generate is given.`
+A file from godwit devices ls --csv changes only the attributes of its devices, unless it has passwords or --generate is given.
+
+With --hash, the file is CSV or JSON of EMQX's built-in database. Take the values of --hash, --salt-position, --mac-fun and
+--iterations from its password_hash_algorithm. Plain passwords are hashed. Users with is_superuser join the group superusers.`
 
 function importCommand(io: Io): Command {
-  return changingCommand('import', 'import the users of a CSV file, or of a password_file of Mosquitto')
-    .argument('<file>', 'CSV file, password_file of Mosquitto, or with --stored a users file')
+  return changingCommand('import', 'import the users of a CSV file, of EMQX, or of a password_file of Mosquitto')
+    .argument('<file>', 'CSV file, JSON file of EMQX, password_file of Mosquitto, or with --stored a users file')
     .option('--generate <new-file>', 'CSV: generate the missing passwords, and write them to this new CSV file')
     .option('--scram', `CSV: ${scramHelp}`)
+    .addOption(
+      new Option('--hash <algorithm>', 'EMQX: the hash algorithm').choices(emqxAlgorithms).conflicts('generate'),
+    )
+    .addOption(
+      new Option('--salt-position <position>', 'EMQX: where the salt is added to the password').choices(saltPositions),
+    )
+    .addOption(new Option('--mac-fun <digest>', 'EMQX: the digest of pbkdf2').choices(macFunctions))
+    .option('--iterations <count>', 'EMQX: the iterations of pbkdf2', integer(1, 10_000_000))
     .option('--replace', 'replace the passwords of users who exist already, and the tenants and groups that are given')
     .addOption(keepOldOption())
     .option('--end-old', 'CSV: end the old passwords that an earlier --keep-old has kept for these users')
@@ -304,12 +317,19 @@ function importCommand(io: Io): Command {
 async function importUsers(path: string, flags: ImportUsersFlags, io: Io): Promise<void> {
   if ((flags.keepOld ?? flags.endOld) !== undefined && !flags.replace)
     throw usageError('--keep-old and --end-old change existing users, so they need --replace')
-  const file = (await import('./users/import.ts')).readImport(path, io)
-  if (file.format === 'csv') {
+  if (flags.hash === undefined && (flags.saltPosition ?? flags.macFun ?? flags.iterations) !== undefined)
+    throw usageError('--salt-position, --mac-fun and --iterations need --hash')
+  const { readImport, rejectEmqxJson } = await import('./users/import.ts')
+  const file = readImport(path, io)
+  if (file.format === 'csv' || flags.hash !== undefined) {
     const { fileTarget, storeTarget } = await import('./users/import-targets.ts')
     const target = (await isStored(flags, io)) ? storeTarget : fileTarget
-    return (await import('./users/import-csv.ts')).importCsv(file, (names) => target(names, flags, io), flags, io)
+    const run = flags.hash
+      ? (await import('./users/import-emqx.ts')).importEmqx
+      : (await import('./users/import-csv.ts')).importCsv
+    return run(file, (names) => target(names, flags, io), flags, io)
   }
+  if (file.format === 'json') rejectEmqxJson(file)
   if (flags.generate !== undefined || flags.scram)
     throw usageError(`--generate and --scram need a CSV file with a header such as name,password; ${path} has none`)
   if (flags.endOld) throw usageError(`--end-old needs a CSV file with the column name; ${path} has none`)

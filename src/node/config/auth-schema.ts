@@ -1,5 +1,6 @@
 import { z } from 'zod'
 import { certificateNames } from '../../peers/access/login/certificate.ts'
+import { emqxAlgorithms, macFunctions, saltPositions } from '../../peers/access/login/emqx-scheme.ts'
 import { isName } from '../../peers/access/identity.ts'
 import { duration, wholeNumber } from '../../admin/api/fields.ts'
 import { withoutBrackets } from '../../base/util/host-port.ts'
@@ -87,6 +88,13 @@ const http = object(
     url: z
       .string('must be a URL like https://auth.example/mqtt')
       .describe('URL of the service that decides on log-ins.'),
+    // Checked in `bodyFaults`, for the same reason.
+    body: z
+      .record(z.string(), z.unknown(), 'must be a map of fields, such as username: "${username}"')
+      .optional()
+      .describe(
+        'JSON fields of the request, in place of the default ones. Strings may contain `${username}`, `${password}`, `${clientid}`, `${peerhost}`, `${peerport}`, `${cert_subject}` and `${cert_common_name}`.',
+      ),
     allowPlaintext: flag
       .default(false)
       .describe('Allows an `http://` URL of another machine. Passwords are not encrypted then.'),
@@ -119,6 +127,24 @@ const goAuth = object(
   'a map with aclQuery or superuserQuery, or {}',
 )
 
+const hash = object(
+  {
+    algorithm: z
+      .enum(emqxAlgorithms, `must be ${emqxAlgorithms.join(', ')}`)
+      .describe('The hash algorithm, by its name in EMQX.'),
+    saltPosition: z
+      .enum(saltPositions, `must be ${saltPositions.join(', ')}`)
+      .optional()
+      .describe('Where the salt is added to the password. Required for `md5`, `sha`, `sha256` and `sha512`.'),
+    macFun: z
+      .enum(macFunctions, `must be ${macFunctions.join(', ')}`)
+      .optional()
+      .describe('The digest of `pbkdf2`.'),
+    iterations: wholeNumber(1, 10_000_000).optional().describe('The iterations of `pbkdf2`.'),
+  },
+  'a map such as { algorithm: sha256, saltPosition: suffix }',
+)
+
 const sql = object(
   {
     // Checked in `sqlOf`: errors of the schema show the value, which may contain a password.
@@ -131,6 +157,11 @@ const sql = object(
     query: statement.describe(
       'Query for one user, with the user name as parameter 1 and optionally the client id as parameter 2. It returns `hash`, and optionally `user`, `groups` and `tenant`.',
     ),
+    hash: hash
+      .optional()
+      .describe(
+        'For a table of EMQX: how its hashes were made. `query` then returns `password_hash`, `salt`, and optionally `is_superuser`.',
+      ),
     rulesQuery: statement
       .optional()
       .describe(
@@ -209,6 +240,7 @@ export function urlFault(url: string, allowPlaintext: boolean): string | undefin
   if (protocol !== 'https:' && protocol !== 'http:') return 'must be https:// or http://'
   // The configuration file may be readable by others.
   if (username || password) return 'must not contain a password: name a file with tokenFile'
+  if (url.includes('${')) return 'cannot contain placeholders: send the values in auth.http.body'
   if (protocol === 'https:' || allowPlaintext || isLoopback(withoutBrackets(hostname))) return undefined
   return 'passwords would cross the network unencrypted: make it https://, or set allowPlaintext: true'
 }

@@ -1,3 +1,4 @@
+import { schemeFault } from '../../peers/access/login/emqx-scheme.ts'
 import type { SqlQuery, SqlSettings } from '../../peers/access/login/sql-database.ts'
 import { parseMysqlUrl } from '../../base/platform/mysql/url.ts'
 import type { SqlDialect } from '../../base/platform/sql/connection.ts'
@@ -14,7 +15,7 @@ interface SqlReader {
 
 /** Checks `auth.sql`. @returns undefined if the URL is wrong */
 export function sqlOf(sql: NonNullable<FileAuth['sql']>, reader: SqlReader): SqlSettings | undefined {
-  const { passwordFile, rulesQuery, goAuth } = sql
+  const { passwordFile, rulesQuery, goAuth, hash } = sql
   const address = addressOf(sql.url)
   if (typeof address === 'string') return void reader.wrong(['sql', 'url'], address)
   const { dialect, url, password } = address
@@ -25,6 +26,8 @@ export function sqlOf(sql: NonNullable<FileAuth['sql']>, reader: SqlReader): Sql
     reader.wrong(['sql', 'passwordFile'], (error as Error).message)
   }
   if (rulesQuery !== undefined && goAuth) reader.wrong(['sql', 'goAuth'], 'cannot be combined with rulesQuery')
+  const hashFault = hash && schemeFault(hash, (setting) => setting)
+  if (hashFault !== undefined) reader.wrong(['sql', 'hash'], hashFault)
   const queryOf = (path: KeyPath, text: string, second: string | undefined): SqlQuery => {
     const parameters = parametersOf(dialect, text)
     const fault = parametersFault(dialect, parameters, second)
@@ -38,6 +41,7 @@ export function sqlOf(sql: NonNullable<FileAuth['sql']>, reader: SqlReader): Sql
     url,
     readPassword,
     query: queryOf(['query'], sql.query, 'the client id'),
+    hash,
     rulesQuery: optional(['rulesQuery'], rulesQuery, 'the client id'),
     goAuth: goAuth && {
       aclQuery: optional(['goAuth', 'aclQuery'], goAuth.aclQuery, 'the access number'),

@@ -1,5 +1,6 @@
 import { readAcl } from '../../peers/access/rules/acl-file.ts'
 import type { CertificateName } from '../../peers/access/login/certificate.ts'
+import { bodyFaults } from '../../peers/access/login/http-body.ts'
 import type { HttpHookSettings } from '../../peers/access/login/http-hook.ts'
 import type { JwtSettings } from '../../peers/access/login/jwt.ts'
 import { type JwtKey, jwtKey, parseJwks, secretKey } from '../../peers/access/login/jwt-keys.ts'
@@ -228,12 +229,21 @@ function keysOf({ key, jwks, secretFile }: NonNullable<FileAuth['jwt']>, reader:
 }
 
 function httpOf(http: NonNullable<FileAuth['http']>, reader: SecretReader): HttpAuth {
-  const { url, allowPlaintext, tokenFile, ca, ...numbers } = http
+  const { url, allowPlaintext, tokenFile, ca, body, ...numbers } = http
   const error = urlFault(url, allowPlaintext)
   if (error !== undefined) reader.wrong(['http', 'url'], error)
+  const faults = body ? bodyFaults(body) : []
+  for (const [path, message] of faults) reader.wrong(['http', 'body', ...path], message)
+  const template = body && faults.length === 0 ? JSON.stringify(body) : undefined
+  if (template?.includes('${username}') === false)
+    reader.warn(
+      ['http', 'body'],
+      'has no ${username}, so a client can claim any user name, unless the service responds with "user"',
+    )
   return {
     url,
     ...numbers,
+    body: template,
     token: tokenFile === undefined ? undefined : reader.token(tokenFile),
     ca: ca === undefined ? undefined : reader.authority(['http', 'ca'], ca),
   }
@@ -265,6 +275,10 @@ class SecretReader {
 
   wrong(path: KeyPath, message: string): void {
     this.#problems.push({ ...this.#file.where([...this.#section, ...path]), message })
+  }
+
+  warn(path: KeyPath, message: string): void {
+    this.warnings.push({ ...this.#file.where([...this.#section, ...path]), message })
   }
 
   *users(name: string): Steps<AuthConfig['users']> {

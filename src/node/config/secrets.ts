@@ -8,7 +8,7 @@ export const minSecretLength = 5
 
 /** Whether a key, flag or variable takes a secret, or the name of a file with one, where it may be pasted by mistake. */
 export function isSecretName(name: string): boolean {
-  return /((token|secret|password|passphrase|headers|jwks)[^.]*|tokens\.\d+(\.file)?|(^|[.-])key|(^|\.)psk([._]file)?)$/i.test(
+  return /((token|secret|password|passphrase|headers|jwks)[^.]*|tokens\.\d+(\.file)?|http\.body|(^|[.-])key|(^|\.)psk([._]file)?)$/i.test(
     name,
   )
 }

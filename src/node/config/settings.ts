@@ -169,6 +169,9 @@ export function withoutSecret(setting: Setting): Setting {
 function shownValue(key: string, value: unknown): unknown {
   const header = /^(?:outputs|connectors)\..+?\.headers\.(.*)$/s.exec(key)?.[1]
   if (header !== undefined && value !== undefined) return isPlainHeader(header) ? value : hidden
+  // A constant in the body may be an API key.
+  if (key.startsWith('auth.http.body.') && value !== undefined)
+    return typeof value === 'string' && /^\$\{\w+\}$/.test(value) ? value : hidden
   if (Array.isArray(value) && key.endsWith('.url')) return value.map((one) => shownValue(key, one))
   if (typeof value !== 'string') return value
   if (key === 'replica.url') {

@@ -188,6 +188,10 @@ test.each([
   ],
   ['the path of a webhook', { outputs: { a: { filter: 'a', to: 'https://host/T1/B1/sesame0123456789abcdefgh' } } }],
   ['the path of a service', { auth: { http: { url: 'https://host/42424242-0000-4000-8000-000000000000' } } }],
+  [
+    'a constant in the body for a service',
+    { auth: { http: { url: 'https://host/', body: { u: '${username}', app: 'sesame', more: { pin: 424242 } } } } },
+  ],
   ['the user of a bridge', { bridges: { a: { url: 'mqtt://host', out: ['a'], username: token, password: 'sesame' } } }],
 ])('config show and config diff hide %s', async (_, config) => {
   const folder = temporaryFolder()

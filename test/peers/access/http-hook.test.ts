@@ -57,6 +57,51 @@ test('the request', async () => {
   ])
 })
 
+describe('auth.http.body', () => {
+  const serviceWith = (body: object): FakeService => new FakeService({ body: JSON.stringify(body) })
+
+  test.each(['p", "admin": "1', '\\', '\\"', '${username}', "$& $' $1", '\n\0\u2028', '123', 'true', 'ü🔑'])(
+    'the password %j stays one string',
+    async (password) => {
+      const service = serviceWith({ name: '${username}', secret: '${password}', in: { list: ['\\${password}"', 7] } })
+      await service.ask(credentialsOf('anna', password), { result: 'deny' })
+      expect(service.posted[0]!.question).toEqual({
+        name: 'anna',
+        secret: password,
+        in: { list: [`\\${password}"`, 7] },
+      })
+    },
+  )
+
+  test.each([
+    [true, 'm-1|CN=m-1'],
+    [false, '|'],
+  ])('a certificate counts only if it is verified: %s', async (authorized, names) => {
+    const service = serviceWith({
+      all: '${username}|${clientid}|${peerhost}|${peerport}|${cert_common_name}|${cert_subject}',
+    })
+    const certificate = { authorized, subject: { CN: 'm-1' } } as never
+    await service.ask(credentialsOf(undefined, undefined, { remote: '[2001:db8::1]:7', certificate }), {
+      result: 'deny',
+    })
+    expect(service.posted[0]!.question).toEqual({ all: `|c1|2001:db8::1|7|${names}` })
+  })
+
+  test('the cache separates users that the body does not name, and ports that it does', async () => {
+    const service = serviceWith({ token: '${password}', port: '${peerport}' })
+    for (const [user, port] of [
+      ['anna', 1],
+      ['anna', 1],
+      ['ben', 1],
+      ['ben', 2],
+    ] as const) {
+      const credentials = credentialsOf(user, 'token', { remote: `192.0.2.7:${port}` })
+      expect(await service.ask(credentials, { result: 'allow' })).toMatchObject({ identity: { user } })
+    }
+    expect(service.posted).toHaveLength(3)
+  })
+})
+
 describe('the response', () => {
   const allow = { result: 'allow' }
   for (const [name, body, status, wanted] of [

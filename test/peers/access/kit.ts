@@ -26,7 +26,7 @@ function costOf(work: PasswordWork): string {
   const sizes = `password ${work.password.length} salt ${work.salt.length}`
   if (work.kind === 'argon2id') return `argon2id ${work.memoryKiB} ${work.passes} ${work.lanes} ${work.bytes} ${sizes}`
   if (work.kind === 'bcrypt') return `bcrypt ${work.cost} ${sizes}`
-  if (work.kind === 'sha512' || work.kind === 'rabbitmq') return `${work.kind} ${sizes}`
+  if (work.kind === 'digest') return `${work.digest} ${sizes}`
   return `${work.digest} ${work.iterations} ${work.bytes} ${sizes}${work.retry ? ' twice' : ''}`
 }
 

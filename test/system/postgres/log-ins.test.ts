@@ -38,6 +38,23 @@ async function check(name: string, config: string | object, files = new AuthFile
   return `${code} ${out}${err}`
 }
 
+test('the table of the guide to EMQX works with PostgreSQL', slow, async () => {
+  const postgres = await startPostgres()
+  await postgres.query(`create role mqtt login password 'change-me';
+    create table mqtt_user (username text, password_hash text, salt text, is_superuser boolean);
+    insert into mqtt_user values ('m1', encode(sha256('s3cretab'), 'hex'), 'ab', true);
+    grant select on mqtt_user to mqtt`)
+  const page = readFileSync(join(root, 'docs/guides/emqx.md'), 'utf8')
+  const yaml = /```yaml\n(auth:\n {2}sql:.*?)```/s
+    .exec(page)![1]!
+    .replace('db.example.com/mqtt', `127.0.0.1:${postgres.port}/postgres`)
+  const files = new AuthFiles()
+  files.write('db.password', 'change-me\n')
+  expect(await check('m1', yaml, files)).toBe('0 user    m1\nhash    valid\ngroups  superusers\ntenant  (none)\n')
+  const broker = await startBroker({ config: { auth: files.auth(yaml) } })
+  expect([await logIn(broker, 'm1'), await logIn(broker, 'm1', 's3cretab')]).toEqual([0, 0x86])
+})
+
 test('the guide works with PostgreSQL, also through an outage and a reload', slow, async () => {
   const postgres = await startPostgres()
   await postgres.query(`${blocksOf('sql')[0]!}

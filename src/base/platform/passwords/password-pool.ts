@@ -35,7 +35,7 @@ const maxBatch = 32
 
 function isQuick(work: PasswordWork): boolean {
   if (work.kind === 'argon2id') return work.memoryKiB * work.passes <= 16
-  return work.kind === 'sha512' || work.kind === 'rabbitmq' || (work.kind === 'pbkdf2' && work.iterations <= 1000)
+  return work.kind === 'digest' || (work.kind === 'pbkdf2' && work.iterations <= 1000)
 }
 
 /**

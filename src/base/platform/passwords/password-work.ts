@@ -24,10 +24,10 @@ export function hashNow(work: PasswordWork): Bytes {
       if (!retry || timingSafeEqual(hash, retry.unless)) return hash
       return pbkdf2Sync(password, retry.salt, iterations, bytes, digest)
     }
-    case 'sha512':
-      return createHash('sha512').update(work.password).update(work.salt).digest()
-    case 'rabbitmq':
-      return createHash(work.digest).update(work.salt).update(work.password).digest()
+    case 'digest': {
+      const [first, second] = work.saltPosition === 'prefix' ? [work.salt, work.password] : [work.password, work.salt]
+      return createHash(work.digest).update(first).update(second).digest()
+    }
   }
 }
 

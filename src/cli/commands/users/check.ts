@@ -1,5 +1,5 @@
 import { SqlDatabase, UnavailableError } from '../../../peers/access/login/sql-database.ts'
-import { userColumns, userOf } from '../../../peers/access/login/sql-rows.ts'
+import { ignoredColumns, userOf } from '../../../peers/access/login/sql-rows.ts'
 import { isSqlName } from '../../../peers/access/login/sql.ts'
 import { silentLog } from '../../../admin/api/log-level.ts'
 import { type Config, loadConfig } from '../../../node/config/config.ts'
@@ -39,7 +39,8 @@ async function show(name: string, clientId: string, database: SqlDatabase, confi
     void io.stdout.write(`${label.padEnd(8)}${escapeControls(text)}\n`)
   const warn = (text: string): void => note(io, `warning: ${escapeControls(text)}`)
   const result = await database.userRows(name, clientId)
-  const user = userOf(result, name)
+  const { hash } = database.settings
+  const user = userOf(result, name, hash)
   if (user === undefined) {
     const why = result.rows.length > 0 ? ': the column user of its result has another spelling' : ''
     throw new CliError(Exit.notFound, escapeControls(`auth.sql.query finds no user ${JSON.stringify(name)}${why}`))
@@ -55,10 +56,10 @@ async function show(name: string, clientId: string, database: SqlDatabase, confi
     print('rule', `${effect} ${actions.join(', ')} on ${topics.join(', ')}`)
   if (rules?.length === 0) print('rules', '(none)')
 
-  const ignored = result.columns.filter((column) => !userColumns.includes(column.toLowerCase()))
-  if (result.columns.length > 1 && ignored.length > 0) warn(`these columns are ignored: ${ignored.join(', ')}`)
+  const ignored = ignoredColumns(result.columns, hash)
+  if (ignored.length > 0) warn(`these columns are ignored: ${ignored.join(', ')}`)
   const other = otherSpelling(name)
-  if (userOf(await database.userRows(other, clientId), other) !== undefined)
+  if (userOf(await database.userRows(other, clientId), other, hash) !== undefined)
     warn(
       `the query also finds ${JSON.stringify(other)}, which has other rules and sessions; return the stored name as the column user, so that only it can log in`,
     )

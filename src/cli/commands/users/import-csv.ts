@@ -85,7 +85,8 @@ export async function importCsv(
   await importInventory(inventory, target.attributes, flags, io)
 }
 
-async function importUsers(
+/** Imports rows without faults. Passwords that are not hashes are hashed. */
+export async function importUsers(
   path: string,
   { users: rows, attributes }: CsvUsers,
   target: UsersTarget,

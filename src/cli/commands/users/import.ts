@@ -1,7 +1,7 @@
 import type { LineError } from '../../../peers/access/login/mosquitto-passwords.ts'
 import { guessedText } from '../../../node/config/files.ts'
 import { firstProblems } from '../../../node/config/problem.ts'
-import { hasCsvHeader } from '../../../fleet/devices/csv/reader.ts'
+import { hasCsvHeader, needsHashFlags } from '../../../fleet/devices/csv/reader.ts'
 import { CliError, Exit, type Io, note } from '../../support/io.ts'
 import { readTextPieces, readWith } from '../../support/read-file.ts'
 import { escapeControls } from '../../support/terminal.ts'
@@ -29,6 +29,11 @@ function formatOf(path: string, text: string): ImportedFile['format'] {
   if (/^\s*(\[\s*[{"\]]|\{\s*")/.test(text)) return 'json'
   if (/:[ \t]*(\$(6|7|2[aby]|argon2id)|PBKDF2)\$/.test(text)) return 'mosquitto'
   return /\.[ct]sv$/i.test(path) || hasCsvHeader(text) ? 'csv' : 'mosquitto'
+}
+
+/** As `readCsvUsers` does for CSV. @throws CliError if the JSON file is one of EMQX */
+export function rejectEmqxJson({ path, text }: ImportedFile): void {
+  if (/"user_id"\s*:/.test(text)) throw new CliError(Exit.config, `${path}: ${needsHashFlags}`)
 }
 
 /** Prints the faults of a file, or else its warnings. @throws CliError if it has faults */

@@ -84,6 +84,9 @@ const noWords = /^(false|no|0)$/i
 /** A title may come before the header. */
 const maxHeaderLine = 20
 
+export const needsHashFlags =
+  'this is a user list of EMQX: run godwit users import with --hash and --salt-position, as in its password_hash_algorithm, or with --hash plain if the passwords are not hashed'
+
 export function hasCsvHeader(text: string): boolean {
   return headerOf(text, unlimited) !== undefined
 }
@@ -105,15 +108,13 @@ export function* readCsvUsers(text: string, needsUsers = false, limits = unlimit
     const message = 'no column is named "name" or "username": add a first line such as name,password,tenant,groups'
     return { users: [], attributes: [], faults: [{ line: 1, message }], warnings }
   }
+  const has = (...headings: string[]): boolean => placesOf(header, headings).length > 0
+  if (has('userid') && has('salt', 'issuperuser'))
+    return { users: [], attributes: [], faults: [{ line: header.line, message: needsHashFlags }], warnings }
   const hasUsers = needsUsers || !isExport(header) || placesOf(header, otherHeadings.password).length > 0
   const named = hasUsers ? columnsOf(header, faults) : undefined
   if (faults.length > 0) return { users: [], attributes: [], faults, warnings }
-  // Who types a space after each comma does so in the header, too.
-  const isPadded = header.cells.slice(1).some(({ text }) => text.startsWith(' '))
-  const unread: LineError[] = []
-  const rows = yield* rowsOf(text, header.delimiter, isPadded, unread, limits)
-  faults.push(...unread.filter(({ line }) => line >= header.line))
-  const body = yield* rowsAfter(header, rows, warnings)
+  const body = yield* bodyOf(text, header, limits, faults, warnings)
   if (named === undefined) return { users: [], ...(yield* devicesOf(header, body, faults, warnings)), faults, warnings }
   const columns = { ...named, certificate: certificateColumn(header, body) }
   if (furtherPlaces(header, columns).length > 0)
@@ -150,7 +151,28 @@ export function* readCsvUsers(text: string, needsUsers = false, limits = unlimit
   }
 }
 
-function* rowsAfter(header: CsvHeader, rows: readonly CsvRow[], warnings: LineError[]): Steps<CsvRow[]> {
+/** The cells of a list of users whose columns the caller interprets. @returns undefined if it has no header */
+export function parseCsvTable(
+  text: string,
+  faults: LineError[],
+  warnings: LineError[],
+): { header: CsvRow; rows: CsvRow[] } | undefined {
+  const header = headerOf(text, unlimited)
+  return header && { header, rows: finish(bodyOf(text, header, unlimited, faults, warnings)) }
+}
+
+function* bodyOf(
+  text: string,
+  header: CsvHeader,
+  limits: CellLimits,
+  faults: LineError[],
+  warnings: LineError[],
+): Steps<CsvRow[]> {
+  // Who types a space after each comma does so in the header, too.
+  const isPadded = header.cells.slice(1).some(({ text }) => text.startsWith(' '))
+  const unread: LineError[] = []
+  const rows = yield* rowsOf(text, header.delimiter, isPadded, unread, limits)
+  faults.push(...unread.filter(({ line }) => line >= header.line))
   const found: CsvRow[] = []
   for (const row of rows) {
     const { line, cells } = row
@@ -265,7 +287,7 @@ function* rowsOf(
 }
 
 /** `MQTT User-Name (required)` is `username`. */
-function headingOf(cell: CsvCell | undefined): string {
+export function headingOf(cell: CsvCell | undefined): string {
   return (cell?.text ?? '')
     .toLowerCase()
     .replace(/\(.*\)|[^\p{L}\p{N}]/gu, '')
@@ -348,17 +370,17 @@ function userOf(
   if (fault !== undefined) return `the password of "${name}" ${fault}`
   const isHash = password !== undefined && (hasHashes || foreignHash.test(password) || hasHasherPrefix(password))
   if (isHash && typeof parseHash(password) === 'string')
-    return `the password of "${name}" is no hash that godwit can check: give the plain ones in a column "password", and no salt`
+    return `the password of "${name}" is no hash that godwit can check: give the plain ones in a column "password", and no salt. For a file of EMQX, use godwit users import with --hash and --salt-position`
   return { line, name, password, ...certificate, tenant, groups: groups?.length ? [...new Set(groups)] : undefined }
 }
 
 /** Without invisible characters around it, and without the apostrophe that `csvRecord` puts before a formula. */
-function nameIn(cell: CsvCell | undefined): string | undefined {
+export function nameIn(cell: CsvCell | undefined): string | undefined {
   const text = (cell?.text ?? '').replace(/\u200b/g, '').trim()
   return cellValue(text) || undefined
 }
 
-function passwordFault(password: string, isQuoted: boolean): string | undefined {
+export function passwordFault(password: string, isQuoted: boolean): string | undefined {
   if (password.includes('\n')) return 'must be one line'
   if (Buffer.byteLength(password) > maxPasswordBytes) return `has more than ${maxPasswordBytes} bytes`
   if (!isQuoted && password !== password.trim()) return 'begins or ends with a space: remove it, or use quotes'

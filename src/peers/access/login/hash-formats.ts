@@ -1,4 +1,4 @@
-import type { Bytes, PasswordWork } from '../../../base/host.ts'
+import type { Bytes, PasswordDigest, PasswordWork } from '../../../base/host.ts'
 
 // Formats of password hashes. Base64 has no padding in those marked with *, and bcrypt has its own alphabet.
 //
@@ -10,6 +10,7 @@ import type { Bytes, PasswordWork } from '../../../base/host.ts'
 //   $pbkdf2-sha512$i=<iterations>,l=64$<salt>$<hash>  * PHC string format, which mosquitto-go-auth also reads
 //   pbkdf2_sha256$<iterations>$<salt>$<hash>            Django, whose salt is text
 //   $rabbitmq$<digest>$<salt and hash>                  RabbitMQ, whose password_hash is the last field
+//   $emqx$<digest>$<method>$<salt>$<hash>               EMQX: the method is prefix, suffix, or the iterations of PBKDF2
 //
 // Django and Spring Security put the name of their hasher before an argon2id or bcrypt hash.
 
@@ -149,7 +150,13 @@ const mosquittoSha512: HashFormat = {
       : 'is not a hash of the kind $6$',
   algorithm: () => 'sha512',
   isWeak: () => true,
-  work: (fields, password) => ({ kind: 'sha512', password, salt: fromBase64(fields[2]!) }),
+  work: (fields, password) => ({
+    kind: 'digest',
+    digest: 'sha512',
+    saltPosition: 'suffix',
+    password,
+    salt: fromBase64(fields[2]!),
+  }),
 }
 
 /**
@@ -225,12 +232,44 @@ function rabbitmq(digest: 'sha256' | 'sha512' | 'md5', hashBytes: number): Begin
     isWeak: () => true,
     work(fields, password) {
       const salt = fromBase64(fields[3]!).subarray(0, rabbitmqSaltBytes)
-      return { kind: 'rabbitmq', digest, password, salt }
+      return { kind: 'digest', digest, saltPosition: 'prefix', password, salt }
     },
     expected: (fields) => fromBase64(fields[3]!).subarray(rabbitmqSaltBytes),
     decoy: (fields, _salt, expected) => [...fields.slice(0, -1), padded(sized(expected, bytes))],
   }
   return [`$rabbitmq$${digest}$`, format]
+}
+
+export const digestBytes = { md5: 16, ripemd160: 20, sha1: 20, sha224: 28, sha256: 32, sha384: 48, sha512: 64 }
+
+export function emqxHashText(
+  digest: PasswordDigest,
+  method: 'prefix' | 'suffix' | number,
+  salt: Bytes,
+  hash: Bytes,
+): string {
+  return `$emqx$${digest}$${method}$${padded(salt)}$${padded(hash)}`
+}
+
+const emqx: HashFormat = {
+  ...endingInSaltAndHash(padded),
+  fault(fields) {
+    const [, , digest = '', method = '', salt, expected] = fields
+    const isPbkdf2 = iterationsPattern.test(method) && Number(method) <= maxIterations
+    if (fields.length !== 6 || !Object.hasOwn(digestBytes, digest) || !(isPbkdf2 || /^(pre|suf)fix$/.test(method)))
+      return 'is not a hash of the form $emqx$DIGEST$METHOD$SALT$HASH'
+    if (!isBase64(salt!, 0, 256)) return 'has a salt that is invalid, or longer than 256 bytes'
+    if (isPbkdf2) return isBase64(expected!, 8, 128) ? undefined : 'is not a PBKDF2 hash of 8 to 128 bytes'
+    const bytes = digestBytes[digest as PasswordDigest]
+    return isBase64(expected!, bytes, bytes) ? undefined : `is not a ${digest} hash of ${bytes} bytes`
+  },
+  algorithm: ([, , digest, method]) => `emqx-${method!.endsWith('fix') ? '' : 'pbkdf2-'}${digest!}`,
+  isWeak: () => true,
+  work([, , digest, method, salt, expected], password) {
+    const work = { digest: digest as PasswordDigest, password, salt: fromBase64(salt!) }
+    if (method === 'prefix' || method === 'suffix') return { kind: 'digest', saltPosition: method, ...work }
+    return { kind: 'pbkdf2', iterations: Number(method), bytes: fromBase64(expected!).length, ...work }
+  },
 }
 
 type Beginning = readonly [text: string, format: HashFormat]
@@ -253,6 +292,7 @@ const formats: readonly Beginning[] = [
   rabbitmq('sha256', 32),
   rabbitmq('sha512', 64),
   rabbitmq('md5', 16),
+  ['$emqx$', emqx],
 ]
 
 function endingInSaltAndHash(encode: (bytes: Bytes) => string): Pick<HashFormat, 'expected' | 'decoy'> {

@@ -3,9 +3,12 @@ import { attempt } from '../../../base/util/attempt.ts'
 import { editDistance } from '../../../base/platform/text/spelling.ts'
 import { certificateFacts } from '../../connections/certificate-facts.ts'
 import { identityOf, type ClaimedIdentity } from './claims.ts'
+import { renderBody } from './http-body.ts'
 import type { AuthenticationResult, Authenticator, Credentials, Identity } from '../identity.ts'
 
 export interface HttpHookSettings {
+  /** JSON with placeholders, in place of the default request. See `renderBody`. */
+  readonly body?: string | undefined
   /** Simultaneous requests, and requests that may wait. */
   readonly concurrency: number
   readonly waiting: number
@@ -68,9 +71,13 @@ export class HttpHook implements Authenticator {
   }
 
   authenticate(credentials: Credentials): AuthenticationResult | Promise<AuthenticationResult> {
-    const json = requestBodyOf(credentials)
-    if (json === undefined) return { denied: 'http: the password is not UTF-8' }
-    const key = Buffer.from(this.#digests.hmacSha256(this.#key, Buffer.from(json))).toString('base64')
+    const facts = requestBodyOf(credentials)
+    if (facts === undefined) return { denied: 'http: the password is not UTF-8' }
+    const { body } = this.#settings
+    const json = body === undefined ? facts : renderBody(body, credentials)
+    // A custom body may leave out the user name, which is part of the cached identity.
+    const asked = body === undefined ? facts : facts + json
+    const key = Buffer.from(this.#digests.hmacSha256(this.#key, Buffer.from(asked))).toString('base64')
     const known = this.#cached(key)
     if (known) return { identity: known }
     const open = this.#open.get(key)

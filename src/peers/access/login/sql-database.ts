@@ -9,6 +9,7 @@ import {
 } from '../../../base/platform/sql/connection.ts'
 import { SqlPool } from '../../../base/platform/sql/pool.ts'
 import type { Rule } from '../rules/rules.ts'
+import type { EmqxScheme } from './emqx-scheme.ts'
 import { goAuthRules, oneColumnFault } from './sql-go-auth.ts'
 import { ruleColumnsFault, rulesOf, userColumnsFault } from './sql-rows.ts'
 
@@ -20,6 +21,8 @@ export interface SqlQuery {
 
 export interface SqlSettings extends SqlAccess {
   readonly query: SqlQuery
+  /** Undefined: each hash names its own algorithm. */
+  readonly hash?: EmqxScheme | undefined
   readonly rulesQuery: SqlQuery | undefined
   readonly goAuth:
     { readonly aclQuery: SqlQuery | undefined; readonly superuserQuery: SqlQuery | undefined } | undefined
@@ -93,7 +96,7 @@ export class SqlDatabase {
     const statement = (key: string, of: SqlQuery | undefined, columnsFault = oneColumnFault, neutral: SqlValue = '') =>
       of && { ...of, key: `auth.sql.${key}`, columnsFault, neutral }
     this.#statements = {
-      user: statement('query', query, userColumnsFault),
+      user: statement('query', query, (columns) => userColumnsFault(columns, settings.hash)),
       rules: statement('rulesQuery', rulesQuery, ruleColumnsFault),
       acl: statement('goAuth.aclQuery', goAuth?.aclQuery, oneColumnFault, 1),
       superuser: statement('goAuth.superuserQuery', goAuth?.superuserQuery),

@@ -8,27 +8,44 @@ import { definedOnly } from '../../../base/util/defined-only.ts'
 import type { Affiliation } from '../identity.ts'
 import { Act, actions, actionsOf, everyAction, type Rule } from '../rules/rules.ts'
 import { identityOf } from './claims.ts'
+import { emqxHash } from './emqx-hashes.ts'
+import { type EmqxScheme, isSuperuser, superusersGroup, usesSalt } from './emqx-scheme.ts'
 import { parseHash, type PasswordHash } from './password-hash.ts'
 
 export interface SqlUser extends Affiliation {
   readonly password: PasswordHash
 }
 
-export const userColumns = ['hash', 'user', 'groups', 'tenant']
+const userColumns = ['hash', 'user', 'groups', 'tenant']
+/** With `auth.sql.hash`. */
+const emqxColumns = [...userColumns, 'salt', 'is_superuser']
 const ruleColumns = ['topic', 'actions', 'rw', 'effect']
 /** The rules are compiled at each log-in. */
 export const maxRuleRows = 10_000
 
 /** What is wrong with the columns of `query`; undefined: nothing. */
-export function userColumnsFault(columns: readonly string[]): string | undefined {
-  const names = namesOf(columns, 'hash')
+export function userColumnsFault(columns: readonly string[], scheme?: EmqxScheme): string | undefined {
+  const names = userNamesOf(columns, scheme)
+  if (!names.includes('hash') && names.includes('password_hash') && names.includes('salt'))
+    return 'it returns no column hash, but password_hash and salt: for a table of EMQX, set auth.sql.hash'
   if (!names.includes('hash')) return `it returns no column hash, but ${listText(columns)}: write "… as hash"`
   // Other columns are ignored, unless they seem to be meant as a restriction.
   for (const meant of ['groups', 'tenant']) {
     const similar = names.find((name) => name.startsWith(meant.replace(/s$/, '')))
     if (similar !== undefined && !names.includes(meant)) return `it returns the column ${similar}: name it ${meant}`
   }
-  return repeatedFault(names, userColumns)
+  if (scheme && usesSalt(scheme) && !names.includes('salt'))
+    return 'it returns no column salt, which auth.sql.hash needs: add it, or set saltPosition: disable'
+  return repeatedFault(names, scheme ? emqxColumns : userColumns)
+}
+
+export function ignoredColumns(columns: readonly string[], scheme?: EmqxScheme): string[] {
+  const names = userNamesOf(columns, scheme)
+  return columns.filter((_, at) => !(scheme ? emqxColumns : userColumns).includes(names[at]!))
+}
+
+function userNamesOf(columns: readonly string[], scheme: EmqxScheme | undefined): readonly string[] {
+  return namesOf(columns, 'hash').map((name) => (scheme && name === 'password_hash' ? 'hash' : name))
 }
 
 /** As `userColumnsFault`, for `rulesQuery`. An unknown column could be meant to limit a rule. */
@@ -42,35 +59,46 @@ export function ruleColumnsFault(columns: readonly string[]): string | undefined
 }
 
 /** @returns undefined if there is no such user, and a text if the row cannot be used */
-export function userOf(result: SqlResult, name: string): SqlUser | string | undefined {
-  const row = rowOf(result, name)
+export function userOf(result: SqlResult, name: string, scheme?: EmqxScheme): SqlUser | string | undefined {
+  const row = rowOf(result, name, scheme)
   if (typeof row !== 'object') return row
   const text = textOf(row.hash)?.trim()
   if (!text) return 'the column hash is NULL, empty or no text'
-  const password = parseHash(text)
+  if (!scheme && /^[\da-f]{32,}$/i.test(text))
+    return 'the column hash is not a password hash: for a digest in hexadecimal, set auth.sql.hash'
+  const password = scheme ? saltedHashIn(row, text, scheme) : parseHash(text)
   if (typeof password === 'string') return `the column hash ${password}`
   const affiliation = affiliationIn(row, name)
   return typeof affiliation === 'string' ? affiliation : { password, ...affiliation }
 }
 
+/** Spaces are part of a salt, and of a plain password. */
+function saltedHashIn({ hash, salt }: UserRow, text: string, scheme: EmqxScheme): PasswordHash | string {
+  const bytes = salt instanceof Uint8Array ? salt : Buffer.from(typeof salt === 'string' ? salt : (textOf(salt) ?? ''))
+  return emqxHash(scheme, typeof hash === 'string' ? hash : text, bytes)
+}
+
 /** As `userOf`, for a log-in that needs no password. */
-export function affiliationOf(result: SqlResult, name: string): Affiliation | string | undefined {
-  const row = rowOf(result, name)
+export function affiliationOf(result: SqlResult, name: string, scheme?: EmqxScheme): Affiliation | string | undefined {
+  const row = rowOf(result, name, scheme)
   return typeof row === 'object' ? affiliationIn(row, name) : row
 }
 
-type UserRow = Record<'hash' | 'groups' | 'tenant', unknown>
+type UserRow = Record<'hash' | 'groups' | 'tenant' | 'salt' | 'superuser', unknown>
 
-function rowOf({ columns, rows }: SqlResult, name: string): UserRow | string | undefined {
-  const names = namesOf(columns, 'hash')
+function rowOf({ columns, rows }: SqlResult, name: string, scheme?: EmqxScheme): UserRow | string | undefined {
+  const names = userNamesOf(columns, scheme)
   // The database may have compared the name without case or accents, and rules and sessions belong to the exact name.
   const own = names.includes('user') ? rows.filter((row) => textOf(row[names.indexOf('user')]) === name) : rows
   if (own.length !== 1) return own.length === 0 ? undefined : `the query returns ${own.length} rows instead of one`
-  const [hash, groups, tenant] = ['hash', 'groups', 'tenant'].map((column) => own[0]![names.indexOf(column)])
-  return { hash, groups, tenant }
+  const [hash, , groups, tenant, salt, superuser] = emqxColumns.map((column) => own[0]![names.indexOf(column)])
+  return { hash, groups, tenant, salt, superuser: scheme && superuser }
 }
 
-function affiliationIn({ groups, tenant }: UserRow, name: string): Affiliation | string {
+function affiliationIn({ groups, tenant, superuser }: UserRow, name: string): Affiliation | string {
+  const isMember =
+    typeof superuser === 'boolean' ? superuser : isSuperuser(isEmpty(superuser) ? '' : (textOf(superuser) ?? '?'))
+  if (isMember === undefined) return 'the column is_superuser must be true, false, 1 or 0'
   const claimed = {
     user: name,
     groups: listOf(groups),
@@ -78,7 +106,8 @@ function affiliationIn({ groups, tenant }: UserRow, name: string): Affiliation |
   }
   const identity = identityOf(claimed, 'sql', 'auth.sql.query')
   if (typeof identity === 'string') return identity
-  return definedOnly({ groups: identity.groups, tenant: identity.tenant })
+  const all = isMember ? [...new Set([...(identity.groups ?? []), superusersGroup])] : identity.groups
+  return definedOnly({ groups: all, tenant: identity.tenant })
 }
 
 /** @returns a text if a row cannot be used */

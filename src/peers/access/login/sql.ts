@@ -90,7 +90,7 @@ export class SqlAuthenticator implements Authenticator {
     const traits = ({ affiliation, rules }: RecentLogIn): SqlTraits | undefined =>
       affiliation && { ...affiliation, ...(rules && { permissions: rules }) }
     try {
-      const affiliation = affiliationOf(await this.database.userRows(name, clientId), name)
+      const affiliation = affiliationOf(await this.database.userRows(name, clientId), name, this.database.settings.hash)
       const rules = typeof affiliation === 'object' ? await this.database.rules(name, clientId) : affiliation
       if (typeof rules === 'string') {
         this.recent.delete(key)
@@ -136,7 +136,7 @@ export class SqlAuthenticator implements Authenticator {
   async #find(name: string, clientId: string): Promise<Found> {
     const key = this.#keysOf(name, clientId).row
     try {
-      const user = userOf(await this.database.userRows(name, clientId), name)
+      const user = userOf(await this.database.userRows(name, clientId), name, this.database.settings.hash)
       if (!isSameUser(this.recent.get(key)?.user, user)) this.recent.delete(key)
       const use = this.#inUse.get(key)
       if (use) use.latest = user

@@ -27,7 +27,13 @@ const argon2id = (text: string, lanes = 1): PasswordWork => {
 const pbkdf2 = (text: string): PasswordWork => {
   return { kind: 'pbkdf2', digest: 'sha512', password: Buffer.from(text), salt, iterations: 101, bytes: 64 }
 }
-const sha512 = (text: string): PasswordWork => ({ kind: 'sha512', password: Buffer.from(text), salt })
+const sha512 = (text: string): PasswordWork => ({
+  kind: 'digest',
+  digest: 'sha512',
+  saltPosition: 'suffix',
+  password: Buffer.from(text),
+  salt,
+})
 
 test.each([
   { limitMiB: 108, processors: 16, threads: 1 },
