@@ -29,6 +29,7 @@ test('the guide to EMQX works as printed', async () => {
   const guide = new OperatorGuide()
   const text = readFileSync(join(root, page), 'utf8')
   writeFileSync(join(guide.folder, 'users.csv'), /```csv\n([^`]*)```/.exec(text)![1]!)
+  writeFileSync(join(guide.folder, 'acl.conf'), /```erlang\n([^`]*)```/.exec(text)![1]!)
   await guide.follow(page)
 })
 
