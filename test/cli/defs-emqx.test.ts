@@ -81,6 +81,18 @@ test.each([
   expect(err).toContain(message)
 })
 
+test.each<[string, Buffer]>([
+  ['stdin:6: it contains NUL', Buffer.from(`${acl}\0\0`)],
+  ['stdin:3: it contains NUL', Buffer.from(acl.replace('allow', '\0').replaceAll('\n', '\r'))],
+  ['stdin:3: it is neither', Buffer.from(acl.replace('allow', '\x81').replaceAll('\n', '\r\n'), 'latin1')],
+  ['stdin:5: it ends in the middle', Buffer.from(`\ufeff${acl}`, 'utf16le').subarray(0, -3)],
+])('bytes that are not text are rejected with "%s", and change nothing', async (message, bytes) => {
+  const { text, run } = installation()
+  const { code, err } = await run('import', bytes, '--yes')
+  expect([code, text()]).toEqual([3, existing])
+  expect(err).toContain(message)
+})
+
 test.each([
   ['{client_attr, "a", "b"}, all, ["a/b"]', 'cannot depend on client_attr'],
   ['{username, {re, "^(?!x)"}}, all, ["a/b"]', 'not an RE2 pattern'],

@@ -4,6 +4,14 @@ import { closeSync, openSync, readSync } from 'node:fs'
 /** Text in an unknown encoding. The message says what to do. */
 export class EncodingError extends Error {
   override readonly name = 'EncodingError'
+
+  /** @param line where the fault is, counted from 1 */
+  constructor(
+    message: string,
+    public line = 1,
+  ) {
+    super(message)
+  }
 }
 
 /** A whole text file, as `textPieces` reads it. @throws as `node:fs` does, and EncodingError */
@@ -50,11 +58,16 @@ interface Encoding {
 export function* textPieces(chunks: Iterable<Buffer>, guessed = (): void => {}): Generator<string, void> {
   let encoding: Encoding | undefined
   let kept: Buffer[] = []
+  let earlierLines = 0
   const pieceOf = (bytes: Buffer): string => {
-    const text = encoding!.decode(bytes, guessed)
-    if (text.includes('\0'))
-      throw new EncodingError('it contains NUL characters, like UTF-16 without a byte order mark: save it as UTF-8')
-    return text.includes('\r') ? text.replace(/\r\n?/g, '\n') : text
+    try {
+      const text = normalized(encoding!.decode(bytes, guessed))
+      for (let at = text.indexOf('\n'); at >= 0; at = text.indexOf('\n', at + 1)) earlierLines++
+      return text
+    } catch (error) {
+      if (error instanceof EncodingError) error.line += earlierLines
+      throw error
+    }
   }
   for (const chunk of chunks) {
     kept.push(chunk)
@@ -77,6 +90,20 @@ export function* textPieces(chunks: Iterable<Buffer>, guessed = (): void => {}):
   yield pieceOf(last.subarray(markBytes))
 }
 
+function normalized(text: string): string {
+  const nul = text.indexOf('\0')
+  if (nul >= 0)
+    throw new EncodingError(
+      'it contains NUL characters, like UTF-16 without a byte order mark: save it as UTF-8',
+      lineAfter(text.slice(0, nul)),
+    )
+  return text.includes('\r') ? text.replace(/\r\n?/g, '\n') : text
+}
+
+function lineAfter(text: string): number {
+  return text.split(/\r\n?|\n/).length
+}
+
 function encodingOf(bytes: Buffer): Encoding {
   const mark = bytes.toString('latin1', 0, 3)
   // A long sequence of ASN.1.
@@ -96,7 +123,8 @@ function utf16(decode: (bytes: Buffer) => string): Encoding {
       return even > 0 && (bytes[even - 2]! | bytes[even - 1]!) === 0x0d ? even - 2 : even
     },
     decode: (bytes) => {
-      if (bytes.length % 2 > 0) throw new EncodingError('it ends in the middle of a UTF-16 character')
+      if (bytes.length % 2 > 0)
+        throw new EncodingError('it ends in the middle of a UTF-16 character', lineAfter(decode(bytes.subarray(0, -1))))
       return decode(bytes)
     },
   }
@@ -108,19 +136,20 @@ const singleByte: Encoding = {
   decode: (bytes, guessed) => {
     if (isUtf8(bytes)) return bytes.toString('utf8')
     // Line by line, because programs with different encodings may have written to the file.
-    const lines = bytes.toString('latin1').split(/(?<=[\r\n])/)
-    return lines.map((line) => lineText(line, guessed)).join('')
+    const lines = bytes.toString('latin1').split(/(?<=\n|\r(?!\n))/)
+    return lines.map((line, index) => lineText(line, index + 1, guessed)).join('')
   },
 }
 
 /** @param bytes as Latin-1 text */
-function lineText(bytes: string, guessed: () => void): string {
+function lineText(bytes: string, number: number, guessed: () => void): string {
   const line = Buffer.from(bytes, 'latin1')
   if (isUtf8(line)) return line.toString('utf8')
   const text = bytes.replace(/[\x80-\x9f]/g, (character) => windowsOnly[character.charCodeAt(0) - 0x80]!)
   // The encoding of comments does not matter.
   if (/^\s*#/.test(text)) return text
-  if (/[\x80-\x9f]/.test(text)) throw new EncodingError('it is neither UTF-8 nor Windows-1252: save it as UTF-8')
+  if (/[\x80-\x9f]/.test(text))
+    throw new EncodingError('it is neither UTF-8 nor Windows-1252: save it as UTF-8', number)
   guessed()
   return text
 }

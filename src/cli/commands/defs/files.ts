@@ -14,7 +14,7 @@ import { ConfigError, type Problem } from '../../../node/config/problem.ts'
 import { didYouMean } from '../../../node/config/suggest.ts'
 import { isTenantName, tenantNameRule } from '../../../base/message/tenant-name.ts'
 import { changeOwned } from '../../../base/platform/files/owned-file.ts'
-import { decodeText, readText } from '../../../base/platform/files/read-file.ts'
+import { decodeText, EncodingError, readText } from '../../../base/platform/files/read-file.ts'
 import { type ConfigFile, checkEditable, readConfigFile } from '../config/load.ts'
 import { wholeInput } from '../../support/input.ts'
 import { CliError, Exit, note, usageError, type Io } from '../../support/io.ts'
@@ -118,7 +118,8 @@ export async function textOf(file: string, io: Io): Promise<string> {
   try {
     return file === '-' ? decodeText(await wholeInput(io.stdin)) : readText(file)
   } catch (error) {
-    throw readError(file, error, Exit.config)
+    const source = file === '-' ? 'stdin' : file
+    throw readError(error instanceof EncodingError ? `${source}:${error.line}` : source, error, Exit.config)
   }
 }
 
