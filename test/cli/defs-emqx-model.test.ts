@@ -44,7 +44,9 @@ test(`${files} imported files from seed ${seed} allow nothing that first-match o
     const permissions = new Permissions([compileRules(permissionsSchema.parse(imported.permissions) as Rule[])])
     for (let round = 0; round < 100; round++) {
       const client = randomClient(random)
-      const rights = permissions.for({ user: client.user, groups: [] }, client.clientId).from(`${client.address}:1`)
+      const rights = permissions
+        .for({ user: client.user ?? '', groups: [] }, client.clientId)
+        .from(`${client.address}:1`)
       const action = random.pick(['publish', 'subscribe'] as const)
       const topic = randomTopic(random, action === 'subscribe' ? ['+'] : [])
       const request = { client, action, topic, qos: random.below(3), retain: action === 'publish' && random.once(2) }
