@@ -2,6 +2,7 @@ import { generateKeyPairSync } from 'node:crypto'
 import { once } from 'node:events'
 import { createServer } from 'node:http'
 import { type AddressInfo, connect as connectTcp, type Socket } from 'node:net'
+import { json } from 'node:stream/consumers'
 import { connect as connectTls, type ConnectionOptions } from 'node:tls'
 import amqplib from 'amqplib'
 import { Kafka, logLevel } from 'kafkajs'
@@ -77,8 +78,10 @@ const texts: Record<string, string> = {
 }
 
 const service = createServer((request, response) => {
-  request.resume()
-  response.setHeader('content-type', 'application/json').end(JSON.stringify({ result: request.url!.slice(1) }))
+  void json(request).then((body) => {
+    const result = 'username' in (body as object) ? request.url!.slice(1) : 'deny'
+    response.setHeader('content-type', 'application/json').end(JSON.stringify({ result }))
+  })
 }).listen(0, '127.0.0.1')
 await once(service, 'listening')
 afterAll(() => void service.close())
