@@ -1,18 +1,33 @@
 // What a fleet of sleeping devices costs one broker at its default settings.
 //   npm run -s build && node bench/large-fleet.mjs [--devices 1000000] [--main dist/main.js] [--idle-seconds 40]
-//                                                  [--memory-limit 256MiB] [--kill]
+//                                                  [--memory-limit 256MiB] [--kill] [--other FILE] [--rounds N]
 // Each device connects once, and leaves a persistent session, three subscriptions and a retained state. Then it gets one message, and
 // the broker restarts, after a crash with `--kill`. The idle time begins 10 seconds after the start. If the broker refuses a device, the
-// run prints why, and goes on with the devices that it has. A million devices take about ten minutes.
-import { writeFileSync } from 'node:fs'
+// run prints why, and goes on with the devices that it has. A million devices take about ten minutes. `--idle-seconds 0` skips the
+// idle time, and still measures the memory after 10 seconds.
+// With --other, the dist/main.js of an older build, that build enrols the devices, and Mosquitto enrols its own. Then the three brokers
+// start in turn, three times each, always from a new copy of the enrolled directory. Mosquitto is never killed during its enrolment,
+// because it saves its sessions when it stops.
+import { execFileSync } from 'node:child_process'
+import { cpSync, lstatSync, writeFileSync } from 'node:fs'
 import path from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { fileURLToPath } from 'node:url'
 import { parseArgs } from 'node:util'
+import { sideBySide } from './contenders/contenders.mjs'
 import { connectFirstTime, topicOf, idOf } from './devices/first-connect.mjs'
 import { Client } from './support/client.mjs'
-import { folderBytes, freePorts, memoryOf, processorNs, startServer, temporaryFolder } from './support/processes.mjs'
-import { sized } from './support/size.mjs'
+import {
+  folderBytes,
+  freePorts,
+  memoryOf,
+  processorNs,
+  removeFolder,
+  startServer,
+  temporaryFolder,
+} from './support/processes.mjs'
+import { printSideBySide } from './support/report.mjs'
+import { countOption, sized } from './support/size.mjs'
 
 const { values } = parseArgs({
   options: {
@@ -21,15 +36,18 @@ const { values } = parseArgs({
     'idle-seconds': { type: 'string', default: '40' },
     'memory-limit': { type: 'string' },
     kill: { type: 'boolean', default: false },
+    other: { type: 'string' },
+    rounds: { type: 'string' },
   },
 })
-const wantedDevices = countOption('devices')
-const idleSeconds = countOption('idle-seconds')
+values.rounds ??= values.other ? '3' : '1'
+const rounds = countOption(values, 'rounds')
+const wantedDevices = countOption(values, 'devices')
+const idleSeconds = countOption(values, 'idle-seconds', 0)
 const connectsAtOnce = 80
 const messagesAtOnce = 500
 const longestWaitMs = 600_000
 
-const folder = temporaryFolder()
 const [port, adminPort] = await freePorts(2)
 const config = {
   listeners: [{ url: `tcp://127.0.0.1:${port}` }],
@@ -37,45 +55,75 @@ const config = {
   data: 'data',
   memory: { limitBytes: values['memory-limit'] },
 }
-writeFileSync(path.join(folder, 'godwit.yaml'), JSON.stringify(config))
 
-let broker = await start()
-try {
-  const devices = await timed('first connect of all devices', connectAll)
-  console.log(`CPU time until then: ${(processorNs(broker.pid) / 1e9).toFixed(1)} s for ${devices} devices`)
-  await timed('a message for each device', () => sendToAll(devices))
-  printSize('peak memory before the restart', memoryOf(broker.pid).peakBytes)
-  await timed('stop', () => broker.stop(values.kill ? 'SIGKILL' : 'SIGTERM', longestWaitMs))
-  printSize('size on disk', folderBytes(path.join(folder, 'data')))
-  await timed('from the start to the first resumed session', async () => {
-    broker = await start()
-    await resume(devices - 1)
+const contenders = sideBySide(values, { persistent: true })
+const [own, older = own, mosquitto] = contenders
+const godwitFleet = await enrol(older)
+const mosquittoFleet = mosquitto && (await enrol(mosquitto))
+await printSideBySide(contenders, rounds, (contender) =>
+  measureStart(contender, contender.main ? godwitFleet : mosquittoFleet),
+)
+
+/** @returns the directory of the stopped broker, and the number of its devices */
+async function enrol(contender) {
+  console.log(`Enrolment with ${contender.name}`)
+  const folder = temporaryFolder()
+  const devices = await withBroker(contender, folder, async (broker) => {
+    const accepted = await timed('first connect of all devices', () => connectAll(broker))
+    console.log(`CPU time until then: ${(processorNs(broker.pid) / 1e9).toFixed(1)} s for ${accepted} devices`)
+    await timed('a message for each device', () => sendToAll(accepted))
+    printSize('peak memory before the restart', memoryOf(broker.pid).peakBytes)
+    await timed('stop', () => broker.stop(values.kill && contender.main ? 'SIGKILL' : 'SIGTERM', longestWaitMs))
+    return accepted
   })
-  await sleep(sized(10_000, 0))
-  await measureIdle('CPU while no device is connected')
-  printSize('memory after the start', memoryOf(broker.pid).residentBytes)
-  printSize('peak memory since the start', memoryOf(broker.pid).peakBytes)
-  // After a start, V8 collects the whole heap twice by itself.
-  await measureIdle('CPU in a second idle time')
-} catch (error) {
-  console.error(broker.log())
-  throw error
-} finally {
-  await broker.stop('SIGKILL')
+  printSize('size on disk', folderBytes(folder))
+  console.log()
+  return { folder, devices }
 }
 
-function countOption(name) {
-  if (!/^[1-9]\d*$/.test(values[name])) throw new Error(`--${name} must be a whole number above 0`)
-  return Number(values[name])
+async function measureStart(contender, fleet) {
+  const folder = temporaryFolder()
+  cpSync(fleet.folder, folder, { recursive: true, filter: (file) => !lstatSync(file).isSocket() })
+  // Otherwise the broker's first sync would wait for the copy.
+  execFileSync('sync', ['-f', folder])
+  const beganMs = performance.now()
+  const figures = await withBroker(contender, folder, async (broker) => {
+    await resume(fleet.devices - 1)
+    const startSeconds = (performance.now() - beganMs) / 1000
+    console.log(`start of ${contender.name}: ${startSeconds.toFixed(1)} s`)
+    await sleep(sized(10_000, 0))
+    const idle = await measureIdle(broker, 'first idle time')
+    const { residentBytes, peakBytes } = memoryOf(broker.pid)
+    return {
+      devices: fleet.devices,
+      'from the start to the first resumed session, s': startSeconds,
+      'memory after the start, MiB': residentBytes / 2 ** 20,
+      'peak memory since the start, MiB': peakBytes / 2 ** 20,
+      ...idle,
+      // After a start, V8 collects the whole heap twice by itself.
+      ...(await measureIdle(broker, 'second idle time')),
+    }
+  })
+  removeFolder(folder)
+  return figures
 }
 
-function start() {
-  const command = [process.execPath, path.resolve(values.main), 'start', '--config', 'godwit.yaml']
-  return startServer(undefined, command, port, folder, longestWaitMs)
+async function withBroker({ main, command }, folder, use) {
+  if (main) writeFileSync(path.join(folder, 'godwit.yaml'), JSON.stringify(config))
+  const line = main ? [process.execPath, main, 'start', '--config', 'godwit.yaml'] : command({ port, folder })
+  const broker = await startServer(undefined, line, port, folder, longestWaitMs)
+  try {
+    return await use(broker)
+  } catch (error) {
+    console.error(broker.log())
+    throw error
+  } finally {
+    await broker.stop('SIGKILL')
+  }
 }
 
 /** @returns the number of devices before the first refused one */
-async function connectAll() {
+async function connectAll(broker) {
   for (let first = 0; first < wantedDevices; first += connectsAtOnce) {
     const length = Math.min(connectsAtOnce, wantedDevices - first)
     const refusals = await Promise.all(Array.from({ length }, (_, at) => connectFirstTime(port, first + at)))
@@ -109,7 +157,8 @@ async function resume(device) {
   client.end()
 }
 
-async function measureIdle(title) {
+async function measureIdle(broker, title) {
+  if (idleSeconds === 0) return {}
   const client = await Client.connect(port, 'probe')
   const beganNs = processorNs(broker.pid)
   const beganMs = performance.now()
@@ -121,9 +170,8 @@ async function measureIdle(title) {
     await sleep(50)
   }
   const share = (processorNs(broker.pid) - beganNs) / 1e6 / (performance.now() - beganMs)
-  console.log(`${title}: ${(100 * share).toFixed(1)}%`)
-  console.log(`longest wait for PINGRESP in that time: ${longestMs.toFixed(1)} ms`)
   client.end()
+  return { [`CPU in the ${title}, %`]: 100 * share, [`longest wait for PINGRESP in the ${title}, ms`]: longestMs }
 }
 
 async function timed(title, work) {

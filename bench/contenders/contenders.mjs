@@ -1,5 +1,5 @@
 // The compared brokers: how to start each, and which features it lacks.
-import { writeFileSync } from 'node:fs'
+import { existsSync, writeFileSync } from 'node:fs'
 import path from 'node:path'
 import { fileURLToPath } from 'node:url'
 import { isOnPath } from '../support/processes.mjs'
@@ -36,6 +36,24 @@ export function contenders(main, others = []) {
       },
     ],
   ])
+}
+
+/**
+ * The brokers for the options `--main` and `--other`: this build alone, or also the other build and Mosquitto, if that is installed.
+ * @returns for each { name, command, main: undefined for Mosquitto }
+ */
+export function sideBySide({ main, other }, { persistent = false } = {}) {
+  const build = (name, option, file) => {
+    if (!existsSync(file))
+      throw new Error(`--${option} must be the dist/main.js of a build, but ${file} does not exist`)
+    return { name, main: path.resolve(file), command: godwit(path.resolve(file)).command }
+  }
+  const own = build('this build', 'main', main)
+  if (other === undefined) return [own]
+  const builds = [own, build('other build', 'other', other)]
+  if (isOnPath('mosquitto')) return [...builds, { name: 'Mosquitto', command: mosquitto(persistent) }]
+  console.log('SKIPPED: Mosquitto, because it is not on PATH')
+  return builds
 }
 
 function needs(program) {
@@ -76,6 +94,7 @@ function mosquitto(persistent) {
       'log_type none',
     ]
     if (tls) lines.push(`certfile ${tls.cert}`, `keyfile ${tls.key}`)
+    if (tls?.requestCert) lines.push(`cafile ${tls.ca}`, 'require_certificate true')
     if (persistent) lines.push(`persistence_location ${folder}/`)
     // When started by root, Mosquitto changes to a user without access to the folder.
     if ((persistent || tls) && process.getuid?.() === 0) lines.push('user root')

@@ -1,5 +1,6 @@
 // A minimal MQTT client for measurements, based on mqtt-packet. Each request returns a promise for its acknowledgement.
 import net from 'node:net'
+import { connect as connectTls } from 'node:tls'
 import mqttPacket from 'mqtt-packet'
 
 export class Client {
@@ -12,10 +13,11 @@ export class Client {
   /** A promise for the end of the connection. */
   ended
 
-  static connect(port, clientId, { clean = true, expirySeconds = 0, message = () => {} } = {}) {
+  /** @param tls options for `connect` of node:tls; undefined: plain TCP */
+  static connect(port, clientId, { clean = true, expirySeconds = 0, message = () => {}, tls } = {}) {
     const client = new Client()
     client.message = message
-    return client.#open(port, {
+    return client.#open(port, tls, {
       cmd: 'connect',
       protocolId: 'MQTT',
       protocolVersion: 5,
@@ -26,10 +28,11 @@ export class Client {
     })
   }
 
-  async #open(port, connect) {
+  async #open(port, tls, connect) {
     const parser = mqttPacket.parser({ protocolVersion: 5 })
     parser.on('packet', (packet) => this.#packet(packet))
-    this.#socket = net.connect({ port, host: '127.0.0.1', noDelay: true })
+    const address = { port, host: '127.0.0.1', noDelay: true }
+    this.#socket = tls ? connectTls({ ...address, ...tls }).setNoDelay() : net.connect(address)
     this.#socket.on('data', (chunk) => parser.parse(chunk))
     this.#socket.on('error', () => {})
     this.#socket.on('close', () => this.#over())

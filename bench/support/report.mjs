@@ -94,6 +94,27 @@ function times(ratio) {
   return ratio === undefined ? '-' : `${ratio.toFixed(2)}x`
 }
 
+/**
+ * Measures the brokers in turn, so that a change in the machine's load affects all of them. Prints a column of medians for each, with
+ * the range of its rounds.
+ * @param measure takes a broker, and returns its figures by their titles
+ */
+export async function printSideBySide(brokers, rounds, measure) {
+  const runs = brokers.map(() => [])
+  for (let round = 0; round < rounds; round++)
+    for (const [at, broker] of brokers.entries()) runs[at].push(await measure(broker))
+  const titles = new Set(runs.flat().flatMap((figures) => Object.keys(figures)))
+  const lines = [...titles].map((title) => [title, ...runs.map((all) => medianAndRange(all.map((run) => run[title])))])
+  console.log(aligned([['', ...brokers.map(({ name }) => name)], ...lines], (i) => i === 0))
+}
+
+function medianAndRange(values) {
+  if (values.includes(undefined)) return '-'
+  const text = (value) => value.toLocaleString('en-US', { maximumFractionDigits: Math.abs(value) < 100 ? 1 : 0 })
+  const [least, most] = [text(Math.min(...values)), text(Math.max(...values))]
+  return least === most ? least : `${text(median(values))} (${least} to ${most})`
+}
+
 /** Formats rows of strings as a table. Columns for which `isText(index)` is false are aligned right. */
 export function aligned(lines, isText) {
   const widths = lines[0].map((_, i) => Math.max(...lines.map((line) => line[i].length)))

@@ -5,3 +5,10 @@ export const isTiny = process.env.BENCH_SIZE === 'tiny'
 export function sized(normal, tiny) {
   return isTiny ? tiny : normal
 }
+
+/** The value of an option that takes a whole number. @param values from `parseArgs` */
+export function countOption(values, name, least = 1) {
+  if (!/^\d+$/.test(values[name]) || Number(values[name]) < least)
+    throw new Error(`--${name} must be a whole number, ${least} or more`)
+  return Number(values[name])
+}

@@ -35,7 +35,7 @@ export const tinySizes = {
   codec: { runs: [''] },
   commands: { runs: ['--connected 20 --updated 20 --sleeping 200'] },
   compare: { runs: ['dist/main.js --rounds 1'] },
-  connects: { runs: ['--rounds 1'] },
+  connects: { runs: ['--rounds 1 --clients 200 --other dist/main.js'], needs: mqload },
   cycles: { runs: ['--cycles 400 --rounds 2'] },
   devices: { runs: ['--devices 200 --rounds 1'], node: '--expose-gc' },
   gateways: { runs: ['--devices 200 --seconds 1'] },
@@ -44,13 +44,15 @@ export const tinySizes = {
   explorer: { runs: ['--topics 1000'], node: '--expose-gc' },
   fairness: { runs: ['--rounds 1'] },
   fleet: { runs: ['--rounds 1 --contenders godwit --only pairs,connect-tls'], needs: mqload },
-  'idle-memory': { runs: ['--clients 30'] },
+  'idle-memory': { runs: ['--clients 30', '--clients 30 --tls 1.3 --client-certificate --other dist/main.js'] },
   instructions: { runs: ['.'], needs: [program('valgrind')] },
   kafka: {
     runs: ['1', 'volume', 'transactions 1', 'against dist/main.js 1'],
     needs: [program('kcat'), confluentKafka],
   },
-  'large-fleet': { runs: ['--devices 200 --idle-seconds 1'] },
+  'large-fleet': {
+    runs: ['--devices 200 --idle-seconds 1', '--devices 200 --idle-seconds 0 --kill --rounds 1 --other dist/main.js'],
+  },
   metrics: { runs: ['--rounds 1 --connections 10'] },
   outputs: {
     runs: [
