@@ -29,7 +29,10 @@ test('the programs compile, and those of the README run', async () => {
   const confluent = join(root, '.peers/confluent/node_modules/@confluentinc')
   const hasConfluent = existsSync(confluent)
   if (hasConfluent) symlinkSync(confluent, join(modules, '@confluentinc'))
-  const checked = all.filter(({ name }) => hasConfluent || name !== 'docs/guides/kafka.md')
+  // The packages in the guide to Aedes have no type declarations. The tests of the import run its modules.
+  const checked = all.filter(
+    ({ name }) => name !== 'docs/guides/aedes.md' && (hasConfluent || name !== 'docs/guides/kafka.md'),
+  )
   const programs = checked.flatMap(({ name, examples }) =>
     examples
       .filter(({ language, text }) => /^[jt]s$/.test(language) && text.includes('import '))

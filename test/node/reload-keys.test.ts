@@ -79,7 +79,7 @@ const texts: Record<string, string> = {
 
 const service = createServer((request, response) => {
   void json(request).then((body) => {
-    const result = 'username' in (body as object) ? request.url!.slice(1) : 'deny'
+    const result = 'user' in (body as object) ? request.url!.slice(1) : 'deny'
     response.setHeader('content-type', 'application/json').end(JSON.stringify({ result }))
   })
 }).listen(0, '127.0.0.1')

@@ -44,7 +44,7 @@ describe('the schema', () => {
 
   // A new key with a number must either take units or be added here.
   const counts =
-    /^(\w*(Messages|Connections|Percent|Inflight)|messages\w*|connections|sessions|subscriptions\w*|queues|clientQueues|transactions(PerUser)?|transactionChecks|userProperties|topicAliases|receiveMaximum|deduplicationIds|concurrency|waiting|cacheEntries|priority|atOnce|beforeConnect|perSecond|burst|partitions|prefetch|maxDeliveries|batch|minVersion|maxQos|qos|protocol|sampleRatio|threads|socketMode)$/
+    /^(\w*(Messages|Connections|Percent|Inflight)|messages\w*|connections|sessions|subscriptions\w*|queues|clientQueues|transactions(PerUser)?|transactionChecks|userProperties|topicAliases|receiveMaximum|deduplicationIds|concurrency|waiting|cacheEntries|priority|atOnce|beforeConnect|perSecond|burst|partitions|prefetch|iterations|maxDeliveries|batch|minVersion|maxQos|qos|protocol|sampleRatio|threads|socketMode)$/
 
   test('each number is a count, or has a unit in its name', () => {
     const names = numbers.map(({ key }) => key.replace(/.*\./, ''))

@@ -22,6 +22,7 @@ function start(
   options: TestClusterOptions = {},
 ): TestCluster {
   return new TestCluster(nodes, {
+    ...options,
     joinsAll: true,
     configOf: (node) => ({ ...configOf(options, 'fsync'), sharedSubscriptions: settingsOf(strategyOf(node)) }),
   })

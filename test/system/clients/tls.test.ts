@@ -113,13 +113,13 @@ for (const transport of ['tls', 'wss'] as const)
       socket.destroy()
       await after.mqtt.publishAsync('a', 'still here')
       expect(told(await before.next())).toBe('a=still here q0')
-      // This reload also requires client certificates.
-      await broker.reload(listenerTls(others, true))
-      await expect(join(broker, { ca: others.cert })).rejects.toThrow()
-      const known = { ca: others.cert, cert: others.clientCert, key: others.clientKey }
-      await (await join(broker, known)).mqtt.publishAsync('a', 'known')
-      expect(told(await before.next())).toBe('a=known q0')
       expect([before.mqtt.connected, after.mqtt.connected]).toEqual([true, true])
+      // This reload requires client certificates, so it disconnects the clients that have none.
+      await broker.reload(listenerTls(others, true))
+      await expect.poll(() => [before.mqtt.connected, after.mqtt.connected]).toEqual([false, false])
+      await expect(join(broker, { ca: others.cert })).rejects.toThrow()
+      const known = await join(broker, { ca: others.cert, cert: others.clientCert, key: others.clientKey })
+      expect(known.connack.reasonCode).toBe(0)
     })
 
     test('a reload with an invalid certificate or key fails, and the old ones remain in use', async () => {
