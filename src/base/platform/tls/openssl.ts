@@ -193,6 +193,26 @@ export function handshakeOf(ssl: OpenSsl, connection: Pointer, hasCertificate: b
   return suite || issuers.length > 0 ? { suite, issuers } : undefined
 }
 
+/** Commands of `SSL_ctrl`: `SSL_CTRL_GET_TMP_KEY` and `SSL_CTRL_GET_PEER_TMP_KEY` */
+const getEphemeralKeys = [133, 109]
+/** `EVP_PKEY_X25519`. An empty key needs some type, and asking an empty EC key for its size would crash the process. */
+const emptyKeyType = 1034
+const foundKey = new BigUint64Array(1)
+
+/**
+ * Call it when the handshake is complete. In TLS 1.3, OpenSSL keeps both keys of the key exchange until the connection ends, which takes
+ * several kB. Only a handshake uses them: key updates and tickets derive from its secrets (RFC 8446, 7.1 and 7.2). No function removes
+ * them from a connection, but EVP_PKEY_set_type(3) frees their contents.
+ */
+export function clearEphemeralKeys({ declare }: OpenSsl, connection: Pointer): void {
+  for (const command of getEphemeralKeys) {
+    if (declare('long SSL_ctrl(void*, int, long, void*)')(connection, command, 0, foundKey) !== 1) continue
+    declare('int EVP_PKEY_set_type(void*, int)')(foundKey[0], emptyKeyType)
+    // The command has added a reference.
+    declare('void EVP_PKEY_free(void*)')(foundKey[0])
+  }
+}
+
 function derOf({ declare, output, bioPending, bioRead }: OpenSsl, certificate: Pointer): Buffer {
   declare('int i2d_X509_bio(void*, void*)')(output, certificate)
   const der = Buffer.allocUnsafeSlow(bioPending(output))

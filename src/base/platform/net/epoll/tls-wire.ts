@@ -4,7 +4,15 @@ import type { Boundaries } from '../boundaries.ts'
 import { chunkOf } from '../chunks.ts'
 import { forHost } from '../../tls/contexts.ts'
 import type { NativeContexts } from '../../tls/native-contexts.ts'
-import { certificateOf, handshakeOf, type OpenSsl, type Pointer, takeError, verifyError } from '../../tls/openssl.ts'
+import {
+  certificateOf,
+  clearEphemeralKeys,
+  handshakeOf,
+  type OpenSsl,
+  type Pointer,
+  takeError,
+  verifyError,
+} from '../../tls/openssl.ts'
 import { TurnQueue } from '../turn-queue.ts'
 import { TlsFailure } from '../../../message/tls-failure.ts'
 import { type EpollEngine, readBytes } from './engine.ts'
@@ -128,6 +136,7 @@ export class TlsWire implements Wire, WireEvents {
     this.#flush()
     if (handshake && ssl.isEstablished(connection)) {
       this.#handshake = undefined
+      clearEphemeralKeys(ssl, connection)
       const fault = verifyError(ssl, connection)
       if (fault !== undefined) handshake.events.certificateFailed(fault, handshake.failedChain ?? [])
       const certificate = fault === undefined ? certificateOf(ssl, connection) : undefined
