@@ -1,4 +1,5 @@
 import type { Clock } from '../../host.ts'
+import { LinkedQueue } from '../../util/linked-queue.ts'
 
 /** Closing a socket and handling its end takes 30 to 60 µs, so these need less than 8 ms. */
 export const socketsPerTurn = 128
@@ -7,7 +8,8 @@ export const socketsPerTurn = 128
 export class TurnQueue {
   readonly #clock: Pick<Clock, 'endOfTurn'>
   readonly #perTurn: number
-  readonly #waiting: (() => void)[] = []
+  /** No array, because V8 moves all items of a large one for each `shift`. */
+  readonly #waiting = new LinkedQueue<() => void>()
   #isScheduled = false
 
   constructor(clock: Pick<Clock, 'endOfTurn'>, perTurn: number) {
@@ -17,7 +19,7 @@ export class TurnQueue {
 
   /** Calls `run` at the end of this turn or a later one. */
   add(run: () => void): void {
-    this.#waiting.push(run)
+    this.#waiting.add(run)
     this.#schedule()
   }
 
@@ -29,11 +31,16 @@ export class TurnQueue {
 
   /** Includes work that is added meanwhile, so that the steps of a single close take one turn. */
   readonly #runSome = (): void => {
+    const waiting = this.#waiting
     try {
-      for (let left = this.#perTurn; left > 0 && this.#waiting.length > 0; left--) this.#waiting.shift()!()
+      for (let left = this.#perTurn; left > 0 && waiting.size > 0; left--) {
+        const run = waiting.oldest!
+        waiting.shift()
+        run()
+      }
     } finally {
       this.#isScheduled = false
-      if (this.#waiting.length > 0) this.#schedule()
+      if (waiting.size > 0) this.#schedule()
     }
   }
 }
