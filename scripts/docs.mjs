@@ -61,7 +61,7 @@ const pages = {
   'docs/reference/mosquitto-options.md': mosquittoPage,
   'docs/reference/cli.md': commandsPage,
   'docs/reference/metrics.md': metricsPage,
-  'docs/reference/admin-api.md': adminPage,
+  'docs/reference/rest-api.md': adminPage,
   'docs/reference/alarms.md': alarmsPage,
 }
 const outdated = []

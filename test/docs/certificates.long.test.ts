@@ -24,7 +24,7 @@ test('the guides to TLS and certificates work as printed, without an outage', { 
   await sleeper.subscribeAsync('demo', { qos: 1 })
   await sleeper.endAsync()
 
-  await guide.follow('docs/guides/certificates.md')
+  await guide.follow('docs/guides/tls.md')
   // The guide ends by revoking the certificate of the lamp.
   await expect(connect({ cert: read('lamp.pem'), key: read('lamp.key') })).rejects.toMatchObject({ code: 5 })
   await guide.type('godwit bans rm --fingerprint "$(openssl x509 -noout -fingerprint -sha256 -in lamp.pem)"')

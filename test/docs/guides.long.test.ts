@@ -6,17 +6,17 @@ import { OperatorGuide } from '../support/operator-guide.ts'
 import { root } from '../support/program.ts'
 
 for (const [page, tags] of [
-  ['docs/guides/publish-subscribe.md', ['full']],
+  ['docs/guides/persistent-sessions.md', ['full']],
   ['docs/guides/delayed-messages.md', ['full']],
   ['docs/guides/queues.md', ['full']],
   ['docs/guides/streams.md', ['full']],
-  ['docs/guides/partitions.md', ['full']],
-  ['docs/guides/transactions.md', ['full']],
+  ['docs/guides/streams.md', ['full']],
+  ['docs/guides/queues.md', ['full']],
   ['docs/guides/bridges.md', ['full']],
   ['docs/guides/dashboard.md', ['full']],
-  ['docs/guides/device-import.md', ['full']],
-  ['docs/guides/password-change.md', ['full']],
-  ['docs/guides/bans.md', []],
+  ['docs/guides/authentication.md', ['full']],
+  ['docs/guides/authentication.md', ['full']],
+  ['docs/guides/authentication.md', []],
   ['docs/guides/tenants.md', []],
 ] as const)
   test(`${page} works as printed`, { tags: [...tags] }, () =>
@@ -39,7 +39,7 @@ test('the quick start works after the installation', () =>
 
 test('the webhook of the guide gets a signed request', async () => {
   const { url, requests } = await receiver()
-  await new OperatorGuide().follow('docs/guides/webhooks.md', (text) => text.replace(/https:\/\/example[^']*/, url))
+  await new OperatorGuide().follow('docs/guides/data-integration.md', (text) => text.replace(/https:\/\/example[^']*/, url))
   await expect.poll(() => requests).toHaveLength(1)
   const { headers, body } = requests[0]!
   expect(headers['webhook-signature']).toMatch(/^v1,/)
@@ -47,7 +47,7 @@ test('the webhook of the guide gets a signed request', async () => {
 })
 
 test('the guide to devices works as printed, and its webhooks get both events', async () => {
-  const page = 'docs/guides/devices.md'
+  const page = 'docs/guides/device-registry.md'
   const { url, requests } = await receiver()
   const guide = new OperatorGuide()
   await guide.follow(page)
@@ -67,7 +67,7 @@ test('the guide to devices works as printed, and its webhooks get both events', 
 })
 
 test('the guide to commands works as printed, and its webhook gets the outcomes', { tags: ['full'] }, async () => {
-  const page = 'docs/guides/commands.md'
+  const page = 'docs/guides/ota-rollouts.md'
   const { url, requests } = await receiver()
   const guide = new OperatorGuide()
   const text = readFileSync(join(root, page), 'utf8')

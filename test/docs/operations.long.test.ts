@@ -4,9 +4,9 @@ import { OperatorGuide } from '../support/operator-guide.ts'
 const slow = { timeout: 180_000 }
 
 for (const [page, tags] of [
-  ['docs/guides/log-in.md', []],
-  ['docs/guides/permissions.md', []],
-  ['docs/guides/sessions.md', ['full']],
+  ['docs/guides/authentication.md', []],
+  ['docs/guides/authorization.md', []],
+  ['docs/guides/persistent-sessions.md', ['full']],
   ['docs/guides/backup.md', []],
   ['docs/guides/monitoring.md', ['full']],
   ['docs/guides/troubleshooting.md', ['full']],
@@ -39,7 +39,7 @@ test('the requests in the reference of the admin API succeed', slow, () => {
     "printf 'name,password,groups\\npump-1,secret-1,pumps\\n' > pumps.csv\ngodwit users import pumps.csv --stored"
   const start = `${config}\`\`\`sh\ngodwit start\n${addPump}\n\`\`\`\n`
   return new OperatorGuide().follow(
-    'docs/reference/admin-api.md',
+    'docs/reference/rest-api.md',
     (text) => start + text.replaceAll('curl ', 'curl --fail '),
   )
 })

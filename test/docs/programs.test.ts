@@ -19,8 +19,8 @@ async function runExample(page: string, part: string, file: string, ...options: 
   return run(process.execPath, [...options, file], { cwd: folder })
 }
 
-test('the tests in docs/guides/testing.md pass', async () => {
-  const { code, out, err } = await runExample('docs/guides/testing.md', 'createTestBroker', 'sensor.test.mjs', '--test')
+test('the tests in docs/guides/library.md pass', async () => {
+  const { code, out, err } = await runExample('docs/guides/library.md', 'createTestBroker', 'sensor.test.mjs', '--test')
   expect([code, err, /^\S+ (?:pass|fail) \d+$/gm.exec(out)?.[0]]).toEqual([0, '', expect.stringContaining('pass 2')])
 })
 

@@ -5,7 +5,7 @@ import { pages } from '../support/markdown.ts'
 import { root, run, temporary } from '../support/program.ts'
 
 test.each([
-  ['docs/guides/testing.md', 'createTestBroker', 'sensor.test.mts', /^\S+ pass 2$/m],
+  ['docs/guides/library.md', 'createTestBroker', 'sensor.test.mts', /^\S+ pass 2$/m],
   ['docs/guides/library.md', 'broker.sessions', 'broker.mts', /^sensor-1 has 1 subscriptions$/m],
 ])('the commands for TypeScript in %s run its example', async (page, part, file, output) => {
   const { examples } = pages().find(({ name }) => name === page)!

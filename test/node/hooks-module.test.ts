@@ -32,9 +32,9 @@ const startWith = async (config: string) => {
 }
 
 test.each(['ann', 'of-tenant'])(
-  'the example of docs/guides/hooks.md rejects invalid JSON from %s',
+  'the example of docs/guides/library.md rejects invalid JSON from %s',
   async (username) => {
-    const { examples } = pages().find(({ name }) => name === 'docs/guides/hooks.md')!
+    const { examples } = pages().find(({ name }) => name === 'docs/guides/library.md')!
     const files = new AuthFiles()
     await files.users({ ann: { password: 'x' }, 'of-tenant': { password: 'x', tenant: 'north' } })
     const settings = { auth: { users: join(files.folder, 'users.yaml') }, tenants: { north: {} } }

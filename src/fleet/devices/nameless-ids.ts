@@ -1,7 +1,7 @@
 import type { Client } from '../../peers/connections/mqtt-client.ts'
 import { isAssignedId } from '../../sessions/client-key.ts'
 
-// The only thing that the list reads from the spelling of a client id: that nobody has chosen it. docs/guides/devices.md has this list.
+// The only thing that the list reads from the spelling of a client id: that nobody has chosen it. docs/guides/device-registry.md has this list.
 
 const libraryIds = [
   /^mqttjs_[0-9a-f]{8}$/,

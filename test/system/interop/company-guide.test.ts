@@ -13,7 +13,7 @@ test(
     const [https, tls, webSocket, admin] = [await freePort(), await freePort(), await freePort(), await freePort()]
     const ports: Record<string, number> = { 8883: tls, 8083: webSocket, 18083: admin, 5432: postgres.port }
     const site = `127.0.0.1:${https}`
-    const server = new ServiceGuide('docs/guides/company.md', (text) =>
+    const server = new ServiceGuide('docs/guides/fleet-setup.md', (text) =>
       text
         .replace(/\b(8883|8083|18083|5432)\b/g, (port) => String(ports[port]))
         .replaceAll('https://mqtt.example.com', `https://${site}`)

@@ -16,7 +16,7 @@ import { startPooler, startPostgres } from './server.ts'
 
 const slow = { timeout: 120_000 }
 const patient = { timeout: 30_000, interval: 100 }
-const guide = readFileSync(join(root, 'docs/guides/database-log-in.md'), 'utf8')
+const guide = readFileSync(join(root, 'docs/guides/database-authentication.md'), 'utf8')
 const blocksOf = (language: string): string[] =>
   [...guide.matchAll(new RegExp(`\`\`\`${language}\n(.*?)\`\`\``, 'gs'))].map(([, block]) => block!)
 

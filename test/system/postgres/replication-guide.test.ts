@@ -4,7 +4,7 @@ import { startPostgres } from './server.ts'
 
 test('the replication guide works as printed', { timeout: 180_000 }, async () => {
   const { url } = await startPostgres()
-  await new OperatorGuide().follow('docs/guides/replication.md', (text) =>
+  await new OperatorGuide().follow('docs/guides/high-availability.md', (text) =>
     text.replace(/^replica: .*/m, `replica: ${url}`),
   )
 })

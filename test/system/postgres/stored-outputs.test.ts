@@ -48,7 +48,7 @@ test('a table is checked, created and filled, also by a second output of the sam
 })
 
 test('the example of the guide stores a row', async () => {
-  const guide = readFileSync('docs/guides/stored-outputs.md', 'utf8')
+  const guide = readFileSync('docs/guides/data-integration.md', 'utf8')
   const [yaml, json] = Array.from(guide.matchAll(/```\w+\n([^`]+)```/g), (match) => match[1]!)
   const { url, query } = await startPostgres()
   const files = new AuthFiles()

@@ -18,7 +18,7 @@ test(
     const links = [await freePort(), await freePort(), await freePort()]
     const listeners = [await freePort(), await freePort(), await freePort()]
     const machine = (name: string, number: number): ServiceGuide => {
-      const guide = new ServiceGuide('docs/guides/three-nodes.md', (text) =>
+      const guide = new ServiceGuide('docs/guides/high-availability.md', (text) =>
         text
           .replace('node: a', `node: ${name}`)
           .replace('listen: 10.0.0.1', `listen: 10.0.0.${number}`)

@@ -12,7 +12,7 @@ import { Dashboard, press, shows, submit, useBrowser } from './browser.ts'
 
 useBrowser()
 
-const guides = { yaml: 'docs/guides/dashboard.md', nginx: 'docs/guides/company.md' }
+const guides = { yaml: 'docs/guides/dashboard.md', nginx: 'docs/guides/fleet-setup.md' }
 /** Chromium resolves this name to loopback, and the broker does not know it without `admin.publicUrl`. */
 const host = 'dashboard.localhost'
 

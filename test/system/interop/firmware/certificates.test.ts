@@ -44,7 +44,7 @@ test.each([
   const env = { GODWIT_SOCKET_ENGINE: engine, GODWIT_THREADS: threads }
   const { port } = new URL((await startGodwit(['--config', file], { env })).urls[0]!)
 
-  // The sockets of Node.js end a handshake with a wrong signature: see docs/reference/platforms.md.
+  // The sockets of Node.js end a handshake with a wrong signature: see docs/reference/compatibility.md.
   const forged = engine === 'node' ? [] : ['forged']
   for (const name of [undefined, 'expired', 'foreign', ...forged, 'valid']) {
     const env = name === undefined ? {} : { DEVICE_CERTIFICATE: at(name) }

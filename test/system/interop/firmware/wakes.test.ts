@@ -119,7 +119,7 @@ describe.each([
     writeFileSync(der, new X509Certificate(readFileSync(cert)).raw)
     const allWakes = handshakes.map((kind): unknown => expect.stringContaining(`${kind} handshake`))
     for (const [stack, version, resumption] of stacks) {
-      // With the sockets of Node.js, wolfSSL fails its second resumption of TLS 1.3: see docs/reference/platforms.md.
+      // With the sockets of Node.js, wolfSSL fails its second resumption of TLS 1.3: see docs/reference/compatibility.md.
       const wakes = engine === 'node' && version === '1.3' ? allWakes.slice(0, 2) : allWakes
       await queueBacklog(port)
       const args = [new URL(urls[1]!).port, der, version, resumption, count, String(wakes.length)]

@@ -77,7 +77,7 @@ describe.runIf(existsSync(library))("librdkafka's mock cluster", () => {
 
   test('gets the records of the example in the guide', async () => {
     const { brokers, to } = await mockCluster()
-    const guide = readFileSync(join(root, 'docs/guides/kafka-output.md'), 'utf8')
+    const guide = readFileSync(join(root, 'docs/guides/data-integration.md'), 'utf8')
     const { outputs } = parse(/```yaml\n([^`]+)/.exec(guide)![1]!) as { outputs: { telemetry: object } }
     await send(await sinkOf({ ...outputs.telemetry, to }), recordOf('21.5', { topic: 'plant/7/telemetry' }))
     expect(await readTopic(brokers, 'events')).toMatchObject([{ key: '7', payload: '21.5' }])

@@ -23,7 +23,7 @@ test('the manual lists exactly the differences from Mosquitto on the wire', { ti
     godwit.push(...ours)
   }
   const found = differences(mosquitto, godwit)
-  const listed = ['docs/reference/mosquitto.md', 'bench/reports/mosquitto.md'].flatMap(listedDifferences)
+  const listed = ['docs/guides/mosquitto.md', 'bench/reports/mosquitto.md'].flatMap(listedDifferences)
   expect({
     unlisted: found.filter((row) => !listed.includes(row)),
     outdated: listed.filter((row) => !found.includes(row)),
