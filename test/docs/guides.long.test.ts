@@ -7,11 +7,12 @@ import { root } from '../support/program.ts'
 
 for (const [page, tags] of [
   ['docs/guides/persistent-sessions.md', ['full']],
+  ['docs/guides/retained-messages.md', ['full']],
+  ['docs/guides/last-will.md', ['full']],
+  ['docs/guides/shared-subscriptions.md', ['full']],
   ['docs/guides/delayed-messages.md', ['full']],
   ['docs/guides/queues.md', ['full']],
   ['docs/guides/streams.md', ['full']],
-  ['docs/guides/streams.md', ['full']],
-  ['docs/guides/queues.md', ['full']],
   ['docs/guides/bridges.md', ['full']],
   ['docs/guides/dashboard.md', ['full']],
   ['docs/guides/authentication.md', ['full']],

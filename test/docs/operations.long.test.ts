@@ -6,7 +6,6 @@ const slow = { timeout: 180_000 }
 for (const [page, tags] of [
   ['docs/guides/authentication.md', []],
   ['docs/guides/authorization.md', []],
-  ['docs/guides/persistent-sessions.md', ['full']],
   ['docs/guides/backup.md', []],
   ['docs/guides/monitoring.md', ['full']],
   ['docs/guides/troubleshooting.md', ['full']],
