@@ -15,8 +15,6 @@ for (const [page, tags] of [
   ['docs/guides/streams.md', ['full']],
   ['docs/guides/bridges.md', ['full']],
   ['docs/guides/dashboard.md', ['full']],
-  ['docs/guides/authentication.md', ['full']],
-  ['docs/guides/authentication.md', ['full']],
   ['docs/guides/authentication.md', []],
   ['docs/guides/tenants.md', []],
 ] as const)
@@ -40,7 +38,9 @@ test('the quick start works after the installation', () =>
 
 test('the webhook of the guide gets a signed request', async () => {
   const { url, requests } = await receiver()
-  await new OperatorGuide().follow('docs/guides/data-integration.md', (text) => text.replace(/https:\/\/example[^']*/, url))
+  await new OperatorGuide().follow('docs/guides/data-integration.md', (text) =>
+    text.replace(/https:\/\/example[^']*/, url),
+  )
   await expect.poll(() => requests).toHaveLength(1)
   const { headers, body } = requests[0]!
   expect(headers['webhook-signature']).toMatch(/^v1,/)

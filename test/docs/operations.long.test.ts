@@ -4,7 +4,6 @@ import { OperatorGuide } from '../support/operator-guide.ts'
 const slow = { timeout: 180_000 }
 
 for (const [page, tags] of [
-  ['docs/guides/authentication.md', []],
   ['docs/guides/authorization.md', []],
   ['docs/guides/backup.md', []],
   ['docs/guides/monitoring.md', ['full']],

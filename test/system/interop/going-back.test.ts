@@ -19,7 +19,7 @@ test('the migration page copies retained messages back to Mosquitto', async () =
   await writer.endAsync()
 
   const [copyPort, oldPort] = [await freePort(), await freePort()]
-  const block = /## Going back[^]*?```text\n([^`]*)```/.exec(
+  const block = /## Roll back[^]*?```text\n([^`]*)```/.exec(
     readFileSync(join(root, 'docs/guides/mosquitto.md'), 'utf8'),
   )![1]!
   const copy = block.replace(/^ +/gm, '').replace('/var/lib/mosquitto', files.folder)

@@ -43,14 +43,14 @@ test(
       .toEqual(['homeassistant/status online', 'zigbee2mqtt/lamp/set {"state":"ON"}'])
     await zigbee.publishAsync('zigbee2mqtt/lamp', '{"state":"ON"}')
     await expect.poll(() => assistant.received).toContain('zigbee2mqtt/lamp {"state":"ON"}')
-    await pi.followSection('Be told of a dead sensor')
+    await pi.followSection('Get notified when a sensor goes offline')
     await assistant.subscribeAsync('$events/silent/#')
     await expect.poll(() => assistant.received.join(), { timeout: 30_000 }).toContain('$events/silent/lamp {')
     zigbee.stream.destroy()
     await expect.poll(() => assistant.received).toContain(`${bridgeState} {"state":"offline"}`)
 
     await pi.followSection('Open the dashboard from your laptop')
-    await pi.followSection('Add other devices')
+    await pi.followSection('Add Tasmota and ESPHome devices')
     const plug = await pi.logIn(url, 'tasmota', {
       will: { topic: 'tele/plug/LWT', payload: Buffer.from('Offline'), qos: 1, retain: true },
     })

@@ -58,37 +58,40 @@ test('the table of the guide to EMQX works with PostgreSQL', slow, async () => {
 test('the guide works with PostgreSQL, also through an outage and a reload', slow, async () => {
   const postgres = await startPostgres()
   await postgres.query(`${blocksOf('sql')[0]!}
-    insert into devices select name, crypt('s3cret', gen_salt('bf', 4)) from unnest(array['m2', 'o''brien']) name;
-    insert into device_rules values ('o''brien', 'commands/+', 'publish')`)
+    insert into devices select name, crypt('s3cret', gen_salt('bf', 4)) from unnest(array['meter-2', 'o''brien']) name;
+    insert into device_rules values ('o''brien', 'devices/+/commands', 'publish')`)
   const files = new AuthFiles()
   files.write('db.password', 'change-me\n')
   const yaml = blocksOf('yaml')[0]!.replace('db.example.com/plant', `127.0.0.1:${postgres.port}/postgres`)
-  expect(await check('m1', yaml, files)).toBe(`0 ${blocksOf('text')[0]!}`)
+  expect(await check('meter-1', yaml, files)).toBe(`0 ${blocksOf('text')[0]!}`)
 
   const broker = await startBroker({ config: { auth: files.auth(yaml) } })
   const connect = (username: string): Promise<RawClient> =>
     RawClient.connect(broker, 5, { clientId: username, username, password: Buffer.from('s3cret'), ...persistent })
-  const meter = await connect('m1')
-  expect([await meter.subscribe('commands/m1', 1), await meter.subscribe('commands/m2', 1)]).toEqual([1, 0x87])
+  const meter = await connect('meter-1')
+  expect([
+    await meter.subscribe('devices/meter-1/commands', 1),
+    await meter.subscribe('devices/meter-2/commands', 1),
+  ]).toEqual([1, 0x87])
   await meter.disconnect()
-  await (await connect("o'brien")).publish('commands/m1', 'on', { qos: 1, messageId: 1 }).expect('puback')
+  await (await connect("o'brien")).publish('devices/meter-1/commands', 'on', { qos: 1, messageId: 1 }).expect('puback')
   expect([await logIn(broker, "o'brien", 'no'), await logIn(broker, "x' or '1'='1")]).toEqual([0x86, 0x86])
 
   await postgres.stop()
-  expect(await logIn(broker, 'm2')).toBe(0x88)
+  expect(await logIn(broker, 'meter-2')).toBe(0x88)
   expect(await alarmTexts(broker)).toEqual([expect.stringContaining('ECONNREFUSED')])
   await broker.reload(undefined, { auth: files.auth(yaml) })
-  const returned = await connect('m1')
-  expect((await returned.expect('publish')).topic).toBe('commands/m1')
-  expect(await returned.subscribe('commands/m2', 1)).toBe(0x87)
+  const returned = await connect('meter-1')
+  expect((await returned.expect('publish')).topic).toBe('devices/meter-1/commands')
+  expect(await returned.subscribe('devices/meter-2/commands', 1)).toBe(0x87)
 
   await postgres.start()
   await expect.poll(() => alarmTexts(broker), patient).toEqual([])
-  expect(await logIn(broker, 'm2')).toBe(0)
+  expect(await logIn(broker, 'meter-2')).toBe(0)
   await postgres.query('alter table devices alter secret type varchar(100)')
-  expect([await logIn(broker, 'm2', 'no'), await alarmTexts(broker)]).toEqual([0x86, []])
+  expect([await logIn(broker, 'meter-2', 'no'), await alarmTexts(broker)]).toEqual([0x86, []])
   await postgres.query('revoke select on device_rules from mqtt; delete from devices where kind is not null')
-  expect([await logIn(broker, 'm1'), await logIn(broker, 'm2')]).toEqual([0x86, 0])
+  expect([await logIn(broker, 'meter-1'), await logIn(broker, 'meter-2')]).toEqual([0x86, 0])
   expect(await alarmTexts(broker)).toEqual([expect.stringContaining('rulesQuery fails: permission denied')])
   expect(JSON.stringify([broker.log, broker.alarmLog])).not.toMatch(/\$2a\$|s3cret|change-me/)
 })
@@ -129,30 +132,36 @@ async function tryGuide(product: 'MariaDB' | 'MySQL'): Promise<void> {
   for (const more of ['', '?sslmode=disable', `?socket=${server.socket}`]) {
     // Empties MySQL's cache of log-ins, as a restart does.
     server.query('flush privileges')
-    expect(await check('m1', yamlFor(more), files), more).toBe(`0 ${blocksOf('text')[0]!}`)
+    expect(await check('meter-1', yamlFor(more), files), more).toBe(`0 ${blocksOf('text')[0]!}`)
   }
 
   const broker = await startBroker({ config: { auth: files.auth(yamlFor('')) } })
-  expect([await logIn(broker, 'm1'), await logIn(broker, 'M1'), await logIn(broker, 'm2')]).toEqual([0, 0x86, 0x86])
-  server.query(`use plant; update devices set serial = 'm2'; commit;
+  expect([await logIn(broker, 'meter-1'), await logIn(broker, 'METER-1'), await logIn(broker, 'meter-2')]).toEqual([
+    0, 0x86, 0x86,
+  ])
+  server.query(`use plant; update devices set serial = 'meter-2'; commit;
     set lock_wait_timeout = 5; alter table devices add site text`)
-  expect([await logIn(broker, 'm2'), await logIn(broker, 'm1')]).toEqual([0, 0x86])
+  expect([await logIn(broker, 'meter-2'), await logIn(broker, 'meter-1')]).toEqual([0, 0x86])
 
   await broker.reload(undefined, { auth: files.auth(yamlFor('?sslmode=verify-full')) })
   await expect.poll(() => alarmTexts(broker), patient).toEqual([expect.stringContaining('attempts are spaced out')])
 
   await broker.reload(undefined, { auth: files.auth(yamlFor('').replace('serial as user, ', '')) })
-  const other = await RawClient.connect(broker, 5, { clientId: 'c', username: 'M2', password: Buffer.from('s3cret') })
-  await localCalls(() => broker.node.api)(api.bans.add, { user: 'm2' })
+  const other = await RawClient.connect(broker, 5, {
+    clientId: 'c',
+    username: 'METER-2',
+    password: Buffer.from('s3cret'),
+  })
+  await localCalls(() => broker.node.api)(api.bans.add, { user: 'meter-2' })
   expect((await other.expect('disconnect')).reasonCode).toBe(0x98)
-  expect([await logIn(broker, 'M2'), await logIn(broker, 'ḿ2')]).toEqual([0x8a, 0x8a])
+  expect([await logIn(broker, 'METER-2'), await logIn(broker, 'ḿeter-2')]).toEqual([0x8a, 0x8a])
 
   const url = `mysql://mqtt:change-me@127.0.0.1:${server.port}/plant`
   const sql = { url, query: 'select secret as hash, kind as `groups` from devices where serial = ?' }
   const { node, status } = await peopleNode(new AuthFiles(), { groups: { meters: 'read' } }, { auth: { sql } })
-  expect(await status(basic('M2', 's3cret'))).toBe(200)
-  await localCalls(() => node.api)(api.bans.add, { user: 'm2' })
-  expect(await status(basic('M2', 's3cret'))).toBe(403)
+  expect(await status(basic('METER-2', 's3cret'))).toBe(200)
+  await localCalls(() => node.api)(api.bans.add, { user: 'meter-2' })
+  expect(await status(basic('METER-2', 's3cret'))).toBe(403)
 }
 
 const guideCases = 'without autocommit, over a socket, with a wrong sslmode and with a ban of another spelling'
