@@ -71,7 +71,9 @@ test('a new node does not take the copy of an equally named node of another clus
 
   // The manual's statement for a cluster whose key is lost.
   await query(
-    /^(update godwit\.replica_copies .*)$/m.exec(readFileSync(join(root, 'docs/guides/high-availability.md'), 'utf8'))![1]!,
+    /^(update godwit\.replica_copies .*)$/m.exec(
+      readFileSync(join(root, 'docs/reference/replication.md'), 'utf8'),
+    )![1]!,
   )
   await stranger.start()
   expect(stranger.program.err.text).toContain('restoring the store from the replica')

@@ -52,14 +52,14 @@ test(
     await expect
       .poll(() => postgres.query("select from pg_stat_replication where sync_state = 'quorum'"))
       .toHaveLength(2)
-    await a.followSection('Prepare the database and the key')
+    await a.followSection('Create the cluster key')
     await Promise.all([a.followSection('Start each node'), start(b), start(c)])
     await waitForThreeNodes(c)
     await a.followSection('Check the cluster')
     await standby.stop()
-    await a.followSection('Store a message')
+    await a.followSection('Queue a message')
     await c.killBrokers()
-    await a.followSection('Lose a machine')
+    await a.followSection('Test a failover')
 
     const replacement = machine('c', 3)
     await start(replacement)
