@@ -1,4 +1,4 @@
-// "Two outages of a target in quick succession" in docs/reference/known-limits.md. Seed 905126537 of bad-message.test.ts has found it.
+// "Two target outages in quick succession" in docs/reference/known-limits.md. Seed 905126537 of bad-message.test.ts has found it.
 import { expect, test } from 'vitest'
 import type { SendResult } from '../../src/outputs/sink.ts'
 import { World } from './reader-kit.ts'

@@ -1,4 +1,4 @@
-// "A retained change that is lost in a crash" in docs/reference/known-limits.md. Seed 496010983 of test/sim/cluster has found it.
+// "A retained update is lost in a crash" in docs/reference/known-limits.md. Seed 496010983 of test/sim/cluster has found it.
 import { describe, expect, test } from 'vitest'
 import type { QoS } from '../../../src/base/message/topic.ts'
 import { TestCluster } from '../support/test-cluster.ts'
