@@ -35,16 +35,16 @@ test('the page of the STOMP guide logs in, and shows the message of a device', a
   const name = 'docs/guides/stomp.md'
   const guide = new OperatorGuide()
   await guide.saveExample(name, 'panel.js')
-  await guide.follow(name, (text) => text.slice(0, text.indexOf('## A worker')))
+  await guide.follow(name, (text) => text.slice(0, text.indexOf('## Consume a queue in Python')))
   const page = await newPage()
-  page.on('dialog', (dialog) => void dialog.accept(readFileSync(join(guide.folder, 'app.password'), 'utf8').trim()))
+  page.on('dialog', (dialog) => void dialog.accept(readFileSync(join(guide.folder, 'backend.password'), 'utf8').trim()))
   await page.goto(await serve(join(guide.folder, 'panel.js')))
   // The page does not show when it has subscribed, so the device repeats its message.
   const shown = async (): Promise<string> => {
-    await guide.type('godwit pub -u sensor --pw-file sensor.password -q 1 -t plant/7/alarm -m overheated')
+    await guide.type('godwit pub -u meter-1 --pw-file meter-1.password -q 1 -t devices/meter-1/alarm -m overheated')
     return page.locator('body').innerText()
   }
-  await expect.poll(shown, { timeout: 60_000 }).toBe('/topic/plant.7.alarm overheated')
+  await expect.poll(shown, { timeout: 60_000 }).toBe('/topic/devices.meter-1.alarm overheated')
 })
 
 /** Sends text and bytes through a queue, rejects the bytes once, and then causes an ERROR. */
