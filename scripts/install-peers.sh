@@ -7,10 +7,10 @@
 # With `platforms` and micromamba, it also installs the control plane of Kubernetes.
 set -euo pipefail
 
-packages=(gcc haproxy influxdb iproute2 kcat libbearssl-dev libc6-dev libmbedtls-dev libpaho-mqtt-dev librabbitmq-client-java libwolfssl-dev mosquitto mosquitto-clients nats-server postgresql prometheus python3-celery python3-confluent-kafka python3-kafka python3-paho-mqtt python3-pika python3-stomp redis-server strace systemd)
+packages=(gcc haproxy influxdb iproute2 kcat libbearssl-dev libc6-dev libmbedtls-dev libpaho-mqtt-dev librabbitmq-client-java libwolfssl-dev mosquitto mosquitto-clients nats-server nginx postgresql prometheus python3-celery python3-confluent-kafka python3-kafka python3-paho-mqtt python3-pika python3-stomp redis-server strace systemd)
 command -v javac >/dev/null || packages+=(default-jdk-headless)
-services=(haproxy influxdb mosquitto nats-server postgresql prometheus redis-server)
-programs=(gcc haproxy influxd ip tc javac kcat mosquitto mosquitto_passwd mosquitto_pub mosquitto_sub mosquitto_rr nats-server prometheus promtool redis-server strace)
+services=(haproxy influxdb mosquitto nats-server nginx postgresql prometheus redis-server)
+programs=(gcc haproxy influxd ip tc javac kcat mosquitto mosquitto_passwd mosquitto_pub mosquitto_sub mosquitto_rr nats-server nginx prometheus promtool redis-server strace)
 module=paho.mqtt.client,confluent_kafka,kafka,pika,celery,stomp
 if [ "${1:-}" = replica ]; then
   packages=(etcd-server haproxy mariadb-server patroni pgbouncer postgresql python3-confluent-kafka python3-etcd python3-paho-mqtt)

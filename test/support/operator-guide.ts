@@ -47,6 +47,8 @@ export class OperatorGuide {
     const [written = '', comment = ''] = line.split(/ +# /)
     const printed = /^prints "(.*)"/.exec(comment)?.[1] ?? ''
     if (written.startsWith('godwit start')) return this.#start(written)
+    const [, exported, value = ''] = /^export (\w+)=(\S+)$/.exec(written) ?? []
+    if (exported !== undefined) return void (this.#env[exported] = value)
     const command = /^godwit [ps]ub (?!(.* )?-p )/.test(written) ? `${written} -p 1883` : written
     if (/^godwit sub (?!.* -[CE]\b)/.test(command)) {
       const subscriber = await this.#spawn(`${command} --debug`)
@@ -59,6 +61,11 @@ export class OperatorGuide {
     expect(code, `${line}\n${out}${err}`).toBe(Number(/^exits with (\d+)/.exec(comment)?.[1] ?? 0))
     expect(out, line).toContain(printed)
     if (variable !== undefined) this.#env[variable] = out.trim()
+  }
+
+  /** Replaces each port of the manual with the free one that the commands of this guide use. */
+  onFreePorts(text: string): Promise<string> {
+    return this.#withFreePorts(text)
   }
 
   /** Ends the brokers without a shutdown. */
