@@ -14,7 +14,7 @@ export function blocksOf(text: string): [string, string][] {
 
 /** Merges a block into the configuration as a reader does: sections are joined, and lists grow. */
 function merge(old: unknown, added: unknown): unknown {
-  if (Array.isArray(old) && Array.isArray(added)) return [...old, ...added] as unknown[]
+  if (Array.isArray(old) && Array.isArray(added)) return (old as unknown[]).concat(added)
   if (typeof old !== 'object' || typeof added !== 'object') return added
   const merged: Record<string, unknown> = { ...old }
   for (const [key, value] of Object.entries(added ?? {})) merged[key] = merge(merged[key], value)
