@@ -40,5 +40,9 @@ test('the webhook of the guide gets a signed request', async () => {
   await expect.poll(() => requests).toHaveLength(1)
   const { headers, body } = requests[0]!
   expect(headers['webhook-signature']).toMatch(/^v1,/)
-  expect(JSON.parse(String(body))).toMatchObject({ topic: 'alarm/7', encoding: 'json', payload: { level: 3 } })
+  expect(JSON.parse(String(body))).toMatchObject({
+    topic: 'devices/meter-1/status',
+    encoding: 'json',
+    payload: { battery: 3 },
+  })
 })

@@ -10,5 +10,5 @@ test('the guide to PostgreSQL stores its row, and the preview stores none', asyn
   await new OperatorGuide().follow(page.name, (text) => text.replace(/postgres:\/\/\S+/, postgres.url))
   await expect
     .poll(() => postgres.query('select device, temperature from readings'))
-    .toEqual([{ device: '7', temperature: 21.5 }])
+    .toEqual([{ device: 'meter-1', temperature: 21.5 }])
 })

@@ -48,7 +48,7 @@ test('a table is checked, created and filled, also by a second output of the sam
 })
 
 test('the example of the guide stores a row', async () => {
-  const guide = readFileSync('docs/guides/data-integration.md', 'utf8')
+  const guide = readFileSync('docs/guides/data-integration.md', 'utf8').split('\n## Create an output at run time\n')[1]!
   const [yaml, json] = Array.from(guide.matchAll(/```\w+\n([^`]+)```/g), (match) => match[1]!)
   const { url, query } = await startPostgres()
   const files = new AuthFiles()
@@ -58,8 +58,13 @@ test('the example of the guide stores a row', async () => {
   expect(await run(words.map((word) => (word.endsWith('.json') ? files.write(word, json!) : word)))).toMatchObject({
     code: 0,
   })
-  expect((await run(['outputs', 'connectors'])).out).toContain('plant\tpostgres')
-  node.broker.inject({ topic: 'plant/1', payload: Buffer.from('{"temp":2.5}'), qos: 1, retain: false })
+  expect((await run(['outputs', 'connectors'])).out).toContain('iot\tpostgres')
+  node.broker.inject({
+    topic: 'devices/meter-1/telemetry',
+    payload: Buffer.from('{"temp":2.5}'),
+    qos: 1,
+    retain: false,
+  })
   await eventually(() => query('select temp from readings')).toEqual([{ temp: 2.5 }])
 })
 

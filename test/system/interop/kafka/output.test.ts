@@ -78,9 +78,10 @@ describe.runIf(existsSync(library))("librdkafka's mock cluster", () => {
   test('gets the records of the example in the guide', async () => {
     const { brokers, to } = await mockCluster()
     const guide = readFileSync(join(root, 'docs/guides/data-integration.md'), 'utf8')
-    const { outputs } = parse(/```yaml\n([^`]+)/.exec(guide)![1]!) as { outputs: { telemetry: object } }
-    await send(await sinkOf({ ...outputs.telemetry, to }), recordOf('21.5', { topic: 'plant/7/telemetry' }))
-    expect(await readTopic(brokers, 'events')).toMatchObject([{ key: '7', payload: '21.5' }])
+    const section = guide.split('\n## Send messages to Kafka\n')[1]!
+    const { outputs } = parse(/```yaml\n([^`]+)/.exec(section)![1]!) as { outputs: { telemetry: object } }
+    await send(await sinkOf({ ...outputs.telemetry, to }), recordOf('21.5', { topic: 'devices/meter-1/telemetry' }))
+    expect(await readTopic(brokers, 'events')).toMatchObject([{ key: 'meter-1', payload: '21.5' }])
   })
 
   test('gets nulls, headers and the time', async () => {
