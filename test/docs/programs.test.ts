@@ -26,5 +26,5 @@ test('the tests in docs/guides/library.md pass', async () => {
 
 test('the administration example in docs/guides/library.md runs', async () => {
   const { code, out, err } = await runExample('docs/guides/library.md', 'broker.sessions', 'administration.mjs')
-  expect([code, err, out]).toEqual([0, '', 'sensor-1 has 1 subscriptions\n'])
+  expect([code, err, out]).toEqual([0, '', 'meter-1 has 1 subscriptions\n'])
 })

@@ -6,11 +6,11 @@ import { root, run, temporary } from '../support/program.ts'
 
 test.each([
   ['docs/guides/library.md', 'createTestBroker', 'sensor.test.mts', /^\S+ pass 2$/m],
-  ['docs/guides/library.md', 'broker.sessions', 'broker.mts', /^sensor-1 has 1 subscriptions$/m],
+  ['docs/guides/library.md', 'broker.sessions', 'broker.mts', /^meter-1 has 1 subscriptions$/m],
 ])('the commands for TypeScript in %s run its example', async (page, part, file, output) => {
   const { examples } = pages().find(({ name }) => name === page)!
   const exampleWith = (text: string): string => examples.find((one) => one.text.includes(text))!.text
-  const [install, ...commands] = exampleWith('npx tsc').split('\n')
+  const [install, ...commands] = exampleWith(`--skipLibCheck ${file}`).split('\n')
   const cwd = temporary()
   writeFileSync(join(cwd, file), exampleWith(part))
 

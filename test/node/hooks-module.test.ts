@@ -38,7 +38,9 @@ test.each(['ann', 'of-tenant'])(
     const files = new AuthFiles()
     await files.users({ ann: { password: 'x' }, 'of-tenant': { password: 'x', tenant: 'north' } })
     const settings = { auth: { users: join(files.folder, 'users.yaml') }, tenants: { north: {} } }
-    const { url } = await startWith(filesWith(examples[0]!.text, settings))
+    const { url } = await startWith(
+      filesWith(examples.find(({ text }) => text.includes('authorizePublish'))!.text, settings),
+    )
     const client = await connect(url, { username, password: 'x' })
     await client.publishAsync('readings/1', '{}', { qos: 1 })
     await client.publishAsync('other', '{', { qos: 1 })

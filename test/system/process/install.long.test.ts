@@ -100,7 +100,7 @@ async function expectGuideWorks(project: string): Promise<void> {
   const options = ['--strict', '--module', 'nodenext', '--types', 'node', '--skipLibCheck']
   await node(join(root, 'node_modules/typescript-native/bin/tsc'), ...options, ...files)
 
-  expect(await node('guide-0.mjs')).toBe('sensor-1 has 1 subscriptions\n')
+  expect(await node('guide-0.mjs')).toBe('meter-1 has 1 subscriptions\n')
   expect(await node('guide-1.mjs')).toBe('sensors/hall: 21.5 °C\n')
   const port = await freePort()
   const server = new Program(process.execPath, ['guide-2.mjs'], { cwd: project, env: { PORT: String(port) } })
