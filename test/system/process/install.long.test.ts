@@ -92,7 +92,8 @@ async function expectGuideWorks(project: string): Promise<void> {
     if (!existsSync(join(project, 'node_modules', name)))
       symlinkSync(join(root, 'node_modules', name), join(project, 'node_modules', name))
   const { examples } = pages().find(({ name }) => name === 'docs/guides/library.md')!
-  const programs = examples.filter(({ language }) => language === 'js')
+  // The hooks module imports nothing. test/node/hooks-module.test.ts runs it.
+  const programs = examples.filter(({ language, text }) => language === 'js' && text.includes('import '))
   const files = programs.map((_, at) => `guide-${at}.mts`)
   for (const [at, { text }] of programs.entries()) writeFileSync(join(project, files[at]!), text)
   const node = (...args: string[]): Promise<string> => succeeds(project, process.execPath, ...args)
