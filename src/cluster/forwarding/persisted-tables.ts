@@ -38,8 +38,6 @@ export class PersistedTables {
   readonly #unverified = new Map<NodeId, Iterator<string>>()
   /** Nodes whose table has changed since its version was stored. */
   readonly #changed = new Set<NodeId>()
-  /** See `trackChanges`. */
-  readonly #formerValues = new Map<NodeId, Map<string, number>>()
   /** The lsn of the last change. It must be durable before a barrier is answered. */
   barrierLsn: Lsn = 0
   /** Called before the claim of a session is removed from the store. */
@@ -98,34 +96,18 @@ export class PersistedTables {
     for (const [key] of this.#entriesOf(node)) if (key.startsWith(kind)) yield key
   }
 
-  /** For each kind, the keys of `keysOf` with their values. @param former from `trackChanges`, for the values at that time */
-  valuesOf(node: NodeId, kinds: readonly string[], former?: ReadonlyMap<string, number>): Map<string, number>[] {
+  /** For each kind, the keys of `keysOf` with their values. */
+  valuesOf(node: NodeId, kinds: readonly string[]): Map<string, number>[] {
     const values = kinds.map(() => new Map<string, number>())
-    const add = (key: string, value: number): void =>
-      void values[kinds.findIndex((kind) => key.startsWith(kind))]?.set(key, value)
-    for (const [key, value] of this.#entriesOf(node)) if (!former?.has(key)) add(key, value)
-    for (const [key, value] of former ?? []) if (value !== 0) add(key, value)
+    for (const [key, value] of this.#entriesOf(node))
+      values[kinds.findIndex((kind) => key.startsWith(kind))]?.set(key, value)
     return values
-  }
-
-  /** Until `endTracking`, the result has the present value of each key of the node that `persist` changes. */
-  trackChanges(node: NodeId): ReadonlyMap<string, number> {
-    const former = new Map<string, number>()
-    this.#formerValues.set(node, former)
-    return former
-  }
-
-  endTracking(node: NodeId): void {
-    this.#formerValues.delete(node)
   }
 
   /** Stores a changed value of a node's table, if it is about persistent sessions. */
   persist(node: NodeId, key: string, value: number): void {
     const persistent = persistentPart(key, value)
     if (!this.#hasDisk || this.get(node, key) === persistent) return
-    const former = this.#formerValues.get(node)
-    if (former?.get(key) === persistent) former.delete(key)
-    else if (former?.has(key) === false) former.set(key, this.get(node, key))
     this.#nodes.add(node)
     this.#changed.add(node)
     if (persistent === 0 && key.startsWith(KeyKind.claim)) this.onClaimRemoved(node, key)

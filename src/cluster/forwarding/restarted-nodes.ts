@@ -27,12 +27,10 @@ interface Subscribers {
 }
 
 /** The recipients that a node had before its start. */
-interface Recipients {
+interface Recipients extends Subscribers {
   /** Of the last start that is known here. */
   readonly incarnation: number
   readonly destinations: NodeDestinations
-  /** Reads the whole table, which only a node that has lost its data makes necessary. */
-  readonly subscribers: () => Subscribers
 }
 
 /**
@@ -67,9 +65,7 @@ export class RestartedNodes {
     if (this.#startOf(node) <= incarnation) return
     const destinations = forwarding.broker.backlog.destinationsOn(node)
     const isAwaited = (forwarding.findQueue(node)?.messages ?? 0) > 0
-    const former = persistedTables.trackChanges(node)
-    const subscribers = (): Subscribers => subscribersOf(node, persistedTables, former)
-    this.#before.set(node, { incarnation, destinations, subscribers })
+    this.#before.set(node, { incarnation, destinations, ...subscribersOf(node, persistedTables) })
     if (isAwaited || destinations.all.some(({ isConfigured, isRetired }) => isConfigured && !isRetired))
       forwarding.queueTo(node).isPaused = true
   }
@@ -104,7 +100,6 @@ export class RestartedNodes {
   forget(node: NodeId): void {
     const queue = this.#parts.forwarding.findQueue(node)
     if (queue) queue.isPaused = false
-    this.#parts.persistedTables.endTracking(node)
     this.#before.delete(node)
     this.#differing.delete(node)
     this.#compared.delete(node)
@@ -119,13 +114,12 @@ export class RestartedNodes {
   #expectLost(node: NodeId, before: Recipients, table: KnownTable): boolean {
     const { lostSubscribers } = this.#parts
     if (continues(before, table)) return false
-    const subscribers = before.subscribers()
     // A session that has begun anew has another value.
-    const claims = [...subscribers.claims].filter(
+    const claims = [...before.claims].filter(
       ([key, value]) => table.get(key) !== value && table.get(relayKeyOf(key)) === 0,
     )
     if (claims.length === 0) return false
-    lostSubscribers.expect(node, new Map(claims), lostRoutes(subscribers, goneDestinations(before, table), table))
+    lostSubscribers.expect(node, new Map(claims), lostRoutes(before, goneDestinations(before, table), table))
     lostSubscribers.report(node)
     return true
   }
@@ -147,7 +141,7 @@ export class RestartedNodes {
     const mayLackFilters = lacksSessions || (!hasData && [...lost].some(({ isConfigured }) => !isConfigured))
     const filters = new FilterIndex<string, string>(forwarding.broker.tree.hashKey)
     if (mayLackFilters)
-      for (const filter of lostFilters(before.subscribers().filters, gone, table)) filters.set(filter, filter, [filter])
+      for (const filter of lostFilters(before.filters, gone, table)) filters.set(filter, filter, [filter])
     for (const stream of streams)
       for (let seq = stream.outbox.head; seq < stream.outbox.next; seq++) {
         const found = stream.find(seq)
@@ -182,14 +176,14 @@ function goneDestinations({ destinations }: Recipients, table: KnownTable): Node
   return destinations.all.filter(({ key }) => !announces(table, ChannelKind.queues, key))
 }
 
-/** Reads the stored table of the node once, because it may be large. @param former see `PersistedTables.valuesOf` */
-export function subscribersOf(
-  node: NodeId,
-  tables: PersistedTables,
-  former?: ReadonlyMap<string, number>,
-): Subscribers {
-  const kinds = [KeyKind.claim, KeyKind.filter, KeyKind.persistentGroup, severalKey('')]
-  const [claims, filters, groups, several] = tables.valuesOf(node, kinds, former)
+/** Reads the stored table of the node once, because it may be large and each restart needs this. */
+export function subscribersOf(node: NodeId, tables: PersistedTables): Subscribers {
+  const [claims, filters, groups, several] = tables.valuesOf(node, [
+    KeyKind.claim,
+    KeyKind.filter,
+    KeyKind.persistentGroup,
+    severalKey(''),
+  ])
   return { claims: claims!, filters: filters!, groups: groups!, several: several! }
 }
 

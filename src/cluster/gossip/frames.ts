@@ -5,7 +5,6 @@ import {
   list,
   struct,
   text,
-  trailing,
   type ValueOf,
   variants,
   varint,
@@ -49,8 +48,6 @@ const request = struct({
   /** For an interrupted snapshot: keys below this position are complete, with all changes up to `changes`. 0: there is none. */
   position: varint,
   changes: varint,
-  /** See `GossipTable.shardHashes`. With them, a snapshot may skip the positions that are equal. */
-  shardHashes: trailing(list(i32), undefined),
 })
 
 const ownerFields = {
@@ -70,11 +67,8 @@ const snapshotHeader = checked(
   struct({
     ...ownerFields,
     version: varint,
-    /**
-     * `begins`: the first frame, which replaces earlier snapshots of the sender. `skips`: the receiver keeps its keys at these
-     * positions. A snapshot with such frames begins with an empty one, whose `hash` is that of the request.
-     */
-    flags: bits(['begins', 'skips']),
+    /** `begins`: the first frame, which replaces earlier snapshots of the sender. */
+    flags: bits(['begins']),
     /** The number of keys in the whole table. */
     size: varint,
     /** The positions in this frame. */

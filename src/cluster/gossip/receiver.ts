@@ -136,10 +136,7 @@ export class GossipReceiver {
     const nowMs = this.#parts.now()
     if (replica.isEvicted || (replica.requestedFrom === to && nowMs - replica.requestedMs < requestIntervalMs)) return
     const { position = 0, version: changes = 0 } = replica.snapshot ?? {}
-    // Not after a snapshot with a wrong hash, so that the next one repairs all positions.
-    const shardHashes = replica.isComplete && to === replica.node ? replica.table.shardHashes() : []
-    const request = { position, changes, shardHashes, ...digestOf(replica) }
-    if (!gossipFrames.request.send(this.#parts.peers, to, request)) return
+    if (!gossipFrames.request.send(this.#parts.peers, to, { position, changes, ...digestOf(replica) })) return
     replica.requestedFrom = to
     replica.requestedMs = nowMs
     this.counts.requests++
@@ -147,7 +144,7 @@ export class GossipReceiver {
 
   /** Requests a table of which nothing is known here. */
   requestAll(to: NodeId, nodeHash: number): void {
-    const request = { nodeHash, incarnation: 0, version: 0, low: 0, high: 0, position: 0, changes: 0, shardHashes: [] }
+    const request = { nodeHash, incarnation: 0, version: 0, low: 0, high: 0, position: 0, changes: 0 }
     gossipFrames.request.send(this.#parts.peers, to, request)
   }
 
@@ -316,18 +313,12 @@ export class GossipReceiver {
     const snapshot = flags.begins ? this.#beginSnapshot(from, replica, incarnation, version, start) : replica.snapshot
     if (snapshot === undefined || snapshot.from !== from || incarnation !== replica.incarnation) return
     if (snapshot.position !== start || snapshot.version !== version) return this.requestMissing(from, replica)
-    if (flags.begins && flags.skips && !hasHash(replica, hash)) {
-      // The table has changed since the request, so the skipped positions may differ.
-      replica.snapshot = undefined
-      return this.requestMissing(from, replica)
-    }
     replica.requestedMs = this.#parts.now()
     // A snapshot in several parts is swept by position, which requires a sharded table.
     replica.table.reserve(end < positions && end > 0 ? Infinity : size)
     const nextReceivedKeys = this.#setEntries(replica, snapshot, start, end, count, reader)
     if (end === start) return
-    const keys = flags.skips ? [].values() : keysBetween(replica, snapshot, end)
-    snapshot.sweep = { to: end, keys, nextReceivedKeys, hash }
+    snapshot.sweep = { to: end, keys: keysBetween(replica, snapshot, end), nextReceivedKeys, hash }
     this.#sweep(replica, snapshot)
     if (isBusy(replica)) this.#busy.add(replica)
   }
@@ -403,8 +394,8 @@ export class GossipReceiver {
     else this.#completeSnapshot(replica, snapshot, hash)
   }
 
-  #completeSnapshot(replica: RemoteTable, { from, version }: IncomingSnapshot, hash: SetHash): void {
-    if (!hasHash(replica, hash)) {
+  #completeSnapshot(replica: RemoteTable, { from, version }: IncomingSnapshot, { low, high }: SetHash): void {
+    if (replica.table.low !== low || replica.table.high !== high) {
       this.counts.mismatches++
       return this.requestMissing(from, replica)
     }
@@ -435,10 +426,6 @@ export class GossipReceiver {
     if (before === value) return
     for (const listener of this.#parts.listeners) listener.changed(replica.node, key, value, before)
   }
-}
-
-function hasHash({ table }: RemoteTable, { low, high }: SetHash): boolean {
-  return table.low === low && table.high === high
 }
 
 /** Further frames of the table have to wait. */

@@ -1,7 +1,7 @@
 import { RecordWriter } from '../../store/records/codec.ts'
 import type { NodeId, Peers } from '../transport/peers.ts'
 import { gossipFrames, tableEntry, type TableRequest } from './frames.ts'
-import type { RemoteTable, RemoteTables, SetHash } from './remote-tables.ts'
+import type { RemoteTable, RemoteTables } from './remote-tables.ts'
 import { positions, type GossipTable } from './table.ts'
 import type { TimeSlice } from '../../base/util/time-slice.ts'
 
@@ -14,15 +14,6 @@ interface SnapshotCursor {
   /** The version when the snapshot began. */
   readonly version: number
   readonly isUnsharded: boolean
-  /** Undefined: all positions are sent. */
-  readonly base: SnapshotBase | undefined
-}
-
-/** The table that a node had when it requested a snapshot. */
-interface SnapshotBase {
-  readonly hash: SetHash
-  /** By position: its keys were equal to ours when the snapshot began. Later changes are sent anyway, so it can be skipped. */
-  readonly isEqual: readonly boolean[]
 }
 
 /** What one node gets of one table. */
@@ -54,7 +45,6 @@ export interface GossipSenderSettings {
  *
  * Recent changes are sent from `RecentChanges`. A node that lacks older ones gets a snapshot in the order of the positions, with new
  * changes in between. Nothing is buffered for a slow node: data is read from the table when the window allows a frame.
- * A snapshot skips the positions that the node has already, which are nearly all after a restart or a takeover of the owner.
  */
 export class GossipSender {
   readonly #peers: Peers
@@ -213,7 +203,7 @@ export class GossipSender {
       // The node takes the first frame of changes for a complete table.
       if (version === 0 || this.#encodeChanges(replica, 0) === version) return
     }
-    startSnapshot(feed, baseOf(request, table))
+    startSnapshot(feed)
   }
 
   /** Sends one frame if there is something to send and the window allows it. */
@@ -281,19 +271,16 @@ export class GossipSender {
     const start = cursor.position
     this.#body.clear()
     this.#bodySince = -1
-    const { base, isFirst } = cursor
-    const skips = base !== undefined && (isFirst || base.isEqual[start] === true)
-    if (skips && !isFirst) while (base.isEqual[cursor.position]) cursor.position++
-    const count = !skips && feed.sentVersion === replica.version ? this.#encodeEntries(cursor, table) : 0
+    const count = feed.sentVersion === replica.version ? this.#encodeEntries(cursor, table) : 0
     const header = {
       node: replica.node,
       incarnation: replica.incarnation,
       version: feed.sentVersion,
-      flags: { begins: isFirst, skips },
+      flags: { begins: cursor.isFirst },
       size: table.size,
       start,
       end: cursor.position,
-      hash: skips && isFirst ? base.hash : { low: table.low, high: table.high },
+      hash: { low: table.low, high: table.high },
       count,
     }
     if (!gossipFrames.snapshot.send(this.#peers, feed.to, header, this.#body.view())) return false
@@ -303,11 +290,11 @@ export class GossipSender {
     return true
   }
 
-  /** Appends to `#body` the entries from the cursor on, up to a position that is skipped. Returns their number. */
+  /** Appends to `#body` the entries from the cursor on. Returns their number. */
   #encodeEntries(cursor: SnapshotCursor, table: GossipTable): number {
     const body = this.#body
     let count = 0
-    while (cursor.position < positions && !cursor.base?.isEqual[cursor.position]) {
+    while (cursor.position < positions) {
       cursor.entries ??= table.shard(cursor.position)[Symbol.iterator]()
       for (let next = cursor.entries.next(); !next.done; next = cursor.entries.next()) {
         tableEntry.write(body, { key: next.value[0], value: next.value[1] })
@@ -321,19 +308,13 @@ export class GossipSender {
   }
 }
 
-function startSnapshot(feed: ReplicaFeed, base?: SnapshotBase): void {
+function startSnapshot(feed: ReplicaFeed): void {
   feed.sentVersion = feed.replica.version
-  feed.cursor = newCursor(feed.replica, 0, base)
+  feed.cursor = newCursor(feed.replica, 0)
 }
 
-/** Undefined unless both tables are sharded. */
-function baseOf({ low, high, shardHashes }: TableRequest, table: GossipTable): SnapshotBase | undefined {
-  if (shardHashes?.length !== positions || table.isUnsharded) return undefined
-  return { hash: { low, high }, isEqual: table.shardHashes().map((hash, at) => hash === shardHashes[at]) }
-}
-
-function newCursor({ table, version }: RemoteTable, position: number, base?: SnapshotBase): SnapshotCursor {
+function newCursor({ table, version }: RemoteTable, position: number): SnapshotCursor {
   const { isUnsharded } = table
   const start = isUnsharded ? 0 : Math.min(position, positions)
-  return { position: start, entries: undefined, isFirst: true, version, isUnsharded, base }
+  return { position: start, entries: undefined, isFirst: true, version, isUnsharded }
 }

@@ -17,8 +17,7 @@ export class GossipTable {
   readonly #hash: KeyedHash
   readonly #shardAtKeys: number
   readonly #keys: PackedKeys
-  /** For each position, the part of `low` that comes from its keys. Undefined: the table is unsharded. */
-  #shardHashes: Int32Array | undefined = undefined
+  #isSharded = false
   /** The `kindBit` of each key that was ever set. Each handover looks for relays and ends of sessions, which most tables lack. */
   #kinds = 0
 
@@ -44,7 +43,7 @@ export class GossipTable {
 
   position(key: string): number {
     this.#hash.update(key)
-    return positionOf(this.#hash)
+    return this.#hash.high >>> (32 - positionBits)
   }
 
   /** Returns the previous value. A value of 0 removes the key. */
@@ -61,23 +60,12 @@ export class GossipTable {
 
   /** Prepares the table for `size` keys. */
   reserve(size: number): void {
-    if (size <= this.#shardAtKeys || this.#isSharded) return
-    const hashes = (this.#shardHashes = new Int32Array(positions))
-    for (const [key, value] of this.entries()) hashes[this.position(key)]! ^= mix(this.#hash.low ^ saltOf(value))
+    if (size > this.#shardAtKeys) this.#isSharded = true
   }
 
   /** Once sharded, a table stays sharded. */
   get isUnsharded(): boolean {
     return !this.#isSharded
-  }
-
-  get #isSharded(): boolean {
-    return this.#shardHashes !== undefined
-  }
-
-  /** A hash of the entries at each position. Empty if the table is unsharded. */
-  shardHashes(): number[] {
-    return Array.from(this.#shardHashes ?? [])
   }
 
   /** The entries at `position`; all if the table is unsharded. Includes keys that are added meanwhile, or their receiver would sweep them. */
@@ -96,21 +84,11 @@ export class GossipTable {
 
   /** Adds the key that was set last, with `value`, to the hash of the contents, or removes it. */
   #toggle(value: number): void {
-    const { keyHash } = this.#keys
-    const salt = saltOf(value)
-    const low = mix(keyHash.low ^ salt)
-    this.low ^= low
-    this.high ^= mix(keyHash.high + salt)
-    if (this.#shardHashes) this.#shardHashes[positionOf(keyHash)]! ^= low
+    const { low, high } = this.#keys.keyHash
+    const salt = mix((value | 0) + 0x3c6ef372) ^ upperBits(value)
+    this.low ^= mix(low ^ salt)
+    this.high ^= mix(high + salt)
   }
-}
-
-function positionOf({ high }: Pick<KeyedHash, 'high'>): number {
-  return high >>> (32 - positionBits)
-}
-
-function saltOf(value: number): number {
-  return mix((value | 0) + 0x3c6ef372) ^ upperBits(value)
 }
 
 /** The first character of a key is its `KeyKind`. Kinds may share a bit. */

@@ -1,6 +1,5 @@
 // @run slow
 import { expect, test } from 'vitest'
-import type { RemoteTable } from '../../../src/cluster/gossip/remote-tables.ts'
 import { FrameType } from '../../../src/cluster/transport/wire.ts'
 import { Mesh } from './mesh.ts'
 import { type Outcome, runModel } from './model.ts'
@@ -113,45 +112,6 @@ test('continues a snapshot after a link failure', () => {
     ).get(FrameType.tableSnapshot) ?? 0
   expect(parts).toBeLessThan(whole + 60)
   expect(parts).toBeGreaterThanOrEqual(whole)
-})
-
-for (const changed of [0, 3, 2000])
-  test(`after a restart of the owner with ${changed} other keys, a snapshot has only the positions that differ`, () => {
-    const mesh = new Mesh(1, { shardAtKeys: 100 }).start(2)
-    const [owner, other] = mesh.nodes
-    const fill = (from: number) => {
-      for (let key = from; key < from + 5000; key++) owner!.gossip.own.set(`filter/${key}/temperature`, 1)
-    }
-    fill(0)
-    equalWithin(mesh, 1000)
-    const wholeBytes = mesh.bytes
-    owner!.stop()
-    owner!.start()
-    fill(changed)
-    mesh.link(() => true)
-    equalWithin(mesh, 500)
-    expect(other!.heard.get('n0')).toEqual(new Map(owner!.gossip.own.entries()))
-    expect(other!.gossip.counts.mismatches).toBe(0)
-    expect(mesh.bytes - wholeBytes < wholeBytes / 10).toBe(changed <= 3)
-  })
-
-test('a snapshot skips no position if the table has changed since the request', () => {
-  const mesh = new Mesh(1, { shardAtKeys: 100 }, [5, 5]).start(2)
-  const [owner, other] = mesh.nodes
-  const fill = () => {
-    for (let key = 0; key < 500; key++) owner!.gossip.own.set(`f${key}`, 1)
-  }
-  fill()
-  equalWithin(mesh, 1000)
-  owner!.stop()
-  owner!.start()
-  fill()
-  mesh.link(() => true)
-  // As a late change of the former incarnation would, from a third node.
-  ;(other!.gossip.replica('n0') as RemoteTable).table.set('late', 1)
-  other!.heard.get('n0')!.set('late', 1)
-  equalWithin(mesh, 3000)
-  expect(other!.gossip.counts.mismatches).toBe(0)
 })
 
 test('a table reaches a node without a link to its owner through other nodes', () => {
