@@ -13,7 +13,8 @@ test.each([
   [150, 16_384, false, 100],
   [400, 16_384, false, 100],
   [400, 2048, false, 0],
-  [400, 16_384, true, 20],
+  [400, 16_384, true, 100],
+  [400, 2048, true, 20],
 ])(
   'a heap of %i MiB, with a limit of %i MiB and a stand-in: %s, gets %i percent',
   (heap, limit, hasStandIn, percent) => {

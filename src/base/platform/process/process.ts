@@ -138,7 +138,8 @@ function adjustHeadroom(): void {
 export function headroomPercent(bytes: number, limitBytes: number, hasStandIn: boolean): number {
   const wantedBytes = hasStandIn ? 0 : Math.min(limitBytes * headroom.part, headroom.maxBytes)
   const percent = Math.round((100 * Math.max(wantedBytes, headroom.minBytes)) / bytes)
-  const ofLargeHeap = hasStandIn ? standInHeadroomPercent : bytes * ampleMemoryFactor <= limitBytes ? 100 : 0
+  const withLittleMemory = hasStandIn ? standInHeadroomPercent : 0
+  const ofLargeHeap = bytes * ampleMemoryFactor <= limitBytes ? 100 : withLittleMemory
   return percent < 50 ? ofLargeHeap : Math.max(percent, ofLargeHeap)
 }
 
