@@ -73,7 +73,6 @@ test(`${files} imported files from seed ${seed} allow nothing that first-match o
       }
     }
   }
-  if (givenSeed !== undefined) console.info(counts)
   expect(counts.get('allowed by the file')).toBeGreaterThan(files * 20)
   expect(counts.get('requests')! - counts.get('allowed by the file')!).toBeGreaterThan(files * 20)
 })

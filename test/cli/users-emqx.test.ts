@@ -138,7 +138,13 @@ test('a database gives superusers their group, and says what its query lacks', (
     userOf({ columns, rows: [[good, salt, flag]] }, 'a', scheme)!,
   )
   expect(users.map((user) => (typeof user === 'string' ? 'denied' : user.groups?.join()))).toEqual([
-    ...['superusers', 'superusers', 'superusers', undefined, undefined, undefined, 'denied'],
+    'superusers',
+    'superusers',
+    'superusers',
+    undefined,
+    undefined,
+    undefined,
+    'denied',
   ])
   expect(userColumnsFault(columns)).toContain('set auth.sql.hash')
   expect(userColumnsFault(['password_hash'], scheme)).toContain('no column salt')

@@ -8,7 +8,16 @@ import { SeededRandom } from '../../support/random.ts'
 
 const pieces = [
   ...'{ } [ ] , . " \' % \\ << >> / + # $ ( * ${ %c \\x{110000} \\x{d800} \\0 \\^a \\d all eq re 7 “ é 😀'.split(' '),
-  ...['\n', '\0', '\x1b', '\ud800', '""', '[]', '{}', '$share/g/', "{'and', [".repeat(40), '{deny, all}.'],
+  '\n',
+  '\0',
+  '\x1b',
+  '\ud800',
+  '""',
+  '[]',
+  '{}',
+  '$share/g/',
+  "{'and', [".repeat(40),
+  '{deny, all}.',
 ]
 
 export function fuzzEmqxAcl(frames: number, seed: number) {

@@ -37,7 +37,8 @@ export function bodyFaults(body: object): [path: string[], message: string][] {
     // A client could otherwise choose the name of a field.
     if (path.some((key) => key.includes('${'))) return [[path, 'a placeholder cannot be the name of a field']]
     if (value === null) return [[path, 'has no value']]
-    const rest = String(value).replace(placeholder, (all, name: string) => (placeholders.has(name) ? ' ' : all))
+    if (typeof value !== 'string') return []
+    const rest = value.replace(placeholder, (all, name: string) => (placeholders.has(name) ? ' ' : all))
     if (!rest.includes('${')) return []
     const unknown = /\$\{[\w.]{1,40}\}/.exec(rest)?.[0] ?? 'the text after "${"'
     return [[path, `${unknown} is not a supported placeholder: use ${known}`]]
@@ -52,7 +53,10 @@ export function bodyShape(template: string): string[] {
 }
 
 function* leavesOf(value: unknown, path: string[]): Generator<[string[], unknown], void> {
-  if (typeof value !== 'object' || value === null) return yield [path, value]
+  if (typeof value !== 'object' || value === null) {
+    yield [path, value]
+    return
+  }
   const entries = Object.entries(value)
   if (entries.length === 0) yield [path, '']
   for (const [key, inner] of entries) yield* leavesOf(inner, [...path, key])
