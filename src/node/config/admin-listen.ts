@@ -15,7 +15,10 @@ const rule = 'must be an address like 127.0.0.1:18083, lan, lan:PORT or off'
 export const adminListen = z
   .union([z.literal('off'), parsedText(rule, parseAdminAddress)], rule)
   .describe(
-    'Address of the admin listener, `lan`, `lan:PORT` or `off`. `lan` listens on all IPv4 addresses, and serves only clients with private, shared, link-local or loopback addresses. If the default port is taken, the broker takes a free one; if a configured port is taken, also that of `lan`, it does not start.',
+    'Address of the REST API (admin listener), or `lan`, `lan:PORT` or `off`. `lan` listens on all IPv4 ' +
+      'addresses, but serves only clients with private, shared, link-local or loopback addresses. If the ' +
+      'default port is in use, the broker picks a free one. If a configured port is in use, including that ' +
+      'of `lan`, the broker does not start.',
   )
 
 function parseAdminAddress(text: string): AdminAddress {

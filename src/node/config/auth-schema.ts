@@ -19,26 +19,27 @@ const claim = z.string('must be the name of a claim').refine(isName, 'must be th
 
 const mosquitto = object(
   {
-    password_file: fileName.optional().describe('`password_file` of Mosquitto. The broker never writes to it.'),
-    acl_file: fileName.optional().describe('`acl_file` of Mosquitto, which applies together with `permissions`.'),
+    password_file: fileName.optional().describe('Mosquitto `password_file`. The broker never writes to it.'),
+    acl_file: fileName.optional().describe('Mosquitto `acl_file`. Its ACL rules apply together with `permissions`.'),
   },
   'a map with password_file or acl_file',
 )
 
 const claims = object(
   {
-    user: claim.default('sub').describe('Claim with the user name.'),
-    tenant: claim.optional().describe('Claim with the tenant. Without it, tokens name no tenant.'),
-    groups: claim.optional().describe('Claim with the groups. Without it, tokens name no groups.'),
+    user: claim.default('sub').describe('Claim that contains the user name.'),
+    tenant: claim.optional().describe('Claim that contains the tenant. If unset, tokens do not assign a tenant.'),
+    groups: claim.optional().describe('Claim that contains the groups. If unset, tokens do not assign groups.'),
     permissions: claim
       .optional()
       .describe(
-        'Claim with rules like those in `permissions`, but without `who`. If it is set, every client needs a rule that allows each action.',
+        'Claim that contains ACL rules in the format of `permissions`, but without `who`. If set, every ' +
+          'client needs an allow rule for each action.',
       ),
     required: z
       .array(z.enum(['tenant', 'groups', 'permissions'], 'must be tenant, groups, permissions'), 'must be a list')
       .optional()
-      .describe('Which of `tenant`, `groups` and `permissions` each token must have. Other tokens are refused.'),
+      .describe('Which of `tenant`, `groups` and `permissions` every token must contain. Other tokens are rejected.'),
   },
   'a map with names of claims',
 )
@@ -51,17 +52,15 @@ const jwt = object(
         'Public key or certificate (PEM) that verifies tokens. Set exactly one of `key`, `jwks` and `secretFile`.',
       ),
     jwks: fileName.optional().describe('JSON Web Key Set that verifies tokens: a file, or an `https://` URL.'),
-    ca: fileName.optional().describe('Authorities that the certificate of the `jwks` URL is checked against (PEM).'),
+    ca: fileName.optional().describe('CA certificates (PEM) used to verify the server of the `jwks` URL.'),
     refreshSeconds: duration(10, 86_400)
       .default(300)
-      .describe('Time after which the keys of a `jwks` URL are fetched again.'),
-    secretFile: fileName.optional().describe('File with a shared secret of at least 32 bytes in one line.'),
-    issuer: nonEmptyText.describe('Issuer (`iss`) that every token must name.'),
-    audience: nonEmptyText.describe('Audience (`aud`) that every token must name.'),
+      .describe('Interval at which keys are refreshed from a `jwks` URL.'),
+    secretFile: fileName.optional().describe('File that contains a shared secret of at least 32 bytes on one line.'),
+    issuer: nonEmptyText.describe('Required issuer (`iss`) of every token.'),
+    audience: nonEmptyText.describe('Required audience (`aud`) of every token.'),
     claims: claims.prefault({}).describe('Names of the claims that the broker reads.'),
-    leewaySeconds: duration(0, 300)
-      .default(5)
-      .describe('Tolerated difference between the clocks of issuer and broker.'),
+    leewaySeconds: duration(0, 300).default(5).describe('Allowed clock skew between the issuer and the broker.'),
   },
   'a map with a key, an issuer and an audience',
 )
@@ -71,42 +70,47 @@ const certificate = object(
     user: z
       .enum(certificateNames, `must be ${certificateNames.join(', ')}`)
       .describe(
-        'Field with the user name: the common name, a subject alternative name of this type, or the whole subject (RFC 2253).',
+        'Certificate field used as the user name: the common name, a subject alternative name of this type, ' +
+          'or the whole subject (RFC 2253).',
       ),
   },
   'a map with user: the field with the user name',
 )
 
 const psk = flag.optional().meta({
-  description: 'Log-in with a pre-shared key, whose identity is the user name. Needs a listener with `tls.psk`.',
+  description:
+    'Pre-shared key (TLS-PSK) authentication, with the PSK identity as the user name. Requires a ' +
+    'listener with `tls.psk`.',
   default: false,
 })
 
 const http = object(
   {
     // Checked in `urlFault`: errors of the schema show the value, which may contain a password.
-    url: z
-      .string('must be a URL like https://auth.example/mqtt')
-      .describe('URL of the service that decides on log-ins.'),
+    url: z.string('must be a URL like https://auth.example/mqtt').describe('URL of the authentication service.'),
     // Checked in `bodyFaults`, for the same reason.
     body: z
       .record(z.string(), z.unknown(), 'must be a map of fields, such as username: "${username}"')
       .optional()
       .describe(
-        'JSON fields of the request, in place of the default ones. Strings may contain `${username}`, `${password}`, `${clientid}`, `${peerhost}`, `${peerport}`, `${cert_subject}` and `${cert_common_name}`.',
+        'JSON fields that replace the default request body. Strings may contain `${username}`, ' +
+          '`${password}`, `${clientid}`, `${peerhost}`, `${peerport}`, `${cert_subject}` and ' +
+          '`${cert_common_name}`.',
       ),
     allowPlaintext: flag
       .default(false)
-      .describe('Allows an `http://` URL of another machine. Passwords are not encrypted then.'),
-    tokenFile: fileName.optional().describe('File with a bearer token that is sent with each request.'),
-    ca: fileName.optional().describe('Authorities that the certificate of the service is checked against (PEM).'),
+      .describe('Allows an `http://` URL on another host. Passwords are then sent unencrypted.'),
+    tokenFile: fileName.optional().describe('File that contains a bearer token to send with each request.'),
+    ca: fileName.optional().describe('CA certificates (PEM) used to verify the service.'),
     timeoutMs: duration(100, 60_000, 'milliseconds')
       .default(5000)
-      .describe('Time for an answer. Without one in time, the log-in gets a temporary refusal.'),
-    concurrency: wholeNumber(1, 1000).default(32).describe('Requests at the same time.'),
-    waiting: wholeNumber(0, 100_000).default(1000).describe('Log-ins that may wait for a free request.'),
-    cacheSeconds: duration(0, 86_400).default(30).describe('Time for which an `allow` is remembered.'),
-    cacheEntries: wholeNumber(0, 1_000_000).default(10_000).describe('Number of answers that are remembered.'),
+      .describe('Response timeout. When it expires, the client is rejected with a temporary error.'),
+    concurrency: wholeNumber(1, 1000).default(32).describe('Maximum number of concurrent requests.'),
+    waiting: wholeNumber(0, 100_000)
+      .default(1000)
+      .describe('Maximum number of authentication attempts that may wait for a request slot.'),
+    cacheSeconds: duration(0, 86_400).default(30).describe('How long an `allow` response is cached.'),
+    cacheEntries: wholeNumber(0, 1_000_000).default(10_000).describe('Maximum number of cached responses.'),
   },
   'a map with a url',
 )
@@ -118,11 +122,12 @@ const goAuth = object(
     aclQuery: statement
       .optional()
       .describe(
-        'ACL query of mosquitto-go-auth: it takes the user name and the access number, and returns topics. Without it, each user may use all topics.',
+        'mosquitto-go-auth ACL query. It takes the user name and the access number, and returns topics. If ' +
+          'unset, every user may use all topics.',
       ),
     superuserQuery: statement
       .optional()
-      .describe('Superuser query of mosquitto-go-auth: a user for whom it returns more than 0 may use all topics.'),
+      .describe('mosquitto-go-auth superuser query. If it returns more than 0, the user may use all topics.'),
   },
   'a map with aclQuery or superuserQuery, or {}',
 )
@@ -131,7 +136,7 @@ const hash = object(
   {
     algorithm: z
       .enum(emqxAlgorithms, `must be ${emqxAlgorithms.join(', ')}`)
-      .describe('The hash algorithm, by its name in EMQX.'),
+      .describe('Hash algorithm, as EMQX names it.'),
     saltPosition: z
       .enum(saltPositions, `must be ${saltPositions.join(', ')}`)
       .optional()
@@ -139,8 +144,8 @@ const hash = object(
     macFun: z
       .enum(macFunctions, `must be ${macFunctions.join(', ')}`)
       .optional()
-      .describe('The digest of `pbkdf2`.'),
-    iterations: wholeNumber(1, 10_000_000).optional().describe('The iterations of `pbkdf2`.'),
+      .describe('Digest for `pbkdf2`.'),
+    iterations: wholeNumber(1, 10_000_000).optional().describe('Iteration count for `pbkdf2`.'),
   },
   'a map such as { algorithm: sha256, saltPosition: suffix }',
 )
@@ -151,23 +156,31 @@ const sql = object(
     url: z
       .string('must be a URL like postgres://user@host/database or mysql://user@host/database')
       .describe(
-        'The database: a URL of libpq, or `mysql://user@host:3306/database` (also `mariadb://`) with the parameters `sslmode`, `sslrootcert`, `sslcert`, `sslkey` and `socket`.',
+        'Database URL: a libpq URL, or `mysql://user@host:3306/database` (also `mariadb://`) with the ' +
+          'parameters `sslmode`, `sslrootcert`, `sslcert`, `sslkey` and `socket`.',
       ),
-    passwordFile: fileName.optional().describe('File with the password of the database. It overrides one in the URL.'),
+    passwordFile: fileName
+      .optional()
+      .describe('File that contains the database password. Overrides a password in the URL.'),
     query: statement.describe(
-      'Query for one user, with the user name as parameter 1 and optionally the client id as parameter 2. It returns `hash`, and optionally `user`, `groups` and `tenant`.',
+      'Query that looks up one user, with the user name as parameter 1 and optionally the client ID as ' +
+        'parameter 2. It returns `hash`, and optionally `user`, `groups` and `tenant`.',
     ),
     hash: hash
       .optional()
       .describe(
-        'For a table of EMQX: how its hashes were made. `query` then returns `password_hash`, `salt`, and optionally `is_superuser`.',
+        'How the passwords in an EMQX table were hashed. `query` then returns `password_hash`, `salt`, and ' +
+          'optionally `is_superuser`.',
       ),
     rulesQuery: statement
       .optional()
       .describe(
-        'Query for the rules of a user, with the same parameters. Each row has `topic`, and optionally `actions` or `rw`, and `effect`.',
+        "Query that looks up a user's ACL rules, with the same parameters. Each row contains `topic`, and " +
+          'optionally `actions` or `rw`, and `effect`.',
       ),
-    goAuth: goAuth.optional().describe('Queries for the rules as mosquitto-go-auth has them, instead of `rulesQuery`.'),
+    goAuth: goAuth
+      .optional()
+      .describe('ACL queries in the format of mosquitto-go-auth, as an alternative to `rulesQuery`.'),
   },
   'a map with a url and a query',
 )
@@ -178,31 +191,36 @@ export const authSchema = object(
       .array(z.enum(authOrder, `must be ${authOrder.join(', ')}`), 'must be a list')
       .optional()
       .describe(
-        `Order in which the configured methods check a client. Default: ${authOrder.map((step) => `\`${step}\``).join(', ')}.`,
+        `Order in which the configured authentication methods are tried. Default: ${authOrder.map((step) => `\`${step}\``).join(', ')}.`,
       ),
     users: fileName.optional().describe('Users file, which `godwit users` edits.'),
     stored: flag
       .optional()
       .describe(
-        'Log-in for users that are added at run time. Default: true with `users` or `mosquitto.password_file`, otherwise false.',
+        'Authenticates users in the built-in database, which are added at run time. Default: true with ' +
+          '`users` or `mosquitto.password_file`, otherwise false.',
       ),
-    mosquitto: mosquitto.optional().describe('Existing files of Mosquitto.'),
-    jwt: jwt.optional().describe('Log-in with a signed token (JWT) as password.'),
+    mosquitto: mosquitto.optional().describe('Existing Mosquitto password and ACL files.'),
+    jwt: jwt.optional().describe('JWT authentication: the client sends a signed token as its password.'),
     certificate: certificate
       .optional()
-      .describe('Log-in with a client certificate. Needs a listener with `requestCert` or `proxyCertificates`.'),
+      .describe(
+        'Client certificate authentication (mTLS). Requires a listener with `requestCert` or `proxyCertificates`.',
+      ),
     psk,
     scram: flag.optional().meta({
-      description: 'Log-in by SCRAM-SHA-256 (MQTT 5 and Kafka) for users who have a verifier.',
+      description: 'SCRAM-SHA-256 authentication (MQTT 5 and Kafka) for users who have a verifier.',
       default: false,
     }),
-    sql: sql.optional().describe('Log-in of users in a table of PostgreSQL, MySQL or MariaDB.'),
-    http: http.optional().describe('Log-in that an HTTP service decides.'),
+    sql: sql.optional().describe('Authentication against a PostgreSQL, MySQL or MariaDB table.'),
+    http: http.optional().describe('Authentication by an external HTTP service.'),
     sameClientId: z
       .enum(sameClientIds, `must be ${sameClientIds.join(', ')}`)
       .default('refuse')
       .describe(
-        'What happens when a user connects with the client id of another user: `refuse` denies it, `separate` gives each user client ids of their own, and `takeover` gives it the session, as Mosquitto does.',
+        "What happens when a user connects with another user's client ID: `refuse` rejects the connection, " +
+          '`separate` gives each user a separate client ID namespace, and `takeover` hands over the session, ' +
+          'as Mosquitto does.',
       ),
   },
   'a map with users, mosquitto, jwt, certificate, psk, scram, sql or http',
@@ -211,15 +229,15 @@ export type FileAuth = z.output<typeof authSchema>
 
 export const listenerAuthSchema = object(
   {
-    mosquitto: mosquitto.optional().describe('Files of Mosquitto for this listener.'),
+    mosquitto: mosquitto.optional().describe('Mosquitto password and ACL files for this listener.'),
     certificate: certificate
       .optional()
-      .describe('Log-in with a client certificate. Needs `tls.requestCert` or `proxyCertificates`.'),
+      .describe('Client certificate authentication (mTLS). Requires `tls.requestCert` or `proxyCertificates`.'),
     psk,
     sameClientId: z
       .enum(['refuse', 'takeover'], 'must be refuse or takeover')
       .optional()
-      .describe('As `auth.sameClientId`, for the clients of this listener. Default: `refuse`.'),
+      .describe('Same as `auth.sameClientId`, for the clients of this listener. Default: `refuse`.'),
   },
   'a map with mosquitto, certificate or psk, or {}',
 )

@@ -33,9 +33,9 @@ const listOf = (given: unknown): unknown => (Array.isArray(given) ? given : [giv
 
 const topicsShape = {
   filter: mqttText.describe('Topic filter, without the prefixes.'),
-  qos: qos.optional().describe('Overrides `qos` of the bridge.'),
-  localPrefix: mqttText.optional().describe('Overrides `localPrefix` of the bridge.'),
-  remotePrefix: mqttText.optional().describe('Overrides `remotePrefix` of the bridge.'),
+  qos: qos.optional().describe("Overrides the bridge's `qos`."),
+  localPrefix: mqttText.optional().describe("Overrides the bridge's `localPrefix`."),
+  remotePrefix: mqttText.optional().describe("Overrides the bridge's `remotePrefix`."),
 }
 
 // Not unions, whose errors would not name the wrong key.
@@ -49,35 +49,41 @@ const tlsShape = {
   ca: z
     .union([fileName, z.array(fileName).min(1, 'must list a file')], 'must be a file name, or a list of them')
     .optional()
-    .describe('File or folder with the trusted authorities (PEM), or a list of them. Default: those of the system.'),
-  systemCa: flag.optional().describe('Trusts the authorities of the system in addition to `ca`.'),
+    .describe('File or directory of trusted CA certificates (PEM), or a list of them. Default: the system CAs.'),
+  systemCa: flag.optional().describe('Trusts the system CAs in addition to `ca`.'),
   cert: fileName.optional().describe('Client certificate (PEM).'),
   key: fileName.optional().describe('Private key of the client certificate (PEM).'),
-  serverName: nonEmptyText.optional().describe('Name for SNI, which the certificate must have. Default: the host.'),
-  alpn: nonEmptyText.max(255, 'is too long').optional().describe('Protocol to ask for with ALPN.'),
-  verifyHost: flag.default(true).describe('With `false`, a trusted certificate for another host is accepted.'),
+  serverName: nonEmptyText
+    .optional()
+    .describe('Server name for SNI, which the certificate must match. Default: the host.'),
+  alpn: nonEmptyText.max(255, 'is too long').optional().describe('Protocol to request with ALPN.'),
+  verifyHost: flag
+    .default(true)
+    .describe('`false` disables host name verification, so a trusted certificate for another host is accepted.'),
 }
 
 export const bridgeShape = {
   url: z
     .preprocess(listOf, z.array(z.string(urlRule)).min(1, urlRule))
     .describe(
-      'The remote broker: `mqtt://`, `mqtts://`, `ws://` or `wss://`. In a list, the later URLs are fallbacks.',
+      'URL of the remote broker: `mqtt://`, `mqtts://`, `ws://` or `wss://`. In a list, the later URLs are fallbacks.',
     ),
-  out: topics.describe('Topics that are sent to the remote broker: filters, or maps with `filter`.'),
-  in: topics.describe('Topics that are received from the remote broker.'),
-  both: topics.describe('Topics that pass in both directions.'),
-  qos: qos.default(1).describe('Highest QoS on the connection. With 1 or 2, messages of QoS 0 are sent with QoS 1.'),
-  localPrefix: mqttText.default('').describe('Text before each filter and topic on this broker.'),
-  remotePrefix: mqttText.default('').describe('Text before each filter and topic on the remote broker.'),
+  out: topics.describe('Topics to send to the remote broker: filters, or maps with `filter`.'),
+  in: topics.describe('Topics to receive from the remote broker.'),
+  both: topics.describe('Topics to forward in both directions.'),
+  qos: qos.default(1).describe('Maximum QoS on the connection. With 1 or 2, QoS 0 messages are sent with QoS 1.'),
+  localPrefix: mqttText.default('').describe('Prefix for each filter and topic on this broker.'),
+  remotePrefix: mqttText.default('').describe('Prefix for each filter and topic on the remote broker.'),
   clientId: mqttText
     .min(1, 'must not be empty')
     .optional()
-    .describe('Default: `godwit-NAME-` and an id of this broker or cluster.'),
+    .describe('Default: `godwit-NAME-` and an ID of this broker or cluster.'),
   username: mqttText.optional().describe('User name for the remote broker.'),
-  password: mqttText.optional().describe('Password for the remote broker. `passwordFile` keeps it out of this file.'),
-  passwordFile: fileName.optional().describe('File with the password for the remote broker.'),
-  tls: object(tlsShape, 'a map').optional().describe('Settings for `mqtts://` and `wss://`.'),
+  password: mqttText
+    .optional()
+    .describe('Password for the remote broker. `passwordFile` keeps it out of the configuration file.'),
+  passwordFile: fileName.optional().describe('File that contains the password for the remote broker.'),
+  tls: object(tlsShape, 'a map').optional().describe('TLS settings for `mqtts://` and `wss://`.'),
   protocol: z
     .preprocess((given) => (given === 5 ? '5' : given), z.enum(['auto', '5', '3.1.1'], 'must be auto, 5, 3.1.1'))
     .default('auto')
@@ -85,32 +91,37 @@ export const bridgeShape = {
   bridgeFlag: flag
     .optional()
     .describe(
-      'With MQTT 3.1.1, first try the flag by which Mosquitto recognises a bridge. Default: unless the remote broker lacks MQTT 5.',
+      'With MQTT 3.1.1, first tries the flag that identifies a bridge to Mosquitto. Default: enabled, ' +
+        'unless the remote broker lacks MQTT 5.',
     ),
-  roundRobin: flag.default(false).describe('Treat all URLs alike, instead of returning to the first one.'),
-  cleanStart: flag.default(false).describe('Begin a new remote session with each connection.'),
+  roundRobin: flag.default(false).describe('Treats all URLs equally instead of returning to the first one.'),
+  cleanStart: flag.default(false).describe('Starts a new remote session on every connection.'),
   sessionExpirySeconds: duration(0, 0xffff_ffff)
     .default(7 * 86_400)
-    .describe('Time for which the remote broker keeps the session without a connection (MQTT 5).'),
-  keepAliveSeconds: duration(0, 65_535).default(60).describe('Keep alive of the connection.'),
-  timeoutSeconds: duration(1, 3600).default(30).describe('Time without an answer after which the bridge reconnects.'),
-  retain: flag.default(true).describe('With `false`, messages are sent without their retain flag.'),
+    .describe('How long the remote broker keeps the session after a disconnect (MQTT 5).'),
+  keepAliveSeconds: duration(0, 65_535).default(60).describe('Keep-alive interval of the connection.'),
+  timeoutSeconds: duration(1, 3600)
+    .default(30)
+    .describe('How long the bridge waits for a response before it reconnects.'),
+  retain: flag.default(true).describe('`false` clears the retain flag of the messages that are sent.'),
   maxInflight: wholeNumber(1, 8192)
     .optional()
-    .describe('Most unacknowledged messages. Default: 4096, and 20 for QoS 2 with MQTT 3.1.1.'),
+    .describe('Maximum number of unacknowledged messages. Default: 4096, and 20 for QoS 2 with MQTT 3.1.1.'),
   maxPacketBytes: storedSize
     .optional()
-    .describe('Largest packet that the remote broker accepts, if it does not say so.'),
+    .describe('Maximum packet size of the remote broker, if it does not announce one.'),
   messagesPerSecond: z
     .number('must be a number')
     .positive('must be above 0')
     .optional()
-    .describe('Highest outgoing rate.'),
+    .describe('Maximum outgoing message rate.'),
   state: z
     .enum(['local', 'both', 'off'], 'must be local, both, off')
     .default('local')
-    .describe('Where the state of the connection is published: on this broker, on both, or nowhere.'),
-  stateTopic: mqttText.optional().describe('Topic of the state. Default: `$SYS/broker/connection/NAME/state`.'),
+    .describe('Where the connection state is published: on this broker, on both, or nowhere.'),
+  stateTopic: mqttText
+    .optional()
+    .describe('Topic for the connection state. Default: `$SYS/broker/connection/NAME/state`.'),
   ...bufferShape,
 }
 

@@ -60,9 +60,9 @@ export const connectorsSchema = sectionSchema(
   'connectors',
   object(
     {
-      to: z.string(toRule).includes('://', toRule).describe('As `to` of an output, or `url` of a bridge.'),
-      ...Object.fromEntries(connectorKeys.map((key) => [key, keysOfKinds[key]!.describe('As for an output.')])),
-      ...Object.fromEntries(brokerKeys.map((key) => [key, bridgeShape[key].describe('As for a bridge.')])),
+      to: z.string(toRule).includes('://', toRule).describe("Same as an output's `to` or a bridge's `url`."),
+      ...Object.fromEntries(connectorKeys.map((key) => [key, keysOfKinds[key]!.describe('Same as for an output.')])),
+      ...Object.fromEntries(brokerKeys.map((key) => [key, bridgeShape[key].describe('Same as for a bridge.')])),
     },
     'a map with to',
   ),

@@ -8,13 +8,13 @@ const shape = {
     .array<z.ZodType<string>>(plainFilter, 'must be a list of topic filters')
     .min(1, 'must list a topic filter, or be left out')
     .default([...defaults.filters])
-    .describe('Topics of the messages that are kept.'),
+    .describe('Topic filters that select which undelivered messages are kept.'),
   messages: wholeNumber(1, 1_000_000_000)
     .default(defaults.messages)
-    .describe('Most dead letters. Then the oldest are removed.'),
+    .describe('Maximum number of dead letters. Beyond it, the oldest are removed.'),
   days: duration(1, 36_500, 'days')
     .default(defaults.seconds / 86_400)
-    .describe('Time for which a dead letter is kept.'),
+    .describe('How long a dead letter is kept.'),
 }
 
 export const deadLettersSchema = object(shape, 'a map with filters, messages or days').transform(

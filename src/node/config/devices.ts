@@ -25,19 +25,25 @@ const groupSchema = object(
   {
     silentAfter: silentAfter
       .optional()
-      .describe('Replaces `devices.silentAfter`. A device in several such groups has the longest time.'),
+      .describe('Overrides `devices.silentAfter`. For a device in several such groups, the longest time applies.'),
     identifyBy: identifyBy.optional().describe('Replaces `devices.identifyBy`.'),
-    listed: flag.optional().describe('`false` leaves out the clients of the group, such as people and backends.'),
+    listed: flag
+      .optional()
+      .describe("`false` excludes the group's clients, such as people and backends, from the device registry."),
     bridge: flag
       .optional()
-      .describe('`true` marks bridges that do not declare themselves, so that their PUBACK confirms no command.'),
+      .describe(
+        '`true` marks bridges that do not identify themselves as such, so that their PUBACK does not confirm a command.',
+      ),
   },
   'a map with silentAfter, identifyBy, listed or bridge',
 )
 
 const attributeSchema = object(
   {
-    filter: outputFilter.describe('Topic filter of the messages that have the value. It applies within each tenant.'),
+    filter: outputFilter.describe(
+      'Topic filter for the messages that contain the value. It applies within each tenant.',
+    ),
     value: expression.describe(
       'Expression for the value, such as `payload.fw`, or `text` for the whole payload. Payloads over 64 KiB and values over 256 characters are ignored.',
     ),
@@ -75,9 +81,11 @@ const topicSchema = z.union(
         except: z
           .array(excludedLevel, 'must be a list, like [set, bridge/#]')
           .optional()
-          .describe('Levels that no name has, like `set`. `bridge/#` excludes only the names that begin with it.'),
-        group: nonEmptyText.optional().describe('The group of these devices.'),
-        silentAfter: silentAfter.optional().describe('Replaces `devices.silentAfter`, and the time of the group.'),
+          .describe(
+            'Levels that are never part of a device name, such as `set`. `bridge/#` excludes only names that begin with it.',
+          ),
+        group: nonEmptyText.optional().describe('Group that these devices belong to.'),
+        silentAfter: silentAfter.optional().describe("Overrides `devices.silentAfter` and the group's setting."),
       },
       'a map with topic, except, group and silentAfter',
     ),
@@ -97,11 +105,14 @@ export const devicesSchema = object(
   {
     silentAfter: silentAfter
       .prefault('1d')
-      .describe('Time without a message after which a device is silent, like `15m` or `2d`.'),
+      .describe('How long a device may send no messages before it counts as silent, such as `15m` or `2d`.'),
     identifyBy: identifyBy
       .default('client')
-      .describe('`client`: each client id of a user is a device. `user`: each user is one, for random client ids.'),
-    groups: byName('groups', 65_535, groupSchema).optional().describe('Settings for groups of users, by name.'),
+      .describe(
+        "`client`: each of a user's client IDs is a device. `user`: each user is one device, which suits " +
+          'random client IDs.',
+      ),
+    groups: byName('groups', 65_535, groupSchema).optional().describe('Settings for user groups, by group name.'),
     attributes: byName('attributes', attributeLimits.nameChars, attributeSchema)
       .refine(
         (map) => Object.keys(map).length <= attributeLimits.count,
@@ -114,7 +125,10 @@ export const devicesSchema = object(
       .max(maxDeviceTopics, `must have at most ${maxDeviceTopics} entries`)
       .optional()
       .describe(
-        'Topics on which gateways report for devices, like `zigbee2mqtt/%d`. The level `%d` names the device; `%d+` is a name of one or more levels. An entry can also be a map with `topic`, `except` (levels that no name has), `group` and `silentAfter`. The first match applies, within each tenant.',
+        'Topics on which gateways report on behalf of devices, like `zigbee2mqtt/%d`. The level `%d` names ' +
+          'the device; `%d+` is a name of one or more levels. An entry can also be a map with `topic`, ' +
+          '`except` (levels that are never part of a name), `group` and `silentAfter`. The first match ' +
+          'applies, within each tenant.',
       ),
   },
   'a map with silentAfter, identifyBy, groups, attributes or topics',

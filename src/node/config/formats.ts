@@ -20,10 +20,10 @@ const formatShape = {
   filter: z
     .string(filterRule)
     .refine((text) => attempt(() => parseFilter(text).filter) === text, filterRule)
-    .describe('The topics that have this format.'),
-  format: z.enum(formatNames, 'must be sparkplug, protobuf or cbor').describe('How their payloads are encoded.'),
+    .describe('Topic filter for the messages that use this format.'),
+  format: z.enum(formatNames, 'must be sparkplug, protobuf or cbor').describe('Payload encoding.'),
   schema: fileName.optional().describe('For `protobuf`: the `.proto` file.'),
-  type: nonEmptyText.optional().describe('For `protobuf`: the message with its package, such as `acme.Reading`.'),
+  type: nonEmptyText.optional().describe('For `protobuf`: the fully qualified message type, such as `acme.Reading`.'),
   requestRebirth: z
     .boolean('must be true or false')
     .optional()

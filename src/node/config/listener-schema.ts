@@ -37,9 +37,9 @@ const host = z
   .transform((name) => name.toLowerCase())
 
 const keyPair = {
-  cert: fileName.describe('Certificate and its chain (PEM).'),
+  cert: fileName.describe('Server certificate and its chain (PEM).'),
   key: fileName.describe('Private key of the certificate (PEM).'),
-  passphraseFile: fileName.optional().describe('File with the passphrase of an encrypted key.'),
+  passphraseFile: fileName.optional().describe('File that contains the passphrase of an encrypted key.'),
 }
 
 const sni = object(
@@ -47,7 +47,7 @@ const sni = object(
     hosts: z
       .array(host, 'must be a list')
       .min(1, 'must list a host name')
-      .describe('Host names for which clients get this certificate. `*.` at the beginning stands for one label.'),
+      .describe('Host names for which this certificate is served. A leading `*.` matches one label.'),
     ...keyPair,
   },
   'a map with hosts, cert and key',
@@ -57,12 +57,12 @@ const hintRule = 'must have at most 128 bytes'
 const psk = object(
   {
     file: fileName.describe(
-      'File with a line `IDENTITY:KEY` for each client, as the `psk_file` of Mosquitto. Keys are hexadecimal.',
+      "File with one `IDENTITY:KEY` line per client, like Mosquitto's `psk_file`. Keys are hexadecimal.",
     ),
     hint: nonEmptyText
       .refine((text) => Buffer.byteLength(text) <= 128, hintRule)
       .optional()
-      .describe('Text by which a TLS 1.2 client can choose its key. A change needs a restart. Default: none.'),
+      .describe('Identity hint that helps a TLS 1.2 client choose its key. Changes require a restart. Default: none.'),
   },
   'a map with a file',
 )
@@ -70,48 +70,51 @@ const psk = object(
 const tls = object(
   {
     ...keyPair,
-    cert: fileName.optional().describe('Certificate and its chain (PEM). Required without `psk`.'),
+    cert: fileName.optional().describe('Server certificate and its chain (PEM). Required without `psk`.'),
     key: fileName.optional().describe('Private key of the certificate (PEM). Required with `cert`.'),
     psk: psk
       .optional()
-      .describe('Pre-shared keys (TLS-PSK), with which a client connects without any certificate. See `auth.psk`.'),
+      .describe('Pre-shared keys (TLS-PSK), which let clients connect without certificates. See `auth.psk`.'),
     ca: z
       .union([fileName, z.array(fileName).min(1, 'must list a file')], 'must be a file name, or a list of them')
       .optional()
-      .describe('Authorities whose client certificates are accepted (PEM): a file, or a list of files.'),
+      .describe('CA certificates (PEM) used to verify client certificates: a file, or a list of files.'),
     minVersion: z
       .literal(['1.2', '1.3', 1.2, 1.3], 'must be 1.2 or 1.3')
       .optional()
       .meta({
         type: ['string', 'number'],
-        description: 'Oldest version of TLS that is accepted: 1.2 (default) or 1.3.',
+        description: 'Minimum TLS version: 1.2 (default) or 1.3.',
       }),
     ciphers: nonEmptyText
       .optional()
       .describe(
-        'Cipher suites for TLS 1.2, in the syntax of OpenSSL. Default: ECDHE with AES-GCM or ChaCha20, and for older clients also AES-CBC, DHE and RSA key exchange.',
+        'Cipher suites for TLS 1.2, in OpenSSL syntax. Default: ECDHE with AES-GCM or ChaCha20, and for ' +
+          'older clients also AES-CBC, DHE and RSA key exchange.',
       ),
     requestCert: z
       .union([flag, z.literal('optional')], 'must be true, false or optional')
       .default(false)
       .describe(
-        '`true` requires a valid certificate from every client. `optional` asks for one, and treats a client whose certificate fails the check as one without. Needs `ca`.',
+        'Mutual TLS (mTLS). `true` requires a valid certificate from every client. `optional` requests one, ' +
+          'and treats a client whose certificate fails verification as having none. Requires `ca`.',
       ),
     crl: z
       .array(fileName, 'must be a list')
       .min(1, 'must list a file, or be left out')
       .optional()
-      .describe('Revocation lists (PEM), one of each authority in the chain. Needs `requestCert`.'),
+      .describe('Certificate revocation lists (PEM), one for each CA in the chain. Requires `requestCert`.'),
     crlScope: z
       .enum(['chain', 'client'], 'must be chain or client')
       .optional()
       .describe(
-        'Certificates that are looked up in `crl`: the whole `chain` (default), or only that of the `client`, which needs only the list of its issuer.',
+        'Which certificates are checked against `crl`: the whole `chain` (default), or only the `client` ' +
+          "certificate, which requires only its issuer's list.",
       ),
     sni: z
       .array(sni, 'must be a list')
       .optional()
-      .describe('Further certificates, selected by the host name that a client asks for.'),
+      .describe('Additional certificates, selected by the host name that the client requests (SNI).'),
   },
   'a map with cert and key, or with psk',
 ).superRefine((given, context) => {
@@ -134,7 +137,10 @@ const advertised = parsedText('must be an address like broker.example.com:9092',
 export const listenerSchema = object(
   {
     url: address.describe(
-      '`tcp://`, `tls://`, `ws://` or `wss://`, then host, port and for WebSocket the only accepted path (default: any). Port 0 takes a free one. `unix://` and an absolute path for a Unix socket. `kafka://` or `kafkas://` for Kafka clients, `amqp://` or `amqps://` for AMQP 0-9-1, `stomp://` or `stomps://` for STOMP.',
+      'Listener address: `tcp://`, `tls://`, `ws://` or `wss://`, followed by the host, the port and, for ' +
+        'WebSocket, the only accepted path (default: any). Port 0 picks a free port. Use `unix://` with an ' +
+        'absolute path for a Unix socket, `kafka://` or `kafkas://` for Kafka, `amqp://` or `amqps://` for ' +
+        'AMQP 0-9-1, and `stomp://` or `stomps://` for STOMP.',
     ),
     advertise: advertised
       .optional()
@@ -148,7 +154,9 @@ export const listenerSchema = object(
       )
       .optional()
       .describe(
-        'Creates a missing topic when a Kafka client first uses it, if its user may create the topic. A number sets its partitions, and `true` is one. Default: the client waits, and the log names the topic.',
+        'Creates a missing topic when a Kafka client first uses it, if its user may create the topic. A ' +
+          'number sets the partition count, and `true` means one partition. Default: the client waits, and the ' +
+          'log names the topic.',
       ),
     tls: tls
       .optional()
@@ -156,69 +164,81 @@ export const listenerSchema = object(
         'Certificates or pre-shared keys. Required for `tls://`, `wss://`, `kafkas://`, `amqps://` and `stomps://`.',
       ),
     allowAnonymous: offByDefault.describe(
-      'Accepts clients without user name, password and certificate although `auth` is configured.',
+      'Accepts clients that present no user name, password or certificate, even though `auth` is configured.',
     ),
     trustUserNames: flag
       .optional()
       .describe(
-        'With `allowAnonymous` and `auth`: treats clients as Mosquitto does. If no method checks passwords, rules apply to any user name that a client sends.',
+        'With `allowAnonymous` and `auth`: treats clients as Mosquitto does. If no method checks passwords, ' +
+          'ACL rules apply to any user name that a client sends.',
       ),
     auth: listenerAuthSchema
       .optional()
-      .describe('Log-in and `acl_file` of this listener, instead of the general `auth`.'),
+      .describe('Authentication and `acl_file` for this listener, replacing the top-level `auth`.'),
     name: nonEmptyText
       .max(256, 'must have at most 256 characters')
       .optional()
-      .describe('Name by which sessions remember a listener with its own `auth`. Default: its `url`.'),
+      .describe('Name that identifies this listener in sessions, if it has its own `auth`. Default: its `url`.'),
     userNameAsClientId: flag
       .optional()
-      .describe('Replaces each client id with the user name, and refuses clients without one.'),
-    requireClientId: flag.optional().describe('Refuses clients with an empty client id, instead of assigning one.'),
+      .describe('Replaces each client ID with the user name, and rejects clients without one.'),
+    requireClientId: flag.optional().describe('Rejects clients with an empty client ID, instead of assigning one.'),
     acceptDeniedWills: flag
       .optional()
       .describe(
-        'Accepts a client that has no permission for its will, and drops the will when it is due. Default: the client is refused.',
+        'Accepts a client that is not authorized to publish its last will, and drops the will when it is ' +
+          'due. Default: the client is rejected.',
       ),
     rejectControlCharacters: flag
       .optional()
       .describe(
-        'Disconnects a client whose message or will has a [control character](mqtt.md#control-characters) in a property, as Mosquitto does. Default: the message is accepted.',
+        'Disconnects a client whose message or last will contains a [control ' +
+          'character](mqtt.md#control-characters) in a property, as Mosquitto does. Default: the message is ' +
+          'accepted.',
       ),
     maxQos: z
       .literal([0, 1, 2], 'must be 0, 1 or 2')
       .optional()
       .describe(
-        'Highest QoS of messages, wills and subscriptions. A client that publishes with a higher one is disconnected. Default: 2.',
+        'Maximum QoS for messages, last wills and subscriptions. A client that publishes with a higher QoS ' +
+          'is disconnected. Default: 2.',
       ),
     retainAvailable: flag
       .optional()
       .describe('`false` disconnects clients that publish a retained message. Default: true.'),
-    maxConnections: maxConnections.optional().describe('Most connected clients of this listener. Default: no limit.'),
-    socketMode: socketMode.optional().describe('Permissions of a Unix socket, such as `660`. Default: by the umask.'),
+    maxConnections: maxConnections
+      .optional()
+      .describe('Maximum number of clients connected to this listener. Default: no limit.'),
+    socketMode: socketMode
+      .optional()
+      .describe('File mode of a Unix socket, such as `660`. Default: determined by the umask.'),
     durability: durability
       .optional()
-      .describe('Durability of what clients publish here. Default: the general `durability`.'),
+      .describe('Durability class of messages published through this listener. Default: the top-level `durability`.'),
     proxy: proxyAddresses
       .optional()
       .describe(
-        'Addresses and networks of proxies. They must send the address of each client in a PROXY header or `X-Forwarded-For`.',
+        "Addresses and networks of trusted proxies. They must send each client's address in a PROXY header " +
+          'or `X-Forwarded-For`.',
       ),
     proxyCertificates: flag
       .optional()
       .describe(
-        'The proxies in `proxy` end TLS, and give the common name of each verified client certificate in a PROXY header of version 2.',
+        'The proxies in `proxy` terminate TLS, and pass the common name of each verified client certificate ' +
+          'in a PROXY v2 header.',
       ),
     joinPackets: flag
       .optional()
       .describe(
-        'Lets MQTT packets share a TLS record or a WebSocket frame, which is faster for backends, but stalls some devices. Default: each packet has its own, as with Mosquitto.',
+        'Lets MQTT packets share a TLS record or a WebSocket frame, which is faster for backends, but stalls ' +
+          'some devices. Default: one per packet, as in Mosquitto.',
       ),
-    stomp: flag.optional().describe('Lets a WebSocket listener accept STOMP clients beside MQTT clients.'),
+    stomp: flag.optional().describe('Lets a WebSocket listener accept STOMP clients as well as MQTT clients.'),
     origins: z
       .array(origin, 'must be a list')
       .optional()
       .describe(
-        'Origins of web pages that may open a WebSocket here; `*` allows all. Default: pages from the host that the request names.',
+        'Origins of web pages that may open a WebSocket here; `*` allows all. Default: pages from the requested host.',
       ),
   },
   'a map with a url',

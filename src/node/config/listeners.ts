@@ -227,8 +227,8 @@ export function checkTogether(
 }
 
 function howToOpen({ source, line }: ProblemPlace): string {
-  if (line !== undefined) return `To open it all the same, add this line to ${source}: allowPublic: true`
-  if (source.startsWith('--')) return 'To open it all the same, add: --allow-public'
+  if (line !== undefined) return `To open it anyway, add this line to ${source}: allowPublic: true`
+  if (source.startsWith('--')) return 'To open it anyway, add: --allow-public'
   if (source.startsWith(optionPrefix)) return 'To open it, pass authenticate, or allowPublic: true'
-  return 'To open it all the same, set: GODWIT_ALLOW_PUBLIC=true'
+  return 'To open it anyway, set: GODWIT_ALLOW_PUBLIC=true'
 }

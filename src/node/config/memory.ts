@@ -16,7 +16,8 @@ const memoryShape = {
   limitBytes: size(minMemoryBytes, 2 ** 40)
     .optional()
     .describe(
-      'Memory that the process may use. Default: 85% of the lowest limit of its control group and the groups above it, or half of the memory of the machine if there is no such limit.',
+      'Memory limit for the process. Default: 85% of the lowest limit of its cgroup and the parent ' +
+        "cgroups, or half of the machine's memory if there is no such limit.",
     ),
 }
 

@@ -31,29 +31,31 @@ const commonShape = {
       z.array(outputFilter, 'must be a topic filter, or a list of them').min(1, 'must have a topic filter'),
     )
     .optional()
-    .meta({ type: ['string', 'array'], description: 'Topic filter of the messages to send, or a list of filters.' }),
+    .meta({ type: ['string', 'array'], description: 'Topic filter for the messages to send, or a list of filters.' }),
   stream: z
     .string(streamRule)
     .refine((name) => isDestinationName(name) && !name.includes('@'), streamRule)
     .optional()
-    .describe('Stream whose messages are sent, in place of `filter`. The output then has no buffer of its own.'),
+    .describe('Stream to read messages from, instead of `filter`. The output then has no buffer of its own.'),
   to: z.string(toRule).describe(`The target: ${outputKinds.map(({ example }) => `\`${example}\``).join(', ')}.`),
-  when: condition.optional().describe('Expression that a message must meet to be sent.'),
+  when: condition.optional().describe('Condition (an expression) that a message must meet to be sent.'),
   each: expression
     .optional()
     .describe(
-      'Expression for a list or map. Each element gives a row, point, request or message, and is `item` in the other expressions, with its index or name as `key`.',
+      'Expression that returns a list or map. Each element produces one row, point, request or message. ' +
+        'Other expressions see the element as `item`, and its index or name as `key`.',
     ),
   timezone: z
     .string(`must be ${timeZoneRule}`)
     .refine((name) => findTimeZone(name) !== undefined, `must be ${timeZoneRule}`)
     .optional()
     .describe(
-      'Zone of the times in payloads that have none, like `Europe/Berlin` or `"+02:00"`. Default: UTC; for a text in a column of PostgreSQL, the zone of the database.',
+      'Time zone for payload timestamps that do not specify one, such as `Europe/Berlin` or `"+02:00"`. ' +
+        "Default: UTC, or the database's time zone for a string written to a PostgreSQL column.",
     ),
   batch: wholeNumber(1, 100_000)
     .optional()
-    .describe('Most messages that are sent together. The default depends on `to`.'),
+    .describe('Maximum number of messages per batch. The default depends on `to`.'),
   ...bufferShape,
 }
 

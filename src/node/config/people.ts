@@ -20,31 +20,33 @@ const header = z.string(headerShape).refine((name) => isHeader(name, ''), header
 
 export const peopleKeys = {
   groups: z
-    .record(z.string().refine(isName), scopeSchema.describe('The scope of the users in this group.'), {
+    .record(z.string().refine(isName), scopeSchema.describe('Scope granted to the users in this group.'), {
       error: ({ code }) =>
         code === 'invalid_key'
           ? `must be a name of 1 to ${maxNameChars} characters without control characters`
           : 'must be a map from groups to scopes, such as { admins: admin }',
     })
     .describe(
-      'Groups whose users may log in to the dashboard and the admin API, each with its scope. The highest scope of a user counts. Default: none.',
+      "Groups whose users may log in to the dashboard and the REST API, each with its scope. A user's " +
+        'highest scope applies. Default: none.',
     ),
   proxy: object(
     {
       addresses: proxyAddresses.describe(
-        'Addresses and networks of the proxies. Whoever connects from them can act as any person, so a proxy must set or remove both headers in each request.',
+        'Addresses and networks of the proxies. Anyone who connects from them can act as any user, so the ' +
+          'proxy must set or remove both headers in every request.',
       ),
-      userHeader: header.default('X-Forwarded-User').describe('The header with the name of the person.'),
-      groupsHeader: header.default('X-Forwarded-Groups').describe('The header with the groups of the person.'),
+      userHeader: header.default('X-Forwarded-User').describe('Header that contains the user name.'),
+      groupsHeader: header.default('X-Forwarded-Groups').describe("Header that contains the user's groups."),
       groupsSeparator: z
         .enum([',', '|'], 'must be "," or "|", in quotes')
         .optional()
         .describe(
-          'The character between two groups. Default: a vertical bar in `X-authentik-groups`, and otherwise a comma.',
+          'Character that separates the groups. Default: a vertical bar in `X-authentik-groups`, and otherwise a comma.',
         ),
     },
     'a map with addresses',
-  ).describe('A reverse proxy that logs people in, and gives their addresses in `X-Forwarded-For`.'),
+  ).describe('Reverse proxy that authenticates users and passes their addresses in `X-Forwarded-For`.'),
 }
 
 /** Undefined: the file has neither key. */

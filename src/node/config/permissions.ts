@@ -46,7 +46,7 @@ const who = object(
     everybody: yes.describe('Every client. `who: everybody` is short for it.'),
     anonymous: yes.describe('Clients without a user name. `who: anonymous` is short for it.'),
     users: names.describe('User names.'),
-    groups: names.describe('Groups of users.'),
+    groups: names.describe('User groups.'),
     clientIds: names.describe('Client ids.'),
     address: z
       .preprocess(
@@ -54,7 +54,10 @@ const who = object(
         z.array(range, 'must be an address, a CIDR range or a list of them').min(1, 'must name one, or be left out'),
       )
       .optional()
-      .describe('Only clients that connect from one of these IP addresses or CIDR ranges. A single one needs no list.'),
+      .describe(
+        'Only clients that connect from one of these IP addresses or CIDR ranges. A single value does not ' +
+          'have to be in a list.',
+      ),
     userPattern: namePattern.describe('Only clients whose user name contains a match of this RE2 pattern.'),
     clientIdPattern: namePattern.describe('Only clients whose client ID contains a match of this RE2 pattern.'),
   },
@@ -76,11 +79,12 @@ const rule = object(
   {
     effect: z
       .enum(['allow', 'deny'], 'must be allow or deny')
-      .describe('A rule that denies wins over all rules that allow, unless they have a higher `priority`.'),
+      .describe('A deny rule overrides all allow rules, unless they have a higher `priority`.'),
     who: z
       .preprocess((given) => (given === 'everybody' || given === 'anonymous' ? { [given]: true } : given), who)
       .describe(
-        'Clients that the rule applies to: those that one of `everybody`, `anonymous`, `users`, `groups` and `clientIds` names (default: all), and that meet each of the other keys.',
+        'Clients that the rule applies to. A client must match one of `everybody`, `anonymous`, `users`, ' +
+          '`groups` and `clientIds` (default: all clients), and each of the other keys.',
       ),
     actions: z
       .array(action, 'must be a list of actions')
@@ -89,11 +93,13 @@ const rule = object(
     topics: z
       .array(topic, 'must be a list of topic filters')
       .min(1, 'must list a topic filter')
-      .describe('Topic filters. `%c` stands for the client id and `%u` for the user name; each fills a whole level.'),
+      .describe(
+        'Topic filters. `%c` stands for the client ID and `%u` for the user name; each must fill a whole level.',
+      ),
     priority: z
       .int('must be a whole number')
       .optional()
-      .describe('Of the rules in `permissions` that match, only those with the highest priority count. Default: 0.'),
+      .describe('Among the matching rules in `permissions`, only those with the highest priority apply. Default: 0.'),
     filters: z
       .enum(['exact', 'wildcard'], 'must be exact or wildcard')
       .optional()

@@ -10,11 +10,11 @@ const maxBytes = 2 ** 40
 
 const sendingShape = {
   messagesPerSecond: messages.optional().describe('Messages per second.'),
-  messagesBurst: messages.optional().describe('Messages that may come at once. Default: `messagesPerSecond`.'),
+  messagesBurst: messages.optional().describe('Burst size in messages. Default: `messagesPerSecond`.'),
   bytesPerSecond: size(1, maxBytes, 'bytes per second')
     .optional()
     .describe('Bytes of topics, payloads and properties per second.'),
-  bytesBurst: size(1, maxBytes).optional().describe('Bytes that may come at once. Default: `bytesPerSecond`.'),
+  bytesBurst: size(1, maxBytes).optional().describe('Burst size in bytes. Default: `bytesPerSecond`.'),
 }
 
 /** Send rates in messages, bytes or both. The default burst is the amount of one second. */
@@ -36,27 +36,29 @@ export const sendingSchema = object(sendingShape, 'a map with messagesPerSecond 
 )
 
 const connectionsShape = {
-  atOnce: wholeNumber(1, 1_000_000).optional().describe('Open connections. Default: no limit.'),
-  beforeConnect: wholeNumber(1, 1_000_000).optional().describe('Open connections that have not sent CONNECT.'),
+  atOnce: wholeNumber(1, 1_000_000).optional().describe('Maximum number of open connections. Default: no limit.'),
+  beforeConnect: wholeNumber(1, 1_000_000)
+    .optional()
+    .describe('Maximum number of open connections that have not yet sent CONNECT.'),
   perSecond: wholeNumber(1, 1_000_000).optional().describe('New connections per second.'),
   burst: wholeNumber(1, 1_000_000)
     .optional()
-    .describe('New connections that may come at once. Where only `perSecond` is set, the default is the same number.'),
+    .describe('Burst size for new connections. If only `perSecond` is set, the default is the same number.'),
 }
 
 /** Connections of an IPv4 address or a /64 network of IPv6. */
 const connectionsSchema = object(connectionsShape, 'a map with atOnce, beforeConnect, perSecond or burst')
 
 const ratesShape = {
-  client: sendingSchema.default({}).describe('What each client id of a user may send.'),
-  user: sendingSchema.default({}).describe('What all clients of a user name may send together.'),
+  client: sendingSchema.default({}).describe("Rate limit for each of a user's client IDs."),
+  user: sendingSchema.default({}).describe('Combined rate limit for all clients with the same user name.'),
   over: z
     .enum(['slow', 'refuse'], 'must be slow or refuse')
     .default('slow')
-    .describe('What happens above a rate: `slow` reads the client more slowly, `refuse` refuses its messages.'),
-  connections: connectionsSchema
-    .optional()
-    .describe('Connections from one IPv4 address, or from one /64 network of IPv6.'),
+    .describe(
+      'What happens when a client exceeds a rate: `slow` applies backpressure, and `refuse` rejects its messages.',
+    ),
+  connections: connectionsSchema.optional().describe('Connection limits for each IPv4 address or IPv6 /64 network.'),
 }
 
 export const ratesSchema = object(ratesShape, 'a map with client, user, over or connections')

@@ -6,11 +6,13 @@ export const reconnectLoopsSchema = object(
   {
     connections: wholeNumber(2, 1_000_000)
       .default(defaultReconnectLoops.connections)
-      .describe('Connections of one client to one node that count as a loop.'),
-    seconds: duration(1, 86_400).default(defaultReconnectLoops.seconds).describe('Time in which they must end.'),
+      .describe('Number of connections from one client to one node that counts as a reconnect loop.'),
+    seconds: duration(1, 86_400)
+      .default(defaultReconnectLoops.seconds)
+      .describe('Time window in which those connections must end.'),
     banSeconds: duration(1, 2_592_000)
       .optional()
-      .describe('Bans such a client for this time. Default: it is only listed.'),
+      .describe('How long such a client is banned. Default: it is listed but not banned.'),
   },
   'a map with connections, seconds or banSeconds',
 )

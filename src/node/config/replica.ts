@@ -28,11 +28,14 @@ const replicaShape = {
     .string(postgresUrlText)
     .optional()
     .describe(
-      'The database as a URL of libpq, such as `postgres://godwit@db.example.com/mqtt`. Of several hosts, separated by commas, the primary is used. Required, here or in the variable.',
+      'Database URL in libpq format, such as `postgres://godwit@db.example.com/mqtt`. If it lists several ' +
+        'hosts, separated by commas, the primary is used. Required, here or in the environment variable.',
     ),
   passwordFile: fileName
     .optional()
-    .describe('File with the password of the database, read for each new connection. It overrides one in the URL.'),
+    .describe(
+      'File that contains the database password, read for each new connection. Overrides a password in the URL.',
+    ),
   schema: z
     .string(schemaText)
     .regex(/^(?!pg_)[a-z_][a-z\d_]{0,62}$/, schemaText)
@@ -42,15 +45,17 @@ const replicaShape = {
     .enum(['reject', 'continue'], 'must be reject, continue')
     .default(defaults.whenUnreachable)
     .describe(
-      'While the database does not answer, `reject` refuses what must be stored, and `continue` acknowledges it from the local disk.',
+      'While the database is unreachable, `reject` rejects anything that must be stored, and `continue` ' +
+        'acknowledges it from the local disk.',
     ),
   timeoutSeconds: duration(1, 3600)
     .default(defaults.timeoutSeconds)
-    .describe('Time that acknowledgements wait for the database before it counts as unreachable.'),
+    .describe('How long acknowledgements wait for the database before it is considered unreachable.'),
   warmCopies: flag
     .default(defaults.warmCopies)
     .describe(
-      'In a cluster, keeps the files of the nodes that this one would take over, as far as the disk has spare space.',
+      'In a cluster, keeps local copies of the files of nodes that this node would take over, as far as ' +
+        'spare disk space allows.',
     ),
 }
 

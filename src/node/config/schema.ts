@@ -41,113 +41,155 @@ const million = 1_000_000
 // wrong units.
 const limitFields: Record<keyof Limits, z.ZodType<number>> = {
   packetBytes: size(128, 268_435_460).describe(
-    'Largest packet that a client may send. MQTT 5 clients are told this limit. The default is a sixteenth of `memory.limitBytes` or of the heap where that is less.',
+    'Maximum size of a packet from a client. The limit is announced to MQTT 5 clients. The default is ' +
+      'reduced to a sixteenth of `memory.limitBytes` or of the heap if that is less.',
   ),
   packetBytesBeforeConnect: size(128, 268_435_460).describe(
-    'Largest packet that a client may send before its CONNECT has been accepted.',
+    'Maximum size of a packet from a client whose CONNECT has not yet been accepted.',
   ),
   payloadBytes: size(1, 268_435_455).describe(
-    'Largest payload of a message or will. A larger message is refused; its client stays connected, except with MQTT 3.x and QoS 1 or 2.',
+    'Maximum payload size of a message or last will. A larger message is rejected. The client stays ' +
+      'connected, unless it uses MQTT 3.x with QoS 1 or 2.',
   ),
   bytesBeforeConnectTotal: size(mebibyte, tebibyte).describe(
-    'Most memory that all connections together may take up before CONNECT. TLS handshakes that do not fit wait. The default is a sixth of what `memory.limitBytes` has beyond 64 MiB, and at most 256 MiB. Log-ins that wait for their password check may use as much again.',
+    'Maximum total memory for connections before CONNECT. TLS handshakes that do not fit must wait. The ' +
+      'default is a sixth of the part of `memory.limitBytes` above 64 MiB, and at most 256 MiB. Clients ' +
+      'waiting for password verification may use the same amount again.',
   ),
   connectSeconds: duration(1, 3600).describe(
-    'Time for the PROXY header, TLS, WebSocket and CONNECT together, without the wait for a password check.',
+    'Combined timeout for the PROXY header, the TLS and WebSocket handshakes, and CONNECT. Time spent ' +
+      'waiting for password verification does not count.',
   ),
   hookSeconds: duration(1, 600).describe(
-    'Time for the answer of a hook of a host program. Without an answer in time, the request is denied.',
+    'Timeout for a hook in the host application. When it expires, the request is denied.',
   ),
-  clientIdBytes: size(23, 65_535).describe('Longest client id that is accepted.'),
-  userProperties: wholeNumber(0, 65_535).describe('Most user properties in one packet.'),
-  userPropertyBytes: size(0, 268_435_455).describe('Largest total size of the user properties in one packet.'),
+  clientIdBytes: size(23, 65_535).describe('Maximum length of a client ID.'),
+  userProperties: wholeNumber(0, 65_535).describe('Maximum number of user properties in one packet.'),
+  userPropertyBytes: size(0, 268_435_455).describe('Maximum total size of the user properties in one packet.'),
   subscriptionsPerSession: wholeNumber(1, 10 * million).describe(
-    'Most subscriptions of one session. Further ones are refused with reason code 0x97.',
+    'Maximum number of subscriptions per session. Further subscriptions are rejected with reason code 0x97.',
   ),
-  topicAliases: wholeNumber(0, 65_535).describe('Most topic aliases of one connection, in each direction.'),
+  topicAliases: wholeNumber(0, 65_535).describe('Maximum number of topic aliases per connection, in each direction.'),
   receiveMaximum: wholeNumber(1, 65_535).describe(
-    'Receive maximum that MQTT 5 clients are told. Clients that send more QoS 1 and 2 messages at once are served, too, up to the 65535 packet ids that exist; beyond that they are disconnected with reason code 0x93.',
+    'Receive Maximum announced to MQTT 5 clients. Clients with more QoS 1 and 2 messages in flight are ' +
+      'still served, up to the 65535 possible packet IDs. Beyond that, they are disconnected with reason ' +
+      'code 0x93.',
   ),
   inflightMessages: wholeNumber(1, 65_535).describe(
-    'Most unacknowledged QoS 1 and 2 messages that the broker sends to one client. A client may ask for fewer, and a slow one gets fewer. While it is not set, a client that acknowledges quickly gets up to 8192.',
+    'In-flight window: the maximum number of unacknowledged QoS 1 and 2 messages sent to one client. A ' +
+      'client may request a smaller window, and the window shrinks for a slow client. If unset, it grows ' +
+      'up to 8192 for a client that acknowledges quickly.',
   ),
   queueMessages: wholeNumber(0, 1000 * million).describe(
-    'Most messages that wait in the queue of one session. By default only the shares of memory and disk space limit them.',
+    'Maximum number of messages in one session queue. By default, only the fair-share quotas for memory ' +
+      'and disk space apply.',
   ),
   queueBytes: size(0, tebibyte).describe(
-    'Largest size of the queue of one session: payloads, topics, properties and 120 bytes for each message. By default 512 MiB may be in memory, and messages on disk are not counted.',
+    'Maximum size of one session queue, counting payloads, topics, properties and 120 bytes per message. ' +
+      'By default, 512 MiB may be in memory, and messages on disk are not counted.',
   ),
   queueBytesTotal: size(0, tebibyte).describe(
-    'Largest size of the queues of all clients together, in memory and on disk. By default they may use a quarter of `memory.limitBytes`, or less if sessions and retained messages need the memory. A message on disk then counts 32 bytes.',
+    'Maximum total size of all session queues, in memory and on disk. By default they may use a quarter ' +
+      'of `memory.limitBytes`, or less if sessions and retained messages need the memory. A message on ' +
+      'disk then counts as 32 bytes.',
   ),
   queueDiskPercent: wholeNumber(1, 100).describe(
-    'How much the queues of all clients together may take of the disk space that other data leaves. Default: 90, unless `limits.queueBytesTotal` is set.',
+    'Percentage of the disk space not used by other data that all session queues together may use. ' +
+      'Default: 90, unless `limits.queueBytesTotal` is set.',
   ),
   sessionBytes: size(0, tebibyte).describe(
-    'Most memory for all sessions with their subscriptions and wills, consumers and stored offsets. It is estimated. The default follows `memory.limitBytes`, and is at most half of the heap.',
+    'Maximum estimated memory for all sessions, including their subscriptions and last wills, and for ' +
+      'consumers and stored offsets. The default depends on `memory.limitBytes`, and is at most half of ' +
+      'the heap.',
   ),
   sessionExpirySeconds: duration(0, 4_294_967_295).describe(
-    'Longest time that a session is kept without a connection. MQTT 5 clients may ask for less; persistent sessions of MQTT 3.x clients are kept for exactly this time. The default means no limit.',
+    'Maximum time that a session is kept after its client disconnects. MQTT 5 clients may request less; ' +
+      'persistent MQTT 3.x sessions are kept for exactly this time. The default means no limit.',
   ),
   abandonedSeconds: duration(0, 4_294_967_295).describe(
-    'Offline time after which a session may be removed to make room at a total limit. Time in which the broker was down does not count. 0: never.',
+    'How long a session must be offline before it may be removed to free space when a total limit is ' +
+      'reached. Broker downtime does not count. 0 means never.',
   ),
   keepAliveSeconds: duration(1, 65_535).describe(
-    'Longest keep alive of MQTT 5 clients. A client that asks for none gets this one.',
+    'Maximum keep-alive interval for MQTT 5 clients. It is also assigned to clients that request no keep-alive.',
   ),
   probeSeconds: duration(1, 32_767).describe(
-    'Idle time after which TCP probes a connection. Set it below the time after which a load balancer forgets an idle connection. Probes never end a connection before its keep alive does. Changes need a restart.',
+    "Idle time before TCP keepalive probes are sent. Set it below your load balancer's idle timeout. " +
+      'Probes never close a connection before its MQTT keep-alive expires. Changes require a restart.',
   ),
   unsentBytes: size(1024, tebibyte).describe(
-    'Most data that waits for the socket of one client. Above it, QoS 0 messages are dropped. Others stay in the queue from 1 MiB on. All clients together may use a quarter of `memory.limitBytes` beyond their first MiB.',
+    "Maximum amount of data waiting to be written to one client's socket. Above it, QoS 0 messages are " +
+      'dropped. Other messages stay in the queue once 1 MiB is waiting. Beyond their first MiB, all ' +
+      'clients together may use a quarter of `memory.limitBytes`.',
   ),
-  stallSeconds: duration(1, 86_400).describe('Time after which a client is disconnected if its socket takes no data.'),
+  stallSeconds: duration(1, 86_400).describe(
+    "How long a client's socket may accept no data before the client is disconnected.",
+  ),
   retainedMessages: wholeNumber(0, 1000 * million).describe(
-    'Most retained messages in the broker, without its own `$SYS` topics.',
+    'Maximum number of retained messages in the broker, excluding its own `$SYS` topics.',
   ),
   retainedBytes: size(0, tebibyte).describe(
-    'Largest size of all retained messages together. The default follows `memory.limitBytes`, and is at most a third of the heap.',
+    'Maximum total size of retained messages. The default depends on `memory.limitBytes`, and is at most ' +
+      'a third of the heap.',
   ),
   delayedMessages: wholeNumber(0, 1000 * million).describe(
-    'Most messages that wait for their time after a publish to `$delayed/SECONDS/TOPIC` or to a delayed exchange. With little memory the default is lower, for example about 1.4 million in a container of 512 MiB.',
+    'Maximum number of pending delayed messages, published to `$delayed/SECONDS/TOPIC` or to a delayed ' +
+      'exchange. With little memory the default is lower, for example about 1.4 million in a container of ' +
+      '512 MiB.',
   ),
   delayedBytes: size(0, tebibyte).describe(
-    'Largest size of all delayed messages together, with the memory that the broker needs for each. The default is an eighth of `memory.limitBytes`. For messages on disk it is half of the disk space that other data leaves, if that is more.',
+    'Maximum total size of delayed messages, including the memory overhead of each. The default is an ' +
+      'eighth of `memory.limitBytes`. For messages on disk it is half of the disk space not used by other ' +
+      'data, if that is more.',
   ),
   clientQueues: wholeNumber(0, million).describe(
-    'Most queues, streams and Kafka partitions that clients may create on a node. 0 forbids that. The default is lower with less than 2.5 GiB of `memory.limitBytes` or 2 GiB of heap.',
+    'Maximum number of queues, streams and Kafka partitions that clients may create on a node. 0 ' +
+      'prevents clients from creating any. The default is lower with less than 2.5 GiB of ' +
+      '`memory.limitBytes` or 2 GiB of heap.',
   ),
   clientQueueBytes: size(1, tebibyte).describe('`maxBytes` of a queue or stream that a client creates by subscribing.'),
   unusedSeconds: duration(0, 4_294_967_295).describe(
-    'Time after which a queue, stream or consumer group that a client has created is deleted if nobody reads it. 0: never. Kafka topics are never deleted.',
+    'How long a client-created queue, stream or consumer group may go unread before it is deleted. 0 ' +
+      'means never. Kafka topics are never deleted.',
   ),
   sourceDiskPercent: wholeNumber(1, 100).describe(
-    'How much all queues and streams together may take of the disk space that other data leaves.',
+    'Percentage of the disk space not used by other data that all queues and streams together may use.',
   ),
   deadLetterBytes: size(1, tebibyte).describe(
-    'Largest size of all dead letters together. Then the oldest are removed. The default is a quarter of `memory.limitBytes` where that is known.',
+    'Maximum total size of dead letters. Beyond it, the oldest are removed. The default is a quarter of ' +
+      '`memory.limitBytes` if that is known.',
   ),
   deduplicationSeconds: duration(0, 365 * 24 * 3600).describe(
     'How long the `producer-id` and `message-id` of a message are remembered. 0 turns deduplication off.',
   ),
   deduplicationIds: wholeNumber(1, 10 * million).describe(
-    'Most message ids that a node remembers. With more, the oldest of users with many ids are forgotten early. By default they take at most a quarter of `memory.limitBytes` and a third of the heap.',
+    'Maximum number of message IDs that a node remembers. Beyond it, the oldest IDs of users with many ' +
+      'IDs are discarded early. By default they use at most a quarter of `memory.limitBytes` and a third ' +
+      'of the heap.',
   ),
-  transactions: wholeNumber(0, million).describe('Most open transactions on a node. 0 forbids transactions.'),
+  transactions: wholeNumber(0, million).describe(
+    'Maximum number of open transactions on a node. 0 disables transactions.',
+  ),
   transactionsPerUser: wholeNumber(1, million).describe(
-    'Most open transactions of one user on a node. Clients without a verified user name count as one user.',
+    'Maximum number of open transactions per user on a node. Clients without a verified user name count as one user.',
   ),
-  transactionMessages: wholeNumber(1, 100_000).describe('Most messages in one transaction.'),
-  transactionBytes: size(1, 2 ** 28).describe('Most bytes of topics, properties and payloads in one transaction.'),
+  transactionMessages: wholeNumber(1, 100_000).describe('Maximum number of messages in one transaction.'),
+  transactionBytes: size(1, 2 ** 28).describe(
+    'Maximum total size of the topics, properties and payloads in one transaction.',
+  ),
   transactionBytesTotal: size(0, tebibyte).describe(
-    'Largest size of the messages of all open transactions on a node. The default is an eighth of `memory.limitBytes` where that is known.',
+    'Maximum total size of the messages in all open transactions on a node. The default is an eighth of ' +
+      '`memory.limitBytes` if that is known.',
   ),
   transactionSeconds: duration(1, 24 * 3600).describe(
-    'Time after which the producer of an open transaction is asked for a decision, and between such checks.',
+    'How long a transaction may stay open before its producer is asked for a decision, and the interval ' +
+      'between such checks.',
   ),
-  transactionChecks: wholeNumber(0, 1000).describe('Unanswered checks after which a transaction is aborted.'),
+  transactionChecks: wholeNumber(0, 1000).describe('Number of unanswered checks after which a transaction is aborted.'),
   sharePercent: wholeNumber(1, 100).describe(
-    'How much one tenant or user may take of what the others leave of a total limit. 100 lets one of them take all. One session always leaves a tenth to the others of its user.',
+    'Fair-share quota: the percentage that one tenant or user may use of what the others leave free ' +
+      'under a total limit. 100 lets one of them use all of it. A session always leaves a tenth for its ' +
+      "user's other sessions.",
   ),
   sysSeconds: duration(0, 86_400).describe('Interval at which the `$SYS` topics are published. 0 turns them off.'),
 }
@@ -158,16 +200,19 @@ const storeFields: Record<keyof StoreConfig, z.ZodType<number>> = {
     'Size of one log file. Default: a sixteenth of the volume, from 1 MiB to 64 MiB; 8 MiB in a cluster with a replica.',
   ),
   checkpointBytes: size(mebibyte, 4 * gibibyte).describe(
-    'Log that is written between two updates of the index. A start reads at most this much of the log again. At most a twelfth of the heap limit of Node.js is used. In a cluster with a replica, the default is 8 MiB.',
+    'Amount of log data written between index checkpoints, and therefore the most that is replayed at ' +
+      'startup. Capped at a twelfth of the Node.js heap limit. In a cluster with a replica, the default is ' +
+      '8 MiB.',
   ),
   cacheBytes: size(mebibyte, 64 * gibibyte).describe(
-    'Memory for queued messages that were read from disk. The default is 1/32 of `memory.limitBytes` where that is less.',
+    'Cache size for queued messages read from disk. The default is reduced to 1/32 of ' +
+      '`memory.limitBytes` if that is less.',
   ),
   reserveBytes: size(mebibyte, tebibyte).describe(
-    'Free disk space below which the store counts as full. Default: an eighth of the volume, from 1 MiB to 32 MiB.',
+    'Free disk space below which storage is considered full. Default: an eighth of the volume, from 1 MiB to 32 MiB.',
   ),
   collectBytesPerSecond: size(64 * kibibyte, tebibyte, 'bytes per second').describe(
-    'Rate at which the store copies messages that are still needed out of old log files, to free their space.',
+    'Compaction rate: how fast messages that are still needed are copied out of old log files to free their space.',
   ),
 }
 
@@ -177,19 +222,18 @@ const clusterFields: Record<Exclude<keyof ClusterSettings, 'absentOwner'>, z.Zod
     'With `absentOwner: fresh`: how long a node must be unreachable before its clients get new sessions. Until then they wait, so a short restart keeps their sessions. A reload applies changes.',
   ),
   handoffMessages: wholeNumber(0, 1000 * million).describe(
-    'Most messages that wait for one node that cannot be reached. Further ones are refused.',
+    'Maximum number of messages queued for one unreachable node. Further messages are rejected.',
   ),
-  handoffBytes: size(0, tebibyte).describe(
-    'Largest size of the messages that wait for one node that cannot be reached.',
-  ),
+  handoffBytes: size(0, tebibyte).describe('Maximum total size of the messages queued for one unreachable node.'),
   handoffAfterMs: duration(100, 3_600_000, 'milliseconds').describe(
-    'Time without a link to a node after which messages for it are written to the local disk.',
+    'How long the link to a node may be down before messages for that node are written to the local disk.',
   ),
   barrierMs: duration(0, 60_000, 'milliseconds').describe(
-    'Longest time that SUBACK waits until the other nodes know the subscription. The wait for a node also ends when it is suspected to have failed.',
+    'Maximum time that SUBACK waits for a subscription to reach the other nodes. The broker also stops ' +
+      'waiting for a node that it suspects has failed.',
   ),
   tombstoneSeconds: duration(60, 4_294_967_295).describe(
-    'Time for which the removal of a retained message is remembered, so that a node that was away does not bring it back.',
+    'How long the deletion of a retained message is remembered, so that a node that was offline does not restore it.',
   ),
 }
 
@@ -207,8 +251,8 @@ const hostPort = (min: number) =>
 
 const durabilityRule = object(
   {
-    filter: plainFilter.describe('Topic filter of the messages that the entry applies to.'),
-    durability: durability.describe('Durability of these messages.'),
+    filter: plainFilter.describe('Topic filter for the messages that the entry applies to.'),
+    durability: durability.describe('Durability class of these messages.'),
   },
   'a map with a filter and a durability',
 )
@@ -229,16 +273,24 @@ const directory = z
  */
 export const fields = {
   url: address,
-  data: directory.describe('Directory for everything that must survive a restart.'),
-  logLevel: z.enum(logLevels, `must be ${logLevels.join(', ')}`).describe('Least severe messages that are logged.'),
-  allowPublic: flag.describe('Lets a listener accept other machines although clients need no log-in there.'),
+  data: directory.describe('Data directory, which holds everything that must survive a restart.'),
+  logLevel: z
+    .enum(logLevels, `must be ${logLevels.join(', ')}`)
+    .describe('Minimum severity of the messages that are logged.'),
+  allowPublic: flag.describe(
+    'Allows a listener to accept connections from other hosts without requiring authentication.',
+  ),
   durability: durability.describe(
-    'What an acknowledgement waits for: `fsync` until the message is synced to disk, `os` until it is written, `memory` for nothing. With a `replica` the default is `replicated`, which also waits for the database.',
+    'What the broker waits for before it acknowledges a message: `fsync` waits until the message is ' +
+      'synced to disk, `os` waits until it is written, and `memory` does not wait. With a `replica`, the ' +
+      'default is `replicated`, which also waits for the database.',
   ),
   overflow: z
     .enum(overflows, `must be ${overflows.join(', ')}`)
     .describe(
-      'What happens when the queue of a session is full: `drop-newest` drops the new message, `drop-oldest` drops the oldest ones, `reject` refuses the message to its publisher, on any node. With `reject`, abandoned sessions are never removed.',
+      'What happens when a session queue is full: `drop-newest` drops the new message, `drop-oldest` drops ' +
+        "the oldest ones, `reject` rejects the publisher's message, on any node. With `reject`, abandoned " +
+        'sessions are never removed.',
     ),
   temporaryRefusals: z
     .enum(temporaryRefusals, `must be ${temporaryRefusals.join(', ')}`)
@@ -248,30 +300,36 @@ export const fields = {
   threads: z
     .union([z.literal('auto'), z.int(threadsRule).min(0, threadsRule).max(64, threadsRule)], threadsRule)
     .describe(
-      'Threads for sockets, TLS and WebSocket. `auto`: one for each processor, at most 8, and one for each 128 MiB of `memory.limitBytes` beyond the first 128 MiB; none on one processor. They start at 64 connections. Changes need a restart.',
+      'Number of threads for socket, TLS and WebSocket I/O. `auto` uses one per CPU, but at most 8, and at ' +
+        'most one per 128 MiB of `memory.limitBytes` beyond the first 128 MiB. It uses none on a single CPU. ' +
+        'The threads start at 64 connections. Changes require a restart.',
     ),
   limits: limitFields,
   store: storeFields,
   cluster: {
     directory: directory.describe(
-      'Directory that `godwit cluster init` has made. A machine without it needs `joinToken` for its first start.',
+      'Directory created by `godwit cluster init`. A machine without it needs `joinToken` for its first start.',
     ),
     node: nodeName.describe(
-      'Name of this node. Required in a cluster; each node needs its own, and must keep it. Up to 63 small letters, digits and `-`.',
+      'Name of this node, required in a cluster. It must be unique and must not change. Up to 63 lowercase ' +
+        'letters, digits and `-`.',
     ),
-    listen: hostPort(0).describe('Address at which this node accepts links of other nodes. Required in a cluster.'),
+    listen: hostPort(0).describe(
+      'Address at which this node accepts connections from other nodes. Required in a cluster.',
+    ),
     advertise: hostPort(1).describe(
       'Address at which other nodes reach this one. Default: `listen`. Required when `listen` is `0.0.0.0` or `[::]`.',
     ),
     join: z
       .array(hostPort(1), 'must be a list of addresses')
-      .describe('Addresses of some nodes of the cluster. This node learns the others from them.'),
+      .describe('Addresses of one or more cluster nodes. This node discovers the others through them.'),
     joinToken: z
       .string('must be a token')
       .min(1, 'must be a token')
       .describe('Token from `godwit cluster token`, for the first start on a machine without `directory`.'),
     clientAddress: hostPort(1).describe(
-      'Address at which clients reach this node. MQTT 5 clients that another node sends here get it as server reference.',
+      'Address at which clients reach this node. Other nodes send it as the Server Reference when they ' +
+        'redirect MQTT 5 clients here.',
     ),
     absentOwner: z
       .enum(absentOwners, `must be ${absentOwners.join(', ')}`)
@@ -283,10 +341,11 @@ export const fields = {
   admin: {
     listen: adminListen,
     tokenFile: fileName.describe(
-      'File with the token that requests need; it is created if it does not exist. Default: `admin-token` in the data directory. Without a data directory there is an admin listener only if this file is set.',
+      'File that contains the API token. It is created if it does not exist. Default: `admin-token` in the ' +
+        'data directory. Without a data directory, the REST API is enabled only if this is set.',
     ),
     publicUrl: publicUrl.describe(
-      'Address at which browsers reach the admin listener through a reverse proxy, such as `https://example.com/godwit/`.',
+      'URL at which browsers reach the admin listener through a reverse proxy, such as `https://example.com/godwit/`.',
     ),
   },
 }
@@ -299,18 +358,19 @@ const cluster = object(fields.cluster, 'a map of cluster settings').partial()
 const audit = object(
   {
     file: fileName.describe(
-      'Audit log: one line of JSON for each log-in, refusal and administrative change. It is created with mode 0600.',
+      'Audit log file, with one JSON line for each authentication, rejection and administrative change. It ' +
+        'is created with mode 0600.',
     ),
   },
   'a map with a file',
 )
 const adminToken = object(
   {
-    file: fileName.describe('File with the token; it is created if it does not exist.'),
+    file: fileName.describe('File that contains the API token. It is created if it does not exist.'),
     scope: scopeSchema.describe(
-      '`metrics`: only `/metrics`. `read`: also lists and figures, without payloads. `inspect`: also payloads. ' +
-        '`command`: also sends and cancels commands for devices. `operate`: also changes to sessions, queues and ' +
-        'retained messages. `admin`: everything.',
+      '`metrics`: only `/metrics`. `read`: also lists and statistics, without payloads. `inspect`: also ' +
+        'payloads. `command`: also sends and cancels commands for devices. `operate`: also changes to ' +
+        'sessions, queues and retained messages. `admin`: everything.',
     ),
   },
   'a map with a file and a scope',
@@ -320,7 +380,7 @@ const admin = object(
     ...fields.admin,
     tokens: z
       .array(adminToken, 'must be a list')
-      .describe('Further tokens, which allow less than the one in `tokenFile`.'),
+      .describe('Additional API tokens with narrower scopes than the one in `tokenFile`.'),
     ...peopleKeys,
   },
   'a map with listen, publicUrl, tokenFile, tokens, groups or proxy',
@@ -334,60 +394,76 @@ export const fileSchema = object(
       .min(1, 'must list a listener, or be left out')
       .optional()
       .describe(
-        'Addresses at which clients connect. A flag or variable replaces the addresses, and keeps their log-ins and other settings.',
+        'Addresses on which the broker accepts clients. A flag or environment variable replaces the ' +
+          'addresses, but keeps their authentication and other settings.',
       ),
     data: fields.data.optional(),
     mosquittoDb: fileName
       .optional()
-      .describe('A `mosquitto.db`, which the first start with an empty data directory imports. It is never changed.'),
+      .describe(
+        'A `mosquitto.db` file to import on the first start with an empty data directory. The file is never modified.',
+      ),
     logLevel: fields.logLevel.optional(),
     logTo: logToSchema
       .optional()
       .describe(
-        'Destinations of the log: `stderr` (default), `stdout`, `syslog` and `{ file: FILE }`; `[]` for none. Changes need a restart.',
+        'Log destinations: `stderr` (default), `stdout`, `syslog` and `{ file: FILE }`; `[]` for none. ' +
+          'Changes require a restart.',
       ),
     user: z
       .string('must be the name of a user')
       .min(1, 'must be the name of a user')
       .optional()
-      .describe('User of the system as which `godwit start` continues if root has started it. Changes need a restart.'),
+      .describe('System user that `godwit start` switches to when it is started as root. Changes require a restart.'),
     maxConnections: maxConnections
       .optional()
-      .describe('Most connected clients of all listeners together. Default: what the limit of open files allows.'),
+      .describe(
+        'Maximum number of connected clients across all listeners. Default: as many as the open file limit allows.',
+      ),
     allowPublic: fields.allowPublic.optional(),
     durability: fields.durability.optional(),
     durabilityByTopic: z
       .array(durabilityRule, 'must be a list')
       .optional()
-      .describe('Durability by topic. The first entry whose filter matches wins, also over the listener.'),
+      .describe(
+        "Durability class by topic. The first entry whose filter matches applies, and overrides the listener's setting.",
+      ),
     overflow: fields.overflow.optional(),
     temporaryRefusals: fields.temporaryRefusals.optional(),
     threads: fields.threads.optional(),
-    limits: limits.optional().describe('Limits of the broker. Each refusal by a limit is counted.'),
-    store: store.optional().describe('How the store on disk works. Changes need a restart.'),
+    limits: limits.optional().describe('Broker limits. Every rejection caused by a limit is counted.'),
+    store: store.optional().describe('On-disk storage settings. Changes require a restart.'),
     replica: replicaSchema.optional().meta({
       type: ['string', 'object'],
-      description: 'Keeps a copy of the store in PostgreSQL: its URL, or a map. Changes need a restart.',
+      description:
+        "Replicates the broker's data to PostgreSQL for high availability: a database URL, or a map. Changes " +
+        'require a restart.',
     }),
-    cluster: cluster.optional().describe('Any of these keys makes the node part of a cluster. Changes need a restart.'),
+    cluster: cluster
+      .optional()
+      .describe('Setting any of these keys makes the node part of a cluster. Changes require a restart.'),
     admin: admin
       .optional()
       .describe(
-        'The HTTP API for administration. A reload applies `tokens`, `groups` and `proxy`; the others need a restart.',
+        'REST API settings. A reload applies `tokens`, `groups` and `proxy`; the other keys require a restart.',
       ),
-    auth: authSchema.optional().describe('How clients log in. Without this section no client needs to.'),
+    auth: authSchema
+      .optional()
+      .describe('Client authentication. Without this section, clients do not have to authenticate.'),
     hooks: fileName
       .optional()
       .describe(
-        'A JavaScript module that exports [hooks](library.md#hooks), which can deny log-ins, messages and subscriptions. Changes need a restart.',
+        'A JavaScript module that exports [hooks](library.md#hooks), which can reject connections, messages ' +
+          'and subscriptions. Changes require a restart.',
       ),
-    audit: audit.optional().describe('Record of log-ins, refusals and administrative changes.'),
+    audit: audit.optional().describe('Audit log of authentications, rejections and administrative changes.'),
     permissions: permissionsSchema
       .optional()
       .describe(
-        'Rules for what clients may do. Without rules everything is allowed; with rules, only what one of them allows.',
+        'Authorization (ACL) rules. Without rules, everything is allowed. With rules, anything that no rule ' +
+          'allows is denied.',
       ),
-    rates: ratesSchema.optional().describe('How fast clients may connect and send.'),
+    rates: ratesSchema.optional().describe('Rate limits for connections and messages.'),
     queues: destinationsSchema('queue')
       .optional()
       .describe('Queues by name. A queue keeps each message until one of its consumers has acknowledged it.'),
@@ -396,16 +472,18 @@ export const fileSchema = object(
       .describe('Streams by name. A stream keeps messages, so that they can be read later and more than once.'),
     formats: formatsSchema
       .optional()
-      .describe('Binary formats of payloads, for outputs and the topic explorer. The first matching filter applies.'),
+      .describe('Binary payload formats, for outputs and the topic explorer. The first matching filter applies.'),
     outputs: outputsSchema
       .optional()
-      .describe('Outputs by name. An output sends messages to a database, a webhook or another topic.'),
+      .describe(
+        'Outputs by name. An output (data integration) sends messages to a database, a webhook or another topic.',
+      ),
     bridges: bridgesSchema
       .optional()
       .describe('Bridges by name. A bridge exchanges messages with another MQTT broker.'),
     connectors: connectorsSchema
       .optional()
-      .describe('Addresses and secrets by name, for outputs that are created at run time.'),
+      .describe('Addresses and credentials by name, for outputs that are created at run time.'),
     deadLetters: deadLettersSchema
       .optional()
       .describe('Keeps QoS 1 and 2 messages that did not reach a client. Without this section they are only counted.'),
@@ -416,21 +494,22 @@ export const fileSchema = object(
     devices: devicesSchema
       .optional()
       .describe(
-        'What the list of devices counts as a device, and as silent. The list also works without this section.',
+        'Device registry settings: what counts as a device, and when a device is silent. The registry also ' +
+          'works without this section.',
       ),
     reconnectLoops: reconnectLoopsSchema
       .optional()
-      .describe('When a client counts as reconnecting in a loop, and whether it is banned then.'),
+      .describe('Reconnect loop detection, and whether looping clients are banned.'),
     sharedSubscriptions: sharedSubscriptionsSchema
       .optional()
       .describe('Which member of a shared subscription receives a message. Use the same settings on all nodes.'),
     tracing: tracingSchema
       .optional()
-      .describe('Sends traces of messages to an OpenTelemetry collector. Changes need a restart.'),
-    memory: memorySchema.optional().describe('Memory of the process.'),
+      .describe('Sends message traces to an OpenTelemetry collector. Changes require a restart.'),
+    memory: memorySchema.optional().describe('Process memory settings.'),
     tenants: tenantsSchema
       .optional()
-      .describe('Limits of each tenant by its name. The entry `*` applies to every tenant without an entry.'),
+      .describe('Limits for each tenant, by tenant name. The entry `*` applies to every tenant without its own entry.'),
   },
   'a map with keys such as listeners and data',
 )

@@ -4,7 +4,7 @@ import { object } from './schema-parts.ts'
 
 const strategy = z.enum(sharedStrategies, `must be one of ${sharedStrategies.join(', ')}`)
 
-const groupSchema = object({ strategy: strategy.describe('The strategy of this group.') }, 'a map with strategy')
+const groupSchema = object({ strategy: strategy.describe('Strategy for this group.') }, 'a map with strategy')
 
 const wrongGroups: z.core.$ZodErrorMap = ({ code }) => {
   if (code === 'invalid_key') return 'must be the GROUP of $share/GROUP/FILTER, without /, + or #'

@@ -11,19 +11,21 @@ const virtualHostRule = 'must be a text of 1 to 255 bytes other than "/"'
 
 const tenantLimitsShape = {
   connections: count(1).describe('Open connections.'),
-  sessions: count(1).describe('Sessions, including those of clients that are offline.'),
-  subscriptions: count(0).describe('Subscriptions of all sessions together.'),
-  queues: count(0).describe('Queues, streams and Kafka partitions that its clients create.'),
+  sessions: count(1).describe('Maximum number of sessions, including those of offline clients.'),
+  subscriptions: count(0).describe('Maximum number of subscriptions across all sessions.'),
+  queues: count(0).describe(
+    "Maximum number of queues, streams and Kafka partitions that the tenant's clients may create.",
+  ),
   retainedMessages: count(0).describe('Retained messages.'),
   retainedBytes: size(0, 2 ** 40)
     .optional()
-    .describe('Size of all retained messages together.'),
-  rates: sendingSchema.optional().describe('What all clients of the tenant may send together.'),
+    .describe('Maximum total size of retained messages.'),
+  rates: sendingSchema.optional().describe("Combined rate limit for all of the tenant's clients."),
   virtualHost: z
     .string(virtualHostRule)
     .refine((text) => text !== '' && text !== '/' && Buffer.byteLength(text) <= 255, virtualHostRule)
     .optional()
-    .describe('Its name for AMQP and STOMP clients, such as `/shop`. Default: the name of the tenant.'),
+    .describe("Virtual host name for AMQP and STOMP clients, such as `/shop`. Default: the tenant's name."),
 }
 
 /** Limits of a tenant. Missing ones are unlimited, up to the limits of the broker. */

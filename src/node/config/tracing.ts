@@ -28,11 +28,11 @@ const tracingShape = {
     .max(1, ratio)
     .default(0.01)
     .describe(
-      'Share of the messages that are traced, as a fraction, if their publisher sends no `traceparent`. If it does, that decides.',
+      'Fraction of messages to trace when the publisher sends no `traceparent`. Otherwise, the `traceparent` decides.',
     ),
   headersFile: fileName
     .optional()
-    .describe('File with HTTP headers for the collector, such as `Authorization: Bearer …`, one on each line.'),
+    .describe('File that contains HTTP headers for the collector, such as `Authorization: Bearer …`, one per line.'),
 }
 
 export const tracingSchema = object(tracingShape, 'a map with an endpoint')

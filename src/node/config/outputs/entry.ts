@@ -26,16 +26,18 @@ export const bufferShape = {
     .string(tenantRule)
     .refine(isTenantName, tenantRule)
     .optional()
-    .describe('Tenant whose topics and streams are meant. Default: those outside of tenants.'),
-  maxBytes: storedSize.prefault('1G').describe('Largest size of the messages that wait, like `500M` or `2G`.'),
+    .describe('Tenant whose topics and streams are used. Default: those that belong to no tenant.'),
+  maxBytes: storedSize.prefault('1G').describe('Maximum total size of buffered messages, such as `500M` or `2G`.'),
   overflow: z
     .enum(['reject', 'drop-oldest'], 'must be reject, drop-oldest')
     .default('reject')
-    .describe('At `maxBytes`, `reject` refuses new messages and `drop-oldest` removes the oldest ones.'),
+    .describe(
+      'When the buffer reaches `maxBytes`, `reject` rejects new messages and `drop-oldest` removes the oldest ones.',
+    ),
   keep: durationWithUnit(0)
     .prefault('1h')
-    .describe('Time for which confirmed messages stay available for a rewind, while there is room.'),
-  node: nodeName.optional().describe('Node that runs it. Default: the cluster selects one.'),
+    .describe('How long confirmed messages remain available for a rewind, as long as there is space.'),
+  node: nodeName.optional().describe('Cluster node to run on. Default: the cluster selects one.'),
 }
 
 export type BufferValues = z.output<z.ZodObject<typeof bufferShape>>

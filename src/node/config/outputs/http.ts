@@ -17,26 +17,25 @@ export const httpShape = {
       'must be a map of headers by name',
     )
     .optional()
-    .describe('HTTP headers of each request.'),
-  headersFile: fileName.optional().describe('File with secret headers like `X-Api-Key: …`, one on each line.'),
-  tokenFile: fileName.optional().describe('File with a token for the header `Authorization`.'),
+    .describe('HTTP headers to send with each request.'),
+  headersFile: fileName.optional().describe('File that contains secret headers such as `X-Api-Key: …`, one per line.'),
+  tokenFile: fileName.optional().describe('File that contains a token for the `Authorization` header.'),
   username: z
     .string('must be a text')
     .regex(/^[^:]+$/, 'must be a name without ":"')
     .optional()
-    .describe('User for basic authentication.'),
-  passwordFile: fileName.optional().describe('File with the password of `username`.'),
-  ca: fileName
-    .optional()
-    .describe('Authorities for the certificate of the server (PEM), in place of those of the system.'),
+    .describe('User name for basic authentication.'),
+  passwordFile: fileName.optional().describe('File that contains the password for `username`.'),
+  ca: fileName.optional().describe('CA certificates (PEM) used to verify the server, instead of the system CAs.'),
   timeoutMs: duration(100, 600_000, 'milliseconds')
     .default(30_000)
-    .describe('Time for an answer, after which the request is repeated.'),
+    .describe('Response timeout. When it expires, the request is retried.'),
   strictOrder: z
     .boolean('must be true or false')
     .optional()
     .describe(
-      'Later messages wait for one that fails, in place of being sent to find out whether it is bad. Default: false.',
+      'Holds back later messages while one is failing, instead of sending them to find out whether that ' +
+        'message is at fault. Default: false.',
     ),
 }
 

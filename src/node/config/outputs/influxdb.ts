@@ -22,14 +22,16 @@ export const influxdbKind = outputKind({
   shape: {
     org: nonEmptyText
       .optional()
-      .describe('Organization. With it, the API of version 2 is used, and `to` names a bucket.'),
-    retentionPolicy: nonEmptyText.optional().describe('Retention policy in version 1. Default: that of the database.'),
+      .describe('Organization. If set, the InfluxDB v2 API is used, and `to` names a bucket.'),
+    retentionPolicy: nonEmptyText
+      .optional()
+      .describe("Retention policy for InfluxDB v1. Default: the database's default policy."),
     measurement: z
       .preprocess((given) => (isName(given) ? JSON.stringify(given) : given), expression)
       .optional()
       .meta({
         type: 'string',
-        description: 'Name of the measurement, or an expression. Default: the name of the output.',
+        description: "Measurement name, or an expression. Default: the output's name.",
       }),
     tags: expressions.describe(
       'Expressions for the tags, by name. Default: `{ topic: topic }`, and `key` for the entries of a map in `each`; none with `lines`.',
@@ -38,17 +40,20 @@ export const influxdbKind = outputKind({
     integers: z
       .array(nonEmptyText, 'must be a list of fields')
       .optional()
-      .describe('Fields that are integers. Other numbers are floats; an integer beyond 2^53 goes to `NAME_text`.'),
+      .describe(
+        'Fields to write as integers. Other numbers are written as floats; an integer beyond 2^53 is written ' +
+          'to `NAME_text`.',
+      ),
     lines: expression
       .optional()
       .describe(
-        'Expression for a text in line protocol, such as `text`. It replaces `measurement`, `fields` and `timestamp`.',
+        'Expression that returns line protocol, such as `text`. It replaces `measurement`, `fields` and `timestamp`.',
       ),
     precision: z
       .enum(['ns', 'us', 'ms', 's'], 'must be ns, us, ms, s')
       .optional()
-      .describe('Unit of the times in `lines`. Default: `ns`.'),
-    timestamp: expression.optional().describe('Expression for the time of the point. Default: the arrival time.'),
+      .describe('Unit of the timestamps in `lines`. Default: `ns`.'),
+    timestamp: expression.optional().describe("Expression for the point's timestamp. Default: the arrival time."),
     ...httpShape,
   },
   accepts: (to) => /^influxdbs?:/i.test(to),

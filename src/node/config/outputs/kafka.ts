@@ -23,16 +23,16 @@ export const kafkaKind = outputKind({
     compression: z
       .enum(compressions, `must be ${compressions.join(', ')}`)
       .default('none')
-      .describe('Compression of the batches.'),
+      .describe('Compression codec for batches.'),
     idempotent: z
       .boolean('must be true or false')
       .optional()
-      .describe('`false` for a server that lacks idempotent writes. Default: `true`.'),
+      .describe('Set to `false` for a server that does not support idempotent writes. Default: `true`.'),
     sasl: z
       .enum(mechanisms, `must be ${mechanisms.join(', ')}`)
       .optional()
-      .describe('Mechanism for `username`. Default: `PLAIN`.'),
-    username: z.string('must be a text').min(1, 'must not be empty').optional().describe('User for SASL.'),
+      .describe('SASL mechanism for `username`. Default: `PLAIN`.'),
+    username: z.string('must be a text').min(1, 'must not be empty').optional().describe('User name for SASL.'),
     passwordFile: httpShape.passwordFile,
     ca: httpShape.ca,
     timeoutMs: httpShape.timeoutMs,

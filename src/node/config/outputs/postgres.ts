@@ -33,21 +33,24 @@ export const postgresKind = outputKind({
       .string(tableRule)
       .refine((text) => pathOf(text).length > 0, tableRule)
       .optional()
-      .describe('Table, like `readings` or `plant.readings`. Default: the name of the output.'),
+      .describe("Table name, such as `readings` or `plant.readings`. Default: the output's name."),
     columns: z
       .record(z.string().refine(isName), expression, {
         error: ({ code }) => (code === 'invalid_key' ? 'must be a name of up to 63 bytes' : columnsRule),
       })
       .refine((columns) => Object.keys(columns).length > 0, 'must have a column')
       .optional()
-      .describe('Expression for each column. Default: a table with time, topic and payload, which is created.'),
+      .describe('Expression for each column. Default: a table with time, topic and payload columns is created.'),
     onConflict: z
       .enum(['reject', 'skip', 'update'], 'must be reject, skip, update')
       .default('reject')
       .describe(
-        'For a row that violates a unique constraint, `reject` makes a dead letter, `skip` leaves it out, and `update` replaces the stored row.',
+        'For a row that violates a unique constraint, `reject` creates a dead letter, `skip` skips the row, ' +
+          'and `update` replaces the existing row.',
       ),
-    passwordFile: fileName.optional().describe('File with the password. It overrides one in the URL.'),
+    passwordFile: fileName
+      .optional()
+      .describe('File that contains the database password. Overrides a password in the URL.'),
   },
   accepts: (to) => /^postgres(ql)?:/i.test(to.trim()),
   target({ to, table, columns, onConflict, passwordFile }, entry) {

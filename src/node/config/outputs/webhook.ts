@@ -15,24 +15,23 @@ export const webhookKind = outputKind({
   name: 'webhook',
   example,
   shape: {
-    body: expression.optional().describe('Expression for the body of the request. Default: the whole message as JSON.'),
+    body: expression.optional().describe('Expression for the request body. Default: the whole message as JSON.'),
     concurrency: wholeNumber(1, 64)
       .optional()
       .describe(
-        'Most requests that are open at a time. Each topic has at most one, so it keeps its order. Default: 1.',
+        'Maximum number of concurrent requests. Each topic has at most one request in flight, which ' +
+          'preserves its order. Default: 1.',
       ),
     secretFile: fileName
       .optional()
-      .describe(
-        'File with the key for signatures, like `whsec_…`. During a change of the key, it has one on each line.',
-      ),
+      .describe('File that contains the signing key, such as `whsec_…`. During key rotation, list one key per line.'),
     urlFile: fileName
       .optional()
-      .describe('File with the whole URL, if that is a secret. `to` then names only its server.'),
+      .describe('File that contains the full URL, if the URL is secret. `to` then names only the server.'),
     successCodes: z
       .array(wholeNumber(300, 499), 'must be a list of HTTP statuses, like [302]')
       .optional()
-      .describe('Statuses that confirm a message besides 2xx, like `[302]` for Google Apps Script.'),
+      .describe('HTTP status codes other than 2xx that confirm a message, such as `[302]` for Google Apps Script.'),
     ...httpShape,
   },
   accepts: (to) => /^https?:/i.test(to),
