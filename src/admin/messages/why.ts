@@ -11,6 +11,8 @@ import { explainPublishing } from '../../broker/publish/admission/rule-test.ts'
 import type { Broker } from '../../broker/broker.ts'
 import type { Limits } from '../../peers/limits/limits.ts'
 import { originalOf } from '../../base/message/dead-letter-topic.ts'
+import { filledRemedy } from '../../base/message/filled-remedy.ts'
+import { remedies } from '../../base/message/remedies.ts'
 import { Message } from '../../base/message/message.ts'
 import { MqttError } from '../../base/message/reason.ts'
 import { parseFilter, type QoS, topicMatches } from '../../base/message/topic.ts'
@@ -217,8 +219,10 @@ function receivePermission(session: Session, { topic }: Message): Check {
   )
 }
 
-function notPermitted({ clientId }: Session, action: string, topic: string, why: string): Check {
-  const change = `allow ${action} on ${topic} for ${clientIdOf(clientId)}`
+function notPermitted({ clientId, username: user }: Session, action: string, topic: string, why: string): Check {
+  const remedy = action === 'publish' || action === 'retain' || action === 'receive' ? remedies[action] : undefined
+  const change =
+    user && remedy ? filledRemedy(remedy, { topic, user }) : `allow ${action} on ${topic} for ${clientIdOf(clientId)}`
   return {
     check: action === 'receive' ? 'receive' : 'publish',
     result: 'no',

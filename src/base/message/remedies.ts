@@ -3,13 +3,12 @@ import { Reason, type Refusal } from './reason.ts'
 const reload = 'then run godwit config reload'
 const raise = (key: string): string => `raise ${key}, ${reload}`
 const allow = (actions: string, topic = 'TOPIC'): string =>
-  `allow it with godwit acl set allow ${actions} ${topic} --user USER, or in the acl_file of Mosquitto; godwit acl test shows the deciding rule`
-const consumerRules =
-  'ADDRESS is $queue/NAME or $stream/NAME, and the consumer also needs receive for the topics of the messages'
+  `allow it with godwit acl set allow ${actions} ${topic} --user USER (or in the Mosquitto acl_file); godwit acl test shows the deciding rule`
+const consumerRules = 'The consumer also needs receive on the message topics'
 
 /**
- * The configuration key or the command that changes the outcome of a refusal. The texts have placeholders instead of the names that
- * clients send, so that an operator who copies a command into a shell runs nothing that a client has chosen.
+ * The configuration key or the command that changes the outcome of a refusal. `filledRemedy` replaces the placeholders TOPIC,
+ * ADDRESS (`$queue/NAME` or `$stream/NAME`), USER and CLIENT. A text with a placeholder must not contain quotes.
  */
 export const remedies = {
   // Log-in.
@@ -21,7 +20,7 @@ export const remedies = {
   token: 'give the client a new token, or correct auth.jwt',
   certificate: 'give the client a new certificate, or correct auth.certificate',
   httpService: 'check the service in auth.http',
-  sqlUser: 'correct the password in the client, or the row of the user; godwit users check NAME tests that row',
+  sqlUser: 'correct the password in the client, or the row of the user; godwit users check USER tests that row',
   sqlDatabase: 'the client can try again; godwit status shows an alarm if the database of auth.sql fails',
   userSettings: 'check the user with godwit users ls, and its tenant in the section tenants',
   logInAgain: 'the user or the log-in settings have changed; check them with godwit users ls',
@@ -37,7 +36,7 @@ export const remedies = {
   requiredClientId: 'give the client an id, or turn listeners.requireClientId off',
   userAsClientId: 'give the client a user name, or turn listeners.userNameAsClientId off',
   foreignSession:
-    'delete the old session with godwit sessions rm CLIENT, or set auth.sameClientId to takeover or separate',
+    'delete the old session with godwit sessions rm CLIENT (or set auth.sameClientId to takeover or separate)',
   kicked:
     'an operator has ended the connection with godwit sessions kick or godwit sessions rm; the client can connect again',
   // Permissions.
@@ -45,10 +44,10 @@ export const remedies = {
   retain: allow('publish,retain'),
   will: allow('publish,retain,will'),
   subscribe: allow('subscribe,receive'),
-  shared: `${allow('subscribe,shared,receive')}. TOPIC is the filter without $share/GROUP/`,
+  shared: `${allow('subscribe,shared,receive')}. Rules name the filter without $share/GROUP/`,
   consume: `${allow('subscribe', 'ADDRESS')}. ${consumerRules}`,
   consumeInGroup: `${allow('subscribe,shared', 'ADDRESS')}. ${consumerRules}`,
-  receive: `${allow('receive')}. TOPIC must match the topics of the messages, not the name of the queue or stream`,
+  receive: `${allow('receive')}. Rules match message topics, not the queue or stream`,
   deniedByRule: 'find the deciding rule with godwit acl test, and remove it with godwit acl rm',
   reservedTopic: 'let the client use a topic that does not begin with $; godwit acl test checks a topic',
   // Limits.

@@ -1,5 +1,6 @@
 import type { Clock, Log } from '../../base/host.ts'
 import type { Message } from '../../base/message/message.ts'
+import { filledRemedy } from '../../base/message/filled-remedy.ts'
 import { remedies } from '../../base/message/remedies.ts'
 import { LogThrottle } from '../../base/util/log-throttle.ts'
 import type { RetainedStore } from '../../retain/retained.ts'
@@ -79,14 +80,17 @@ export class LimitWarnings {
 
   /** The client never sees the message, so only the log and the events can say why a queue or stream does not go on. */
   notConsumed(
-    session: Pick<Session, 'clientId' | 'rights'>,
+    session: Pick<Session, 'clientId' | 'rights'> & { readonly username?: string | undefined },
     { topic }: Message,
     reason: 'not-allowed' | 'too-large',
   ): void {
     const { clientId } = session
     this.#consumers.log(clientId, (more) => {
       // `not-allowed` is also the reason for a message that does not match the consumer's filter, which has its own event.
-      const remedy = session.rights?.receives(topic) === false ? remedies.receive : undefined
+      const isDenied = session.rights?.receives(topic) === false
+      const remedy = isDenied
+        ? filledRemedy(remedies.receive, { topic: topic.shown, user: session.username })
+        : undefined
       if (remedy !== undefined) {
         const text = 'a consumer may not receive the topic of a message in its queue or stream'
         this.#parts.events.subscriptionWarning(clientId, topic.shown, text, remedy)

@@ -1,5 +1,6 @@
 import type { Peer } from '../connections/peer.ts'
 import type { Clock, Log, PeerCertificate, RejectedCertificate } from '../../base/host.ts'
+import { filledRemedy } from '../../base/message/filled-remedy.ts'
 import { cutText } from '../../base/message/own-text.ts'
 import { MqttError, Reason, reasonName, type Refusal } from '../../base/message/reason.ts'
 import { remedyFor } from '../../base/message/remedies.ts'
@@ -85,7 +86,8 @@ export class Refusals {
   }
 
   #refusedConnect(peer: Peer, report: RefusalReport, { reason, facts }: Refusal): void {
-    this.#parts.onRefused(peer, { ...report, ...facts?.withoutCertificate }, reason)
+    const own = { ...report, ...facts?.withoutCertificate }
+    this.#parts.onRefused(peer, { ...own, remedy: filledRemedy(own.remedy, report) }, reason)
     if (peer.isIdentified || !isMqttClient(peer) || peer.isTool) return
     const { remote, listener, clientId, transport } = peer
     const isDenied = reason === Reason.notAuthorized || reason === Reason.badUserNameOrPassword
@@ -195,14 +197,15 @@ function reportOf(party: Party, refusal: Refusal, packet?: RefusalReport['packet
   const { reason, message, facts } = refusal
   const user = facts?.user ?? party.user
   const topic = ownTopic ?? facts?.topic
+  const client = party.client || (facts?.client ?? '')
   return {
-    client: cutText(party.client || (facts?.client ?? ''), maxText),
+    client: cutText(client, maxText),
     user: user && cutText(user, maxText),
     tenant: party.tenant,
     remote: party.remote,
     packet,
     topic: topic && cutText(topic, maxText),
     detail: cutText(facts?.detail ?? message, 2 * maxText),
-    remedy: facts?.remedy ?? remedyFor(reason),
+    remedy: filledRemedy(facts?.remedy ?? remedyFor(reason), { topic, user, client, tenant: party.tenant }),
   }
 }

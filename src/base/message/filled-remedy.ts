@@ -1,0 +1,59 @@
+import { ownText } from './own-text.ts'
+import { remedies } from './remedies.ts'
+
+/** What is known about a rejection. A client has chosen most of these values. */
+export interface RemedyValues {
+  /** A topic or a topic filter. */
+  readonly topic?: string | undefined
+  readonly user?: string | undefined
+  readonly client?: string | undefined
+  readonly tenant?: string | undefined
+}
+
+const placeholders = /\b(?:TOPIC|ADDRESS|USER|CLIENT)\b/g
+
+/** Other remedies may contain names, and a name may look like a placeholder. */
+const templates = new Set<string>(Object.values(remedies).filter((text) => text.search(placeholders) >= 0))
+
+/** Keeps a remedy within the 400 characters that the device registry stores, so that no command is cut. */
+const maxValueChars = 96
+
+/**
+ * A leading hyphen would be read as an option. Quotes and backslashes cannot be escaped safely, because the JSON log escapes them
+ * again, and shells differ. Invisible characters would hide what the command does.
+ */
+const unsafe = /^-|['"\\\u2018-\u201f\p{C}\p{Zl}\p{Zp}]/u
+
+/** In a rule, `%c` and `%u` would match other topics. Delayed and transactional messages are authorized by their final topic. */
+const notForRules = /%[cu]|^\$(?:delayed|tx|share)(?:\/|$)/
+
+/**
+ * Inserts shell-quoted values into the command of a remedy. A placeholder stays if its value is unknown or unsafe to paste.
+ * This allocates, so call it only for a rejection.
+ */
+export function filledRemedy(remedy: string, values: RemedyValues): string {
+  if (!templates.has(remedy)) return remedy
+  return ownText(remedy.replace(placeholders, (placeholder) => argumentOf(valueOf(placeholder, values)) ?? placeholder))
+}
+
+function valueOf(placeholder: string, { topic = '', user, client, tenant }: RemedyValues): string | undefined {
+  if (placeholder === 'USER') return user
+  // Without its tenant, the ID could select another client.
+  if (placeholder === 'CLIENT') return tenant === undefined ? client : undefined
+  const filter = ruleTopic(topic, tenant)
+  if (placeholder === 'TOPIC') return notForRules.test(filter) ? undefined : filter
+  const address = /^\$share\/(\$queue|\$stream):([\w.~-]+)[:/]/.exec(topic)
+  return address ? `${address[1]}/${address[2]}` : /^\$(?:queue|stream)\/[\w.~-]+(?=\/|$)/.exec(filter)?.[0]
+}
+
+/** ACL rules name neither the group of a shared subscription nor the client's own tenant. */
+function ruleTopic(topic: string, tenant: string | undefined): string {
+  const filter = topic.replace(/^\$share\/[^/]+\//, '')
+  const root = `$tenant/${tenant}/`
+  return tenant !== undefined && filter.startsWith(root) ? filter.slice(root.length) : filter
+}
+
+function argumentOf(value: string | undefined): string | undefined {
+  if (!value || value.length > maxValueChars || unsafe.test(value)) return undefined
+  return /^[\w./-]+$/.test(value) ? value : `'${value}'`
+}
