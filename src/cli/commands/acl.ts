@@ -38,7 +38,7 @@ export interface AclTestFlags extends AclFlags {
 
 /** `godwit acl`: lists, changes and checks permissions. */
 export function aclCommand(io: Io): Command {
-  return commandGroup('acl', 'list, change and check what clients may do')
+  return commandGroup('acl', 'list, change and test ACL rules (authorization)')
     .addCommand(listCommand(io))
     .addCommand(setCommand(io))
     .addCommand(removeCommand(io))
@@ -49,13 +49,13 @@ const configOption = (): ConfigOption =>
   new ConfigOption('configuration file with the rules', (flags, env) =>
     namesStore(flags) ? otherBroker(flags, env) : anyOf('--acl-file')(flags, env),
   ).locatingIf(namesStore)
-const aclFileHelp = 'acl_file of Mosquitto, instead of a configuration file'
+const aclFileHelp = 'use a Mosquitto acl_file instead of a configuration file'
 const dryRunHelp = 'print the new file instead of saving it; with --stored, show which clients would be affected'
 const ruleNumber = integer(1, 1_000_000_000)
 const numberOrId = (text: string): number | string => (/^[\da-f]{16}$/.test(text) ? text : ruleNumber(text))
 
 function ipAddress(text: string): string {
-  if (isIP(text) === 0) throw new InvalidArgumentError('It is an IP address like 192.0.2.1.')
+  if (isIP(text) === 0) throw new InvalidArgumentError('Expected an IP address such as 192.0.2.1.')
   return text
 }
 
@@ -70,10 +70,16 @@ const listHelp = `
 Lines of an acl_file have no rule number, because godwit does not change that file.`
 
 function listCommand(io: Io): Command {
-  return storeFlags(showFlags(new Command('ls').description('list the rules; with --stored all that the broker has')))
+  return storeFlags(
+    showFlags(new Command('ls').description('list ACL rules; with --stored, all rules known to the broker')),
+  )
     .option('--data <directory>', storeDataHelp)
     .option('--search <text>', 'only rules that contain this text')
-    .option('--limit <count>', 'most lines (default: all, but 100 with --stored on a terminal)', integer(1, 1e9))
+    .option(
+      '--limit <count>',
+      'maximum number of rows (default: all, but 100 with --stored on a terminal)',
+      integer(1, 1e9),
+    )
     .addOption(configOption())
     .option('--acl-file <file>', aclFileHelp)
     .addHelpText('after', listHelp)
@@ -83,28 +89,28 @@ function listCommand(io: Io): Command {
 }
 
 const setHelp = `
-A subscriber needs both subscribe and receive. Comments outside a replaced rule are kept. A running broker gets the
-change at once, unless the rules of the file have other changes that it has not read.
+A subscriber needs both subscribe and receive. Comments outside a replaced rule are kept. A running broker applies the
+change immediately, unless the file has other rule changes that the broker has not loaded.
 
 On a terminal, the command asks before it adds the first rule to a file, because everything else is denied from then
 on. With --stored, it asks before a rule is replaced or clients lose subscriptions, and needs --yes without a terminal.`
 
 function setCommand(io: Io): Command {
   return storeFlags(new Command('set'))
-    .description('add a rule to the configuration file or the store, or replace one')
+    .description('add or replace an ACL rule in the configuration file or built-in database')
     .addArgument(new Argument('<effect>', 'allow or deny').choices(['allow', 'deny']))
-    .argument('<actions>', 'separated by commas: publish, retain, will, subscribe, shared, receive')
-    .argument('<topics...>', 'topic filters; a level may be %c (client id) or %u (user name)')
+    .argument('<actions>', 'comma-separated list: publish, retain, will, subscribe, shared, receive')
+    .argument('<topics...>', 'topic filters; a level may be %c (client ID) or %u (user name)')
     .option('--user <name>', 'for this user; may be repeated', repeated)
     .option('--group <name>', 'for this group of users; may be repeated', repeated)
-    .option('--client <id>', 'for any client with this id, whatever its user; may be repeated', repeated)
+    .option('--client <id>', 'for any client with this ID, regardless of user; may be repeated', repeated)
     .option('--anonymous', 'for clients without a user name')
     .option('--everybody', 'for all clients')
     .option('--address <range>', 'only for clients from this IP address or CIDR range; may be repeated', repeated)
     .option('--user-pattern <regexp>', 'only for user names that match this RE2 pattern')
     .option('--client-pattern <regexp>', 'only for client IDs that match this RE2 pattern')
-    .option('--rule <number>', 'replace the rule with this number or id in godwit acl ls', numberOrId)
-    .option('-y, --yes', 'do not ask')
+    .option('--rule <number>', 'replace the rule with this number or ID in godwit acl ls', numberOrId)
+    .option('-y, --yes', 'do not ask for confirmation')
     .addOption(configOption())
     .option('--data <directory>', applyHelp)
     .option('--dry-run', dryRunHelp)
@@ -117,16 +123,16 @@ function setCommand(io: Io): Command {
 }
 
 const removeHelp = `
-The rules that follow get lower numbers. The last rule is not removed if that would allow everything.`
+Later rules are renumbered. The last rule is not removed if that would allow everything.`
 
 function removeCommand(io: Io): Command {
   return storeFlags(new Command('rm'))
-    .description('remove a rule from the configuration file or the store')
-    .argument('<number>', 'number of the rule in godwit acl ls, or id of a stored rule', numberOrId)
+    .description('remove an ACL rule from the configuration file or built-in database')
+    .argument('<number>', 'number of the rule in godwit acl ls, or ID of a stored rule', numberOrId)
     .addOption(configOption())
     .option('--data <directory>', applyHelp)
     .option('--dry-run', dryRunHelp)
-    .option('-y, --yes', 'do not ask')
+    .option('-y, --yes', 'do not ask for confirmation')
     .addHelpText('after', removeHelp)
     .action(async (rule: number | string, flags: AclFlags) => {
       const stored = await storedRules(flags, io, rule)
@@ -137,7 +143,7 @@ function removeCommand(io: Io): Command {
 
 const help = `
 The filter may be a shared subscription: $share/GROUP/FILTER. The exit code is 0 when the action is allowed, 5 when it
-is denied, and 3 when the rules contain a mistake.`
+is denied, and 3 when the rules contain an error.`
 
 function testCommand(io: Io): Command {
   return storeFlags(new Command('test'))
@@ -146,11 +152,11 @@ function testCommand(io: Io): Command {
     .argument('<user>', "user name; '' for a client without one")
     .addArgument(new Argument('<action>', 'pub or sub').choices(['pub', 'sub']))
     .argument('<topic>', 'topic for pub, topic filter for sub')
-    .option('--client <id>', 'client id, for rules that name client ids or contain %c')
+    .option('--client <id>', 'client ID, for rules that list client IDs or contain %c')
     .option('--address <ip>', 'IP address of the client, for rules with an address', ipAddress)
     .option('--group <name>', 'group of the user, in addition to those in the users file; may be repeated', repeated)
     .option('--retain', 'pub: check a retained message')
-    .option('--will', 'pub: check a will')
+    .option('--will', 'pub: check a last will')
     .addOption(configOption())
     .option('--acl-file <file>', aclFileHelp)
     .option('--json', 'print JSON')

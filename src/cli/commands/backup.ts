@@ -24,8 +24,8 @@ export function backupCommand(io: Io): Command {
 
 const createHelp = `
 The backup contains all stored data that the node had acknowledged when the command began, including stored users,
-rules and bans. It also contains the configuration file of the last start, or that of --config, and the files that it
-names, such as those of users and rules. Files with keys and passwords are left out, and the command names them.
+rules and bans. It also contains the configuration file from the last start, or from --config, and the files that it
+references, such as users and ACL files. Files with keys and passwords are excluded, and the command lists them.
 
 The command prints the path of the backup. If the store is damaged, the backup is kept and the exit code is 1.`
 
@@ -54,7 +54,7 @@ function verifyCommand(io: Io): Command {
 
 function listCommand(io: Io): Command {
   return showFlags(new Command('ls'))
-    .description('list backups, the oldest first')
+    .description('list backups, oldest first')
     .argument('<directory>', 'directory for backups')
     .action(async (directory: string, flags: ShowFlags) =>
       (await import('./backup/list.ts')).list(directory, flags, io),
@@ -62,9 +62,9 @@ function listCommand(io: Io): Command {
 }
 
 const restoreHelp = `
-Stored users, rules and bans are restored together with sessions and messages. The configuration and the files of users
-and rules never replace an existing file. Outside of --config-to, the command lists those that are missing, and creates
-them only if you agree on a terminal; --yes does not create them.`
+Stored users, rules and bans are restored together with sessions and messages. The configuration and the files with
+users and rules never replace an existing file. Outside of --config-to, the command lists those that are missing, and
+creates them only if you agree on a terminal; --yes does not create them.`
 
 /** `godwit restore`. */
 export function restoreCommand(io: Io): Command {
@@ -73,10 +73,10 @@ export function restoreCommand(io: Io): Command {
     .argument('<backup>', 'path of the backup')
     .addOption(locatingOption())
     .option('--data <directory>', dataHelp)
-    .option('--replace', 'replace an existing store; it is moved to replaced-TIME in the data directory')
+    .option('--replace', 'replace existing data, which is moved to replaced-TIME in the data directory')
     .option(
       '--stream-gap <offsets>',
-      'offsets that each stream skips; at least as many as any has used since the backup, or readers miss messages (default: up to a 15-digit offset)',
+      'number of offsets that each stream skips; must cover the most that any stream has used since the backup, or readers miss messages (default: up to a 15-digit offset)',
       integer(1, 100_000_000),
     )
     .option('--config-to <directory>', 'also restore the configuration file and the files beside it to this directory')

@@ -28,7 +28,7 @@ const loopColumns: readonly Column<LoopItem>[] = [
 ]
 
 const addHelp = `
-A ban applies to the clients that match all its options, on all nodes.`
+A ban applies to clients that match all of its options, on every node.`
 
 type TargetFlags = AdminFlags & BanTarget
 
@@ -46,10 +46,10 @@ export function bansCommand(io: Io): Command {
         ),
     )
     .addCommand(
-      targetFlags(adminCommand('add', 'disconnect clients, and refuse them from now on'))
+      targetFlags(adminCommand('add', 'disconnect clients and reject their future connections'))
         .option('--for <time>', 'duration, such as 10m or 7d (default: until it is removed)', duration())
-        .option('--reason <text>', 'note for operators; clients do not get it')
-        .option('--literal', 'accept * as a character of the client id or user name; it is no wildcard')
+        .option('--reason <text>', 'note for operators; not sent to clients')
+        .option('--literal', 'accept * as a literal character in the client ID or user name; it is not a wildcard')
         .addHelpText('after', addHelp)
         .action(
           async (flags: TargetFlags & { readonly for?: number; readonly reason?: string; readonly literal?: true }) => {
@@ -68,7 +68,7 @@ export function bansCommand(io: Io): Command {
         ),
     )
     .addCommand(
-      targetFlags(adminCommand('rm', 'remove the bans that have all given fields'))
+      targetFlags(adminCommand('rm', 'remove the bans that match all specified fields'))
         .option('--yes', 'do not ask before several bans are removed')
         .action((flags: TargetFlags) => removeBans(flags, io)),
     )

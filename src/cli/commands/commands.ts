@@ -20,7 +20,10 @@ import {
 
 /** `godwit commands`: sends commands to devices, and shows the outcome for each device. */
 export function commandsCommand(io: Io): Command {
-  return commandGroup('commands', 'send commands to devices, also to sleeping ones, and see the outcome for each')
+  return commandGroup(
+    'commands',
+    'send commands and OTA rollouts to devices, even sleeping ones, and track each outcome',
+  )
     .addCommand(sendCommand(io))
     .addCommand(showCommand(io))
     .addCommand(listCommand(io))
@@ -32,22 +35,22 @@ export function commandsCommand(io: Io): Command {
 const statusHelp = `
 Statuses:
   waiting       the command has not been sent to the device yet
-  sent          it was sent, but the device has not confirmed that it has received it
-  delivered     the device has received it, and has not answered yet
-  succeeded     the device has acknowledged it; or has answered it, if the command expects an answer
-  failed        the device has answered with an error, has not responded in time, or cannot get the command
+  sent          it was sent, but the device has not confirmed receipt
+  delivered     the device has received it, but has not responded yet
+  succeeded     the device acknowledged it, or responded if the command expects a response
+  failed        the device responded with an error, timed out, or cannot receive the command
   unconfirmed   the command has ended, and the broker cannot tell whether the device has succeeded
-  not-sent      it has stopped, expired, or was cancelled or superseded before it was sent to the device
+  not-sent      the command stopped, expired, or was cancelled or superseded before reaching the device
 
-JSON, CSV and pipes also have the state and the result, from which the status is derived.
+JSON, CSV and pipes also include the state and the result, from which the status is derived.
 
 States:
   waiting       the command has not been sent to the device yet
   sent          it was sent, but is not acknowledged; a QoS 0 subscriber cannot acknowledge it
-  acknowledged  the device has confirmed that it has received the command
-  answered      the device has answered it
-  expired       its time has ended before that
-  cancelled     it was cancelled before that
+  acknowledged  the device has confirmed receipt of the command
+  answered      the device has responded
+  expired       the command expired first
+  cancelled     the command was cancelled first
   refused       it cannot be delivered to this device
 
 Results:
@@ -58,12 +61,12 @@ Results:
 
 /** `godwit commands show ID`. */
 function showCommand(io: Io): Command {
-  const command = adminCommand('show', 'show the counts of a command by status and reason, or list its devices')
+  const command = adminCommand('show', "show a command's device counts by status and reason, or list its devices")
     .argument('<id>', 'ID or name of the command')
     .addOption(new Option('--status <status>', 'list the devices with this status').choices(recipientStatuses))
     .addOption(new Option('--state <state>', 'list the devices in this state').choices(recipientStates))
     .addOption(new Option('--result <result>', 'list the devices with this result').choices(recipientResults))
-    .option('--without-remaining', 'leave out the devices to which it was not sent before it ended')
+    .option('--without-remaining', 'omit devices that the command did not reach before it ended')
   return listFlags(command)
     .addHelpText('after', statusHelp)
     .action((id: string, flags: ListFlags & RecipientFilter) => show(id, flags, io).catch(explainOldBroker))
@@ -76,7 +79,7 @@ async function show(id: string, flags: ListFlags & RecipientFilter, io: Io): Pro
     const query = { id, status, state, result, withoutRemaining }
     return showList(api.commands.devices, query, recipientColumns(isScreen), flags, io)
   }
-  if (flags.csv || flags.limit) throw usageError('--csv and --limit are for a list of devices: add --status')
+  if (flags.csv || flags.limit) throw usageError('--csv and --limit apply only to a device list: add --status')
   const command = await callAdmin(flags, io, api.commands.show, { id, node })
   if (flags.json) return printJson(io, command)
   const rows = [...detailRows(command, isScreen), ...(await reportRows(command, flags, io))]
@@ -102,7 +105,7 @@ async function reportRows(command: CommandItem, flags: AdminFlags, io: Io): Prom
 
 /** `godwit commands ls`. */
 function listCommand(io: Io): Command {
-  return listFlags(adminCommand('ls', 'list commands with their counts by status, the latest first')).action(
+  return listFlags(adminCommand('ls', 'list commands with their counts by status, newest first')).action(
     (flags: ListFlags) =>
       showList(api.commands.list, {}, commandColumns(isForScreen(flags, io)), flags, io).catch(explainOldBroker),
   )
@@ -110,13 +113,13 @@ function listCommand(io: Io): Command {
 
 const controls = {
   pause: {
-    summary: 'send a command to no further device until you resume it',
-    help: 'Devices that already have the command can still answer it. A pause does not postpone the expiry.',
+    summary: 'stop sending a command to more devices until you resume it',
+    help: 'Devices that already have the command can still respond. A pause does not postpone the expiry.',
     done: 'is paused',
   },
   resume: {
-    summary: 'continue a command that is paused or has stopped itself',
-    help: 'The command keeps its settings and counts. After a stop, it begins with a small stage again, and its failure limit applies to further failures.',
+    summary: 'resume a command that was paused or stopped automatically',
+    help: 'The command keeps its settings and counts. After a stop, it restarts with a small stage, and its failure limit applies to new failures.',
     done: 'was resumed',
   },
 } as const
@@ -139,10 +142,10 @@ function controlCommand(action: keyof typeof controls, io: Io): Command {
 
 /** `godwit commands cancel ID`. */
 function cancelCommand(io: Io): Command {
-  return adminCommand('cancel', 'send a command to no further device, and end it for good')
+  return adminCommand('cancel', 'permanently stop sending a command to more devices')
     .argument('<id>', 'ID or name of the command')
     .option('--json', 'print JSON')
-    .addHelpText('after', '\nA device that already has the command can still acknowledge and answer it.')
+    .addHelpText('after', '\nA device that already has the command can still acknowledge it and respond.')
     .action(async (id: string, flags: AdminFlags) => {
       const command = await callAdmin(flags, io, api.commands.cancel, { id }).catch(explainOldBroker)
       if (flags.json) return printJson(io, command)

@@ -21,13 +21,14 @@ export function configCommand(io: Io): Command {
 // YAML and the schemas are slow to load, so only the actions load them.
 
 const checkHelp = `
-Reads the file as godwit start would with the same flags and variables, and also the files that it names: users, rules,
-keys, certificates and tokens. Also checks the data directory, the files that a start creates, and the listener addresses.
+Reads the file as godwit start would with the same flags and variables, and also the files that it references: users,
+rules, keys, certificates and tokens. Also checks the data directory, the files created at startup, and the listener
+addresses.
 It changes nothing, and works while the broker is running. The exit code is 3 when the next start would fail.`
 
 function checkCommand(io: Io): Command {
-  return configFlags(new Command('check').description('find mistakes in a configuration, without starting a broker'))
-    .argument('[file]', 'configuration file (default: that of --config)')
+  return configFlags(new Command('check').description('validate a configuration without starting a broker'))
+    .argument('[file]', 'configuration file (default: from --config)')
     .option('--json', 'print JSON')
     .addHelpText('after', checkHelp)
     .action(async (file: string | undefined, flags: Flags & { readonly json?: true }) =>
@@ -36,15 +37,15 @@ function checkCommand(io: Io): Command {
 }
 
 function showCommand(io: Io): Command {
-  return showFlags(configFlags(new Command('show').description('show all settings in use, and where each comes from')))
-    .argument('[file]', 'configuration file (default: that of --config)')
+  return showFlags(configFlags(new Command('show').description('show the effective settings and the source of each')))
+    .argument('[file]', 'configuration file (default: from --config)')
     .action(async (file: string | undefined, flags: Flags & ShowFlags) =>
       (await import('./config/inspect.ts')).show({ ...flags, config: file ?? flags.config }, io),
     )
 }
 
 const diffHelp = `
-Compares the settings in use, not the text, so that a default is the same as its value in the file. Environment
+Compares the effective settings, not the text, so a default equals the same value set explicitly. Environment
 variables are ignored. Secrets are not compared. The exit code is 1 when there are differences.`
 
 function diffCommand(io: Io): Command {
@@ -58,16 +59,16 @@ function diffCommand(io: Io): Command {
 }
 
 const convertHelp = `
-Writes the configuration that godwit start -c runs for this file, with the passwords of bridges. The database password
+Writes the configuration that godwit start -c runs for this file, including bridge passwords. The database password
 of mosquitto-go-auth is not printed: with --output, it goes into the file sql-password, which only its owner can read.
-Reports on stderr whether each option is converted, ignored or unsupported. A listener is left out if it would give
+Reports on stderr whether each option is converted, ignored or unsupported. A listener is omitted if it would give
 clients more access than in Mosquitto. The exit code is 1 when the result can be used but options are unsupported, and 3
 when there is no result or it does not pass godwit config check.`
 
 function convertCommand(io: Io): Command {
   return new Command('convert')
-    .description('convert a mosquitto.conf to a configuration of godwit')
-    .argument('<file>', 'configuration of Mosquitto 1.6, 2.0 or 2.1; the files in its include_dir are read too')
+    .description('convert a mosquitto.conf to a godwit configuration')
+    .argument('<file>', 'Mosquitto 1.6, 2.0 or 2.1 configuration; the files in its include_dir are read too')
     .option('-o, --output <file>', 'new file for the configuration (default: stdout)')
     .option('--json', 'print the configuration and the report as JSON')
     .addHelpText('after', convertHelp)
@@ -76,7 +77,7 @@ function convertCommand(io: Io): Command {
 
 function schemaCommand(io: Io): Command {
   return new Command('schema')
-    .description('print the JSON Schema of the configuration file, with which editors complete and check it')
+    .description("print the configuration file's JSON Schema, for editor completion and validation")
     .action(async () => {
       const { configSchema } = await import('../../node/config/schema.ts')
       io.stdout.write(`${JSON.stringify(configSchema(), undefined, 2)}\n`)
@@ -84,12 +85,12 @@ function schemaCommand(io: Io): Command {
 }
 
 const reloadHelp = `
-The node reads its configuration file again, with the files that it names, as after SIGHUP. An invalid configuration
+The node reloads its configuration file and the files that it references, as on SIGHUP. An invalid configuration
 changes nothing, and the exit code is 3.`
 
 function reloadCommand(io: Io): Command {
-  return showFlags(adminCommand('reload', 'make a running node read its configuration again'))
-    .option('--dry-run', 'only tell what would change, and what it would do to connected clients')
+  return showFlags(adminCommand('reload', "reload a running node's configuration"))
+    .option('--dry-run', 'only show what would change and how connected clients would be affected')
     .option('--yes', 'do not ask on a terminal before users are removed')
     .option('--node <name>', 'another node of the cluster')
     .addHelpText('after', reloadHelp)

@@ -8,7 +8,7 @@ import { note, usageError, type Io } from '../support/io.ts'
 
 /** `godwit context`: names for nodes, which all commands for running nodes accept. */
 export function contextCommand(io: Io): Command {
-  return commandGroup('context', 'name the nodes that you administer, and select one')
+  return commandGroup('context', 'save connection settings for the nodes that you administer, and switch between them')
     .addCommand(addCommand(io))
     .addCommand(listCommand(io))
     .addCommand(useCommand(io))
@@ -16,20 +16,20 @@ export function contextCommand(io: Io): Command {
 }
 
 const addHelp = `
-The context is stored in godwit/contexts.json in your configuration folder (XDG_CONFIG_HOME, or else ~/.config). The
+The context is stored in godwit/contexts.json in your configuration directory (XDG_CONFIG_HOME, or else ~/.config). The
 token stays in its file. An existing context with this name is replaced.`
 
 function addCommand(io: Io): Command {
   return new Command('add')
-    .description('name a node')
+    .description("save a node's connection settings as a context")
     .argument('<name>', 'name of the context')
     .option('--data <directory>', 'data directory of the node, if it is on this machine')
-    .option('--admin <host:port>', 'admin listener of the node')
-    .option('--token-file <file>', 'file with the admin token')
+    .option('--admin <host:port>', "address of the node's REST API (admin listener)")
+    .option('--token-file <file>', 'file containing the API token')
     .addHelpText('after', addHelp)
     .action((name: string, { data, admin, tokenFile }: Context) => {
       if (data === undefined && (admin === undefined || tokenFile === undefined))
-        throw usageError('name the node with --data, or with --admin and --token-file')
+        throw usageError('specify the node with --data, or with --admin and --token-file')
       const address = admin === undefined ? undefined : adminAddress(admin)
       const file = readContexts(io.env)
       const path = (given: string | undefined): string | undefined => (given === undefined ? undefined : resolve(given))
@@ -70,7 +70,7 @@ function useCommand(io: Io): Command {
 
 function removeCommand(io: Io): Command {
   return new Command('rm')
-    .description('remove a context; the node and its token file stay')
+    .description('remove a context; the node and its token file are not affected')
     .argument('<name>', 'name of the context')
     .action((name: string) => {
       const { current, contexts } = readContexts(io.env)

@@ -8,7 +8,7 @@ import { escapeControls } from '../support/terminal.ts'
 
 /** `godwit dashboard`: prints a new log-in link. */
 export function dashboardCommand(io: Io): Command {
-  return adminCommand('dashboard', 'print a link to the web dashboard, valid for one log-in within 10 minutes')
+  return adminCommand('dashboard', 'print a link to the web dashboard, valid for one login within 10 minutes')
     .option('--json', 'print JSON')
     .action(async (flags: AdminFlags) => {
       const client = await AdminClient.of(flags, io.env)

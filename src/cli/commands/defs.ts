@@ -24,12 +24,12 @@ export function defsCommand(io: Io): Command {
 function command(name: string, description: string): Command {
   return storeFlags(new Command(name))
     .description(description)
-    .addOption(new ConfigOption('configuration file of the broker', otherBroker).locatingIf(namesStore))
+    .addOption(new ConfigOption('broker configuration file', otherBroker).locatingIf(namesStore))
 }
 
 const exportHelp = `
-The queues and streams of the configuration file are exported, and the declarations of durable AMQP queues. Others are
-part of a backup. Of the outputs, only the stored ones are exported, without their connectors. Exchanges and bindings
+The export includes the queues and streams in the configuration file, and durable AMQP queue declarations. Others are
+covered by backups. Only stored outputs are exported, without their connectors. Exchanges and bindings
 are exported if they and their queues are durable.`
 
 function exportCommand(io: Io): Command {
@@ -45,18 +45,20 @@ function exportCommand(io: Io): Command {
 
 const importHelp = `
 Named entries, such as users, are added or replaced one by one; the list of permissions is replaced as a whole. Nothing
-is changed if a definition is invalid. A running broker gets the changes at once.
+is changed if a definition is invalid. A running broker applies the changes immediately.
 
-The definitions.json of RabbitMQ adds tenants, users, permissions, exchanges, queues and bindings to a running broker,
-and changes no existing user. The dynamic-security.json of Mosquitto becomes users and permissions. The acl.conf of
-EMQX replaces the permissions of the configuration file; whatever none of its rules matches is denied. Warnings name
-what cannot be carried over.`
+A RabbitMQ definitions.json adds tenants, users, permissions, exchanges, queues and bindings to a running broker,
+and never changes existing users. A Mosquitto dynamic-security.json becomes users and permissions. An acl.conf from
+EMQX replaces the permissions in the configuration file; anything that its rules do not match is denied. Warnings list
+what cannot be imported.`
 
-const virtualHostHelp = "for RabbitMQ's export of one virtual host: its name"
+const virtualHostHelp = 'virtual host name, for a RabbitMQ export of a single virtual host'
 
 function importCommand(io: Io): Command {
-  return showFlags(command('import', 'write definitions to the configuration file, the users file and the store'))
-    .argument('<file>', 'file of godwit defs export, RabbitMQ, Mosquitto or EMQX (see below), or - for stdin')
+  return showFlags(
+    command('import', 'write definitions to the configuration file, the users file and the built-in database'),
+  )
+    .argument('<file>', 'file from godwit defs export, RabbitMQ, Mosquitto or EMQX (see below), or - for stdin')
     .option('--data <directory>', applyHelp)
     .option('--virtual-host <name>', virtualHostHelp)
     .option('--prune', 'also remove definitions that are not in the file')
@@ -69,10 +71,10 @@ function importCommand(io: Io): Command {
 }
 
 function diffCommand(io: Io): Command {
-  return showFlags(command('diff', 'list the changes from the configuration to a file; exit code 1 if there are any'))
+  return showFlags(command('diff', 'compare the configuration with a definitions file; exit code 1 if they differ'))
     .option('--data <directory>', storeDataHelp)
     .option('--virtual-host <name>', virtualHostHelp)
-    .argument('<file>', 'file of godwit defs export, or - for stdin')
+    .argument('<file>', 'file from godwit defs export, or - for stdin')
     .action(async (file: string, flags: DefsFlags) =>
       (await import('./defs/actions.ts')).diffDefinitions(file, flags, io),
     )

@@ -15,7 +15,7 @@ import { certificateColumn, countColumns, detailRows, listColumns, summarySenten
 
 /** `godwit devices`: shows which devices report, which do not, and why. */
 export function devicesCommand(io: Io): Command {
-  return commandGroup('devices', 'show which devices report, which are silent or refused, and why')
+  return commandGroup('devices', 'show which devices are active, silent or refused, and why')
     .addCommand(listCommand(io))
     .addCommand(showCommand(io))
     .addCommand(summaryCommand(io))
@@ -29,16 +29,16 @@ function explainOldBroker(error: unknown): never {
   if (!(error instanceof AdminRefusal && error.error === 'not-found')) throw error
   throw new CliError(
     Exit.failure,
-    'the broker is too old to have a list of devices: update it to this version of godwit',
+    'the broker is too old for the device registry: upgrade it to this version of godwit',
   )
 }
 
 const statesHelp = `
 States:
   active      has published within devices.silentAfter, or is connected and has never published
-  silent      has not published within that time, whether it is connected or not
-  refused     its last attempt or all its messages were refused, or it fails at each wake
-  never-seen  a user that has never connected`
+  silent      has not published within that time, whether or not it is connected
+  refused     its last connection attempt or all its messages were rejected, or it fails on every wake-up
+  never-seen  the account exists but has never connected`
 
 interface DeviceListFlags extends ListFlags, FilterFlags {
   readonly sort: DeviceOrder
@@ -47,8 +47,8 @@ interface DeviceListFlags extends ListFlags, FilterFlags {
 
 /** `godwit devices ls`. */
 function listCommand(io: Io): Command {
-  return listFlags(filterFlags(adminCommand('ls', 'list devices with their states, and why they do not report')))
-    .addOption(new Option('--sort <field>', 'order of the list').choices(deviceOrders).default('id'))
+  return listFlags(filterFlags(adminCommand('ls', 'list devices with their state and why they are not reporting')))
+    .addOption(new Option('--sort <field>', 'sort order').choices(deviceOrders).default('id'))
     .option('--descending', 'highest values first')
     .addHelpText('after', statesHelp)
     .action((flags: DeviceListFlags) => list(flags, io).catch(explainOldBroker))
@@ -84,7 +84,7 @@ interface SummaryFlags extends FilterFlags, ShowFlags {
 /** `godwit devices summary`. */
 function summaryCommand(io: Io): Command {
   return showFlags(filterFlags(adminCommand('summary', 'count the devices in each state')))
-    .option('--by <attribute>', 'print a table with the counts for each value of this attribute, or of group or tenant')
+    .option('--by <attribute>', 'break down the counts by this attribute, or by group or tenant')
     .addHelpText('after', statesHelp)
     .action((flags: SummaryFlags) => summarize(flags, io).catch(explainOldBroker))
 }
@@ -110,9 +110,9 @@ interface OneDeviceFlags extends AdminFlags {
 
 function oneDeviceCommand(name: string, description: string): Command {
   return adminCommand(name, description)
-    .argument('<id>', 'id of the device')
-    .option('--user <name>', "user of the device, if several have this id; '' for none")
-    .option('--tenant <name>', "tenant of the device, if several have this id; '' for none")
+    .argument('<id>', 'device ID')
+    .option('--user <name>', "user of the device, if several have this ID; '' for none")
+    .option('--tenant <name>', "tenant of the device, if several have this ID; '' for none")
     .option('--json', 'print JSON')
 }
 
@@ -124,7 +124,7 @@ function explainChoice(error: unknown): never {
 
 /** `godwit devices show ID`. */
 function showCommand(io: Io): Command {
-  return oneDeviceCommand('show', 'show one device with its last disconnect, its last refusal and the remedy').action(
+  return oneDeviceCommand('show', 'show a device with its last disconnect, last rejection and suggested fix').action(
     async (id: string, flags: OneDeviceFlags) => {
       const { user, tenant } = flags
       const device = await callAdmin(flags, io, api.devices.show, { id, user, tenant }).catch(explainChoice)
@@ -136,7 +136,7 @@ function showCommand(io: Io): Command {
 
 /** `godwit devices set ID NAME=VALUE…`. */
 function setCommand(io: Io): Command {
-  return oneDeviceCommand('set', 'set attributes of a device, and leave its others as they are')
+  return oneDeviceCommand('set', 'set attributes of a device, leaving the others unchanged')
     .argument('<attributes...>', 'NAME=VALUE; NAME= removes the attribute')
     .action(async (id: string, pairs: readonly string[], flags: OneDeviceFlags) => {
       const { user, tenant } = flags
@@ -146,7 +146,12 @@ function setCommand(io: Io): Command {
       note(io, `${escapeControls(id)} was changed`)
       for (const [name, value] of Object.entries(attributes))
         if (value === null && Object.hasOwn(device.attributes, name))
-          note(io, escapeControls(`${name} is still ${device.attributes[name]}, as its user has this attribute`))
+          note(
+            io,
+            escapeControls(
+              `${name} is still ${device.attributes[name]}, inherited from its user, which has this attribute`,
+            ),
+          )
     })
 }
 
@@ -157,13 +162,13 @@ function attributeOf(pair: string): [name: string, value: string | null] {
 }
 
 const removeHelp = `
-The session and the user of the device stay. The device is listed again when it connects, or at once if it is connected.
+The device's session and user are kept. The device is listed again when it connects, or immediately if it is connected.
 A device behind a gateway is listed again with its next report, which may come from another user.
 A user without any device is listed as never-seen.`
 
 /** `godwit devices rm ID`. */
 function removeCommand(io: Io): Command {
-  return oneDeviceCommand('rm', 'forget a device with its times and attributes')
+  return oneDeviceCommand('rm', 'remove a device from the registry, with its timestamps and attributes')
     .option('--yes', 'do not ask for confirmation')
     .addHelpText('after', removeHelp)
     .action((id: string, flags: OneDeviceFlags) => remove(id, flags, io).catch(explainChoice))
@@ -182,8 +187,14 @@ async function remove(id: string, flags: OneDeviceFlags, io: Io): Promise<void> 
   const removed = await client.call(api.devices.delete, choice)
   if (flags.json) return printJson(io, removed)
   if (removed.gateway)
-    return note(io, `${escapeControls(id)} was forgotten, and belongs to the user who next reports for it`)
-  note(io, `${escapeControls(id)} was forgotten${removed.connected ? ', and is listed anew as it is connected' : ''}`)
+    return note(
+      io,
+      `${escapeControls(id)} was removed from the registry, and will belong to the next user that reports for it`,
+    )
+  note(
+    io,
+    `${escapeControls(id)} was removed from the registry${removed.connected ? ', but is listed again because it is connected' : ''}`,
+  )
 }
 
 interface RevokeFlags extends OneDeviceFlags {

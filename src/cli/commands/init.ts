@@ -16,44 +16,44 @@ const configurationWith = (
 ): string => `# Relative paths are relative to this file. "godwit config show FILE" lists all settings.
 
 listeners:
-  # Only programs on this machine can connect here.
+  # Only applications on this machine can connect here.
   - url: tcp://127.0.0.1:1883
-  # WebSocket, which the test client of the dashboard needs.
+  # WebSocket listener, required by the dashboard's test client.
   - url: ws://127.0.0.1:8083
-  # For other machines:
+  # To accept connections from other machines:
   # - url: tls://0.0.0.0:8883
   #   tls: { cert: broker.pem, key: broker.key }
 
 data: ${data}
 
-# Stored messages are acknowledged when they are synced to disk.
+# Stored messages are acknowledged after they are synced to disk.
 # durability: fsync
 
-# With a replica they are acknowledged when PostgreSQL has them, too.
+# With a replica (high availability), they must also reach PostgreSQL first.
 # replica: postgres://godwit@db.example.com/mqtt
 
-# Applies only in a cluster: when a node has been down for 30 seconds, its clients get
+# Clusters only: when a node has been down for 30 seconds, its clients get
 # new sessions on the other nodes. Remove both keys if you add a replica.
 cluster:
   absentOwner: fresh
   freshAfterSeconds: 30
 
 # During a temporary problem, new connections are closed without an error code,
-# because some clients, such as mqtt.js, never try again after a code.
+# because some clients, such as mqtt.js, stop reconnecting after an error code.
 temporaryRefusals: close
 
-# Every client must log in. Add users with "godwit users add".
+# Authentication is required. Add users with "godwit users add".
 auth:
   users: users.yaml
 
-# Users of these groups can log in to the dashboard with their passwords.
+# Members of these groups can log in to the dashboard with their passwords.
 admin:
   groups: { admins: admin }
 
-# Keeps the QoS 1 and 2 messages that could not be delivered: "godwit dlq ls".
+# Dead-letter queue for undeliverable QoS 1 and 2 messages. See "godwit dlq ls".
 deadLetters: {}
 
-# What no rule allows is denied. '#' does not match topics that begin with $.
+# ACL rules: anything not allowed is denied. '#' does not match topics that begin with $.
 permissions:
   - effect: allow
     who: { groups: [admins] }
@@ -64,7 +64,7 @@ permissions:
     actions: [subscribe, receive, shared]
     topics: ['$SYS/#', '$dlq/#', '$events/#', '$sparkplug/#']
   # Other users may use only their own topics; %u is the user name. If they share topics,
-  # as Home Assistant and its devices do, write ['#'] here.
+  # as Home Assistant and its devices do, use ['#'] here.
   - effect: allow
     who: everybody
     actions: [publish, retain, will, subscribe, receive]
@@ -72,17 +72,17 @@ permissions:
 `
 
 const help = `
-With this configuration only this machine can connect, and every client must log in. Users of the group admins may
-use the dashboard and all topics, queues, streams and dead letters; others may use the topics below devices/NAME.
+With this configuration, only this machine can connect and authentication is required. Members of the admins group may
+use the dashboard and all topics, queues, streams and dead letters; others may use the topics under devices/NAME.
 Existing files are never overwritten.`
 
 /** `godwit init`: a starting configuration. */
 export function initCommand(io: Io): Command {
   return new Command('init')
-    .description('write a starting configuration: godwit.yaml and users.yaml')
+    .description('create a starter configuration: godwit.yaml and users.yaml')
     .argument('[directory]', 'directory for the files', '.')
-    .option('--user <name>', 'add a first user to the group admins; the password is asked for, or read from stdin')
-    .option('--password-file <file>', 'file that contains the password in one line')
+    .option('--user <name>', 'add a first user to the admins group; prompts for the password or reads it from stdin')
+    .option('--password-file <file>', 'read the password from this one-line file')
     .addHelpText('after', help)
     .action((directory: string, flags: InitFlags) =>
       withFileFaults(`write to ${directory}`, () => init(directory, flags, io)),
@@ -96,7 +96,7 @@ async function init(directory: string, flags: InitFlags, io: Io): Promise<void> 
   const existing = [...configNamesIn(directory).map((name) => join(directory, name)), users].find((file) =>
     existsSync(file),
   )
-  if (existing !== undefined) throw new CliError(Exit.refused, `${existing} exists already: name another directory`)
+  if (existing !== undefined) throw new CliError(Exit.refused, `${existing} already exists: choose another directory`)
   const entry = user === undefined ? '' : await firstUser(user, flags, io)
   // In the image, a directory beside the file would not be on the data volume.
   const defaultData = io.env['GODWIT_DEFAULT_DATA']
@@ -112,7 +112,7 @@ async function init(directory: string, flags: InitFlags, io: Io): Promise<void> 
   note(io, `wrote ${config} and ${users}.`)
   note(
     io,
-    'Users of the group admins may use all topics, others only those below devices/NAME (see "permissions"). Next:',
+    'Members of the admins group may use all topics; other users only those under devices/NAME (see "permissions"). Next:',
   )
   const flag = resolve(directory) === resolve() ? '' : ` --config ${shellWord(config)}`
   if (user === undefined) note(io, `  ${io.invocation} users add NAME --group admins${flag}`)

@@ -51,15 +51,15 @@ function listOutputs(flags: ListFlags, io: Io): Promise<void> {
 
 /** `godwit outputs`. */
 export function outputsCommand(io: Io): Command {
-  return commandGroup('outputs', 'create, show, pause, rewind and test outputs and bridges')
+  return commandGroup('outputs', 'create, show, pause, rewind and test outputs (data integrations) and bridges')
     .addCommand(
       listFlags(adminCommand('ls', 'list the outputs and bridges of all nodes, with their lag'))
         .addHelpText('after', '\nExample:\n  godwit outputs ls')
         .action((flags: ListFlags) => listOutputs(flags, io)),
     )
     .addCommand(showCommand(io))
-    .addCommand(stateCommand('pause', 'stop sending, also after a restart; messages are buffered', io))
-    .addCommand(stateCommand('resume', 'continue after a pause, or try again at once after a failure', io))
+    .addCommand(stateCommand('pause', 'stop sending, even after a restart; messages are buffered', io))
+    .addCommand(stateCommand('resume', 'resume after a pause, or retry immediately after a failure', io))
     .addCommand(rewindCommand(io))
     .addCommand(testCommand(io))
     .addCommand(connectorsCommand(io))
@@ -100,7 +100,7 @@ function stateCommand(verb: 'pause' | 'resume', description: string, io: Io): Co
 }
 
 function rewindCommand(io: Io): Command {
-  const description = 'continue at another position: send stored messages again, or skip them'
+  const description = 'move to another position, to resend or skip stored messages'
   return outputCommand('rewind', description, 'readings --to 10m', 'readings --to latest --yes')
     .requiredOption('--to <position>', positionRule, (text: string) => parsePosition(text))
     .option('--yes', 'do not ask for confirmation')
@@ -119,9 +119,9 @@ function rewindCommand(io: Io): Command {
       if (partitions !== undefined)
         return note(
           io,
-          `output ${name} has skipped ${plural(skippedUnsent, 'unsent message')}, and has a lag of ${lagMessages}`,
+          `output ${name} skipped ${plural(skippedUnsent, 'unsent message')}, and has a lag of ${lagMessages}`,
         )
-      note(io, `output ${name} continues at offset ${offset}, with a lag of ${plural(lagMessages, 'message')}`)
+      note(io, `output ${name} resumes at offset ${offset}, with a lag of ${plural(lagMessages, 'message')}`)
       if (skippedUnsent)
         note(
           io,
@@ -157,7 +157,10 @@ async function removeStored(client: AdminClient, name: string, flags: AdminFlags
   note(io, `output ${name} was removed`)
   if (warning !== undefined) note(io, `warning: ${escapeControls(warning)}`)
   if (unsent > 0)
-    note(io, `it keeps ${plural(unsent, 'unsent message')}: run this again to delete, or add --resume to send`)
+    note(
+      io,
+      `the output still has ${plural(unsent, 'unsent message')}: run this again to delete them, or add --resume to send them`,
+    )
 }
 
 function removeCommand(io: Io): Command {

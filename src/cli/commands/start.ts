@@ -42,16 +42,16 @@ export function startCommand(io: Io): Command {
 }
 
 const startHelp = `
-It uses ./godwit.yaml if that exists, unless you name another file or another data directory.
+It uses ./godwit.yaml if that exists, unless you specify another file or another data directory.
 
 Options override environment variables, and variables override the configuration file. The variables are GODWIT_LISTEN
 (separate addresses with commas), GODWIT_DATA, GODWIT_CONFIG, GODWIT_LOG_LEVEL, GODWIT_ALLOW_PUBLIC, GODWIT_DURABILITY,
 GODWIT_OVERFLOW, GODWIT_REPLICA, and for keys like limits.packetBytes GODWIT_LIMITS_PACKET_BYTES.
 
-GODWIT_FIRST_USER makes clients log in, and adds this user once, with the password of GODWIT_FIRST_PASSWORD_FILE or
+GODWIT_FIRST_USER enables authentication, and adds this user once, with the password from GODWIT_FIRST_PASSWORD_FILE or
 GODWIT_FIRST_PASSWORD.
 
-SIGTERM or SIGINT disconnects the clients and stops the broker; a second signal stops it at once. SIGHUP reads the
+SIGTERM or SIGINT disconnects the clients and stops the broker; a second signal stops it immediately. SIGHUP reads the
 configuration again.`
 
 async function start(flags: StartFlags, io: Io): Promise<void> {
@@ -137,7 +137,7 @@ async function openNode(
       logLevels.configure(next.logLevel)
       const known = new Set(notesOf(config))
       const notes = notesOf(next).filter((line) => !known.has(line))
-      if (notes.length > 0) log.warn({ notes }, 'some options of Mosquitto are not applied')
+      if (notes.length > 0) log.warn({ notes }, 'some Mosquitto options are not applied')
     },
   }
   const shrinkYoungGeneration = io.sharesProcess
@@ -193,7 +193,7 @@ function untilSignal(io: Io, log: Log): { readonly first: Promise<void>; off(): 
       if (firstSignal?.signal === 'SIGINT' && signal === 'SIGINT' && atMs - firstSignal.atMs < repeatedSigintMs) return
       if (firstSignal) return io.exit(signal === 'SIGINT' ? Exit.interrupted : Exit.failure)
       firstSignal = { signal, atMs }
-      log.info({ signal }, 'disconnecting the clients; a second signal stops the broker at once')
+      log.info({ signal }, 'disconnecting the clients; a second signal stops the broker immediately')
       done()
     }
     offs = [io.onSignal('SIGINT', () => stop('SIGINT')), io.onSignal('SIGTERM', () => stop('SIGTERM'))]

@@ -14,12 +14,12 @@ export function storeCommand(io: Io): Command {
 
 const help = `
 The command changes nothing in the directory. The exit code is 1 when something is damaged, and 3 when the directory
-is not a data directory of godwit, was written by a newer version, or is in use by a broker.`
+is not a godwit data directory, was written by a newer version, or is in use by a broker.`
 
 function directoryCommand(name: string, description: string): Command {
   return new Command(name)
     .description(description)
-    .argument('[directory]', 'data directory (default: that of --config)')
+    .argument('[directory]', 'data directory (default: from --config)')
     .addOption(locatingOption(anyOf('--data')))
     .option('--data <directory>', 'the same as the argument')
     .addHelpText('after', help)
@@ -48,7 +48,7 @@ function listCommand(io: Io): Command {
     .option('--retained', 'list the retained messages')
     .option(
       '--limit <number>',
-      'entries to list of each kind (default: 100, with --json or --csv all)',
+      'maximum number of entries of each kind (default: 100; all with --json or --csv)',
       integer(0, 4_294_967_295),
     )
     .option('--json', 'print JSON')
@@ -68,13 +68,13 @@ export interface StoreImportFlags {
 
 const importHelp = `
 Stop Aedes first. The data directory must be new. The command imports everything or nothing, and does not change the
-source. The module runs as code. It may also export clientIds, a list of further sessions to import.`
+source. The module runs as code. It may also export clientIds, a list of additional sessions to import.`
 
 function importCommand(io: Io): Command {
   return new Command('import')
     .description('import the sessions and messages of an Aedes broker')
-    .requiredOption('--aedes <module>', 'JavaScript file whose default export is the persistence of Aedes')
-    .addOption(new ConfigOption('configuration file of the node'))
+    .requiredOption('--aedes <module>', 'JavaScript file whose default export is the Aedes persistence')
+    .addOption(new ConfigOption('node configuration file'))
     .option('--data <directory>', 'data directory (default: the one that godwit start uses)')
     .option('--json', 'print JSON')
     .addHelpText('after', importHelp)
@@ -85,6 +85,6 @@ function importCommand(io: Io): Command {
 }
 
 function directoryOf(given: string | undefined): string {
-  if (given === undefined) throw usageError('name the data directory, or its configuration with -c')
+  if (given === undefined) throw usageError('specify the data directory, or its configuration with -c')
   return given
 }

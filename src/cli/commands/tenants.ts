@@ -15,7 +15,7 @@ export function tenantsCommand(io: Io): Command {
     const answer = await callAdmin(flags, io, api.stats.tenants, {})
     const { forgotten } = answer
     if (forgotten > 0)
-      note(io, `not shown: ${plural(forgotten, 'tenant')} without clients, sessions and retained messages`)
+      note(io, `not shown: ${plural(forgotten, 'tenant')} without clients, sessions or retained messages`)
     io.stdout.write(flags.json ? jsonLine(answer) : rowsText(answer.tenants, columns, flags, io))
   })
 }

@@ -12,7 +12,7 @@ import { escapeControls } from '../support/terminal.ts'
 
 /** `godwit users`: manages the users in the users file or the store of a broker. */
 export function usersCommand(io: Io): Command {
-  return commandGroup('users', 'manage users, in the users file or in the store of a running broker')
+  return commandGroup('users', 'manage users in the users file or the built-in database')
     .addCommand(addCommand(io))
     .addCommand(passwdCommand(io))
     .addCommand(editCommand(io))
@@ -73,7 +73,7 @@ function command(name: string, description: string): Command {
   return storeFlags(new Command(name))
     .description(description)
     .option('--file <file>', 'users file (default: GODWIT_USERS_FILE)')
-    .addOption(new ConfigOption('configuration file of the broker', otherUsersFile).locatingIf(namesStore))
+    .addOption(new ConfigOption('broker configuration file', otherUsersFile).locatingIf(namesStore))
 }
 
 function changingCommand(name: string, description: string): Command {
@@ -103,29 +103,29 @@ const generateOption = (): Option =>
 const keepOldOption = (): Option =>
   new Option(
     '--keep-old <time>',
-    'keep the replaced password valid for a time such as 7d, or until-used: until the new one is first used',
+    'keep the old password valid for a time such as 7d, or until-used: until the new one is first used',
   ).argParser((text) => {
     if (keepOldSeconds(text) > 0) return text
-    throw new InvalidArgumentError(`It is ${keepOldRule}.`)
+    throw new InvalidArgumentError(`Expected ${keepOldRule}.`)
   })
-const scramHelp = 'also let the user log in by SCRAM-SHA-256; stored users always can if auth.scram is set'
+const scramHelp = 'also allow SCRAM-SHA-256 authentication; always on for stored users if auth.scram is set'
 const previewHelp = 'change nothing; for stored users, show which clients would be affected'
 
 const passwordHelp = `
-The command asks for the password on a terminal, or reads one line from stdin. A password is never an argument,
-because other users could see it in the list of processes. A running broker gets the change at once.`
+The command prompts for the password on a terminal, or reads one line from stdin. Passwords are never arguments,
+because other users could see them in the process list. A running broker applies the change immediately.`
 
 function addCommand(io: Io): Command {
-  return changingCommand('add', 'add a user; creates a named users file if it does not exist')
+  return changingCommand('add', 'add a user, creating the specified users file if necessary')
     .argument('<name>', 'user name')
-    .option('--password-file <file>', 'file that contains the password in one line')
+    .option('--password-file <file>', 'read the password from this one-line file')
     .option('--tenant <name>', 'tenant of the user')
     .option('--group <name>', 'group of the user; may be repeated', repeated)
     .addOption(generateOption())
     .option('--scram', scramHelp)
     .option(
       '--certificate',
-      'the user logs in with a certificate; only --generate or --password-file gives it a password too',
+      'the user authenticates with a certificate (mTLS); add --generate or --password-file to set a password too',
     )
     .addHelpText('after', passwordHelp)
     .action((name: string, flags: AddUserFlags) => addUser(name, flags, io))
@@ -142,24 +142,27 @@ async function addUser(name: string, flags: AddUserFlags, io: Io): Promise<void>
 function passwdCommand(io: Io): Command {
   const newPassword = ['keepOld', 'generate', 'passwordFile', 'scram']
   return changingCommand('passwd', 'change or remove the password of a user')
-    .option('--yes', 'do not ask before clients of a stored user are disconnected, or with --migrated')
+    .option('--yes', "do not ask before disconnecting a stored user's clients, or with --migrated")
     .argument('[name]', 'user name')
-    .option('--password-file <file>', 'file that contains the password in one line')
+    .option('--password-file <file>', 'read the password from this one-line file')
     .addOption(generateOption())
     .option('--scram', scramHelp)
     .addOption(keepOldOption())
     .addOption(
-      new Option('--end-old', 'set no new password, but end the old one that --keep-old has kept').conflicts(
+      new Option('--end-old', 'revoke the old password kept by --keep-old, without setting a new one').conflicts(
         newPassword,
       ),
     )
     .addOption(
-      new Option('--certificate', 'remove the password, so that the user logs in only with a certificate').conflicts([
-        ...newPassword,
-        'endOld',
-      ]),
+      new Option(
+        '--certificate',
+        'remove the password, so that the user authenticates only with a certificate',
+      ).conflicts([...newPassword, 'endOld']),
     )
-    .option('--migrated', 'with --certificate, in place of a name: all users whose devices all last used a certificate')
+    .option(
+      '--migrated',
+      'with --certificate, instead of a name: select all users whose devices all last used a certificate',
+    )
     .option('--dry-run', 'with --migrated: show which passwords would be removed, and change nothing')
     .addHelpText('after', passwordHelp)
     .action((name: string | undefined, flags: PasswdFlags) => changePasswords(name, flags, io))
@@ -167,7 +170,7 @@ function passwdCommand(io: Io): Command {
 
 async function changePasswords(name: string | undefined, flags: PasswdFlags, io: Io): Promise<void> {
   const { migrated = false, certificate, endOld, dryRun } = flags
-  if ((name === undefined) !== migrated) throw usageError('give either a user name or --certificate --migrated')
+  if ((name === undefined) !== migrated) throw usageError('specify either a user name or --certificate --migrated')
   if (migrated && !certificate) throw usageError('--migrated needs --certificate')
   if (dryRun && !migrated) throw usageError('--dry-run needs --migrated')
   if (name !== undefined)
@@ -180,27 +183,29 @@ function confirmed(command: Command): Command {
 }
 
 function editCommand(io: Io): Command {
-  const description = 'change the groups or the tenant of a stored user'
+  const description = "change a stored user's groups or tenant"
   return confirmed(adminCommand('edit', description))
     .argument('<name>', 'user name')
-    .option('--group <name>', 'replaces its groups; may be repeated', (name, before?: readonly string[] | false) =>
-      repeated(name, before || []),
+    .option(
+      '--group <name>',
+      "replace the user's groups; may be repeated",
+      (name, before?: readonly string[] | false) => repeated(name, before || []),
     )
-    .option('--no-group', 'remove it from all groups')
-    .option('--tenant <name>', 'its new tenant')
-    .option('--no-tenant', 'remove it from its tenant')
+    .option('--no-group', 'remove the user from all groups')
+    .option('--tenant <name>', 'move the user to this tenant')
+    .option('--no-tenant', 'remove the user from its tenant')
     .action(async (name: string, flags: EditUserFlags) => (await stored()).edit(name, { ...flags, stored: true }, io))
 }
 
 const checkHelp = `
-Connects to the database itself, so the broker need not run. The hash is not printed. The exit code is 0 only if the
-user could log in with the right password.`
+Connects directly to the database, so no broker needs to be running. The hash is not printed. The exit code is 0 only if
+the user could authenticate with the right password.`
 
 function checkCommand(io: Io): Command {
   return new Command('check')
-    .description('run the queries of auth.sql for one user, and show their result')
+    .description('run the auth.sql queries for one user and show the results')
     .argument('<name>', 'user name')
-    .option('--client-id <id>', 'for queries that take the client id (default: the user name)')
+    .option('--client-id <id>', 'for queries that take the client ID (default: the user name)')
     .addOption(new ConfigOption('configuration file with auth.sql'))
     .addHelpText('after', checkHelp)
     .action(async (name: string, flags: object) => (await import('./users/check.ts')).check(name, flags, io))
@@ -232,12 +237,12 @@ function groupsCommand(io: Io): Command {
 function removeCommand(io: Io): Command {
   return confirmed(changingCommand('rm', 'remove a user, and delete its sessions'))
     .argument('[name]', 'user name')
-    .option('--missing', 'in place of a name: all users who have disappeared from the files of the running broker')
+    .option('--missing', "instead of a name: all users that have been removed from the running broker's files")
     .action((name: string | undefined, flags: RemoveUserFlags) => removeUsers(name, flags, io))
 }
 
 async function removeUsers(name: string | undefined, flags: RemoveUserFlags, io: Io): Promise<void> {
-  if ((name === undefined) !== (flags.missing === true)) throw usageError('give either a user name or --missing')
+  if ((name === undefined) !== (flags.missing === true)) throw usageError('specify either a user name or --missing')
   const { removeAllMissing, removeIfMissing } = await import('./users/missing.ts')
   const { fileOf, hasUsersFile } = await import('./users/file.ts')
   const file = !namesStore(flags) && hasUsersFile(flags, io.env) ? fileOf(flags, io) : undefined
@@ -249,11 +254,15 @@ async function removeUsers(name: string | undefined, flags: RemoveUserFlags, io:
 }
 
 function listCommand(io: Io): Command {
-  return showFlags(command('ls', 'list the users; with --stored all that the broker has'))
+  return showFlags(command('ls', 'list users; with --stored, all users known to the broker'))
     .option('--data <directory>', storeDataHelp)
     .option('--search <text>', 'only users with this text in their name')
     .option('--group <name>', 'only members of this group')
-    .option('--limit <count>', 'most lines (default: all, but 100 with --stored on a terminal)', integer(1, 1e9))
+    .option(
+      '--limit <count>',
+      'maximum number of rows (default: all, but 100 with --stored on a terminal)',
+      integer(1, 1e9),
+    )
     .action((flags: ListUsersFlags) => listUsers(flags, io))
 }
 
@@ -282,19 +291,24 @@ async function changeUser(
 
 const importHelp = `
 A CSV file has a header with the columns name, and optionally password, certificate, tenant and groups. The hashes of a
-password_file are copied; outside a cluster, each is replaced by an argon2id hash when its user logs in. Nothing is imported when a line
-cannot be read, or when it would change an existing user and --replace is not given. Unchanged users are skipped.
+password_file are copied; outside a cluster, each is upgraded to argon2id when its user authenticates. Nothing is
+imported if a line cannot be read, or if it would change an existing user and --replace is not given. Unchanged users
+are skipped.
 
-Further columns, such as site or imei, become attributes of the user's devices; those that may hold secrets are left out.
-Attributes need a running broker, also with a users file. Changing them needs no --replace, and disconnects nobody.
-A file from godwit devices ls --csv changes only the attributes of its devices, unless it has passwords or --generate is given.
+Additional columns, such as site or imei, become attributes of the user's devices; columns that may hold secrets are
+skipped.
+Attributes require a running broker, even with a users file. Changing them does not require --replace or disconnect
+clients.
+A file from godwit devices ls --csv changes only the attributes of its devices, unless it has passwords or --generate is
+given.
 
-With --hash, the file is CSV or JSON of EMQX's built-in database. Take the values of --hash, --salt-position, --mac-fun and
---iterations from its password_hash_algorithm. Plain passwords are hashed. Users with is_superuser join the group superusers.`
+With --hash, the file is a CSV or JSON export of EMQX's built-in database. Take the values of --hash, --salt-position,
+--mac-fun and --iterations from its password_hash_algorithm. Plain passwords are hashed. Users with is_superuser join
+the group superusers.`
 
 function importCommand(io: Io): Command {
-  return changingCommand('import', 'import the users of a CSV file, of EMQX, or of a password_file of Mosquitto')
-    .argument('<file>', 'CSV file, JSON file of EMQX, password_file of Mosquitto, or with --stored a users file')
+  return changingCommand('import', 'import users from a CSV file, EMQX or a Mosquitto password_file')
+    .argument('<file>', 'CSV file, EMQX JSON file, Mosquitto password_file or, with --stored, a users file')
     .option('--generate <new-file>', 'CSV: generate the missing passwords, and write them to this new CSV file')
     .option('--scram', `CSV: ${scramHelp}`)
     .addOption(
@@ -303,11 +317,11 @@ function importCommand(io: Io): Command {
     .addOption(
       new Option('--salt-position <position>', 'EMQX: where the salt is added to the password').choices(saltPositions),
     )
-    .addOption(new Option('--mac-fun <digest>', 'EMQX: the digest of pbkdf2').choices(macFunctions))
-    .option('--iterations <count>', 'EMQX: the iterations of pbkdf2', integer(1, 10_000_000))
-    .option('--replace', 'replace the passwords of users who exist already, and the tenants and groups that are given')
+    .addOption(new Option('--mac-fun <digest>', 'EMQX: the PBKDF2 digest').choices(macFunctions))
+    .option('--iterations <count>', 'EMQX: the PBKDF2 iteration count', integer(1, 10_000_000))
+    .option('--replace', 'replace the passwords of existing users, and their tenants and groups if specified')
     .addOption(keepOldOption())
-    .option('--end-old', 'CSV: end the old passwords that an earlier --keep-old has kept for these users')
+    .option('--end-old', 'CSV: revoke the old passwords that an earlier --keep-old kept for these users')
     .option('--dry-run', 'show what would be imported, and change nothing')
     .option('--yes', 'do not ask before existing users are changed')
     .addHelpText('after', importHelp)
@@ -336,7 +350,7 @@ async function importUsers(path: string, flags: ImportUsersFlags, io: Io): Promi
   if (file.format === 'json')
     throw new CliError(
       Exit.config,
-      `${path} is JSON, not a password_file of Mosquitto: for JSON, see godwit defs import, which also takes a dynamic-security.json with its rules`,
+      `${path} is JSON, not a Mosquitto password_file: for JSON, see godwit defs import, which also accepts a dynamic-security.json with its rules`,
     )
   if (file.format === 'users-file') {
     if (flags.keepOld !== undefined || !(await isStored(flags, io)))

@@ -26,10 +26,10 @@ interface WhyFlags extends AdminFlags, SampleFlags {
 type NodeExplanation = Pick<Explanation, 'checks' | 'recent'> & { readonly node?: string | undefined }
 
 const help = `
-The checks are those of a real delivery, in the same order. The last line is the answer:
-  yes: at once        the client gets the message now
-  queued: …           it gets the message later, and what it waits for
-  no: …               it does not get the message, and what to change
+Runs the same checks as a real delivery, in the same order. The last line is the answer:
+  yes: at once        the client receives the message now
+  queued: …           the client receives it later; shows what it is waiting for
+  no: …               the client does not receive it; shows what to change
 Nothing is published. The exit code is 0 for every answer, and 4 if the client or the publisher has no session.
 
 With --outputs, it prints such an answer for each output and bridge instead. Only then do the payload, the properties
@@ -37,15 +37,15 @@ and the user count.`
 
 /** `godwit why`: explains whether a client gets the messages on a topic. */
 export function whyCommand(io: Io): Command {
-  const command = adminCommand('why', 'explain whether a client or an output gets the messages on a topic')
-    .argument('[client]', 'client id of the subscriber')
+  const command = adminCommand('why', 'explain whether a client or an output receives the messages on a topic')
+    .argument('[client]', 'client ID of the subscriber')
     .argument('[topic]', 'topic of the message, as clients write it', topicName)
     .option('--qos <level>', 'QoS of the message', qos, 1)
     .option('--retain', 'the message has the retain flag')
-    .option('--size <bytes>', 'size of its payload', integer(0, 268_435_455), 0)
-    .option('--from <client>', 'client id of the publisher, to check what it may publish')
+    .option('--size <bytes>', 'payload size', integer(0, 268_435_455), 0)
+    .option('--from <client>', 'publisher client ID, to check its publish permissions')
     .option('--tenant <name>', 'tenant of the clients')
-    .option('--outputs <topic>', 'explain which outputs and bridges take a message on this topic', topicName)
+    .option('--outputs <topic>', 'explain which outputs and bridges forward a message on this topic', topicName)
   return sampleFlags(command)
     .option('--json', 'print JSON')
     .addHelpText('after', help)
@@ -58,7 +58,7 @@ export function whyCommand(io: Io): Command {
           io,
         )
       if (outputs !== undefined || client === undefined || topic === undefined)
-        throw usageError('give a client and a topic, or --outputs with a topic')
+        throw usageError('specify a client and a topic, or --outputs with a topic')
       const message = { topic, tenant, qos: flags.qos, retain, size, from }
       const admin = await AdminClient.of(flags, io.env)
       const publisher =
@@ -86,8 +86,8 @@ async function explanationOf(
     return { ...answer, recent }
   } catch (error) {
     if (!(error instanceof AdminRefusal) || error.error !== 'no-such-session') throw error
-    const missing = `no node has a session of ${client}`
-    const change = `connect it, or name its gateway if it has one; "godwit events --client ${client}" shows refused attempts`
+    const missing = `no node has a session for ${client}`
+    const change = `connect it, or specify its gateway if it has one; "godwit events --client ${client}" shows rejected attempts`
     return { checks: [{ check: 'session', result: 'no', found: missing, change }], recent: [] }
   }
 }

@@ -32,7 +32,7 @@ export async function setRule({ effect, ...rest }: RuleArguments, flags: AclSetF
   const file = readRulesFile(flags, io)
   const replaced = flags.rule as number | undefined
   const same = file.rules.findIndex((other) => isDeepStrictEqual(other, rule))
-  if (same >= 0 && replaced === undefined) return note(io, `rule ${same + 1} is the same, so nothing was changed`)
+  if (same >= 0 && replaced === undefined) return note(io, `rule ${same + 1} is identical, so nothing was changed`)
   const old = replaced === undefined ? undefined : describeRule(file, replaced)
   const at = replaced === undefined ? file.rules.length : replaced - 1
   const text = withRule(file.text, at, written)
@@ -40,7 +40,7 @@ export async function setRule({ effect, ...rest }: RuleArguments, flags: AclSetF
   verify(file, text, rules)
   await warnOfFileRule(file.source, { rules, index: at, data: flags.data }, io)
   const isFirst = file.rules.length === 0 && !hasOtherRules(file)
-  if (isFirst) note(io, 'warning: this is the first rule: clients may then do only what a rule allows')
+  if (isFirst) note(io, 'warning: this is the first ACL rule: anything that no rule allows will be denied')
   if (flags.dryRun) return void io.stdout.write(text)
   // Scripts that set up a broker add their first rule without --yes.
   if (isFirst && canAsk(io)) await confirm(io, 'Add the rule, and deny everything else to all clients?', flags.yes)
@@ -59,7 +59,7 @@ export async function removeRule(number: number, flags: AclFlags, io: Io): Promi
   if (file.rules.length === 1 && !hasOtherRules(file))
     throw new CliError(
       Exit.refused,
-      'this is the last rule, and without rules everything is allowed: add another one first. ' +
+      'this is the last rule, and without rules everything is allowed: add another rule first. ' +
         `To allow all topics that do not begin with $, replace it: ${allowAllCommand} --config ${shellWord(file.source)}`,
     )
   const text = withRule(file.text, number - 1, undefined)
@@ -78,7 +78,7 @@ export function whoOf(flags: AclSetFlags): string | object {
   const isNamed = Object.keys(who).length > 0
   if (Object.keys(conditions).length > 0 && !(isNamed && everybody)) return { ...who, ...conditions }
   if (isNamed === (everybody ?? false))
-    throw usageError('name the clients: either --everybody, or any of --user, --group, --client and --anonymous')
+    throw usageError('specify the clients: either --everybody, or any of --user, --group, --client and --anonymous')
   return isNamed ? who : 'everybody'
 }
 
@@ -95,7 +95,7 @@ export function parseRule(written: object): Rule {
 
 function readRulesFile({ config }: AclFlags, { env }: Io): RulesFile {
   const source = config ?? env['GODWIT_CONFIG']
-  if (!source) throw usageError('name the configuration: --config FILE')
+  if (!source) throw usageError('specify the configuration: --config FILE')
   const file = readConfigFile(source)
   checkEditable(file)
   return { ...file, rules: (file.values.permissions ?? []) as Rule[] }
@@ -118,14 +118,14 @@ function verify({ source, written }: RulesFile, text: string, rules: readonly Ru
   if (!isDeepStrictEqual(found, { ...(written as object), permissions: rules }))
     throw new CliError(
       Exit.config,
-      `this would change other settings, as when they use a YAML anchor of the rule: edit ${source} by hand`,
+      `this would change other settings, for example through a YAML anchor in the rule: edit ${source} by hand`,
     )
 }
 
 async function save({ source, text: before }: RulesFile, text: string): Promise<void> {
   const { mode } = statSync(source)
   await changeOwned(source, (current) => {
-    if (current !== before) throw new CliError(Exit.failure, `another program has changed ${source}: try again`)
+    if (current !== before) throw new CliError(Exit.failure, `another process has changed ${source}: try again`)
     return readFileSync(source).includes('\r\n') ? text.replaceAll('\n', '\r\n') : text
   })
 

@@ -35,7 +35,7 @@ interface Rules {
 function readRules({ config: name, aclFile }: AclFlags, { env }: Io): Rules {
   if (aclFile === undefined) {
     if (name === undefined && !env['GODWIT_CONFIG'])
-      throw usageError('name the rules: --config FILE or --acl-file FILE')
+      throw usageError('specify the rules: --config FILE or --acl-file FILE')
     const config = loadConfig({ flags: { config: name }, env, readFile: readTextFile })
     return { policies: policiesOf(config), config }
   }

@@ -38,7 +38,7 @@ export async function setRule(given: RuleArguments, flags: AclSetFlags, io: Io):
   const change = (dryRun: boolean) => call(api.access.addRule, { ...rule, replaces, dryRun })
   const question = replaces === undefined ? 'Add the rule?' : `Replace rule ${replaces}?`
   const done = await previewed(change, { question, asks: replaces === undefined ? 'if-affected' : 'always' }, flags, io)
-  if (done?.changed === 0) note(io, `rule ${done.id} is the same, so nothing was changed`)
+  if (done?.changed === 0) note(io, `rule ${done.id} is identical, so nothing was changed`)
   else if (done) note(io, `stored rule ${done.id} (${escapeControls(ruleText(rule))})`)
 }
 
@@ -54,7 +54,7 @@ export async function removeRule(rule: number | string, flags: AclFlags, io: Io)
 }
 
 export async function testAccess(question: Question, flags: AclTestFlags, io: Io): Promise<boolean> {
-  if (flags.group) throw usageError('--group needs a file: a running broker uses the groups of the user')
+  if (flags.group) throw usageError("--group requires a rules file: a running broker uses the user's actual groups")
   const { client, address, retain, will } = flags
   const answer = await (await storeCalls(flags, io))(api.access.test, { ...question, client, address, retain, will })
   if (flags.json) printJson(io, answer)
@@ -64,5 +64,5 @@ export async function testAccess(question: Question, flags: AclTestFlags, io: Io
 
 function storedId(rule: number | string): string {
   if (typeof rule === 'string') return rule
-  throw usageError(`rule ${rule} is in a configuration file: name that with --config, and leave out --stored`)
+  throw usageError(`rule ${rule} is in a configuration file: specify that file with --config, and omit --stored`)
 }

@@ -30,9 +30,10 @@ const maxCopies = 4
 export function create(directory: string, flags: CreateFlags, io: Io): Promise<void> {
   const source = resolve(dataDirectory(flags.data, io.env))
   if ((resolve(directory) + sep).startsWith(source + sep))
-    throw usageError(`${directory} is inside the data directory: name a directory outside of it`)
+    throw usageError(`${directory} is inside the data directory: choose a directory outside it`)
   return withFileFaults(`create a backup in ${directory}`, async () => {
-    if (!identityOf(source)) throw new CliError(Exit.data, `${source} contains no store: name one with --data`)
+    if (!identityOf(source))
+      throw new CliError(Exit.data, `${source} contains no godwit data: specify a data directory with --data`)
     const now = new Date()
     const backup = join(directory, timeName(now))
     const partial = `${backup}.partial`

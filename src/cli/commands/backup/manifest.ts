@@ -19,13 +19,13 @@ const format = 1
 
 const count = z.int().min(0)
 const fileSchema = z.object({
-  name: z.string().refine(isStateFile, 'is not a file of a data directory'),
+  name: z.string().refine(isStateFile, 'is not a data directory file'),
   bytes: count,
   sha256: z.string(),
 })
 const configurationFileSchema = z.object({
   /** Relative to the directory of the configuration file if `isBeside`, and otherwise to the root. */
-  name: z.string().refine(staysInside, 'leads out of its directory'),
+  name: z.string().refine(staysInside, 'points outside its directory'),
   isBeside: z.boolean(),
   /** Where the broker has read it. */
   path: z.string(),
@@ -116,14 +116,14 @@ export function configurationLines(manifest: Manifest): string[] {
 
 /** What a broker may need that the backup lacks. */
 export function gapLines({ configuration }: Manifest): string[] {
-  const none = 'not included: a configuration file, and files of users and rules'
-  if (!configuration) return [`${none}, because an earlier version has made this backup`]
+  const none = 'not included: configuration, users and ACL files'
+  if (!configuration) return [`${none}, because an earlier version created this backup`]
   const { files, missing, leftOut } = configuration
   return [
     ...(files.length + missing.length === 0
-      ? [`${none}; if the broker has any, name it with backup create --config`]
+      ? [`${none}; if the broker has any, specify its configuration with backup create --config`]
       : []),
-    ...missing.map((what) => `warning: the backup lacks ${what}`),
+    ...missing.map((what) => `warning: the backup does not include ${what}`),
     ...leftOut.map((what) => `not included: ${what}`),
   ]
 }

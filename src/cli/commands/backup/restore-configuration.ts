@@ -54,7 +54,7 @@ export async function restoreConfiguration(
   for (const { file, target } of offered) say(`${target} does not exist; its copy is ${copyOf(backup, file)}`)
   if (offered.length > 0) {
     if (await agrees(flags, io)) for (const placement of offered) await install(placement)
-    else say('warning: copy these files to their places before you start the broker')
+    else say('warning: copy these files into place before you start the broker')
   }
   for (const line of gapLines(manifest)) say(line)
   const [main] = placements

@@ -35,17 +35,20 @@ export function restore(backup: string, flags: RestoreFlags, io: Io): Promise<vo
     if ((data + sep).startsWith(resolve(backup) + sep)) throw usageError(`--data: ${data} is inside the backup`)
     await FolderLock.assertFree(join(data, 'lock')).catch(inUse)
     const replaces = checkTarget(data, flags.replace ?? false)
-    if (!manifest.sound) note(io, 'warning: this is a backup of a damaged store; see godwit backup verify')
+    if (!manifest.sound) note(io, 'warning: this is a backup of a damaged data directory; see godwit backup verify')
     if (manifest.commands) note(io, commandsWarning(manifest.commands))
-    const content = `${contentText(manifest)} of ${manifest.created} to ${data}`
+    const content = `${contentText(manifest)} from ${manifest.created} to ${data}`
     if (flags.dryRun) {
       await readBackup(backup, manifest, undefined, io)
       note(io, `would restore ${content}`)
       return restoreConfiguration(backup, manifest, data, flags, io)
     }
     if (replaces)
-      note(io, 'stored users, passwords, rules and bans also return to the time of the backup: repeat later changes')
-    if (replaces) await confirm(io, `Replace the store in ${data} by that of ${manifest.created}?`, flags.yes)
+      note(
+        io,
+        'stored users, passwords, rules and bans also revert to the time of the backup: reapply any later changes',
+      )
+    if (replaces) await confirm(io, `Replace the data in ${data} with the backup from ${manifest.created}?`, flags.yes)
     createFolder(data)
     const lock = await FolderLock.take(join(data, 'lock'), randomBytes(8).toString('hex')).catch(inUse)
     // Checked again, because a broker may have run before the lock was taken.
@@ -61,8 +64,8 @@ export function restore(backup: string, flags: RestoreFlags, io: Io): Promise<vo
 
 function commandsWarning(count: number): string {
   return (
-    `warning: the backup has ${plural(count, 'open command')}, which the broker cancels at its start. ` +
-    'To continue one, use godwit commands send --remaining-in ID; some of those devices may have got it after the backup'
+    `warning: the backup has ${plural(count, 'open command')}, which the broker cancels at startup. ` +
+    'To continue one, use godwit commands send --remaining-in ID; some of those devices may have received it after the backup'
   )
 }
 
@@ -75,10 +78,10 @@ function checkTarget(data: string, mayReplace: boolean): boolean {
   if (!isStore)
     throw new CliError(
       Exit.data,
-      `${data} contains "${escapeControls(other)}" and no store: name an empty or new directory`,
+      `${data} contains "${escapeControls(other)}" but no godwit data: choose an empty or new directory`,
     )
   if (!mayReplace)
-    throw new CliError(Exit.refused, `${data} contains a store: name another directory, or add --replace`)
+    throw new CliError(Exit.refused, `${data} already contains godwit data: choose another directory, or add --replace`)
   return true
 }
 
@@ -116,9 +119,9 @@ async function install(
     createFolder(replaced)
     // Without `replica-id`, a start neither continues the copy in the replica nor overwrites the restored store.
     if (existsSync(join(data, 'replica-id')))
-      note(io, 'the previous store has a replica: delete it with godwit replica rm before you start the broker')
+      note(io, 'the previous data has a replica: delete it with godwit replica rm before you start the broker')
     move([...stateEntries.toReversed(), 'replica-id', ...handedOverNames], data, replaced)
-    note(io, `the previous store is in ${replaced}; delete it when you no longer need it`)
+    note(io, `the previous data is in ${replaced}; delete it when you no longer need it`)
   }
   rmSync(join(data, replicaMarkerName), { force: true })
   move([restoreMarkerName, ...stateEntries], partial, data)

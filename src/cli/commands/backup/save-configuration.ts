@@ -32,15 +32,16 @@ export function saveConfiguration(
     if (typeof content === 'string') missing.push(`${path}: ${content}`)
     else files.push(save(backup, path, dirname(resolve(source!)), content))
   }
-  if (named?.isComplete === false) missing.push(`the files that ${resolve(source!)} names: see godwit config check`)
+  if (named?.isComplete === false)
+    missing.push(`the files that ${resolve(source!)} references: see godwit config check`)
   const cluster = env['GODWIT_CLUSTER_DIRECTORY'] || named?.clusterDirectory
   const variables = Object.keys(env).filter((name) => /^GODWIT_(?!(DATA|CONFIG)$)/.test(name) && env[name])
   const leftOut = [
     ...(named?.secret ?? []),
     ...(cluster || existsSync(join(data, 'cluster'))
-      ? [`the key of the cluster, in ${cluster || 'the directory of godwit cluster init'}`]
+      ? [`the cluster key, in ${cluster || 'the directory created by godwit cluster init'}`]
       : []),
-    `the options and environment variables of the start${variables.length > 0 ? `, such as ${variables.sort().join(', ')}` : ''}`,
+    `the startup options and environment variables${variables.length > 0 ? `, such as ${variables.sort().join(', ')}` : ''}`,
   ]
   return { files, missing, leftOut }
 }

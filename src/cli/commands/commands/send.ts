@@ -47,24 +47,24 @@ interface SendFlags extends FilterFlags, PayloadFlags {
 type SendRequest = InputOf<typeof api.commands.send>
 
 const help = `
-The command goes to the devices that meet all conditions now. It waits for a device until the device is connected and has
-subscribed to the topic. The id of the command is printed. On a terminal, it first asks for confirmation, unless the
-devices are named by their ids.
+The command targets the devices that currently match all conditions. It waits until each device is connected and has
+subscribed to the topic. The command ID is printed. On a terminal, you are asked for confirmation first, unless you
+list the devices by ID.
 
-With --wait, the outcome is printed instead, or the answer if there is only one device. The exit code is 0 only if all
-devices have acknowledged the command, or have answered it if an answer is expected. A device that subscribes with QoS 0
+With --wait, the outcome is printed instead, or the response if there is only one device. The exit code is 0 only if all
+devices have acknowledged the command, or have responded if a response is expected. A device that subscribes with QoS 0
 or is behind a gateway or bridge cannot acknowledge. The exit code is also 1 if devices are missing from the selection.
 Ctrl-C ends the wait, but not the command.`
 
 /** `godwit commands send`. */
 export function sendCommand(io: Io): Command {
   const command = adminCommand('send', 'send a command to devices')
-    .argument('[devices...]', 'ids of devices')
+    .argument('[devices...]', 'device IDs')
     .optionsGroup('Devices:')
   filterFlags(command)
     .option(
       '--failed-in <id>',
-      'only the devices for which this command has failed or was not sent, unless a retry has succeeded or is open',
+      'only devices for which this command failed or was not sent, unless a retry has succeeded or is in progress',
     )
     .option(
       '--remaining-in <id>',
@@ -72,10 +72,10 @@ export function sendCommand(io: Io): Command {
     )
     .option('--all', 'all devices')
     .optionsGroup('Command:')
-    .option('--name <name>', 'a unique name, which you can use in place of the ID')
+    .option('--name <name>', 'a unique name, which you can use instead of the ID')
     .requiredOption(
       '-t, --topic <topic>',
-      "%u stands for the user, %c for the client id, and %d for the device: 'devices/%u/set'",
+      "%u stands for the user, %c for the client ID, and %d for the device: 'devices/%u/set'",
     )
   return payloadFlags(command, false)
     .option(
@@ -83,37 +83,38 @@ export function sendCommand(io: Io): Command {
       'how long the command waits for a device (default: 1d)',
       duration(commandLimits.expiresSeconds / 86_400),
     )
-    .option('--answer', 'expect an answer with the correlation data of MQTT 5')
+    .option('--answer', 'expect a response with MQTT 5 correlation data')
     .option(
       '--answer-topic <topic>',
-      'expect an answer on this topic, also with MQTT 3.1.1; may have %u, %c, %d, + and #',
+      'expect a response on this topic (works with MQTT 3.1.1); may contain %u, %c, %d, + and #',
     )
-    .option('--answer-if <expression>', "only such a message is the answer: 'payload.id == 7'")
+    .option('--answer-if <expression>', "only a matching message counts as the response: 'payload.id == 7'")
     .option(
       '--succeeds-if <expression>',
-      "such an answer is a success; without --fails-if, any other is a failure: 'payload.ok'",
+      "a matching response means success; without --fails-if, any other is a failure: 'payload.ok'",
     )
     .option(
       '--fails-if <expression>',
-      "such an answer is a failure, and one that meets neither expression is a progress report: 'has(payload.error)'",
+      "a matching response means failure; one that matches neither expression is a progress report: 'has(payload.error)'",
     )
     .option(
       '--answer-within <time>',
-      'a device fails if it has not answered this long after it acknowledged; one that does not acknowledge in this time counts for --stop-after-failures until it does',
+      'response timeout, counted from the acknowledgement; a device that does not acknowledge within this time counts toward --stop-after-failures until it does',
       duration(commandLimits.expiresSeconds / 86_400),
     )
     .option(
       '--stop-after-failures <devices>',
-      'stop when so many have failed, such as 3 or 5%; with an answer, the first stage has so many devices, and each next stage twice as many',
+      'failure limit, such as 3 or 5%; if a response is expected, it is also the size of the first rollout stage, and each later stage doubles',
     )
     .addOption(
-      new Option('--max-in-progress <devices>', 'the most devices in one stage; needs an answer').argParser(
-        integer(1, 10_000_000),
-      ),
+      new Option(
+        '--max-in-progress <devices>',
+        'maximum number of devices in one stage; requires an expected response',
+      ).argParser(integer(1, 10_000_000)),
     )
-    .addOption(new Option('--rate <devices>', 'send it to so many devices a minute').argParser(integer(1, 10_000_000)))
-    .option('--key <text>', 'idempotency key: a repeated call with this key sends nothing twice')
-    .option('--dry-run', 'make all checks and count the recipients, but send nothing')
+    .addOption(new Option('--rate <devices>', 'rate limit, in devices per minute').argParser(integer(1, 10_000_000)))
+    .option('--key <text>', 'idempotency key: repeating the call with this key does not send the command again')
+    .option('--dry-run', 'run all checks and count the recipients, but send nothing')
     .option('--yes', 'do not ask for confirmation on a terminal')
     .optionsGroup('Output:')
     .option('--wait', 'wait until the command has finished')
@@ -125,13 +126,12 @@ export function sendCommand(io: Io): Command {
 /** A broker of 0.5.0 does not know the paths, and one of 0.8.0 cannot pause or resume. @throws CliError */
 export function explainOldBroker(error: unknown, action = 'send'): never {
   if (!(error instanceof AdminRefusal && error.error === 'not-found')) throw error
-  throw new CliError(Exit.failure, `the broker is too old to ${action} commands: update it to this version of godwit`)
+  throw new CliError(Exit.failure, `the broker is too old to ${action} commands: upgrade it to this version of godwit`)
 }
 
 async function send(ids: readonly string[], flags: SendFlags, io: Io): Promise<void> {
   const asks = ids.length === 0 && !flags.yes && !flags.dryRun && canAsk(io)
-  if (asks && flags.stdinFile)
-    throw usageError('-s reads the terminal to its end, so no question can follow: add --yes')
+  if (asks && flags.stdinFile) throw usageError('-s reads stdin to the end, so confirmation is not possible: add --yes')
   const request = await requestOf(ids, flags, io)
   const client = await AdminClient.of(flags, io.env)
   for (const text of emptyValueWarnings(flags)) note(io, `warning: ${text}`)
@@ -155,7 +155,7 @@ async function send(ids: readonly string[], flags: SendFlags, io: Io): Promise<v
   const what = repeated ? 'was already accepted with this key' : 'was accepted'
   note(io, `command ${id} ${what} for ${plural(total, 'device')}`)
   if (flags.answer && flags.answerTopic === undefined)
-    note(io, 'only devices with MQTT 5 can answer it; those with MQTT 3.1.1 need --answer-topic')
+    note(io, 'only MQTT 5 devices can respond; MQTT 3.1.1 devices need --answer-topic')
   warn(sent)
   if (flags.wait) return report(client, { ...sent, ...(await untilFinished(client, sent, io)) }, flags, io)
   if (flags.json) printJson(io, sent)
@@ -212,12 +212,14 @@ async function requestOf(ids: readonly string[], flags: SendFlags, io: Io): Prom
   const { remainingIn, answerIf, succeedsIf, answerWithin, stopAfterFailures } = flags
   const to = { ...filterOf(flags), devices: ids.length > 0 ? ids : undefined, failedIn, remainingIn, all }
   if (Object.values(to).every((value) => value === undefined))
-    throw usageError('select devices: by their ids, with conditions such as --group, or with --all')
-  if (all && ids.length > 0) throw usageError('give either ids of devices or --all')
+    throw usageError('select devices by ID, with conditions such as --group, or with --all')
+  if (all && ids.length > 0) throw usageError('specify either device IDs or --all')
   const bytes = await wholePayload(flags, io)
-  if (bytes === undefined) throw usageError('name a message: -m TEXT, -f FILE, -s (all of stdin) or -n (nothing)')
+  if (bytes === undefined) throw usageError('specify a message: -m TEXT, -f FILE, -s (all of stdin) or -n (nothing)')
   if (bytes.length > commandLimits.payloadBytes)
-    throw usageError(`the message has ${bytes.length} bytes, and a command may have ${commandLimits.payloadBytes}`)
+    throw usageError(
+      `the message is ${bytes.length} bytes, but the limit for a command is ${commandLimits.payloadBytes}`,
+    )
   const payload = bytes.toString('base64')
   return {
     name: flags.name,
@@ -290,7 +292,7 @@ function untilFinished(client: AdminClient, sent: CommandItem, io: Io): Promise<
       return await interruptible(io, poll())
     } catch (error) {
       progress.end()
-      note(io, `the wait has ended, but the command continues: see ${io.invocation} commands show ${id}`)
+      note(io, `stopped waiting, but the command continues: see ${io.invocation} commands show ${id}`)
       throw error
     } finally {
       stop.abort()
@@ -315,22 +317,22 @@ async function report(client: AdminClient, command: SentCommand, flags: SendFlag
   }
   for (const line of reasonLines(command)) note(io, line)
   if (command.stopped && command.resumable)
-    note(io, `the command has stopped itself; to continue it, run ${io.invocation} commands resume ${id}`)
+    note(io, `the command stopped automatically; to resume it, run ${io.invocation} commands resume ${id}`)
   else if (command.stopped)
-    note(io, `the command has stopped itself; --remaining-in ${id} selects the devices that did not get it`)
+    note(io, `the command stopped automatically; --remaining-in ${id} selects the devices that did not receive it`)
   const ambiguous = (command.reasons as Partial<Record<string, number>>)['ambiguous-answer']
   if (results.failed === 0 && ambiguous)
     throw new CliError(
       Exit.failure,
-      `the answer of ${plural(ambiguous, 'device')} may be older than the command, or belong to another command: ` +
-        'put an id into the command, and test it with --answer-if',
+      `the response of ${plural(ambiguous, 'device')} may be older than the command, or belong to another command: ` +
+        'include an ID in the command, and test it with --answer-if',
     )
   const nameless = command.reasons['nameless-client']
   if (results.failed === 0 && nameless)
     throw new CliError(
       Exit.failure,
-      `the delivery to ${plural(nameless, 'device')} without a fixed client id is not confirmed: if each user is one device, ` +
-        'set devices.identifyBy: user; otherwise give each device a fixed client id',
+      `the delivery to ${plural(nameless, 'device')} without a fixed client ID is not confirmed: if each user is one device, ` +
+        'set devices.identifyBy: user; otherwise give each device a fixed client ID',
     )
   const behindGateways = command.reasons['gateway-acknowledged']
   if (results.failed === 0 && behindGateways)
@@ -351,11 +353,11 @@ async function report(client: AdminClient, command: SentCommand, flags: SendFlag
 function failureText({ statuses, results }: CommandItem, show: string): string {
   // A broker of 0.7.0 does not count the devices that never got the command separately.
   if (!(statuses as object | undefined))
-    return `the command has failed for ${plural(results.failed, 'device')}: see ${show} --result failed`
+    return `the command failed for ${plural(results.failed, 'device')}: see ${show} --result failed`
   const { failed, 'not-sent': notSent } = statuses
   if (failed === 0) return `the command was not sent to ${plural(notSent, 'device')}: see ${show} --status not-sent`
   const others = notSent > 0 ? `, and was not sent to ${countText(notSent)}` : ''
-  return `the command has failed for ${plural(failed, 'device')}${others}: see ${show} --status failed`
+  return `the command failed for ${plural(failed, 'device')}${others}: see ${show} --status failed`
 }
 
 /** A pipe gets the bytes as they are, and a line feed after a text. */
@@ -363,5 +365,5 @@ function printAnswer({ payload, encoding, isCut }: NonNullable<RecipientItem['an
   if (io.stdout.isTTY)
     io.stdout.write(`${encoding === 'utf8' ? escapeControlsInLines(payload) : `base64:${payload}`}\n`)
   else io.stdout.write(encoding === 'utf8' ? `${payload}\n` : Buffer.from(payload, encoding))
-  if (isCut) note(io, `the answer was cut after ${bytesText(commandLimits.answerBytes)}`)
+  if (isCut) note(io, `the response was truncated to ${bytesText(commandLimits.answerBytes)}`)
 }

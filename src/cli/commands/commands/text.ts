@@ -94,7 +94,7 @@ export function detailRows(command: CommandItem, isForScreen: boolean): readonly
     ['answer within', command.answerWithin === undefined ? undefined : formatDuration(command.answerWithin)],
     ['stop after failures', command.stopAfterFailures?.toString()],
     ['max in progress', command.maxInProgress?.toString()],
-    ['rate', devicesPerMinute === undefined ? undefined : `${plural(devicesPerMinute, 'device')} a minute`],
+    ['rate', devicesPerMinute === undefined ? undefined : `${plural(devicesPerMinute, 'device')} per minute`],
     ['created', command.created],
     ['expires', command.expires],
     ['cancelled at', command.cancelled ?? undefined],

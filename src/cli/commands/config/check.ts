@@ -60,8 +60,8 @@ export async function check(flags: Flags & { readonly json?: true }, io: Io): Pr
   }
   for (const line of firstProblems(warnings, maxWarnings)) note(io, `warning: ${escapeControls(line)}`)
   if (problems.length > 0) throw new ConfigError(problems)
-  if (name === undefined) note(io, 'warning: no configuration file was read; name one with godwit config check FILE')
-  note(io, `${name ?? 'the configuration of flags and variables'} is valid`)
+  if (name === undefined) note(io, 'warning: no configuration file was read; specify one with godwit config check FILE')
+  note(io, `${name ?? 'the configuration from flags and variables'} is valid`)
 }
 
 interface Findings {
@@ -149,7 +149,7 @@ export async function convert(file: string, { output, json }: ConvertFlags, io: 
   const problems = config === undefined ? [] : await problemsOf(config, password)
   if (password && output === undefined)
     warnings.push(
-      `the password of the database is not printed: write it to the file ${sqlPasswordFile} beside the configuration, with the mode 600, or use --output`,
+      `the database password is not printed: write it to the file ${sqlPasswordFile} beside the configuration, with mode 600, or use --output`,
     )
   else if (password && !existsSync(output!)) create(join(dirname(output!), sqlPasswordFile), `${password}\n`, true)
   if (config !== undefined && output !== undefined) create(output, config, /^ +password: /m.test(config))
@@ -201,7 +201,7 @@ function create(file: string, text: string, isSecret: boolean): void {
   try {
     writeFileSync(file, text, { flag: 'wx', ...(isSecret && { mode: 0o600 }) })
   } catch (error) {
-    const why = (error as NodeJS.ErrnoException).code === 'EEXIST' ? 'it exists already' : faultText(error)
+    const why = (error as NodeJS.ErrnoException).code === 'EEXIST' ? 'it already exists' : faultText(error)
     throw new CliError(Exit.config, `cannot create ${file}: ${why}`)
   }
 }

@@ -98,18 +98,18 @@ export async function reload(flags: AdminFlags & ShowFlags, io: Io): Promise<voi
   if (rows.length === 0) note(io, `no setting ${dryRun ? 'would change' : 'has changed'}`)
   if (deleted) {
     const what = `${plural(deleted.users, 'user')}, with ${plural(deleted.sessions, 'session')} on this node`
-    note(io, `the reload ${dryRun ? 'would remove' : 'has removed'} ${what}`)
+    note(io, `the reload ${dryRun ? 'would remove' : 'removed'} ${what}`)
     note(io, someOf(deleted.names, deleted.users))
     const { users, disabled = 0 } = deleted
     if (disabled > 0)
-      note(io, `disabled, and deleted after a week unless the file has them again: ${plural(disabled, 'user')}`)
-    if (users > disabled) note(io, `deleted at once, with their sessions: ${plural(users - disabled, 'user')}`)
+      note(io, `disabled, and deleted after a week unless added back to the file: ${plural(disabled, 'user')}`)
+    if (users > disabled) note(io, `deleted immediately, with their sessions: ${plural(users - disabled, 'user')}`)
   }
-  note(io, `the reload ${would}${dryRun ? 'disconnect' : 'has disconnected'} ${plural(disconnected, 'client')}`)
+  note(io, `the reload ${would}${dryRun ? 'disconnect' : 'disconnected'} ${plural(disconnected, 'client')}`)
   if (clients.length > 0) note(io, someOf(clients, disconnected))
   const are = subscriptions === 1 ? 'is' : 'are'
   note(io, `${plural(subscriptions, 'subscription')} ${dryRun ? 'would no longer be' : `${are} no longer`} allowed`)
-  if (!dryRun && restart.length > 0) note(io, 'some changes need a restart of the node')
+  if (!dryRun && restart.length > 0) note(io, 'some changes require a node restart')
   for (const warning of report.warnings ?? []) note(io, `warning: ${escapeControls(warning)}`)
 }
 

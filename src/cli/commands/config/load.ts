@@ -34,6 +34,6 @@ export function readConfigFile(source: string): ConfigFile {
 /** @throws CliError for a mosquitto.conf, which godwit never changes */
 export function checkEditable({ source, notes }: ParsedFile): void {
   if (notes === undefined) return
-  const advice = 'edit its acl_file, or make a YAML file with godwit config convert'
-  throw new CliError(Exit.config, `${source} is a file of Mosquitto, which godwit does not change: ${advice}`)
+  const advice = 'edit its acl_file, or create a YAML file with godwit config convert'
+  throw new CliError(Exit.config, `${source} is a Mosquitto file, which godwit does not change: ${advice}`)
 }

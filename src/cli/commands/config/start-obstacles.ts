@@ -81,7 +81,7 @@ function logObstacles(config: Config, user: BrokerUser, env: Io['env']): Obstacl
     if (to !== 'syslog') return []
     const directories = (env['PATH'] ?? '/usr/bin:/bin').split(delimiter)
     const isFound = directories.some((one) => attempt(() => (accessSync(join(one, 'logger'), constants.X_OK), true)))
-    return isFound ? [] : [certain(key, 'syslog needs the program logger of util-linux')]
+    return isFound ? [] : [certain(key, 'syslog requires the logger command from util-linux')]
   })
 }
 
@@ -143,7 +143,7 @@ function tokenObstacles(config: Config, user: BrokerUser): Obstacle[] {
   if (admin === undefined || user.kind === 'other') return []
   const named = (admin.tokens ?? []).map(({ file }, at) => [['admin', 'tokens', at, 'file'], file] as const)
   const all = admin.tokenFile === undefined ? named : [[['admin', 'tokenFile'], admin.tokenFile] as const, ...named]
-  const advice = `. Name a file in a writable directory, such as ${resolve(data)}, or create the token yourself`
+  const advice = `. Specify a file in a writable directory, such as ${resolve(data)}, or create the token yourself`
   const missing = all
     .filter(([, file]) => !existsSync(file))
     .flatMap(([key, file]) =>

@@ -66,7 +66,7 @@ export function writeContexts(contexts: ContextsFile, env: Io['env']): void {
 export function withContext(flags: AdminFlags, env: Io['env']): AdminFlags {
   const { data, admin, tokenFile, context } = flags
   if (data !== undefined || admin !== undefined) {
-    if (context !== undefined) throw usageError('--context names the node, so leave out --data and --admin')
+    if (context !== undefined) throw usageError('--context already selects the node, so omit --data and --admin')
     return flags
   }
   const name = context ?? (env['GODWIT_CONTEXT'] || undefined)

@@ -24,8 +24,7 @@ export async function exportDefinitions(file: string, flags: DefsFlags, io: Io):
   const files = await filesOf(flags, false, io)
   const stored = files ? await storedBesideFiles(flags, io) : await readStored(await storeCalls(flags, io))
   const definitions = { ...files?.definitions, ...stored }
-  if (files?.config.values.auth?.mosquitto)
-    note(io, 'the users and rules in the files of auth.mosquitto are not exported')
+  if (files?.config.values.auth?.mosquitto) note(io, 'the users and rules in the auth.mosquitto files are not exported')
   const text = escapeControlsInLines(`${JSON.stringify({ schemaVersion: 1, ...definitions }, undefined, 2)}\n`)
   if (file === '-') return void io.stdout.write(text)
   await withFileFaults(`write ${file}`, async () => {

@@ -39,7 +39,7 @@ export interface Installation {
 /** @param usersOptional the users file need not exist yet. @throws CliError, ConfigError */
 export function readInstallation(given: string | undefined, usersOptional: boolean, io: Io): Installation {
   const file = given ?? io.env['GODWIT_CONFIG']
-  if (!file || file === '-') throw usageError('name the configuration file: --config FILE')
+  if (!file || file === '-') throw usageError('specify the configuration file: --config FILE')
   const config = readConfigFile(file)
   const usersFile = usersFileOf(config)
   const users = usersFile === undefined ? [] : [...readUsers(usersFile, usersOptional)]
@@ -89,7 +89,9 @@ export function definitionsIn(
 /** Replaces only the users and rules of the target. */
 function fromDynamicSecurity(source: string, text: string, target: Installation | undefined, io: Io): DefinitionsFile {
   if (!target)
-    throw usageError(`${source} needs a configuration file: the store has no priorities, client ids and disabled users`)
+    throw usageError(
+      `${source} needs a configuration file: the built-in database does not support priorities, client IDs or disabled users`,
+    )
   const { auth, listeners = [] } = target.config.values
   const usesCertificates = [auth, ...listeners.map((listener) => listener.auth)].some((one) => one?.certificate)
   const file = parseDynamicSecurity(source, text)
@@ -137,7 +139,7 @@ function jsonOf(source: string, text: string): Record<string, unknown> {
 
 function secret(parse: (text: string) => object | string): z.ZodType<string | undefined> {
   return z
-    .string('must be text')
+    .string('must be a string')
     .superRefine((text, context) => {
       const result = parse(text)
       if (typeof result === 'string') context.addIssue(result)
@@ -151,10 +153,10 @@ const userSchema = z
     scram: secret(parseVerifier),
     certificate: z.boolean('must be true or false').optional(),
     oldPassword: secret(parseHash),
-    oldPasswordUntil: z.string('must be text').optional(),
+    oldPasswordUntil: z.string('must be a string').optional(),
     tenant: z.custom(isTenantName, `must be ${tenantNameRule}`).optional(),
     groups: z.array(z.custom(isName, 'must be a name'), 'must be a list of names').optional(),
-    clientId: z.custom(isName, 'must be a text of 1 to 256 characters').optional(),
+    clientId: z.custom(isName, 'must be a string of 1 to 256 characters').optional(),
     disabled: z.boolean('must be true or false').optional(),
   })
   .refine(hasCredentials, noCredentials)
@@ -185,7 +187,7 @@ export function prepareChanges(installation: Installation, changes: readonly Def
   const { text } = config
   const ofUsers = changes.filter(({ section }) => section === 'users')
   if (ofUsers.length > 0 && usersFile === undefined)
-    throw new CliError(Exit.config, `${config.source} names no users file: auth: { users: FILE }`)
+    throw new CliError(Exit.config, `${config.source} does not specify a users file: add auth: { users: FILE }`)
   if (changes.some(({ section, action }) => section === 'permissions' && action === 'remove'))
     throw new CliError(
       Exit.refused,
@@ -198,7 +200,8 @@ export function prepareChanges(installation: Installation, changes: readonly Def
   const edited = editConfig(config.source, text, changes)
   // The users are written while the configuration is locked, so that neither changes if one of them is read-only.
   const change = async (current: string | undefined): Promise<string> => {
-    if (current !== text) throw new CliError(Exit.failure, `${config.source} was changed meanwhile: import again`)
+    if (current !== text)
+      throw new CliError(Exit.failure, `${config.source} was changed during the import: import again`)
     await writeUsers()
     return edited
   }
@@ -224,7 +227,7 @@ function editConfig(source: string, text: string, changes: readonly DefinitionCh
     if (usesAnchors(document.get(section, true) as YAMLMap | undefined))
       throw new CliError(
         Exit.config,
-        `${source}: ${section} shares values by YAML anchors (& and *): write them out first`,
+        `${source}: ${section} shares values through YAML anchors (& and *): expand them first`,
       )
     const value = own[0]!.name === undefined ? own[0]!.after : editMap(document, section, own)
     if (value === undefined) document.delete(section)

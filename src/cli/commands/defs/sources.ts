@@ -57,7 +57,7 @@ export async function compare(file: string, flags: DefsFlags, io: Io): Promise<C
   const text = await textOf(file, io)
   const read = isEmqxAcl(source, text) ? undefined : jsonFileOf(source, text)
   if (read && isOfRabbitmq(read.json)) return compareRabbitmq(read, files, flags, io)
-  if (flags.virtualHost !== undefined) throw usageError('--virtual-host is only for the definitions of RabbitMQ')
+  if (flags.virtualHost !== undefined) throw usageError('--virtual-host is only for RabbitMQ definitions')
   if (!read) return compareEmqx(source, text, files)
   const given = definitionsIn(read, files, io)
   const forFiles = Object.fromEntries(
@@ -68,7 +68,7 @@ export async function compare(file: string, flags: DefsFlags, io: Io): Promise<C
   const isStoreOnly = sections.length > 0 && Object.keys(forFiles).length === 0
   const ofFiles = files && !isStoreOnly ? changesBetween(files.definitions, forFiles) : []
   if (!files && (given.tenants ?? given.queues ?? given.streams) !== undefined)
-    note(io, 'tenants, queues and streams are left out: they need a configuration file')
+    note(io, 'tenants, queues and streams are skipped: they need a configuration file')
   if (sections.length === 0) return { files, ofFiles, call: undefined, ofStore: [] }
   if (!namesStore(flags) && !(await findsBroker(flags, io.env)))
     throw new CliError(
@@ -109,12 +109,12 @@ async function compareRabbitmq(
   io: Io,
 ): Promise<Comparison> {
   if (flags.prune)
-    throw usageError('--prune cannot be used with the definitions of RabbitMQ, whose import removes nothing')
+    throw usageError('--prune cannot be used with RabbitMQ definitions, because that import never removes anything')
   const file = parseRabbitmq(source, json, flags.virtualHost)
   if (!namesStore(flags) && !(await findsBroker(flags, io.env)))
     throw new CliError(
       Exit.failure,
-      'the definitions of RabbitMQ need a running broker with an AMQP and an admin listener: run godwit start first',
+      'RabbitMQ definitions need a running broker with an AMQP and an admin listener: run godwit start first',
     )
   const call = await storeCalls(flags, io)
   return { files, call, ...(await planImport(file, files, call)) }

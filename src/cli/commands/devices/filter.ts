@@ -31,24 +31,29 @@ export interface FilterFlags extends AdminFlags {
 export function filterFlags(command: Command): Command {
   return command
     .addOption(new Option('--state <state>', 'only devices in this state').choices(deviceStates))
-    .option('--id <pattern>', "id of the device; * stands for any characters: 'meter-*'", onlyOnce)
+    .option('--id <pattern>', "device ID; * stands for any characters: 'meter-*'", onlyOnce)
     .option('--user <pattern>', 'user name; * stands for any characters', onlyOnce)
     .option('--group <name>', 'group of the user', onlyOnce)
     .option('--tenant <name>', "tenant of the devices; '' selects those without one", onlyOnce)
     .option('--connected', 'only connected devices')
     .addOption(new Option('--disconnected', 'only devices that are not connected').conflicts('connected'))
-    .option('--silent-for <time>', 'without a message for at least this time, such as 12h or 30d', duration())
-    .option('--reported-within <time>', 'with a message within this time', duration())
-    .addOption(
-      new Option('--authentication <method>', 'only devices whose last connection was accepted by this method').choices(
-        authenticationMethods,
-      ),
+    .option(
+      '--silent-for <time>',
+      'only devices that have not published for at least this long, such as 12h or 30d',
+      duration(),
     )
-    .option('--old-password', 'only devices that still use an old password of their user')
-    .option('--certificate-expiring', 'only devices that the alarm device-certificates counts')
+    .option('--reported-within <time>', 'only devices that have published within this time', duration())
+    .addOption(
+      new Option(
+        '--authentication <method>',
+        'only devices whose last connection used this authentication method',
+      ).choices(authenticationMethods),
+    )
+    .option('--old-password', "only devices that still use their user's old password")
+    .option('--certificate-expiring', 'only devices counted by the device-certificates alarm')
     .option(
       '--certificate-expires-within <time>',
-      'whose last certificate ends within this time, or has ended',
+      'only devices whose last certificate expires within this time, or has expired',
       duration(),
     )
     .option(
@@ -63,7 +68,7 @@ export function filterFlags(command: Command): Command {
 function condition(text: string): string {
   if (!/^[^=]+[=<>]/.test(text))
     throw new InvalidArgumentError(
-      'It is NAME=VALUE or NAME!=VALUE, such as firmware=1.2, or a comparison in quotes, such as "firmware<1.10".',
+      'Expected NAME=VALUE or NAME!=VALUE, such as firmware=1.2, or a comparison in quotes, such as "firmware<1.10".',
     )
   return text.replace(/\\[\\,]?|,(?![^,]*=|\s*[^,<>\s][^,<>]*[<>]\s*([vV+-]?\d|,|$))/g, (found) =>
     found.length === 2 ? found : `\\${found}`,

@@ -82,15 +82,15 @@ export function detailRows(device: DeviceItem): readonly FieldRow[] {
 }
 
 const verbs: Record<DeviceState, readonly [one: string, more: string]> = {
-  active: ['reports', 'report'],
+  active: ['is active', 'are active'],
   silent: ['is silent', 'are silent'],
-  refused: ['is refused', 'are refused'],
+  refused: ['is being rejected', 'are being rejected'],
   'never-seen': ['has never connected', 'have never connected'],
 }
 
-/** `Of 50 devices, 48 report, and 2 are silent.` */
+/** `Of 50 devices, 48 are active, and 2 are silent.` */
 export function summarySentence({ total, states, incomplete }: DeviceSummary, isFiltered: boolean): string {
-  if (total === 0 && incomplete) return 'No device is listed now.'
+  if (total === 0 && incomplete) return 'No devices are currently listed.'
   if (total === 0) return isFiltered ? 'No device matches.' : 'No device has connected yet.'
   const parts = deviceStates
     .filter((state) => state === 'active' || states[state] > 0)

@@ -65,7 +65,7 @@ export async function configurationFindings(config: Config): Promise<readonly Fi
     findings.push({
       ...problemsFinding(warnings),
       level: 'warning',
-      advice: 'correct these places; the broker starts in spite of them',
+      advice: 'fix these warnings; they do not prevent the broker from starting',
     })
   const file = config.cluster?.joinToken === undefined ? undefined : config.file?.name
   if (file !== undefined && isReadableByOthers(statSync(file)))
@@ -82,7 +82,7 @@ export async function configurationFindings(config: Config): Promise<readonly Fi
 function validFinding({ file }: Config): Finding {
   if (file) return ok('configuration', 'it is valid')
   const message = 'no configuration file was read; the flags and variables are valid'
-  return warning('configuration', message, 'if the broker has one, name it with --config FILE')
+  return warning('configuration', message, 'if the broker has one, specify it with --config FILE')
 }
 
 /** The messages quote values, which may be secrets, so the support bundle gets only the positions. */
@@ -94,15 +94,15 @@ export function problemsFinding(problems: readonly Problem[]): Finding {
     level: 'error',
     subject: 'configuration',
     message: firstProblems(problems).join('; '),
-    advice: 'correct these places; godwit config check shows them, too',
-    redacted: `mistakes at ${places.slice(0, 20).join(', ')}`,
+    advice: 'fix these errors; godwit config check also lists them',
+    redacted: `errors at ${places.slice(0, 20).join(', ')}`,
   }
 }
 
 export function expiry(url: string, expiresMs: number): Finding {
   const days = Math.floor((expiresMs - Date.now()) / dayMs)
   const date = new Date(expiresMs).toISOString().slice(0, 10)
-  const message = `that of ${url} ${days < 0 ? 'has expired' : 'expires'} on ${date}`
+  const message = `the certificate for ${url} ${days < 0 ? 'expired' : 'expires'} on ${date}`
   if (days >= warningDays) return ok('certificate', message)
   return (days < 0 ? failure : warning)('certificate', message, 'replace the file, then run godwit config reload')
 }
@@ -148,7 +148,7 @@ export function memory(limitBytes: number | undefined, available = availableMemo
   if (available < minMemoryBytes)
     return warning('memory', message, `give the broker at least ${bytesText(minMemoryBytes)}`)
   if (limitBytes === undefined || limitBytes <= available) return ok('memory', message)
-  const advice = 'lower memory.limitBytes, or leave it out: the default fits the machine'
+  const advice = 'lower memory.limitBytes, or omit it: the default fits the machine'
   return warning('memory', `memory.limitBytes is ${bytesText(limitBytes)}, but only ${message}`, advice)
 }
 
@@ -168,7 +168,7 @@ function disk(data: string): readonly Finding[] {
   } catch (error) {
     const { code, message } = error as NodeJS.ErrnoException
     const isFull = code === 'ENOSPC' || code === 'EDQUOT'
-    const advice = isFull ? freeSpace : `run this command as the user of the broker, or make ${data} writable for it`
+    const advice = isFull ? freeSpace : `run this command as the broker's user, or make ${data} writable for it`
     findings.push(failure(subject, `cannot write to it: ${message}`, advice))
   }
   return findings
@@ -231,10 +231,11 @@ async function port({ url, transport, path, host, port: number }: Config['listen
     await tryListening(host, number)
   } catch (error) {
     const { code, message } = error as NodeJS.ErrnoException
-    const why = code === 'EADDRINUSE' ? `another program uses that of ${url}` : `cannot listen on ${url}: ${message}`
-    return failure('port', why, 'stop the other program, or choose another port or address')
+    const why =
+      code === 'EADDRINUSE' ? `another process is using the port of ${url}` : `cannot listen on ${url}: ${message}`
+    return failure('port', why, 'stop the other process, or choose another port or address')
   }
-  return ok('port', `that of ${url} is free`)
+  return ok('port', `the port of ${url} is free`)
 }
 
 const orphanedDays = 30
@@ -247,7 +248,7 @@ export async function nodeFindings(client: AdminClient): Promise<readonly Findin
   const running =
     state === 'serving'
       ? ok('node', 'it runs and accepts clients')
-      : warning('node', `it is ${state}`, 'restart it when it has ended')
+      : warning('node', `it is ${state}`, 'restart it when it has exited')
   const away = `offline for more than ${orphanedDays} days`
   const removal = `godwit sessions rm --offline-for ${orphanedDays}d, first with --dry-run`
   const orphaned =
@@ -294,7 +295,7 @@ async function outputs(client: AdminClient): Promise<readonly Finding[]> {
     redacted: text.split(':', 1)[0]!,
     ...(advice !== undefined && { advice }),
   })
-  return items.flatMap(({ name, state, lagMessages, lastError = 'no answer yet' }) => {
+  return items.flatMap(({ name, state, lagMessages, lastError = 'no response yet' }) => {
     const text = `is ${state}, with a lag of ${plural(lagMessages, 'message')}`
     if (state === 'running') return finding(text, name, 'ok')
     if (state === 'paused') return finding(text, name, 'warning', `godwit outputs resume ${name}`)
@@ -305,7 +306,7 @@ async function outputs(client: AdminClient): Promise<readonly Finding[]> {
 
 function alarms(status: BrokerStatus): readonly Finding[] {
   const active = alarmsOf(status)
-  if (active.length === 0) return [ok('alarms', 'there are none')]
+  if (active.length === 0) return [ok('alarms', 'no active alarms')]
   const isCluster = status.nodes.length > 1
   return active.map(({ alarm, severity, node, text, summary, reason, remedy }) => ({
     level: severity === 'critical' ? 'error' : 'warning',

@@ -44,7 +44,7 @@ export async function runDoctor(flags: DoctorFlags, io: Io): Promise<void> {
   io.stdout.write(flags.json ? jsonLines(findings.map(shown)) : rowsText(findings, columns, flags, io))
   if (flags.bundle !== undefined) {
     const key = await writeBundle(flags.bundle, { findings, config, client, flags, env: io.env })
-    note(io, `${flags.bundle} was written. The key of its hashes is ${key}; do not send it`)
+    note(io, `${flags.bundle} was written. Its hash key is ${key}; do not send it`)
   }
   if (findings.some(({ level }) => level === 'error')) throw new CliError(Exit.failure, '')
 }

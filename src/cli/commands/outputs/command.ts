@@ -12,6 +12,6 @@ export function outputCommand(verb: string, description: string, ...examples: st
 }
 
 function checkedName(name: string): string {
-  if (!isDestinationName(name)) throw new Error(`A name has ${destinationNameRule}`)
+  if (!isDestinationName(name)) throw new Error(`A name must have ${destinationNameRule}`)
   return name
 }

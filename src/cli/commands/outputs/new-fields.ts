@@ -25,7 +25,7 @@ export async function chooseNewFields(
     const found = newFields.find(({ field, column }) => text === field || text === column)
     if (found) return found
     const known = newFields.length === 0 ? 'none has arrived' : `choose from ${newFields.map(columnOf).join(', ')}`
-    throw refusal(`--add-column: ${text} is no new field of the output ${name}; ${known}`)
+    throw refusal(`--add-column: ${text} is not a new field of the output ${name}; ${known}`)
   })
   const fields = [...new Set(chosen)]
   if (isStored) return fields

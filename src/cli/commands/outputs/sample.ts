@@ -34,6 +34,6 @@ export function sampleOf({ payload, payloadFile, property, user }: SampleFlags):
 
 function userProperty(text: string): [string, string] {
   const at = text.indexOf('=')
-  if (at < 0) throw new InvalidArgumentError('It is NAME=VALUE.')
+  if (at < 0) throw new InvalidArgumentError('Expected NAME=VALUE.')
   return [text.slice(0, at), text.slice(at + 1)]
 }

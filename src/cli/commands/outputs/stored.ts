@@ -27,7 +27,7 @@ const fileHelp = 'the definition as YAML or JSON, or - for stdin'
 export function addCommand(io: Io): Command {
   return saveCommand('add', 'create a stored output on all nodes')
     .argument('<file>', fileHelp)
-    .option('--resume', 'also send the messages that a removed output of this name has left')
+    .option('--resume', 'also send the messages left by a removed output with this name')
     .action((name: string, file: string, flags: SaveFlags) => saveFile('add', name, file, flags, io))
 }
 
@@ -39,16 +39,12 @@ export function updateCommand(io: Io): Command {
     'readings --add-column co2',
   )
     .argument('[file]', fileHelp)
-    .option(
-      '--add-column <field>',
-      'in place of a file: store a new field that outputs show lists; repeatable',
-      collect,
-    )
+    .option('--add-column <field>', 'instead of a file: store a new field that outputs show lists; repeatable', collect)
     .option('--yes', 'do not ask before --add-column changes the table')
     .action((name: string, file: string | undefined, flags: SaveFlags) => {
       if (file !== undefined && !flags.addColumn) return saveFile('update', name, file, flags, io)
       if (file === undefined && flags.addColumn) return addColumns(name, flags.addColumn, flags, io)
-      throw usageError('give either a file with the definition, or --add-column')
+      throw usageError('specify either a file with the definition, or --add-column')
     })
 }
 
@@ -73,7 +69,7 @@ export function connectorsCommand(io: Io): Command {
 
 function saveCommand(verb: 'add' | 'update', description: string, ...examples: string[]): Command {
   return outputCommand(verb, description, 'readings readings.yaml', ...examples)
-    .option('--create-table', 'create its table in PostgreSQL if it is missing, or add the columns that it lacks')
+    .option('--create-table', 'create its table in PostgreSQL if it is missing, or add missing columns')
     .option('--dry-run', 'check the definition, and change nothing')
 }
 

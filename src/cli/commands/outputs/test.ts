@@ -29,15 +29,15 @@ const examples = [
 ]
 
 const help = `
-With --topic it uses a sample message, and otherwise stored ones. With --topic and -c it takes the output from that
+With --topic it uses a sample message, and otherwise stored messages. With --topic and -c it reads the output from that
 file, and no broker needs to run. The exit code is 1 if a message would become a dead letter.
-The target is not asked, so a missing column or a wrong password is not found.`
+The target is not contacted, so a missing column or a wrong password is not detected.`
 
 export function testCommand(io: Io): Command {
   const command = outputCommand('test', 'print the rows or requests for messages, without sending them', ...examples)
   const stored = (flags: string, text: string): Option => new Option(flags, text).conflicts('topic')
   return sampleFlags(command.option('--topic <topic>', 'topic of a sample message, as clients write it', topicName))
-    .option('--client <id>', 'client id of the publisher')
+    .option('--client <id>', 'client ID of the publisher')
     .option('--qos <level>', 'QoS of the message (default: 1)', qos)
     .option('--retain', 'the message has the retain flag')
     .addOption(
@@ -45,7 +45,7 @@ export function testCommand(io: Io): Command {
         (text) => parsePosition(text),
       ),
     )
-    .addOption(stored('--limit <count>', 'most stored messages (default: 10)').argParser(integer(1, 1000)))
+    .addOption(stored('--limit <count>', 'maximum number of stored messages (default: 10)').argParser(integer(1, 1000)))
     .option('--json', 'print JSON')
     .addHelpText('after', help)
     .action(async (name: string, flags: TestFlags) => {
@@ -60,7 +60,7 @@ async function previewOf(name: string, flags: TestFlags, io: Io): Promise<Output
   const { topic, config, node, from, limit, client = '', retain = false } = flags
   if (topic === undefined) {
     const needsTopic = ['payload', 'payloadFile', 'property', 'user', 'client', 'qos', 'retain']
-    if (needsTopic.some((flag) => flag in flags)) throw usageError('give --topic for a sample message')
+    if (needsTopic.some((flag) => flag in flags)) throw usageError('specify --topic for a sample message')
     return callAdmin(flags, io, api.outputs.preview, { name, node, from, limit })
   }
   const defaults = { payload: '', encoding: 'utf8', ...noPublisher } as const
@@ -79,6 +79,7 @@ function print({ messages, preview }: OutputPreview, io: Io): void {
       note(io, escapeControls(`${what} would ${result === 'skipped' ? 'be skipped' : 'be a dead letter'}: ${why}`))
   }
   const sent = messages.filter(({ result }) => result === 'sent').length
-  if (messages.length === 0) note(io, 'no message waits; --from earliest shows those that were sent and are still kept')
+  if (messages.length === 0)
+    note(io, 'no messages are waiting; --from earliest shows those that were sent and are still stored')
   else note(io, `${sent} of ${plural(messages.length, 'message')} would be sent`)
 }

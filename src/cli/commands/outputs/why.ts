@@ -17,5 +17,5 @@ export async function explainOutputs(
   if (flags.json) return printJson(io, answer)
   io.stdout.write(rowsText(answer.outputs, columns, { headers: false }, io))
   if (answer.outputs.length === 0) note(io, 'no output or bridge is configured')
-  for (const node of answer.unreachable ?? []) note(io, `node ${escapeControls(node)} does not answer`)
+  for (const node of answer.unreachable ?? []) note(io, `node ${escapeControls(node)} is not responding`)
 }

@@ -34,7 +34,7 @@ function replicaFault(error: unknown, { replica }: Config): CliError | undefined
 const listenCauses = new Map([
   ['EADDRNOTAVAIL', 'this machine has no such address'],
   ['ENOTFOUND', 'no such host'],
-  ['EAI_AGAIN', 'the name server does not answer'],
+  ['EAI_AGAIN', 'the DNS server is not responding'],
 ])
 
 /** The shipped unit has an empty bounding set, so the ambient capability alone is not enough. */
@@ -44,7 +44,7 @@ const lowPortAsService =
 function listenCause(url: string, code: string | undefined, cause: Error): string | undefined {
   if (url.startsWith('unix://')) return cause.message + serviceRemedy(url.slice('unix://'.length), cause.cause)
   if (code !== 'EACCES') return listenCauses.get(code ?? '')
-  return isSystemdService() ? lowPortAsService : 'ports below 1024 need special permission: choose a higher one'
+  return isSystemdService() ? lowPortAsService : 'ports below 1024 require privileges: choose a higher port'
 }
 
 function listenFault(error: unknown, config: Config, startWith: StartWith): unknown {
@@ -55,7 +55,7 @@ function listenFault(error: unknown, config: Config, startWith: StartWith): unkn
   if (code === 'EADDRINUSE' && flag !== undefined)
     return new CliError(
       Exit.failure,
-      `cannot listen on ${url}: another program has this port; choose another with ${flag} HOST:PORT`,
+      `cannot listen on ${url}: another process is using this port; choose another with ${flag} HOST:PORT`,
     )
   const why = code === 'EADDRINUSE' ? portTaken(url, config, startWith) : (known ?? (cause as Error).message)
   const isFile = (cause as Error).name === 'TlsFileError'
@@ -63,8 +63,8 @@ function listenFault(error: unknown, config: Config, startWith: StartWith): unkn
 }
 
 function portTaken(url: string, { listeners, allowPublic, file }: Config, startWith: StartWith): string {
-  if (file?.converted) return 'another program has this port. If it is Mosquitto, stop it first'
-  const words = 'another program has this port. Stop it, or choose another port'
+  if (file?.converted) return 'another process is using this port. If it is Mosquitto, stop it first'
+  const words = 'another process is using this port. Stop it, or choose another port'
   // A new port does not say which listener's certificates and log-ins it gets.
   if (listeners.some(({ tls, authName }) => tls ?? authName)) return words
   const used = new Set(listeners.map(({ port }) => port))

@@ -108,10 +108,10 @@ async function openSyslog(env: Io['env'], report: (text: string) => void): Promi
     detached: true,
   })
   await once(child, 'spawn').catch((error: unknown) => {
-    throw new CliError(Exit.failure, `logTo: syslog needs the program logger of util-linux: ${faultText(error)}`)
+    throw new CliError(Exit.failure, `logTo: syslog requires the logger command from util-linux: ${faultText(error)}`)
   })
   const input = child.stdin as Socket
-  child.once('exit', () => report('the program logger has ended: nothing is sent to syslog')).unref()
+  child.once('exit', () => report('the logger process has exited: nothing is being sent to syslog')).unref()
   input.on('error', () => {}).unref()
   return {
     write(line) {

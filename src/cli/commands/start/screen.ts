@@ -65,10 +65,10 @@ function localOnlyHint(
     return [
       'Only this machine can connect. For other machines, add a tls:// listener on an address that they can reach.',
     ]
-  const hint = 'Only this machine can connect. To accept clients of other machines without a log-in:'
+  const hint = 'Only this machine can connect. To accept clients from other machines without authentication:'
   // --listen replaces all listeners.
   if (addresses.length > 1 || addresses.some((one) => !isForMqtt(one) || one.transport !== 'tcp'))
-    return [hint, '  give the listeners an address that those can reach, and add --allow-public']
+    return [hint, '  listen on an address that they can reach, and add --allow-public']
   const url = `tcp://0.0.0.0:${addresses[0]?.port ?? 1883}`
   // In a cluster only the flags: the complete commands that follow are for other nodes.
   return node.cluster
@@ -91,7 +91,7 @@ function joinHints(
   return [
     'Another node, on this machine:',
     `  ${invocation} start --cluster ${shellWord(directory)} ${join} ${rest}`,
-    `On another one, with a token of "${invocation} cluster token --cluster ${shellWord(directory)}":`,
+    `On another machine, with a token from "${invocation} cluster token --cluster ${shellWord(directory)}":`,
     `  ${invocation} start --join-token TOKEN ${join} ${rest}`,
   ]
 }
@@ -119,7 +119,7 @@ function dashboardText(admin: string, node: RunningNode, { stdout, env, invocati
   const { data } = node
   const how =
     data === undefined
-      ? 'log in with an admin token'
-      : `for a log-in link: ${invocation} dashboard --data ${shellWord(data)}`
+      ? 'log in with an API token'
+      : `for a login link: ${invocation} dashboard --data ${shellWord(data)}`
   return `${dashboardUrl(admin)} (${how})`
 }

@@ -26,12 +26,12 @@ const maxClients = 20
 /** Damage as text: places, causes and lost messages by client. */
 export function damageText(damage: readonly PlainDamage[]): string {
   const total = sum(damage, ({ messages }) => messages)
-  let text = `damaged: ${plural(damage.length, 'place')}, ${plural(total, 'message')} of queues lost\n`
+  let text = `damaged: ${plural(damage.length, 'place')}, ${plural(total, 'queued message')} lost\n`
   for (const { place, what, records, lost } of damage) {
     text += `\n  ${escapeControls(place)}\n    ${escapeControls(what)}${records === undefined ? '' : ` (${plural(records, 'record')})`}\n`
     for (const { clientId, messages } of lost.slice(0, maxClients))
-      text += `    lost to ${escapeControls(internalSessionText(clientId) ?? JSON.stringify(clientId))}: ${plural(messages, 'message')}\n`
-    if (lost.length > maxClients) text += `    and to ${plural(lost.length - maxClients, 'other client')}\n`
+      text += `    lost for ${escapeControls(internalSessionText(clientId) ?? JSON.stringify(clientId))}: ${plural(messages, 'message')}\n`
+    if (lost.length > maxClients) text += `    and for ${plural(lost.length - maxClients, 'other client')}\n`
   }
   return text
 }

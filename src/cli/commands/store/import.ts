@@ -20,10 +20,10 @@ import { AedesModule } from './aedes-source.ts'
 
 const notListed = [
   'sessions without subscriptions, unless the module exports them in clientIds',
-  'QoS 2 messages from clients that wait for PUBREL; one that its client sends again is delivered twice',
+  'QoS 2 messages from clients that are waiting for PUBREL; if the client resends one, it is delivered twice',
 ]
 const claimNote =
-  'Aedes stores no user with a session, so each belongs to the first client that connects with its client ID.'
+  'Aedes does not record which user owns a session, so each belongs to the first client that connects with its client ID.'
 /** The store logs only failures, which end the import with an error. */
 const log = { debug(): void {}, info(): void {}, warn(): void {}, error(): void {} }
 
@@ -51,7 +51,7 @@ function obstacleIn({ store, replica, cluster, auth }: Config): string | undefin
   if (replica) return 'import and start once without replica, and add it afterwards'
   if (cluster?.join.length) return 'this node joins a cluster. Import on one node, before it joins'
   if (auth?.sameClientId === 'separate')
-    return 'Aedes stores no user with a session, so no user could resume one while auth.sameClientId is separate'
+    return 'Aedes does not record which user owns a session, so no user could resume one while auth.sameClientId is separate'
   return undefined
 }
 
@@ -64,7 +64,7 @@ async function importInto(config: Config, file: string, progress: Progress): Pro
   const draft = new ImportFolder(config.data)
   const requireNoStore = (): void => {
     if (!draft.hasStore) return
-    const advice = 'Name a new directory with --data, or remove this one, which deletes all data of godwit'
+    const advice = 'Specify a new directory with --data, or remove this one, which deletes all godwit data in it'
     throw new CliError(Exit.data, `nothing was imported: ${config.data} already has data. ${advice}`)
   }
   // Before it is opened, which would convert an older format, and again with the lock.

@@ -19,7 +19,7 @@ import { table, widthOf } from '../../support/table.ts'
 /** Prints the sessions and retained messages of a data directory. @throws CliError when damage was found */
 export async function list(directory: string, flags: StoreListFlags, io: Io): Promise<void> {
   if (flags.csv && flags.sessions && flags.retained)
-    throw usageError('a CSV file has one list: give --sessions or --retained')
+    throw usageError('a CSV file can hold only one list: specify --sessions or --retained')
   const listing = await withStore(directory, (opened) => listingOf(opened, flags))
   if (flags.json) printRecord(io, recordOf(listing))
   else if (flags.csv) printCsv(listing, io)

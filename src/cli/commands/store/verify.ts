@@ -68,6 +68,6 @@ function asText(report: ReturnType<typeof reportOf>, width: number): string {
     rows.map(([name, text]) => [`  ${name}`, text!]),
     { width },
   )
-  const verdict = sound ? 'nothing is damaged\n' : damageText(damage)
+  const verdict = sound ? 'no damage found\n' : damageText(damage)
   return `${escapeControls(directory)}: format ${format}, store ${id}\n\n${stats}\n${verdict}`
 }

@@ -60,7 +60,7 @@ export async function add(name: string, flags: AddUserFlags, io: Io): Promise<vo
   const { tenant, group: groups, certificate } = flags
   checkName(name)
   if (tenant !== undefined && !isTenantName(tenant))
-    throw usageError(`"${escapeControls(tenant)}" cannot be the name of a tenant: ${tenantNameRule}`)
+    throw usageError(`"${escapeControls(tenant)}" is not a valid tenant name: ${tenantNameRule}`)
   groups?.forEach((group) => checkName(group, 'group'))
   // Checked before the user types a password, and again when the file is written.
   if (readUsers(file, true).has(name)) throw userExists(name, file)
@@ -112,7 +112,7 @@ export async function dropPassword(name: string, flags: FileFlags, io: Io): Prom
     if (!users.users.has(name)) throw userMissing(name, file)
     users.set(name, { certificate: true, password: null, scram: null, ...noOldPassword })
   })
-  note(io, `${escapeControls(name)} now logs in only with a certificate`)
+  note(io, `${escapeControls(name)} now authenticates only with a certificate`)
   checkCertificates(flags, io)
   await applyChanges([usersChange(file, [name])], flags, io)
 }
@@ -137,7 +137,7 @@ export async function endOld(name: string, flags: FileFlags, io: Io): Promise<vo
     if (!users.users.has(name)) throw userMissing(name, file)
     users.set(name, noOldPassword)
   })
-  note(io, `the old password of ${escapeControls(name)} has ended`)
+  note(io, `the old password of ${escapeControls(name)} was revoked`)
   await applyChanges([usersChange(file, [name])], flags, io)
 }
 
@@ -191,7 +191,7 @@ export async function importUsers(from: ImportedFile, flags: ImportUsersFlags, i
     const names = duplicates.slice(0, 5).map(escapeControls).join(', ')
     throw new CliError(
       Exit.refused,
-      `${plural(duplicates.length, 'user')} of ${from.path} in ${file} already: ${names}${duplicates.length > 5 ? ' …' : ''}; --replace replaces their passwords`,
+      `${plural(duplicates.length, 'user')} from ${from.path} already in ${file}: ${names}${duplicates.length > 5 ? ' …' : ''}; --replace replaces their passwords`,
     )
   }
   const before = readUsers(file, true)

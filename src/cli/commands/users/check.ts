@@ -18,12 +18,15 @@ export interface CheckFlags {
 /** `godwit users check`: what the database of `auth.sql` answers for one user. @throws ConfigError, CliError */
 export async function check(name: string, flags: CheckFlags, io: Io): Promise<void> {
   if (!isSqlName(name))
-    throw usageError('a user name has 1 to 256 characters, without control characters or a space at its end')
+    throw usageError('a user name must have 1 to 256 characters, without control characters or a trailing space')
   const { config: file, clientId = name } = flags
   const config = loadConfig({ flags: file === undefined ? {} : { config: file }, env: io.env, readFile: readTextFile })
   const settings = config.auth?.sql
   if (!settings)
-    throw new CliError(Exit.config, file ? `${file} has no auth.sql` : 'name a configuration with auth.sql: --config')
+    throw new CliError(
+      Exit.config,
+      file ? `${file} has no auth.sql` : 'use --config to specify a configuration with auth.sql',
+    )
   const database = new SqlDatabase(settings, connectSql, nodeHost(silentLog).clock)
   try {
     await show(name, clientId, database, config, io)
@@ -42,8 +45,11 @@ async function show(name: string, clientId: string, database: SqlDatabase, confi
   const { hash } = database.settings
   const user = userOf(result, name, hash)
   if (user === undefined) {
-    const why = result.rows.length > 0 ? ': the column user of its result has another spelling' : ''
-    throw new CliError(Exit.notFound, escapeControls(`auth.sql.query finds no user ${JSON.stringify(name)}${why}`))
+    const why = result.rows.length > 0 ? ': the user column in the result is spelled differently' : ''
+    throw new CliError(
+      Exit.notFound,
+      escapeControls(`auth.sql.query did not find the user ${JSON.stringify(name)}${why}`),
+    )
   }
   if (typeof user === 'string') throw failure(user)
   print('user', name)
@@ -61,11 +67,11 @@ async function show(name: string, clientId: string, database: SqlDatabase, confi
   const other = otherSpelling(name)
   if (userOf(await database.userRows(other, clientId), other, hash) !== undefined)
     warn(
-      `the query also finds ${JSON.stringify(other)}, which has other rules and sessions; return the stored name as the column user, so that only it can log in`,
+      `the query also finds ${JSON.stringify(other)}, which has different rules and sessions; return the stored name in the user column, so that only that spelling can authenticate`,
     )
   const { auth, tenants } = config
   if (auth?.users?.users.has(name) || auth?.mosquitto?.has(name))
-    warn('a file has a user of this name too, and the first method in auth.order decides')
+    warn('a file also defines this user; the first method in auth.order decides')
   const refusal = user.tenant === undefined ? undefined : tenantFault(tenants, user.tenant)
   if (refusal !== undefined) throw failure(refusal)
 }

@@ -23,7 +23,7 @@ export function fileOf({ file, config }: FileFlags, { env }: Io): string {
   if (config !== undefined) return usersFileIn(config)
   if (env['GODWIT_USERS_FILE']) return env['GODWIT_USERS_FILE']
   if (env['GODWIT_CONFIG']) return usersFileIn(env['GODWIT_CONFIG'])
-  throw usageError('name the users file: --file FILE, or --config FILE of a broker that has one')
+  throw usageError("specify the users file with --file FILE, or the broker's configuration with --config FILE")
 }
 
 /** Whether the flags or the environment lead to a users file. @throws ConfigError */
@@ -59,9 +59,10 @@ function usersFileIn(config: string): string {
   if (file === undefined && parsed.values.auth?.stored)
     throw new CliError(
       Exit.failure,
-      `the users of ${config} are in the store: start its broker, with an admin listener`,
+      `the users of ${config} are in the built-in database: start that broker with an admin listener`,
     )
-  if (file === undefined) throw new CliError(Exit.config, `${config} names no users file: auth: { users: FILE }`)
+  if (file === undefined)
+    throw new CliError(Exit.config, `${config} does not specify a users file: add auth: { users: FILE }`)
   return file
 }
 
@@ -100,10 +101,10 @@ function throwIfFaults(source: string, faults: readonly LineError[]): void {
 export function checkName(name: string, what = 'user'): void {
   if (!isName(name))
     throw usageError(
-      `"${escapeControls(name)}" cannot be the name of a ${what}: use 1 to 256 characters, and no control characters`,
+      `"${escapeControls(name)}" is not a valid ${what} name: use 1 to 256 characters, and no control characters`,
     )
 }
 
 export function userMissing(name: string, file: string): CliError {
-  return new CliError(Exit.notFound, `no user is named ${escapeControls(name)} in ${file}`)
+  return new CliError(Exit.notFound, `there is no user ${escapeControls(name)} in ${file}`)
 }

@@ -28,14 +28,14 @@ export async function checkNotStored(names: readonly string[], flags: FileFlags,
     if (node.admin !== undefined || existsSync(join(node.data, 'store.json')))
       note(
         io,
-        'warning: the stored users are not known without a broker that answers; a user in the file hides a stored user with its name',
+        'warning: cannot check the built-in database because no broker responded; a user in the file overrides a stored user with the same name',
       )
     return
   }
   if (hidden.length === 0) return
   const file = fileOf(flags, io)
   const listed = hidden.slice(0, 5).map(escapeControls).join(', ') + (hidden.length > 5 ? ' …' : '')
-  const effect = `would hide ${plural(hidden.length, 'stored user')} (${listed})`
+  const effect = `would override ${plural(hidden.length, 'stored user')} (${listed})`
   const usesFile = owningConfig(flags, io) ?? (await brokerOf(file, flags, io).catch(() => undefined))
   if (!usesFile) return note(io, `warning: if the broker uses ${file}, this ${effect}`)
   throw new CliError(

@@ -40,7 +40,7 @@ export async function importAttributes(
   } catch (error) {
     // A broker of 0.5.0 misses the field `lines`.
     if (error instanceof AdminRefusal && error.error === 'malformed' && error.message.startsWith('lines:'))
-      return { changed, obstacle: 'the broker is too old for attributes: update it, and import the file again' }
+      return { changed, obstacle: 'the broker is too old for attributes: upgrade it and import the file again' }
     if (!(error instanceof CliError)) throw error
     if (target.isOptional) return { changed, obstacle: error.message }
     if (!dryRun) error.message += '; the users are imported, but not all attributes: import the file again'

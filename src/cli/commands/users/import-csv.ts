@@ -35,9 +35,9 @@ import { warnOfProofs } from './proofs.ts'
 //   rows ─▶ compared with the users ─▶ confirmed ─▶ hashed ─▶ file of passwords ─▶ stored ─▶ attributes
 
 /** Without the setting, commands that select such devices end as unconfirmed. */
-const identifyByAdvice = 'if each user is one device without a fixed client id, set devices.identifyBy: user'
+const identifyByAdvice = 'if each user is one device without a fixed client ID, set devices.identifyBy: user'
 
-const stayValid = 'with a certificate stay valid; godwit users passwd NAME --certificate removes one'
+const stayValid = 'with a certificate remain valid; godwit users passwd NAME --certificate removes one'
 
 export type UsersByName = ReadonlyMap<string, StoredUser>
 
@@ -81,7 +81,7 @@ export async function importCsv(
     .map(({ line, name }) => ({ line, message: `"${name}" has no password: ${remedy}` }))
   reportLines(path, [...inventory.faults, ...withoutPassword], [...warnings, ...inventory.warnings], io)
   if (rows.length > 0) await importUsers(path, { ...read, users: rows }, target, flags, io)
-  else if (generate !== undefined) note(io, `no user is added, so ${generate} is not written`)
+  else if (generate !== undefined) note(io, `no user was added, so ${generate} was not written`)
   await importInventory(inventory, target.attributes, flags, io)
 }
 
@@ -118,7 +118,7 @@ export async function importUsers(
     // First, so that no user is stored whose password nobody knows.
     if (generated.length > 0) writePasswords(generate!, generated)
     await target.store(users).catch((error: Error) => {
-      if (generated.length > 0) note(io, `${generate} has the generated passwords; import that file to store them`)
+      if (generated.length > 0) note(io, `${generate} contains the generated passwords; import that file to store them`)
       throw error
     })
   }
@@ -139,7 +139,7 @@ export async function importUsers(
     note(io, `${plural(rows.length - changed.size, 'user')} already in ${target.name} with the same password`)
   if (generated.length > 0)
     note(io, `${plural(generated.length, 'generated password')} ${dryRun ? 'would be ' : ''}written to ${generate}`)
-  else if (generate !== undefined) note(io, `no user needs a new password, so ${generate} is not written`)
+  else if (generate !== undefined) note(io, `no user needs a new password, so ${generate} was not written`)
   if (!dryRun && planned.length > 0) await target.apply(planned.map(({ row }) => row.name))
   const opened = planned.filter(({ old, keepsPassword }) => !old || !keepsPassword).map(({ row }) => row.name)
   warnOfProofs(target.proofs, 'listed', opened, io)
@@ -162,7 +162,7 @@ function refuseExisting(planned: readonly PlannedUser[], path: string, target: U
   const existing = planned.filter(({ old }) => old).map(({ row }) => `${row.name} (line ${row.line})`)
   if (existing.length === 0) return
   const names = `${existing.slice(0, 5).join(', ')}${existing.length > 5 ? ' …' : ''}`
-  const message = `${plural(existing.length, 'user')} of ${path} in ${target.name} already: ${names}`
+  const message = `${plural(existing.length, 'user')} from ${path} already in ${target.name}: ${names}`
   const advice =
     '--replace sets the passwords, tenants and groups that are given; with --generate, also new passwords for empty cells'
   throw new CliError(Exit.refused, `${message}; ${advice}`)
@@ -215,10 +215,10 @@ function writePasswords(file: string, users: readonly PlannedUser[]): void {
     const { code, syscall } = error as NodeJS.ErrnoException
     if (code === 'EEXIST') throw fileExists(file)
     if (syscall !== 'open') rmSync(file, { force: true })
-    throw new CliError(Exit.config, `nothing was imported, as ${file} cannot be written: ${faultText(error)}`)
+    throw new CliError(Exit.config, `nothing was imported because ${file} cannot be written: ${faultText(error)}`)
   }
 }
 
 function fileExists(file: string): CliError {
-  return new CliError(Exit.config, `${file} exists already, and is never overwritten: name a new file for --generate`)
+  return new CliError(Exit.config, `${file} already exists and is never overwritten: specify a new file for --generate`)
 }

@@ -15,12 +15,15 @@ export async function importDevices(
   flags: ImportUsersFlags,
   io: Io,
 ): Promise<void> {
-  note(io, `${path} is an export of the list of devices, so only attributes are imported, and no user is changed`)
+  note(io, `${path} is a device registry export, so only attributes are imported and users are unchanged`)
   const call = await storeCalls(flags, io)
   const tried = await importDeviceRows(call, rows, true).catch(explainOldBroker)
   reportLines(path, tried.faults, [...warnings, ...tried.warnings], io)
   if (tried.unknownDevices === rows.length)
-    throw new CliError(Exit.notFound, 'the list has none of these devices; to add their users, use --generate FILE')
+    throw new CliError(
+      Exit.notFound,
+      'none of these devices is in the registry; to add their users, use --generate FILE',
+    )
   const { changedDevices } = flags.dryRun ? tried : await importDeviceRows(call, rows, false)
   note(io, `${flags.dryRun ? 'would change' : 'changed'} the attributes of ${plural(changedDevices.length, 'device')}`)
 }
@@ -60,5 +63,5 @@ export async function importInventory(
 /** A broker of 0.6.0 misses the field `users`. @throws CliError */
 function explainOldBroker(error: unknown): never {
   if (!(error instanceof AdminRefusal && error.error === 'malformed' && error.message.startsWith('users:'))) throw error
-  throw new CliError(Exit.failure, 'the broker is too old to import an export: update it to this version of godwit')
+  throw new CliError(Exit.failure, 'the broker is too old to import an export: upgrade it to this version of godwit')
 }

@@ -38,7 +38,7 @@ export async function importEmqx(
   const superusers = users.filter(({ isSuperuser }) => isSuperuser).map(({ name }) => name)
   if (superusers.length > 0) note(io, escapeControls(superusersText(superusers)))
   if (scheme.algorithm !== 'plain' && scheme.algorithm !== 'bcrypt')
-    note(io, 'a hash does not reveal how it was salted: test one known password before you move the devices')
+    note(io, 'a hash does not reveal how it was salted: test one known password before you migrate the devices')
 }
 
 /** The file decides only on the group of superusers. @returns undefined if the groups stay as they are */

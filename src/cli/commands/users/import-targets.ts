@@ -28,7 +28,7 @@ import { proofsOfBroker, proofsOfFile } from './proofs.ts'
 export async function fileTarget(names: ReadonlySet<string>, flags: ImportUsersFlags, io: Io): Promise<UsersTarget> {
   const file = fileOf(flags, io)
   if (flags.generate !== undefined && resolve(flags.generate) === resolve(file))
-    throw usageError('--generate names the users file: name a new file for the passwords')
+    throw usageError('--generate points to the users file: specify a new file for the passwords')
   const named = (users: ReadonlyMap<string, FileUser>): UsersByName =>
     new Map([...users].filter(([name]) => names.has(name)).map(([name, user]) => [name, withTexts(user)]))
   const before = named(readUsers(file, true))
@@ -67,7 +67,7 @@ async function brokerOfFile(flags: ImportUsersFlags, io: Io): Promise<ApiCall> {
     if (node.admin === undefined && (await readAdminUrl(node.data)) === undefined)
       throw new CliError(
         Exit.failure,
-        `a broker keeps them, not the users file, and none with an admin listener runs on ${node.data}. Start it, and import the file again`,
+        `they are kept by the broker, not in the users file, and no broker with an admin listener is running on ${node.data}. Start it, and import the file again`,
       )
     const client = await AdminClient.of(node, io.env)
     return (route, input) => client.call(route, input)
@@ -111,12 +111,12 @@ export async function storeTarget(
   if (inFile)
     throw new CliError(
       Exit.refused,
-      `the user "${inFile.name}" is in a file: change it there. To move users to the store with their sessions, move their entries to a new file, reload, and import that file`,
+      `the user "${inFile.name}" is in a file: change it there. To move users to the built-in database with their sessions, move their entries to a new file, reload, and import that file`,
     )
   if (hashes === 'new') await warnOfMissing(names, call, flags, io)
   const before = await read()
   return {
-    name: 'the store',
+    name: 'the built-in database',
     hasScram,
     proofs: await proofsOfBroker(call),
     users: before,
@@ -145,5 +145,5 @@ async function confirmReplacing(users: UsersByName, before: UsersByName, flags: 
 function checkUnchanged(users: UsersByName, before: UsersByName, now: UsersByName): void {
   for (const name of users.keys())
     if (!isDeepStrictEqual(before.get(name), now.get(name)))
-      throw new CliError(Exit.refused, `nothing was imported, as the user "${name}" was changed meanwhile`)
+      throw new CliError(Exit.refused, `nothing was imported because the user "${name}" was changed during the import`)
 }

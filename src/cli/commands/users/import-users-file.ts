@@ -16,18 +16,24 @@ export async function importUsersFile({ path, text }: ImportedFile, flags: Impor
   for (const [name, user] of users) {
     const obstacle = obstacleOf(user)
     if (obstacle !== undefined)
-      throw new CliError(Exit.config, `nothing was imported, as the user ${JSON.stringify(name)} ${obstacle}`)
+      throw new CliError(Exit.config, `nothing was imported because the user ${JSON.stringify(name)} ${obstacle}`)
   }
   const entries = [...users].map(([name, user]) => [name, withTexts(user)] as const)
   const target = await storeTarget(new Set(users.keys()), flags, io, 'copied')
   const changed = new Map(entries.filter(([name, user]) => !isDeepStrictEqual(user, target.users.get(name))))
   const existing = [...changed.keys()].find((name) => target.users.has(name))
   if (existing !== undefined && !flags.replace)
-    throw new CliError(Exit.refused, `the store has another user ${JSON.stringify(existing)}: --replace replaces it`)
+    throw new CliError(
+      Exit.refused,
+      `the built-in database already has a different user ${JSON.stringify(existing)}: --replace replaces it`,
+    )
   await target.check(changed)
   if (!flags.dryRun) await target.store(changed)
   const count = plural(changed.size, 'user')
-  note(io, flags.dryRun ? `would import ${count} into the store` : `${count} imported into the store`)
+  note(
+    io,
+    flags.dryRun ? `would import ${count} into the built-in database` : `${count} imported into the built-in database`,
+  )
   warnOfProofs(target.proofs, 'listed', [...changed.keys()], io)
 }
 

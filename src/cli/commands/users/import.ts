@@ -41,10 +41,11 @@ export function reportLines(source: string, faults: readonly LineError[], warnin
   const problems = (faults.length > 0 ? faults : warnings).map((problem) => ({ source, ...problem }))
   for (const line of firstProblems(problems)) note(io, escapeControls(line))
   const lines = new Set(faults.map(({ line }) => line)).size
-  if (lines > 0) throw new CliError(Exit.config, `nothing was imported, as ${plural(lines, 'line')} cannot be used`)
+  if (lines > 0)
+    throw new CliError(Exit.config, `nothing was imported because ${plural(lines, 'line')} could not be used`)
 }
 
 /** @param existing how many of the imported users exist already, and are changed */
 export function importQuestion(imported: number, existing: number): string {
-  return `Import ${plural(imported, 'user')}, and thereby change ${plural(existing, 'existing user')}?`
+  return `Import ${plural(imported, 'user')} and change ${plural(existing, 'existing user')}?`
 }

@@ -16,7 +16,7 @@ import { proofsOfBroker, warnOfProofs } from './proofs.ts'
 export async function removeAllMissing(file: string | undefined, flags: FileFlags, io: Io): Promise<void> {
   const client = await brokerOf(file, flags, io)
   const found = await deleteMissing(client, undefined, true)
-  if (found.users === 0) return note(io, 'no user is missing from the files of the broker')
+  if (found.users === 0) return note(io, "no user is missing from the broker's files")
   await confirmAndDelete(client, undefined, found, flags, io)
 }
 
@@ -36,8 +36,7 @@ export async function removeIfMissing(
 
 /** Deletes the user that this command has just removed from the file. @param client undefined: no broker has the change */
 export async function deleteRemoved(name: string, client: AdminClient | undefined, io: Io): Promise<void> {
-  if (!client)
-    return note(io, 'the broker then keeps the sessions of the user for a week, unless you repeat this command')
+  if (!client) return note(io, "the broker then keeps the user's sessions for a week, unless you repeat this command")
   await deleteMissing(client, name, false).catch((error: unknown) => {
     // A broker of an earlier release lacks the route, and has deleted the user already.
     if (!(error instanceof CliError && error.exit === Exit.notFound)) throw error
@@ -83,7 +82,7 @@ export async function warnOfMissing(
   if (listsAll && !found.names.some((name) => names.has(name))) return
   note(
     io,
-    `warning: the broker has ${summaryText(found)}. A stored user with such a name is a new one, whose first log-in deletes these sessions. To keep them, import the former entries of the file instead`,
+    `warning: the broker has ${summaryText(found)}. A stored user with the same name counts as a new user, and its first authentication deletes these sessions. To keep them, import the original entries from the users file instead`,
   )
   if (!flags.dryRun) await confirmOnTerminal(io, 'Import them as new users?', flags.yes)
 }

@@ -72,7 +72,7 @@ async function usersWithUsedPassword(flags: FileFlags, io: Io): Promise<Readonly
       if (items.at(-1)?.source !== 'users') break
     }
   } catch (error) {
-    note(io, `no broker tells which new passwords have been used: ${escapeControls((error as Error).message)}`)
+    note(io, `cannot ask the broker which new passwords have been used: ${escapeControls((error as Error).message)}`)
   }
   return names
 }

@@ -16,7 +16,7 @@ export async function newPassword(flags: PasswordFlags, io: Io): Promise<string>
   if (password === '') throw usageError('the password is empty')
   if (/[\r\n\0]/.test(password)) throw usageError('the password must be one line')
   if (Buffer.byteLength(password) > maxPasswordBytes)
-    throw usageError(`a password has at most ${maxPasswordBytes} bytes`)
+    throw usageError(`a password can have at most ${maxPasswordBytes} bytes`)
   return password
 }
 
@@ -29,13 +29,13 @@ export function getsPassword({ certificate, generate, passwordFile, scram }: Add
 
 /** For a user without a password. It is no error, because users may be prepared before the broker is. */
 export function warnOfNoCertificates(io: Io): void {
-  note(io, 'warning: auth.certificate is not set, and this user can log in only with a certificate')
+  note(io, 'warning: auth.certificate is not set, and this user can authenticate only with a certificate')
 }
 
 /** On stdout, so that a script can take it. */
 export function showGenerated(password: string | undefined, io: Io): void {
   if (password === undefined) return
-  note(io, 'this is its password, which is shown only once:')
+  note(io, 'generated password (shown only once):')
   io.stdout.write(`${password}\n`)
 }
 
@@ -43,10 +43,12 @@ async function readPassword({ passwordFile }: PasswordFlags, io: Io): Promise<st
   if (passwordFile !== undefined) return oneLine(readFile(passwordFile))
   if (!io.stdin.isTTY) return oneLine(textOf(await wholeInput(io.stdin)))
   if (!io.stderr.isTTY)
-    throw usageError('cannot ask for the password, stderr is not a terminal: use --password-file FILE or stdin')
+    throw usageError(
+      'cannot prompt for the password because stderr is not a terminal: use --password-file FILE or stdin',
+    )
   const password = await askHidden(io, 'Password: ')
   if (password !== '' && (await askHidden(io, 'Repeat the password: ')) !== password)
-    throw usageError('the two passwords are different')
+    throw usageError('the passwords do not match')
   return password
 }
 

@@ -61,7 +61,7 @@ export async function add(name: string, flags: AddUserFlags, io: Io): Promise<vo
     tenant,
     groups,
   })
-  note(io, `${escapeControls(name)} was added to the store`)
+  note(io, `${escapeControls(name)} was added to the built-in database`)
   if ((password ?? generate) === undefined) await checkCertificates(call, io)
   showGenerated(added.password, io)
   warnOfProofs(await proofsOfBroker(call), 'listed', [name], io)
@@ -81,7 +81,7 @@ export async function dropPassword(name: string, flags: FileFlags, io: Io): Prom
   const change = (dryRun: boolean) => call(api.access.updateUser, { name, certificate: true, password: null, dryRun })
   await checkCertificates(call, io)
   if (await previewed(change, { question: `Remove the password of ${name}?`, asks: 'if-affected' }, flags, io))
-    note(io, `${escapeControls(name)} now logs in only with a certificate`)
+    note(io, `${escapeControls(name)} now authenticates only with a certificate`)
 }
 
 async function checkCertificates(call: ApiCall, io: Io): Promise<void> {
@@ -93,8 +93,8 @@ export async function endOld(name: string, flags: FileFlags, io: Io): Promise<vo
   if (user && !user.oldPassword) return note(io, `${escapeControls(name)} has no old password`)
   const call = await storeCalls(flags, io)
   const change = (dryRun: boolean) => call(api.access.updateUser, { name, endOld: true, dryRun })
-  if (await previewed(change, { question: `End the old password of ${name}?`, asks: 'if-affected' }, flags, io))
-    note(io, `the old password of ${escapeControls(name)} has ended`)
+  if (await previewed(change, { question: `Revoke the old password of ${name}?`, asks: 'if-affected' }, flags, io))
+    note(io, `the old password of ${escapeControls(name)} was revoked`)
 }
 
 async function listed(name: string, flags: FileFlags, io: Io) {
@@ -112,7 +112,7 @@ function withEndOldHint(error: unknown): never {
 export async function edit(name: string, flags: EditUserFlags, io: Io): Promise<void> {
   const tenant = flags.tenant === false ? null : flags.tenant
   const groups = flags.group === false ? [] : flags.group
-  if (tenant === undefined && groups === undefined) throw usageError('name the change: --group or --tenant')
+  if (tenant === undefined && groups === undefined) throw usageError('specify what to change: --group or --tenant')
   await update({ name, tenant, groups }, name, flags as FileFlags, io)
 }
 
@@ -150,7 +150,7 @@ export async function importUsers(from: ImportedFile, flags: ImportUsersFlags, i
     progress: (share, step) => progress.show(() => `${step}: ${Math.floor(share * 100)} %`),
     async confirm({ changed, preview }) {
       progress.end()
-      const question = `Import ${plural(changed, 'user')}${replace ? ', and replace the passwords of those that exist' : ''}?`
+      const question = `Import ${plural(changed, 'user')}${replace ? ' and replace the passwords of existing users' : ''}?`
       if (affectsClients(preview)) {
         showPreview(preview, io)
         await confirm(io, question, flags.yes)
@@ -161,11 +161,11 @@ export async function importUsers(from: ImportedFile, flags: ImportUsersFlags, i
     .finally(() => progress.end())
   if (dryRun) showPreview(preview, io)
   const users = plural(changed, 'user')
-  note(io, dryRun ? `would import ${users} into the store` : `${users} imported into the store`)
+  note(io, dryRun ? `would import ${users} into the built-in database` : `${users} imported into the built-in database`)
   if (keepOld !== undefined && changed > 0)
     noteKept('each', untilOf(flags), (await call(api.access.users, { limit: 1 })).scram === true, io)
   const existing = size - changed
-  if (existing > 0) note(io, `${plural(existing, 'user')} already in the store with the same password`)
+  if (existing > 0) note(io, `${plural(existing, 'user')} already in the built-in database with the same password`)
   warnOfProofs(await proofsOfBroker(call), 'listed', changed, io)
 }
 

@@ -71,7 +71,7 @@ function reachableOf(entries: readonly Entry[], warn: Report): readonly Entry[] 
     return entries
   }
   const next = entries[last + 1]
-  if (next) warn(next.at, `left out with all later rules: line ${entries[last]!.at.line} matches everything first`)
+  if (next) warn(next.at, `skipped with all later rules: line ${entries[last]!.at.line} matches everything first`)
   return entries.slice(0, entries[last]!.effect === 'deny' ? last : last + 1)
 }
 
@@ -117,8 +117,8 @@ function expressible(entries: readonly Entry[], warn: Report, reject: Report): E
         actions,
         lost.map(({ filter }) => filter),
       )
-      if (!later) warn(at, `this ${what} is left out, which grants no access: ${why}`)
-      else reject(at, `cannot import this denial, and line ${later.at.line} could allow what it denies: ${why}`)
+      if (!later) warn(at, `this ${what} is skipped, which grants no access: ${why}`)
+      else reject(at, `cannot import this deny rule, and line ${later.at.line} could allow what it denies: ${why}`)
       if (later && ++rejected === 20) return []
     }
     for (const opened of kept[index]!.topics.flatMap(({ filter, isExact }) => (isExact ? [] : openedFilter(filter))))

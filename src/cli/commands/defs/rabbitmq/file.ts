@@ -8,8 +8,8 @@ import { escapeControls } from '../../../support/terminal.ts'
 /** Reports something that does not fit, and what the operator can do. */
 export type Warn = (subject: string, text: string) => void
 
-const text = z.string('must be text')
-const name = text.refine((given) => Buffer.byteLength(given) <= 255, 'has more than 255 bytes')
+const text = z.string('must be a string')
+const name = text.refine((given) => Buffer.byteLength(given) <= 255, 'is longer than 255 bytes')
 const hostName = name.min(1, 'is empty')
 const flag = z.boolean('must be true or false')
 
@@ -159,7 +159,7 @@ function onlyVirtualHost(source: string, json: Record<string, unknown>, given: s
   const namesHosts = [queues, exchanges, bindings].flat().some((entry) => 'vhost' in Object(entry))
   if (original === undefined && (namesHosts || (vhosts ?? users ?? permissions) !== undefined)) {
     if (given === undefined) return undefined
-    throw usageError(`--virtual-host is for the export of one virtual host, but ${source} is that of a whole broker`)
+    throw usageError(`--virtual-host is for the export of one virtual host, but ${source} covers a whole broker`)
   }
   const { data } = hostName.safeParse(given ?? original)
   if (data !== undefined) return data

@@ -68,7 +68,7 @@ export function grantsOf(
     const narrowed = ofTopics.filter((one) => !matchesEverything(one[kind]))
     for (const { exchange, [kind]: pattern } of narrowed)
       warn(
-        `the topic permission "${pattern}" does not fit, so it cannot ${kind} the exchange "${exchange}" or future ones; allow its keys with ${advice(kind === 'write' ? 'publish' : 'subscribe', [exchangeFilter(exchange).replace('#', 'KEY')])}`,
+        `the topic permission "${pattern}" cannot be converted, so it cannot ${kind} the exchange "${exchange}" or future ones; allow its keys with ${advice(kind === 'write' ? 'publish' : 'subscribe', [exchangeFilter(exchange).replace('#', 'KEY')])}`,
       )
     if (test(anyName) && narrowed.length === 0)
       return configure(anyName)
@@ -152,7 +152,7 @@ export function grantsOf(
       read(name) && ofTopics.every((one) => one.exchange !== name || matchesEverything(one.read))
     for (const name of new Set(links.map(({ destination }) => destination).filter(isReadable)))
       cannot(
-        `create bindings to the exchange "${name}", because it gets messages from exchanges that the user may not read`,
+        `create bindings to the exchange "${name}", because it receives messages from exchanges that the user may not read`,
         'subscribe',
         sourcesOf(name, links)
           .filter((source) => !isReadable(source))

@@ -29,7 +29,7 @@ export async function planImport(file: RabbitmqFile, files: Installation | undef
   const target = await readTarget(files, call)
   if (target.hasLogIns && !files)
     throw usageError(
-      "RabbitMQ's virtual hosts and permissions go into the configuration file: name it with --config, and leave out --stored, --admin and --context",
+      "RabbitMQ's virtual hosts and permissions go into the configuration file: specify it with --config, and omit --stored, --admin and --context",
     )
   const warnings = new Set<string>()
   const warn: Warn = (subject, text) => void warnings.add(`${subject}: ${text}`)
@@ -90,9 +90,9 @@ function hasOtherClients(tenant: string | undefined, file: RabbitmqFile, target:
   return users.some((name) => !imported.has(name)) || (hasUnlisted && (named?.get(tenant) ?? others) !== undefined)
 }
 
-const noFederation = 'godwit has no federation, so let a shovel of the other broker move the messages'
+const noFederation = 'godwit has no federation, so use a shovel on the other broker to move the messages'
 const adviceByComponent = new Map([
-  ['shovel', 'keep it on a RabbitMQ and give it the URL of godwit, or replace it with a binding'],
+  ['shovel', 'keep it on a RabbitMQ broker and point it at godwit, or replace it with a binding'],
   ['federation-upstream', noFederation],
   ['federation-upstream-set', noFederation],
   ['vhost-limits', 'set connections and queues for the tenant in the configuration'],
@@ -105,8 +105,8 @@ function warnOfParameters(file: RabbitmqFile, warn: Warn): void {
   for (const parameter of file.parameters.filter(({ policy }) => policy === undefined))
     warn(
       subjectOf(parameter.component, parameter),
-      `is left out; ${adviceByComponent.get(parameter.component) ?? otherwise}`,
+      `is skipped; ${adviceByComponent.get(parameter.component) ?? otherwise}`,
     )
   for (const { name } of file.global_parameters)
-    if (!aboutCluster.has(name)) warn(`global parameter "${name}"`, `is left out; ${otherwise}`)
+    if (!aboutCluster.has(name)) warn(`global parameter "${name}"`, `is skipped; ${otherwise}`)
 }

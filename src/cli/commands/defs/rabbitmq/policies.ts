@@ -75,7 +75,7 @@ const appliedKeys = new Set([alternateKey, ...Object.values(queueTypes).flatMap(
 
 const advice: readonly (readonly [keys: RegExp, text: string])[] = [
   [/^ha-|^target-group-size$/, 'for a second copy of the messages, configure a replica'],
-  [/^federation-/, 'godwit has no federation, so let a shovel of the other broker move the messages'],
+  [/^federation-/, 'godwit has no federation, so use a shovel on the other broker to move the messages'],
   [/^consumer-timeout$/, 'set a deadline with godwit queues add NAME --ack-seconds'],
 ]
 
@@ -128,7 +128,7 @@ export class Policies {
       if (keys.length === 0) return policy.definition
       this.#warn(
         subjectOf('policy', policy),
-        `is left out for ${type} queues, for which RabbitMQ skips a policy with ${keys.join(', ')}; if they need its other keys, add a policy with apply-to ${target} to the file`,
+        `is skipped for ${type} queues, for which RabbitMQ skips a policy with ${keys.join(', ')}; if they need its other keys, add a policy with apply-to ${target} to the file`,
       )
     }
     return {}
@@ -160,7 +160,7 @@ function matched(policy: Policy, entries: readonly Named[], warn: Warn): Matched
     // One with a lower priority could otherwise remove messages from queues that it did not apply to.
     warn(
       subject,
-      `is left out with the policies below it, because godwit cannot evaluate "${policy.pattern}"; simplify that pattern in the file`,
+      `is skipped with the policies below it, because godwit cannot evaluate "${policy.pattern}"; simplify that pattern in the file`,
     )
     return { ...policy, definition: {}, names: new Set(all) }
   }
@@ -168,7 +168,7 @@ function matched(policy: Policy, entries: readonly Named[], warn: Warn): Matched
   for (const key of keys.filter((one) => !appliedKeys.has(one)))
     warn(
       subject,
-      `${key} is left out; ${advice.find(([pattern]) => pattern.test(key))?.[1] ?? 'check that your applications work without it'}`,
+      `${key} is skipped; ${advice.find(([pattern]) => pattern.test(key))?.[1] ?? 'check that your applications work without it'}`,
     )
   const applied = keys.filter((key) => appliedKeys.has(key)).map((key) => (key === alternateKey ? key : `x-${key}`))
   if (applied.length > 0)

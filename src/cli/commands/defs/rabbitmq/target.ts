@@ -71,7 +71,7 @@ async function queuesOf(kind: 'queue' | 'stream', call: ApiCall): Promise<Target
     if (page.unreachable === undefined || page.unreachable.length === 0) return page
     throw new CliError(
       Exit.failure,
-      `the import must know the queues of all nodes, but got no answer from ${page.unreachable.join(', ')}`,
+      `the import needs the queues of all nodes, but received no response from ${page.unreachable.join(', ')}`,
     )
   })
   return items

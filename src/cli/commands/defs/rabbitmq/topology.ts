@@ -28,7 +28,8 @@ interface Context {
 
 const queueTypes: readonly QueueType[] = ['classic', 'quorum', 'stream']
 const temporary = 'it is temporary, so its application must declare it'
-const conflict = 'the broker has one with this name and other settings; delete or rename one of them, and import again'
+const conflict =
+  'the broker already has one with this name and different settings; delete or rename one of them, and import again'
 
 export function topologyOf(host: VirtualHost, tenant: string | undefined, context: Context): Topology {
   const ofTenant = <Entry>(entry: Entry) => ({ ...(tenant !== undefined && { tenant }), ...entry })
@@ -47,7 +48,7 @@ export function topologyOf(host: VirtualHost, tenant: string | undefined, contex
     else
       context.warn(
         `binding from "${exchange}" to "${destination}" in "${vhost}"`,
-        'is left out, because one of them is not imported; if you need it, create both and use godwit bindings add',
+        'is skipped, because one of them is not imported; if you need it, create both and use godwit bindings add',
       )
   }
   return { tenant, declaredQueues, exchanges, bindings }
@@ -79,11 +80,11 @@ function queuesOf(
       isDeepStrictEqual({ ...known.arguments, 'x-queue-type': known.type }, typed)
     const why = queueMisfit(queue, given) ?? (present.has(name) && !isSame ? conflict : undefined)
     if (why !== undefined) {
-      warn(subjectOf('queue', queue), `is left out: ${why}`)
+      warn(subjectOf('queue', queue), `is skipped: ${why}`)
       return []
     }
     if (rest['x-message-deduplication'] === true)
-      warn(subjectOf('queue', queue), 'keeps duplicates, because godwit lacks the plugin for x-message-deduplication')
+      warn(subjectOf('queue', queue), 'keeps duplicates, because godwit does not support x-message-deduplication')
     // Applications do not name the default type of their virtual host.
     const ofHost = type === hostType && type !== 'classic' && { 'x-queue-type': type }
     return {
@@ -103,7 +104,9 @@ function queueMisfit({ name, durable, arguments: given }: Queue, type: unknown):
   if ('x-internal-purpose' in given) return 'it belongs to a federation link, which a shovel must replace'
   // Some releases of RabbitMQ write the text "undefined".
   const isKnown = [...queueTypes, undefined, 'undefined'].some((one) => one === type)
-  return isKnown ? undefined : `godwit lacks the type ${JSON.stringify(type)}; use one of ${queueTypes.join(', ')}`
+  return isKnown
+    ? undefined
+    : `godwit does not support the type ${JSON.stringify(type)}; use one of ${queueTypes.join(', ')}`
 }
 
 function exchangesOf(
@@ -124,7 +127,7 @@ function exchangesOf(
     const why =
       exchangeMisfit(exchange) ?? (known && !isDeepStrictEqual(known, { ...known, ...wanted }) ? conflict : undefined)
     if (why === undefined) return wanted
-    warn(subjectOf('exchange', exchange), `is left out: ${why}`)
+    warn(subjectOf('exchange', exchange), `is skipped: ${why}`)
     return []
   })
 }
@@ -134,7 +137,7 @@ function exchangeMisfit(exchange: RabbitmqFile['exchanges'][number]): string | u
   if (!durable) return temporary
   const routing = exchange.type === 'x-delayed-message' ? given['x-delayed-type'] : exchange.type
   if (!exchangeTypes.some((one) => one === routing))
-    return `godwit lacks the type ${JSON.stringify(routing)}; use one of ${exchangeTypes.join(', ')}, also in an x-delayed-message`
+    return `godwit does not support the type ${JSON.stringify(routing)}; use one of ${exchangeTypes.join(', ')}, also in an x-delayed-message`
   const hashesOther = routing === 'x-consistent-hash' && ('hash-header' in given || 'hash-property' in given)
   return hashesOther ? 'godwit hashes only routing keys, so publish the value as the key' : undefined
 }

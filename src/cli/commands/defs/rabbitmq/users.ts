@@ -41,7 +41,7 @@ export async function planUsers(context: Context, warn: Warn): Promise<Definitio
     if (file.users.some(({ name }) => name !== 'guest'))
       warn(
         'users',
-        'are left out with their permissions; set auth: { users: users.yaml } in the configuration file, and import again',
+        'are skipped with their permissions; set auth: { users: users.yaml } in the configuration file, and import again',
       )
     return []
   }
@@ -79,7 +79,7 @@ export async function planUsers(context: Context, warn: Warn): Promise<Definitio
   if (changes.length > 0 && target.unlistedLogIns.length > 0)
     warn(
       'users',
-      `their passwords and rules can also apply to equal names of ${target.unlistedLogIns.join(' and ')}; remove such users from the file first`,
+      `their passwords and rules can also apply to users with the same names in ${target.unlistedLogIns.join(' and ')}; remove such users from the file first`,
     )
   if (rules.length === 0) return changes
   if (added.length > 0) checkFirstRules(target, warn)
@@ -96,7 +96,7 @@ export async function planUsers(context: Context, warn: Warn): Promise<Definitio
 /** @throws CliError if `openRule` would change the rights of a client */
 function checkFirstRules({ unlistedLogIns, storedRules }: Target, warn: Warn): void {
   const withRules = unlistedLogIns.filter((one) => one !== 'auth.certificate' && one !== 'auth.psk')
-  const [other] = [...withRules, ...storedRules.map(() => 'the store')]
+  const [other] = [...withRules, ...storedRules.map(() => 'the built-in database')]
   if (other !== undefined)
     throw new CliError(
       Exit.refused,
@@ -104,7 +104,7 @@ function checkFirstRules({ unlistedLogIns, storedRules }: Target, warn: Warn): v
     )
   warn(
     'permissions',
-    'the broker had no rules, so a new one lets all but the imported users do everything; if clients have own topics that begin with $, add these to it',
+    'the broker had no rules, so a new one lets all but the imported users do everything; if clients have their own topics that begin with $, add these to it',
   )
 }
 
@@ -119,7 +119,7 @@ function chosenPermission(all: readonly Permission[], { places }: Context, warn:
   const [first, ...others] = useful.sort((a, b) => rank(b) - rank(a) || (a.vhost < b.vhost ? -1 : 1))
   for (const { vhost } of others)
     warn(
-      `a user has one virtual host, so it gets "${first!.vhost}" and not "${vhost}"; create a user for that one in RabbitMQ, and import again`,
+      `a user can belong to only one virtual host, so it is assigned to "${first!.vhost}" and not "${vhost}"; create a user for that one in RabbitMQ, and import again`,
     )
   return first
 }
@@ -132,13 +132,13 @@ async function passwordOf(
   if (hash !== undefined) return hash
   if (password) return hashPassword(blockingHasher, random, Buffer.from(password))
   const command = `godwit users add ${shellWord(name)}${tenant === undefined ? '' : ` --tenant ${tenant}`}`
-  warn(`is left out, because it has no password that godwit can check; run ${command}, and give it rules`)
+  warn(`is skipped, because it has no password that godwit can check; run ${command}, and give it rules`)
   return undefined
 }
 
 function warnOfExtras({ tags, limits }: User, warn: WarnOfUser): void {
-  if (tags.length > 0) warn(`its tags (${String(tags)}) are left out; admin.groups gives access to the dashboard`)
-  if (Object.keys(limits).length > 0) warn('its limits are left out; set those of its tenant in the configuration')
+  if (tags.length > 0) warn(`its tags (${String(tags)}) are skipped; admin.groups gives access to the dashboard`)
+  if (Object.keys(limits).length > 0) warn('its limits are skipped; set those of its tenant in the configuration')
 }
 
 function accessOf(
@@ -159,7 +159,7 @@ function accessOf(
   const denied = denials.flatMap(({ priority = 0, topics }) => (priority < 0 ? [] : topics))
   if (denied.length > 0)
     warn(
-      `is denied ${[...new Set(denied)].join(', ')}, which the broker's rules would give it; godwit acl rm removes that denial`,
+      `is denied ${[...new Set(denied)].join(', ')}, which the broker's rules would give it; godwit acl rm removes that deny rule`,
     )
   return { rules }
 }
@@ -183,7 +183,7 @@ function foreignDenial(permission: Permission | undefined, { places }: Context, 
   const topics = permission ? places.get(permission.vhost)!.foreignTopics : []
   if (topics.length === 0) return []
   warn(
-    `is denied the broker's other queues and exchanges in its virtual host, such as ${topics[0]}; godwit acl rm removes that denial`,
+    `is denied the broker's other queues and exchanges in its virtual host, such as ${topics[0]}; godwit acl rm removes that deny rule`,
   )
   return [{ effect: 'deny', who: { users: [permission!.user] }, actions: ['publish', 'subscribe', 'receive'], topics }]
 }
@@ -191,7 +191,7 @@ function foreignDenial(permission: Permission | undefined, { places }: Context, 
 /** It may be another person, or its operator may have narrowed its rules after an earlier import. */
 function reviewExisting(user: string, permission: Permission | undefined, context: Context, warn: WarnOfUser): void {
   const { users, fileRules, storedRules } = context.target
-  const kept = 'exists, and keeps its password and its rights'
+  const kept = 'already exists, and keeps its password and permissions'
   if (permission === undefined) return warn(kept)
   if (users.get(user) !== context.places.get(permission.vhost)!.tenant)
     return warn(`${kept}, so it cannot use "${permission.vhost}"; rename it in the file, and import again`)
