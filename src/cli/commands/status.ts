@@ -5,54 +5,79 @@ import type { BrokerStatus } from '../../admin/api/status.ts'
 import { adminCommand, callAdmin, type AdminFlags } from '../support/admin/client.ts'
 import { type Column, isForScreen, numbers, printJson, rowsText, showFlags, type ShowFlags } from '../support/output.ts'
 import { type Io, note } from '../support/io.ts'
-import { bytesText, countText, durationText, plural } from '../support/text.ts'
+import { bytesText, countText, durationText, plural, sum } from '../support/text.ts'
 import { escapeControls } from '../support/terminal.ts'
 import { table, widthOf } from '../support/table.ts'
 
 type Overview = BrokerStatus['nodes'][number]
 
+export interface StatusFlags extends ShowFlags {
+  readonly wide?: true
+}
+
+/** The output flags of a command that shows only its main columns on a terminal. */
+export function statusFlags(command: Command): Command {
+  return showFlags(command).option('--wide', 'show all columns on a terminal, as piped output does')
+}
+
+const help = `
+HEALTH is ok, the severity of the node's most urgent alarm (warning or critical), or taken-over. A node that was taken
+over has stopped or failed, and its row describes the stand-in that another node (STAND-IN ON) runs from its replica.
+CLIENTS, SESSIONS, SUBSCRIPTIONS, RETAINED and QUEUED are current values, and rates cover the last minute.
+The other figures are totals since the node started. COPIES includes the messages that were already queued at startup.
+QUEUED excludes messages in queues and streams. Messages for other nodes are listed below the table.
+With --wide, the totals add up as follows:
+  PUBLISHED = REFUSED + UNMATCHED (no subscriber) + messages with subscribers
+  COPIES    = DELIVERED + QUEUED + DROPPED + dead letters (one copy of a message per subscriber)`
+
 /** `godwit status`: all nodes on one screen. */
 export function statusCommand(io: Io): Command {
-  return showFlags(adminCommand('status', 'show each node: clients, traffic, where its messages have gone, and alarms'))
-    .addHelpText(
-      'after',
-      `
-CLIENTS, SESSIONS, SUBSCRIPTIONS, RETAINED and QUEUED are the present numbers, and rates are those of the last minute.
-The other figures count since the start of the node. COPIES begins with the messages that were queued then.
-A node with STAND-IN ON has stopped or failed. Its row describes the stand-in that the named node runs from its replica.
-QUEUED does not count the messages in queues and streams. Messages for other nodes are listed below the table.
-  PUBLISHED = REFUSED + UNMATCHED (without a subscriber) + messages with subscribers
-  COPIES    = DELIVERED + QUEUED + DROPPED + dead letters: a message has a copy for each subscriber`,
-    )
-    .action(async (flags: AdminFlags & ShowFlags) => {
+  return statusFlags(adminCommand('status', "show each node's health, clients, traffic, alarms and message totals"))
+    .addHelpText('after', help)
+    .action(async (flags: AdminFlags & StatusFlags) => {
       const answer = await callAdmin(flags, io, api.diagnostics.status, {})
       if (flags.json) return printJson(io, answer)
       if (isForScreen(flags, io)) io.stdout.write(screenOf(answer, flags, io))
       else {
-        const columns = [...general, ...messages, alarms, ...replicaColumns(answer.nodes)]
+        const columns: Column<Overview>[] = ['node', ...general, ...messages, alarms, ...replicaColumns(answer.nodes)]
         io.stdout.write(rowsText(answer.nodes, columns, flags, io))
         for (const text of answer.nodes.flatMap(standInNote)) note(io, text)
       }
-      for (const node of answer.unreachable ?? []) note(io, `node ${escapeControls(node)} does not answer`)
+      for (const node of answer.unreachable ?? []) note(io, `node ${escapeControls(node)} is not responding`)
     })
 }
 
-export function screenOf(status: BrokerStatus, flags: ShowFlags, io: Io): string {
+export function screenOf(status: BrokerStatus, flags: StatusFlags, io: Io): string {
   const { nodes } = status
   const drops = nodes.flatMap(({ node, messages: { dropped } }) => {
     const reasons = Object.entries(dropped).map(([reason, count]) => `${reason} ${countText(count)}`)
-    return reasons.length === 0 ? [] : [`dropped on ${escapeControls(node)}: ${escapeControls(reasons.join(', '))}\n`]
+    return reasons.length === 0 ? [] : [`dropped on ${nodeText(node)}: ${escapeControls(reasons.join(', '))}\n`]
   })
+  const isWide = flags.wide === true || !io.stdout.isTTY
+  const lead: Column<Overview>[] = io.stdout.isTTY ? ['node', health] : ['node']
+  const details = isWide
+    ? [...general, ...replicaColumns(nodes)]
+    : [uptime, clients, messagesIn, messagesOut, ...replicaColumns(nodes).slice(0, 1)]
+  const totals = isWide ? messages : [published, delivered, queued, refused, dropped]
   const parts = [
-    rowsText(nodes, [...general, ...replicaColumns(nodes)], flags, io) +
-      [...nodes.flatMap(standInNote).map((text) => `${text}\n`), ...nodes.map(enginesLine)].join(''),
-    rowsText(nodes, [general[0]!, ...messages], flags, io) +
+    rowsText(nodes, [...lead, ...details], flags, io) +
+      [...nodes.flatMap(standInNote).map((text) => `${text}\n`), ...(isWide ? nodes.map(enginesLine) : [])].join(''),
+    alarmLines(status),
+    rowsText(nodes, ['node', ...totals], flags, io) +
       [...drops, ...nodes.map(lettersLine), ...nodes.flatMap(forwardingLines)].join('') +
       nodes.map(outputsLine).join(''),
-    alarmLines(status) || 'no alarms\n',
   ]
-  // The tables fit already; this wraps the sentences.
-  return parts.join('\n').replace(/.+\n/g, (line) => table([[line.trimEnd()]], { width: widthOf(io.stdout) }))
+  return wrapped(parts.join('\n'), io)
+}
+
+/** Wraps the sentences to the width of the terminal. Tables fit already. */
+export function wrapped(text: string, io: Io): string {
+  return text.replace(/.+\n/g, (line) => table([[line.trimEnd()]], { width: widthOf(io.stdout) }))
+}
+
+/** The name of a node in a sentence. A broker without a cluster reports the name `alone`. */
+export function nodeText(node: string): string {
+  return node === 'alone' ? 'this node' : escapeControls(node)
 }
 
 /** The number of nodes whose own process has answered. */
@@ -66,15 +91,15 @@ function standInNote({ node, standInOn }: Overview): string[] {
 }
 
 function enginesLine({ node, listeners = [], threads = 0 }: Overview): string {
-  const engines = listeners.map(({ url, engine }) => `${url} by ${engine}`)
+  const engines = listeners.map(({ url, engine }) => `${url} (${engine})`)
   if (threads > 0) engines.push(`${threads} I/O ${threads === 1 ? 'thread' : 'threads'}`)
-  return engines.length === 0 ? '' : `${escapeControls(`sockets on ${node}: ${engines.join(', ')}`)}\n`
+  return engines.length === 0 ? '' : `${escapeControls(`sockets on ${nodeText(node)}: ${engines.join(', ')}`)}\n`
 }
 
 function lettersLine({ node, waitingLetters, messages: { deadLetters = 0 } }: Overview): string {
   if (deadLetters === 0 && !waitingLetters) return ''
   const waiting = waitingLetters === undefined ? '' : `${countText(waitingLetters)} waiting, `
-  return `dead letters on ${escapeControls(node)}: ${waiting}${countText(deadLetters)} kept since the start\n`
+  return `dead letters on ${nodeText(node)}: ${waiting}${countText(deadLetters)} kept since startup\n`
 }
 
 function forwardingLines({ node, forwarding }: Overview): string[] {
@@ -89,39 +114,54 @@ function forwardingLines({ node, forwarding }: Overview): string[] {
 function outputsLine({ node, outputs }: Overview): string {
   if (outputs === undefined) return ''
   const states = Object.entries(outputs.states).map(([state, count]) => `${count} ${state}`)
-  return `${escapeControls(`outputs on ${node}: ${states.join(', ')}; lag ${plural(outputs.lagMessages, 'message')}`)}\n`
+  return `${escapeControls(`outputs on ${nodeText(node)}: ${states.join(', ')}; lag ${plural(outputs.lagMessages, 'message')}`)}\n`
 }
 
-function alarmLines(status: BrokerStatus): string {
+export function alarmLines(status: BrokerStatus): string {
   const lines = alarmsOf(status).flatMap(({ node, text, remedy }) => [
-    `alarm on ${node}: ${text}`,
+    `alarm on ${nodeText(node)}: ${text}`,
     ...(remedy === undefined ? [] : [`  what to do: ${remedy}`]),
   ])
-  return lines.map((line) => `${escapeControls(line)}\n`).join('')
+  return lines.map((line) => `${escapeControls(line)}\n`).join('') || 'no alarms\n'
 }
 
+const health: Column<Overview> = {
+  head: 'HEALTH',
+  plain: (node) => (node.standInOn === undefined ? (alarmsOf({ nodes: [node] })[0]?.severity ?? 'ok') : 'taken-over'),
+}
+
+const uptime = numbers<Overview>('UPTIME', ({ uptimeSeconds }) => Math.floor(uptimeSeconds), durationText)
+const clients = numbers<Overview>('CLIENTS', (node) => node.clients)
+const messagesIn = numbers<Overview>('IN/S', ({ rates }) => Math.round(rates.messagesIn))
+const messagesOut = numbers<Overview>('OUT/S', ({ rates }) => Math.round(rates.messagesOut))
+
 const general: readonly Column<Overview>[] = [
-  'node',
   'version',
-  numbers('UPTIME', ({ uptimeSeconds }) => Math.floor(uptimeSeconds), durationText),
-  numbers('CLIENTS', ({ clients }) => clients),
+  uptime,
+  clients,
   numbers('SESSIONS', ({ sessions }) => sessions),
   numbers('SUBSCRIPTIONS', ({ subscriptions }) => subscriptions),
   numbers('RETAINED', ({ retainedMessages }) => retainedMessages),
-  numbers('IN/S', ({ rates }) => Math.round(rates.messagesIn)),
-  numbers('OUT/S', ({ rates }) => Math.round(rates.messagesOut)),
+  messagesIn,
+  messagesOut,
   numbers('BYTES IN/S', ({ rates }) => Math.round(rates.bytesIn), bytesText),
   numbers('BYTES OUT/S', ({ rates }) => Math.round(rates.bytesOut), bytesText),
 ]
 
+const published = numbers<Overview>('PUBLISHED', (node) => node.messages.published)
+const refused = numbers<Overview>('REFUSED', (node) => node.messages.refused)
+const delivered = numbers<Overview>('DELIVERED', (node) => node.messages.delivered)
+const queued = numbers<Overview>('QUEUED', (node) => node.messages.queued)
+const dropped = numbers<Overview>('DROPPED', (node) => sum(Object.values(node.messages.dropped), (count) => count))
+
 const messages: readonly Column<Overview>[] = [
-  numbers('PUBLISHED', ({ messages: { published } }) => published),
-  numbers('REFUSED', ({ messages: { refused } }) => refused),
+  published,
+  refused,
   numbers('UNMATCHED', ({ messages: { unmatched } }) => unmatched),
   numbers('COPIES', ({ messages: { copies } }) => copies),
-  numbers('DELIVERED', ({ messages: { delivered } }) => delivered),
-  numbers('QUEUED', ({ messages: { queued } }) => queued),
-  numbers('DROPPED', ({ messages: { dropped } }) => Object.values(dropped).reduce((sum, count) => sum + count, 0)),
+  delivered,
+  queued,
+  dropped,
 ]
 
 const alarms: Column<Overview> = {

@@ -10,7 +10,7 @@ import { type Column, jsonLine, numbers, rowsText, shortened } from '../support/
 import { decimal } from '../support/flags.ts'
 import { follow } from '../support/follow.ts'
 import { CliError, Exit, type Io } from '../support/io.ts'
-import { runningCount, screenOf } from './status.ts'
+import { nodeText, runningCount, screenOf } from './status.ts'
 import { bytesText, countText, plural, sum } from '../support/text.ts'
 import { escapeControls } from '../support/terminal.ts'
 import { table, widthOf } from '../support/table.ts'
@@ -150,7 +150,7 @@ function summaryOf(status: BrokerStatus, space: number, width: number): string {
   const lines = [
     sums.join(', '),
     alarms.length === 0 ? 'no alarms' : `${plural(alarms.length, 'alarm')}; see godwit status`,
-    ...alarms.map(({ node, text }) => escapeControls(`alarm on ${node}: ${text}`)),
+    ...alarms.map(({ node, text }) => escapeControls(`alarm on ${nodeText(node)}: ${text}`)),
   ]
   const rows = lines.slice(0, Math.max(2, space)).map((line) => [line])
   return table(rows, { width, cut: new Set([0]) })

@@ -4,7 +4,8 @@ import type { ClusterStatus, GivenUp, TableReport, Verified } from '../../../adm
 import { drainFailure } from '../../../admin/api/drain-failure.ts'
 import { api, type AnswerOf } from '../../../admin/api/index.ts'
 import { shownState, shownSuccessor } from '../../../admin/api/node-state.ts'
-import { AdminClient, adminCommand, AdminRefusal, callAdmin, type AdminFlags } from '../../support/admin/client.ts'
+import type { BrokerStatus } from '../../../admin/api/status.ts'
+import { AdminClient, adminCommand, AdminRefusal, type AdminFlags } from '../../support/admin/client.ts'
 import { confirm } from '../../support/confirm.ts'
 import { decimal } from '../../support/flags.ts'
 import { CliError, Exit, interruptible, note, type Io } from '../../support/io.ts'
@@ -20,22 +21,65 @@ import {
 } from '../../support/output.ts'
 import { Progress } from '../../support/progress.ts'
 import { escapeControls } from '../../support/terminal.ts'
-import { bytesText, plural } from '../../support/text.ts'
+import { bytesText, countText, plural } from '../../support/text.ts'
+import { alarmLines, statusFlags, type StatusFlags, wrapped } from '../status.ts'
 import { evictionLines, watchLosses } from './eviction-losses.ts'
+
+const statusHelp = `
+WAITING counts the messages that this node has queued for another node. With a replica, FAILOVER shows whether a node's
+successor is ready to take over. --wide and piped output show each node's address, link, queue and successor.`
 
 /** `godwit cluster status`: shows the nodes, and the messages queued for each. */
 export function statusCommand(io: Io): Command {
-  const command = adminCommand('status', 'show the nodes as one of them sees them, and the messages that wait for each')
-  return showFlags(command).action(async (flags: AdminFlags & ShowFlags) => {
-    const status = await callAdmin(flags, io, api.cluster.status, {})
-    if (flags.json) return printJson(io, status)
-    if (isForScreen(flags, io)) io.stdout.write(summary(status))
-    const columns = status.nodes.some(({ successor }) => successor)
-      ? [...statusColumns, successorColumn]
-      : statusColumns
-    io.stdout.write(rowsText(status.nodes, columns, flags, io))
-    for (const line of statusNotes(status)) note(io, escapeControls(line))
-  })
+  return statusFlags(adminCommand('status', "show each node's state, clients, traffic, queued messages and alarms"))
+    .addHelpText('after', statusHelp)
+    .action(async (flags: AdminFlags & StatusFlags) => {
+      const client = await AdminClient.of(flags, io.env)
+      const status = await client.call(api.cluster.status, {})
+      if (flags.json) return printJson(io, status)
+      const notes = [...statusNotes(status)].map(escapeControls)
+      if (!isForScreen(flags, io)) {
+        io.stdout.write(rowsText(status.nodes, allColumns(status), flags, io))
+        for (const line of notes) note(io, line)
+        return
+      }
+      // The membership is still of use when the figures of the nodes are not available.
+      const overview = await client.call(api.diagnostics.status, {}).catch((error: unknown) => {
+        if (error instanceof CliError) return error
+        throw error
+      })
+      io.stdout.write(clusterScreen(status, overview, flags, io))
+      for (const line of notes) note(io, wrapped(`${line}\n`, io).trimEnd())
+    })
+}
+
+export function clusterScreen(
+  status: ClusterStatus,
+  overview: BrokerStatus | Error,
+  flags: StatusFlags,
+  io: Io,
+): string {
+  const hasFailed = overview instanceof Error
+  const overviews = new Map(hasFailed ? [] : overview.nodes.map((one) => [one.node, one]))
+  const rate = (head: string, key: 'messagesIn' | 'messagesOut'): Column<Member> =>
+    numbers(
+      head,
+      ({ node }) => overviews.get(node)?.rates[key],
+      (value) => countText(Math.round(value)),
+    )
+  const load = [
+    numbers<Member>('CLIENTS', ({ node }) => overviews.get(node)?.clients),
+    rate('IN/S', 'messagesIn'),
+    rate('OUT/S', 'messagesOut'),
+  ]
+  const details = flags.wide
+    ? allColumns(status).slice(leadColumns.length)
+    : [waitingColumn, ...(hasSuccessors(status) ? [failoverColumn] : [])]
+  const rows = rowsText(status.nodes, [...leadColumns, ...load, ...details], flags, io)
+  const alarms = hasFailed
+    ? `could not read clients, traffic and alarms: ${escapeControls(overview.message)}\n`
+    : alarmLines(overview)
+  return wrapped(`${summary(status)}${rows}\n${alarms}`, io)
 }
 
 function* statusNotes({ nodes, room, copies = [], unbalanced = [] }: ClusterStatus): Iterable<string> {
@@ -75,21 +119,38 @@ function summary({
   return `${who}, ${escapeControls(state)}; here ${plural(clients, 'client')}, ${plural(sessions, 'session')}\n${gone}${lost}\n`
 }
 
-const statusColumns: readonly Column<ClusterStatus['nodes'][number]>[] = [
-  'node',
-  { head: 'STATE', plain: shownState },
+type Member = ClusterStatus['nodes'][number]
+
+function hasSuccessors({ nodes }: ClusterStatus): boolean {
+  return nodes.some(({ successor }) => successor)
+}
+
+function allColumns(status: ClusterStatus): readonly Column<Member>[] {
+  return hasSuccessors(status) ? [...statusColumns, successorColumn] : statusColumns
+}
+
+const leadColumns: readonly Column<Member>[] = ['node', { head: 'STATE', plain: shownState }]
+const waitingColumn = numbers<Member>('WAITING', ({ queueMessages }) => queueMessages)
+
+const statusColumns: readonly Column<Member>[] = [
+  ...leadColumns,
   'address',
   { head: 'INCARNATION', plain: ({ incarnation }) => incarnation, right: true },
   // The wire version.
   { head: 'LINK', plain: ({ version }) => version, shown: ({ version }) => (version === 0 ? '-' : `v${version}`) },
-  numbers('WAITING', ({ queueMessages }) => queueMessages),
+  waitingColumn,
   numbers('BYTES', ({ queueBytes }) => queueBytes, bytesText),
   { head: 'HANDOFF', plain: ({ handoff }) => handoff, shown: ({ handoff }) => (handoff ? 'yes' : 'no') },
   numbers('DROPPED', ({ droppedQos0 }) => droppedQos0),
   numbers('REFUSED', ({ refused }) => refused),
 ]
 
-const successorColumn: Column<ClusterStatus['nodes'][number]> = {
+const failoverColumn: Column<Member> = {
+  head: 'FAILOVER',
+  plain: ({ successor }) => (successor ? (successor.ready ? 'ready' : 'not ready') : '-'),
+}
+
+const successorColumn: Column<Member> = {
   head: 'SUCCESSOR',
   plain: ({ successor }) => shownSuccessor(successor),
 }
