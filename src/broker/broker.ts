@@ -288,11 +288,7 @@ export class Broker implements BrokerSide {
     if (address instanceof MqttError) throw address
     const { name, hiddenBytes, shown } = address.topic
     if (isTenantTopic(name) && (hiddenBytes === 0 || shown === '' || isReserved(address.topic, false, true)))
-      throw new MqttError(
-        Reason.topicNameInvalid,
-        'MQTT-4.7.2-1',
-        'a tenant has no topics that are empty or begin with "$"',
-      )
+      throw new MqttError(Reason.topicNameInvalid, 'MQTT-4.7.2-1', 'tenant topics cannot be empty or begin with "$"')
     const full = mustRetain && retain && payload.length > 0 ? this.retained.refusal(message) : undefined
     if (full) return new MqttError(Reason.quotaExceeded, 'godwit', `the limit limits.${full.limit} is reached`)
     const result = this.publishing.submit('library', message)
@@ -406,7 +402,10 @@ export class Broker implements BrokerSide {
     const toDisconnect = this.peers.authentication.review(judge, this.parts.watchdogs.keys())
     return () => {
       for (const client of toDisconnect)
-        client.close(Reason.notAuthorized, 'log in again', { remedy: remedies.logInAgain, isTemporary: true })
+        client.close(Reason.notAuthorized, 'reconnect to authenticate again', {
+          remedy: remedies.logInAgain,
+          isTemporary: true,
+        })
       this.parts.turn.flush()
     }
   }

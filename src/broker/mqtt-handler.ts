@@ -203,7 +203,7 @@ export class MqttHandler implements ConnectionEvents<Session> {
       throw new MqttError(
         Reason.protocolError,
         'MQTT-3.14.2.2.2',
-        'a session expiry in DISCONNECT after none in CONNECT',
+        'DISCONNECT sets a session expiry, but CONNECT did not',
       )
     session.setExpiry(Math.min(sessionExpirySeconds, this.parts.limits.sessionExpirySeconds))
     this.parts.sessions.record(session)

@@ -70,7 +70,10 @@ function keepForCluster(parts: BrokerParts, sessions: readonly RecoveredSession[
   for (const session of sessions) parts.stored.keep(session)
   const messages = sessions.reduce((sum, { queue }) => sum + queue.next - queue.head, 0)
   if (messages > 0)
-    host.log.warn({ messages }, 'messages for other nodes wait here, and this node was started without its cluster')
+    host.log.warn(
+      { messages },
+      'messages for other nodes are queued here, but this node was started without its cluster',
+    )
 }
 
 function resubscribe(

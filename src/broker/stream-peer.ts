@@ -190,7 +190,10 @@ export abstract class StreamPeer extends ConnectionBase<PeerSession> implements 
   fail(error: Error): void {
     if (this.state === 'closed') return
     if (!(error instanceof MqttError || error instanceof ClosedByBroker))
-      this.broker.parts.host.log.error({ ...this.logFields, err: error }, 'the broker failed; the connection is closed')
+      this.broker.parts.host.log.error(
+        { ...this.logFields, err: error },
+        'internal broker error; the connection is closed',
+      )
     this.failing(error)
     this.finish(error)
   }

@@ -105,7 +105,7 @@ export class StrictSubscribers implements TextGuard {
     this.#throttle.log(key, (more) =>
       this.#log.warn(
         { client: client.clientId, topic: original.topic, ...more },
-        'a subscriber disconnected at a message with a control character or non-character: such characters will be replaced for it',
+        'a subscriber disconnected after receiving a message with a control character or non-character: such characters will be replaced for it',
       ),
     )
   }

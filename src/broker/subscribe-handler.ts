@@ -257,11 +257,11 @@ export class SubscribeHandler {
     const { limits, warnings, memory } = this.#parts
     if (((destination ?? parsed)?.group?.length ?? 0) > maxGroupChars) return groupTooLong
     if (session.connection?.listener.isProgram) return undefined
-    if (memory.refusesNew) return tooMany('memory is short', memory.remedy)
+    if (memory.refusesNew) return tooMany('the broker is low on memory', memory.remedy)
     const most = limits.subscriptionsPerSession
     if (session.subscriptions.size >= most) {
       warnings.subscriptionLimit(session, filter, 'subscriptionsPerSession')
-      return tooMany(`a session may have ${most} subscriptions`, remedies.subscriptions)
+      return tooMany(`a session is limited to ${most} subscriptions`, remedies.subscriptions)
     }
     const why = this.#parts.sessions.charges.tenantShares.subscriptionRefusal(session, session.subscriptions.size)
     if (why === undefined) return undefined
@@ -274,7 +274,7 @@ const maxStarts = maxPartitions + 1
 const groupTooLong = new MqttError(
   Reason.topicFilterInvalid,
   'MQTT-3.9.3',
-  `the name of the group has more than ${maxGroupChars} characters`,
+  `the group name is longer than ${maxGroupChars} characters`,
 )
 
 function grantOf({ qos, noLocal, retainAsPublished }: SubscribeEntry, subscriptionId: number): Grant {
@@ -324,7 +324,7 @@ function withOptions(
   if (conditions !== undefined && !fitsInHandover(filter, conditions))
     return invalid('the filter and its match: properties are too long')
   if (conditions !== undefined && (group !== undefined || destination?.kind === 'queue'))
-    return invalid('match: properties are not possible where subscribers share messages')
+    return invalid('match: properties are not supported where subscribers share messages')
   if (destination === undefined) return conditions === undefined ? request : { ...request, conditions }
   const { kind, address, filter: create, routesByFilter } = destination
   if (kind === 'queue' && group !== undefined)
@@ -336,7 +336,7 @@ function withOptions(
   const list = userProperties.find(([name]) => name === 'stream-offsets')?.[1].split(',', maxStarts + 1)
   if (list !== undefined && entries.length > 1) return invalid('stream-offsets needs a SUBSCRIBE with one filter')
   const starts = list?.slice(0, maxStarts).flatMap((text) => parseStart(text) ?? [])
-  if (starts?.length !== list?.length) return invalid(`stream-offsets must have for each partition ${startRule}`)
+  if (starts?.length !== list?.length) return invalid(`stream-offsets must list, for each partition, ${startRule}`)
   const partition = userProperties.find(([name]) => name === 'stream-partition')?.[1]
   if (partition !== undefined && !/^\d{1,5}$/.test(partition)) return invalid('stream-partition must be a number')
   if (partition !== undefined) conditions = { properties: conditions?.properties ?? [], partition: Number(partition) }

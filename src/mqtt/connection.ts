@@ -327,15 +327,19 @@ export class Connection<S> extends ConnectionBase<S> implements StreamEvents {
     const qos = ((first >> 1) & 3) as QoS
     const topicEnd = body + 2 + ((chunk[body]! << 8) | chunk[body + 1]!)
     let at = qos === 0 ? topicEnd : topicEnd + 2
-    if (end - body < 2 || at > end) throw malformed('MQTT-3.3.2-1', 'PUBLISH is shorter than its topic and packet id')
+    if (end - body < 2 || at > end) throw malformed('MQTT-3.3.2-1', 'PUBLISH is shorter than its topic and packet ID')
     if (qos === 0 ? first & 8 : (qos as number) === 3)
       throw qos === 0 ? malformed('MQTT-3.3.1-2', 'DUP on QoS 0') : malformed('MQTT-3.3.1-4', 'QoS 3')
     let packetId = 0
     if (qos > 0) {
       packetId = (chunk[topicEnd]! << 8) | chunk[topicEnd + 1]!
-      if (packetId === 0) throw protocolError('MQTT-2.2.1-3', 'packet id 0')
+      if (packetId === 0) throw protocolError('MQTT-2.2.1-3', 'packet ID 0 is not allowed')
       if (++this.#unacked > maxUnackedPublishes && this.version === 5)
-        throw new MqttError(Reason.receiveMaximumExceeded, 'MQTT-3.3.4-7', 'more in flight than there are packet ids')
+        throw new MqttError(
+          Reason.receiveMaximumExceeded,
+          'MQTT-3.3.4-7',
+          'more messages in flight than there are packet IDs',
+        )
     }
     let topic = this.#lastTopic
     if (topic === undefined || !sameBytes(this.#lastTopicBytes, chunk, body + 2, topicEnd)) {
@@ -472,7 +476,7 @@ export class Connection<S> extends ConnectionBase<S> implements StreamEvents {
   /** Logs an error of the broker, because of which the connection ends. */
   #logFailure(err: unknown): void {
     const fields = { client: this.clientId, remote: this.remote, err }
-    this.#context.log.error(fields, 'the broker failed; the connection is closed')
+    this.#context.log.error(fields, 'internal broker error; the connection is closed')
   }
 
   /** Closes the connection with a reason code: in CONNACK before the client is accepted, else in DISCONNECT (v5). */

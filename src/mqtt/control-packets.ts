@@ -53,9 +53,9 @@ export function handleControlPacket<S>(
 
 function ackPacketId(chunk: Uint8Array, body: number, end: number, flags: number): number {
   if (flags !== 0) throw malformed('MQTT-2.1.3-1', 'reserved flags in an acknowledgement')
-  if (end - body < 2) throw malformed('MQTT-2.2.1-5', 'an acknowledgement without a packet id')
+  if (end - body < 2) throw malformed('MQTT-2.2.1-5', 'an acknowledgement without a packet ID')
   const packetId = (chunk[body]! << 8) | chunk[body + 1]!
-  if (packetId === 0) throw protocolError('MQTT-2.2.1-3', 'packet id 0')
+  if (packetId === 0) throw protocolError('MQTT-2.2.1-3', 'packet ID 0 is not allowed')
   return packetId
 }
 
@@ -68,7 +68,7 @@ function ackReason<S>(
   place: AckPlace,
 ): number {
   if (end - body === 2) return Reason.success
-  if (from.version !== 5) throw malformed('MQTT-2.3.1-6', 'an acknowledgement with more than a packet id')
+  if (from.version !== 5) throw malformed('MQTT-2.3.1-6', 'an acknowledgement with more than a packet ID')
   return decoder.ackReason(chunk, body + 2, end, place)
 }
 
@@ -121,7 +121,7 @@ export function handleAuth<S>(
     throw protocolError('MQTT-4.12.0-7', 'AUTH without an authentication method in CONNECT')
   const packet = decoder.auth(chunk.subarray(start, end), body - start)
   if (packet.method !== from.authenticationMethod)
-    throw protocolError('MQTT-4.12.0-5', 'AUTH with another authentication method than CONNECT')
+    throw protocolError('MQTT-4.12.0-5', 'AUTH with a different authentication method than CONNECT')
   events.auth(from, packet)
 }
 

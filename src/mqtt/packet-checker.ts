@@ -47,7 +47,7 @@ export class PacketChecker {
     if (usedFlags & 0x80) reader.skipName()
     if (version === 3 && reader.left === 0) usedFlags &= ~0x40
     if (usedFlags & 0x40) reader.skipPrefixed()
-    if (reader.left > 0) throw malformed('MQTT-3.1.4-1', 'bytes are left behind the last field of CONNECT')
+    if (reader.left > 0) throw malformed('MQTT-3.1.4-1', 'unexpected bytes after the last field of CONNECT')
     if (frame[0] === 0x10 && usedFlags === flags) return frame
     const copy = copyBytes(frame, 0, frame.length)
     copy[0] = 0x10
@@ -93,7 +93,7 @@ export class PacketChecker {
     if (!clientDisconnectReasons.includes(reason))
       throw protocolError('MQTT-3.14.2-1', `a client may not disconnect with 0x${reason.toString(16)}`)
     if (reader.left > 0) this.#properties(PropertyPlace.disconnect)
-    if (reader.left > 0) throw malformed('MQTT-3.14.2', 'bytes are left behind DISCONNECT')
+    if (reader.left > 0) throw malformed('MQTT-3.14.2', 'unexpected bytes at the end of DISCONNECT')
   }
 
   auth(frame: Uint8Array, body: number): void {
@@ -102,7 +102,7 @@ export class PacketChecker {
     if (reason !== Reason.continueAuthentication && reason !== Reason.reauthenticate)
       throw protocolError('MQTT-3.15.2-1', `a client may not send AUTH with 0x${reason.toString(16)}`)
     if (reader.left > 0) this.#properties(PropertyPlace.auth)
-    if (reader.left > 0) throw malformed('MQTT-3.15.2', 'bytes are left behind AUTH')
+    if (reader.left > 0) throw malformed('MQTT-3.15.2', 'unexpected bytes at the end of AUTH')
   }
 
   #will(version: number): void {
@@ -115,9 +115,14 @@ export class PacketChecker {
   #checkFilters(count: number): void {
     const maxFilters = Math.min(Math.max(1000, this.#limits.subscriptionsPerSession), 50_000)
     if (count > maxFilters)
-      throw new MqttError(Reason.quotaExceeded, 'MQTT-3.8.3', `a packet may name ${maxFilters} topic filters at most`, {
-        remedy: remedies.subscriptions,
-      })
+      throw new MqttError(
+        Reason.quotaExceeded,
+        'MQTT-3.8.3',
+        `a packet may contain at most ${maxFilters} topic filters`,
+        {
+          remedy: remedies.subscriptions,
+        },
+      )
   }
 
   #properties(place: PropertyPlace): void {
@@ -164,7 +169,7 @@ function checkConnectFlags(flags: number, version: number): void {
 }
 
 function checkPacketId(reader: ByteReader): void {
-  if (reader.u16() === 0) throw protocolError('MQTT-2.2.1-3', 'packet id 0')
+  if (reader.u16() === 0) throw protocolError('MQTT-2.2.1-3', 'packet ID 0 is not allowed')
 }
 
 const clientDisconnectReasons: readonly number[] = [

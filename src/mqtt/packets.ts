@@ -221,9 +221,10 @@ export class PacketDecoder {
     const reader = this.#reader.over(bytes, at, end)
     const reason = reader.u8()
     const { codes, clause } = ackReasons[place]
-    if (!codes.includes(reason)) throw protocolError(clause, `0x${reason.toString(16)} is no reason of this packet`)
+    if (!codes.includes(reason))
+      throw protocolError(clause, `0x${reason.toString(16)} is not a valid reason code for this packet`)
     if (reader.left > 0) this.#check(place)
-    if (reader.left > 0) throw malformed(clause, 'bytes are left behind an acknowledgement')
+    if (reader.left > 0) throw malformed(clause, 'unexpected bytes at the end of an acknowledgement')
     return reason
   }
 
@@ -270,7 +271,11 @@ export function withoutUnusedFlags(first: number): number {
 /** @throws MqttError 0x99 when a payload that is marked as text is not UTF-8 (MQTT 5.0, 3.3.2.3.2) */
 export function checkPayloadFormat(payload: Uint8Array): void {
   if (!isUtf8(payload))
-    throw new MqttError(Reason.payloadFormatInvalid, 'MQTT-3.3.2.3.2', 'the payload is not the UTF-8 that it claims')
+    throw new MqttError(
+      Reason.payloadFormatInvalid,
+      'MQTT-3.3.2.3.2',
+      'the payload is marked as UTF-8, but is not valid UTF-8',
+    )
 }
 
 const releaseReasons: readonly number[] = [0x00, 0x92]

@@ -6,7 +6,7 @@ import { shownText } from '../base/message/text.ts'
 /** @param length the remaining length in the packet's header */
 export function packetTooLarge(length: number, limit: number, isConnected: boolean): MqttError {
   const remedy = isConnected ? remedies.packetBytes : remedies.connectBytes
-  const why = `a packet of ${length} bytes; ${limit} are allowed`
+  const why = `the packet is ${length} bytes long; the limit is ${limit}`
   return new MqttError(Reason.packetTooLarge, 'MQTT-3.2.2-15', why, { remedy })
 }
 

@@ -38,9 +38,9 @@ export class TenantTopicPrefix {
 
   #addPrefix(inside: string, reason: Reason, what: string): string {
     if (Buffer.byteLength(inside) > maxTopicBytes)
-      throw new MqttError(reason, 'MQTT-4.7.3-3', `with the root of its tenant the ${what} is too long`)
+      throw new MqttError(reason, 'MQTT-4.7.3-3', `the ${what} is too long once the tenant prefix is added`)
     if (inside.split('/', maxLevels + 1).length > maxLevels)
-      throw new MqttError(reason, 'MQTT-4.7.3', `a tenant's ${what} may have ${maxLevels - 2} levels at most`)
+      throw new MqttError(reason, 'MQTT-4.7.3', `a tenant's ${what} may have at most ${maxLevels - 2} levels`)
     return inside
   }
 }

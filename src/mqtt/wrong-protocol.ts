@@ -16,9 +16,9 @@ export function wrongProtocol(first: number, second: number, protocol = 'tcp'): 
 
 function wrongProtocolMessage(first: number, second: number, protocol: string): string {
   if (isTls(first, second))
-    return `TLS came to a ${protocol}:// listener: TLS clients need a tls:// listener, or wss:// for WebSockets`
+    return `received TLS on a ${protocol}:// listener: TLS clients need a tls:// listener, or wss:// for WebSockets`
   const start = String.fromCharCode(first, second)
   if (httpMethods.some((method) => method.startsWith(start)))
-    return `HTTP came to a ${protocol}:// listener: WebSocket clients need a ${protocol === 'tls' ? 'wss' : 'ws'}:// listener`
+    return `received HTTP on a ${protocol}:// listener: WebSocket clients need a ${protocol === 'tls' ? 'wss' : 'ws'}:// listener`
   return 'the first packet must be CONNECT'
 }

@@ -484,7 +484,10 @@ export abstract class SessionDelivery extends SessionRights implements LocalSubs
   /** An acknowledgement for an unknown packet id is harmless. One of the wrong type is a protocol error. */
   #rejectWrongAck(type: string, packetId: number): void {
     if (this.awakeOutbox?.isInFlight(packetId) === true)
-      throw protocolError('MQTT-4.13.1-1', `${type} for packet id ${packetId}, whose message awaits another answer`)
+      throw protocolError(
+        'MQTT-4.13.1-1',
+        `${type} for packet ID ${packetId}, whose message expects a different acknowledgement`,
+      )
   }
 
   /**
@@ -511,6 +514,6 @@ export abstract class SessionDelivery extends SessionRights implements LocalSubs
 }
 
 function missingPubrec(): MqttError {
-  const why = 'the client has not answered a QoS 2 message with PUBREC, and its packet id is needed again'
+  const why = 'the client has not acknowledged a QoS 2 message with PUBREC, and its packet ID is needed again'
   return new MqttError(Reason.quotaExceeded, 'MQTT-4.3.3-8', why, { remedy: remedies.unacknowledged })
 }

@@ -284,7 +284,7 @@ export class Sessions implements SessionContext, Pick<StateSource, 'session' | '
 
   #close(holder: Connection<Session>): void {
     this.counts.takenOver++
-    holder.close(Reason.sessionTakenOver, 'another client connected with this client id')
+    holder.close(Reason.sessionTakenOver, 'another client connected with this client ID')
   }
 
   attach(session: Session, connection: Connection<Session>): void {

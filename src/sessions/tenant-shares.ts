@@ -70,7 +70,7 @@ export class TenantShares {
     const most = tenant.limits.subscriptions
     return tenant.subscriptions < most
       ? this.#refusal(owner, 'subscriptions', ofSession)
-      : `its tenant may have ${most} subscriptions`
+      : `the tenant is limited to ${most} subscriptions`
   }
 
   /** Why an owner may not have one more session. A refusal is counted for the tenant. */

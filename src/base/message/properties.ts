@@ -136,7 +136,7 @@ export function checkProperties(
     const id = reader.varint()
     const kind = kinds[id]
     if (kind === undefined) throw malformed('MQTT-2.2.2.2', `unknown property 0x${id.toString(16)}`)
-    if (!(places[id]! & place)) throw malformed('MQTT-2.2.2.2', `${names[id]} may not stand in this packet`)
+    if (!(places[id]! & place)) throw malformed('MQTT-2.2.2.2', `${names[id]} is not allowed in this packet`)
     if (kind === 'pair') {
       reader.skipText()
       reader.skipText()
@@ -204,7 +204,7 @@ function readValue(
       if (id !== 0x08 && id !== 0x15) return reader.skipText()
       const value = reader.text()
       if (id === 0x08 && (value === '' || value.includes('+') || value.includes('#')))
-        throw protocolError('MQTT-3.3.2-14', `response topic "${value}" is no topic name`)
+        throw protocolError('MQTT-3.3.2-14', `response topic "${value}" is not a valid topic name`)
       return
     }
     case 'binary': {

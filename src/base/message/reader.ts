@@ -102,7 +102,7 @@ export class ByteReader {
   }
 
   #require(count: number): void {
-    if (this.end - this.at < count) throw malformed('MQTT-4.13.1-1', 'a packet is shorter than its fields say')
+    if (this.end - this.at < count) throw malformed('MQTT-4.13.1-1', 'the packet is shorter than its fields require')
   }
 }
 

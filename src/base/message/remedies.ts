@@ -13,32 +13,33 @@ const consumerRules = 'The consumer also needs receive on the message topics'
 export const remedies = {
   // Log-in.
   password: 'correct the password in the client, or set a new one with godwit users passwd USER',
-  unknownUser: 'correct the user name in the client; godwit users ls lists the users, and godwit users add adds one',
+  unknownUser:
+    'correct the user name in the client, or create the user with godwit users add; godwit users ls lists the users',
   missingUser:
-    'restore the file or the database row that had the user, and run godwit config reload; adding the user again deletes its sessions',
-  noCredentials: 'give the client a user and a password (godwit users add), or set listeners.allowAnonymous',
-  token: 'give the client a new token, or correct auth.jwt',
-  certificate: 'give the client a new certificate, or correct auth.certificate',
+    'restore the file or the database row that contained the user, and run godwit config reload; adding the user again deletes its sessions',
+  noCredentials: 'configure a user name and password in the client (godwit users add), or set listeners.allowAnonymous',
+  token: 'issue a new token to the client, or correct auth.jwt',
+  certificate: 'issue a new certificate to the client, or correct auth.certificate',
   httpService: 'check the service in auth.http',
-  sqlUser: 'correct the password in the client, or the row of the user; godwit users check USER tests that row',
-  sqlDatabase: 'the client can try again; godwit status shows an alarm if the database of auth.sql fails',
-  userSettings: 'check the user with godwit users ls, and its tenant in the section tenants',
-  logInAgain: 'the user or the log-in settings have changed; check them with godwit users ls',
-  logInsWait: 'the client can try again; godwit events --type refused lists the clients whose log-ins fail',
-  certificateExpired: 'give the device a new certificate from a CA in listeners.tls.ca',
+  sqlUser:
+    'correct the password in the client, or the user row in the database; godwit users check USER tests that row',
+  sqlDatabase: 'the client can retry; godwit status shows an alarm if the auth.sql database fails',
+  userSettings: 'check the user with godwit users ls, and its tenant in the tenants section',
+  logInAgain: 'the user or the authentication settings have changed; check them with godwit users ls',
+  logInsWait: 'the client can retry; godwit events --type refused lists the clients that fail to authenticate',
+  certificateExpired: 'issue a new device certificate from a CA in listeners.tls.ca',
   certificateNotYetValid:
-    'check the clocks of the broker and the CA, or give the device a certificate from a CA in listeners.tls.ca that is valid now',
-  revoked: 'give the client a new certificate, or remove its certificate from listeners.tls.crl',
-  hook: 'a hook of the host program decides this, within limits.hookSeconds',
+    'check the clocks of the broker and the CA, or issue a currently valid device certificate from a CA in listeners.tls.ca',
+  revoked: 'issue a new certificate to the client, or remove its certificate from listeners.tls.crl',
+  hook: 'a hook in the host application decides this, within limits.hookSeconds',
   banned: 'godwit bans ls shows the ban, and godwit bans rm removes it',
   // Client ids and sessions.
   clientIdBytes: raise('limits.clientIdBytes'),
-  requiredClientId: 'give the client an id, or turn listeners.requireClientId off',
-  userAsClientId: 'give the client a user name, or turn listeners.userNameAsClientId off',
+  requiredClientId: 'configure a client ID in the client, or turn listeners.requireClientId off',
+  userAsClientId: 'configure a user name in the client, or turn listeners.userNameAsClientId off',
   foreignSession:
     'delete the old session with godwit sessions rm CLIENT (or set auth.sameClientId to takeover or separate)',
-  kicked:
-    'an operator has ended the connection with godwit sessions kick or godwit sessions rm; the client can connect again',
+  kicked: 'an operator closed the connection with godwit sessions kick or godwit sessions rm; the client can reconnect',
   // Permissions.
   publish: allow('publish'),
   retain: allow('publish,retain'),
@@ -49,7 +50,7 @@ export const remedies = {
   consumeInGroup: `${allow('subscribe,shared', 'ADDRESS')}. ${consumerRules}`,
   receive: `${allow('receive')}. Rules match message topics, not the queue or stream`,
   deniedByRule: 'find the deciding rule with godwit acl test, and remove it with godwit acl rm',
-  reservedTopic: 'let the client use a topic that does not begin with $; godwit acl test checks a topic',
+  reservedTopic: 'use a topic that does not begin with $; godwit acl test checks a topic',
   // Limits.
   packetBytes: raise('limits.packetBytes'),
   connectBytes: raise('limits.packetBytesBeforeConnect'),
@@ -57,63 +58,63 @@ export const remedies = {
   userProperties: raise('limits.userProperties or limits.userPropertyBytes'),
   subscriptions: raise('limits.subscriptionsPerSession'),
   connectSeconds: raise('limits.connectSeconds'),
-  stallSeconds: `check why the client does not read, or ${raise('limits.stallSeconds')}`,
+  stallSeconds: `check why the client is not reading, or ${raise('limits.stallSeconds')}`,
   unacknowledged:
-    'let the client acknowledge every message, also one that it fails to handle; godwit sessions queue peek shows those that wait',
+    'make the client acknowledge every message, even one that it fails to process; godwit sessions queue peek shows the pending messages',
   memory: raise('memory.limitBytes'),
-  heap: 'the heap of Node.js is fuller than memory.limitBytes: raise --max-old-space-size in NODE_OPTIONS, and restart the broker',
-  openFiles: 'raise the limit of open files, which godwit doctor shows, and restart the broker',
-  diskFull: 'free space on the volume of the data directory; godwit doctor shows how much is left',
+  heap: 'the Node.js heap is closer to its limit than memory use is to memory.limitBytes: raise --max-old-space-size in NODE_OPTIONS, and restart the broker',
+  openFiles: 'raise the open file limit, which godwit doctor shows, and restart the broker',
+  diskFull: 'free up space on the volume that holds the data directory; godwit doctor shows how much is left',
   replicaUnreachable: 'repair the database; godwit replica status shows its state',
   destinationFull:
-    'consume its messages, or raise its maxBytes or maxMessages; godwit queues show, godwit streams show and godwit outputs show give the figures',
-  destinationSpace: 'remove its messages, or raise the limit that the alarm limit in godwit status names',
+    'consume its messages, or raise its maxBytes or maxMessages; godwit queues show, godwit streams show and godwit outputs show show the usage',
+  destinationSpace: 'remove its messages, or raise the limit named by the limit alarm in godwit status',
   subscriberFull:
-    'find the subscriber with godwit events --type limit, and raise the limit that the event names, or change overflow',
+    'find the subscriber with godwit events --type limit, and raise the limit named in the event, or change overflow',
   // Clusters, queues and streams.
   nodeUnreachable:
-    'start the node that godwit cluster status shows as missing; use godwit cluster evict only if it is lost, and no takeover runs',
+    'start the node that godwit cluster status shows as missing; use godwit cluster evict only if it is lost, and no failover is in progress',
   nodeQueueFull:
     'check the nodes with godwit cluster status, or raise cluster.handoffMessages and cluster.handoffBytes',
   destinationAbsent:
-    'check with godwit cluster status that all nodes run, and give each node the same definition of the queue, stream or output',
+    'check with godwit cluster status that all nodes are running, and define the queue, stream or output identically on each node',
   noDestination: 'create it with godwit queues add or godwit streams add',
-  destinationFilter: 'correct the filter in the client; godwit queues show and godwit streams show give the stored one',
+  destinationFilter:
+    'correct the filter in the client; godwit queues show and godwit streams show print the stored filter',
   storedOffsets: 'remove unused groups, which godwit streams show lists, or raise limits.sessionBytes',
-  earlierRefusal: 'remove the cause of the earlier refusal, which godwit events --type refused shows',
-  streamFull:
-    'delete records or topics, or raise the limit that the reason names; godwit streams show gives the figures',
+  earlierRefusal: 'remove the cause of the earlier rejection, which godwit events --type refused shows',
+  streamFull: 'delete records or topics, or raise the limit named in the reason; godwit streams show reports the usage',
   kafkaSizes: raise('limits.packetBytes or limits.payloadBytes'),
-  kafkaTopic: `create the topic with godwit streams add or with an admin client of Kafka, or set listeners.autoCreateTopics, ${reload}`,
+  kafkaTopic: `create the topic with godwit streams add or with a Kafka admin client, or set listeners.autoCreateTopics, ${reload}`,
   kafkaTopicRefused: 'remove the cause, or create the topic with godwit streams add',
   kafkaDeviceStream:
     'write without a transaction, or to a topic without a filter; godwit streams show gives the filter',
-  kafkaProducer: 'change this setting of the producer; godwit events --type refused names the producers',
-  kafkaRecords:
-    'correct the producer, or change the settings of the topic; godwit streams show says whether it is compacted',
+  kafkaProducer: 'change this producer setting; godwit events --type refused names the producers',
+  kafkaRecords: 'correct the producer, or change the topic settings; godwit streams show says whether it is compacted',
   // Before CONNECT.
   tls: 'check that the client uses TLS and trusts listeners.tls.cert, and that this file contains the intermediate certificates; with a pre-shared key, check that key',
   tlsVersion:
-    'update the client or its modem: the oldest version is TLS 1.2, or 1.3 if listeners.tls.minVersion says so',
+    'update the client or its modem: the minimum version is TLS 1.2, or 1.3 if listeners.tls.minVersion says so',
   tlsCipher:
-    'if the client supports only RSA, put a certificate with an RSA key into listeners.tls.cert; otherwise add a suite of the client to listeners.tls.ciphers',
-  psk: 'give the client an identity and its key from listeners.tls.psk.file; godwit config reload reads that file again',
-  tlsNotUsed: 'turn TLS on in the client, or let it use a port without TLS in listeners.url',
+    'if the client supports only RSA, put a certificate with an RSA key into listeners.tls.cert; otherwise add a cipher suite that the client supports to listeners.tls.ciphers',
+  psk: 'configure the client with an identity and its key from listeners.tls.psk.file; godwit config reload reads that file again',
+  tlsNotUsed: 'enable TLS in the client, or connect to a port without TLS in listeners.url',
   tlsTrust:
-    'check that listeners.tls.cert is valid for the host name and contains the intermediate certificates, and that the client trusts its authority and has the right time',
-  tlsNoClientCertificate: 'give the client a certificate and its key, or set listeners.tls.requestCert to optional',
-  tlsClientCertificate: 'give the client a valid certificate from an authority in listeners.tls.ca',
-  tlsRevocationList: 'put a current revocation list for each authority of the client into listeners.tls.crl',
+    'check that listeners.tls.cert is valid for the host name and contains the intermediate certificates, and that the client trusts its CA and has the correct time',
+  tlsNoClientCertificate: 'configure a client certificate and its key, or set listeners.tls.requestCert to optional',
+  tlsClientCertificate: 'use a valid client certificate from a CA in listeners.tls.ca',
+  tlsRevocationList:
+    'add a current revocation list (CRL) for each CA in the client certificate chain to listeners.tls.crl',
   webSocket:
-    'let the client use the path in listeners.url and the subprotocol mqtt; a web page must be in listeners.origins',
+    'connect with the path in listeners.url and the mqtt subprotocol; the origin of a web page must be in listeners.origins',
   givenStream:
-    'pass authenticate or allowPublic: true to createBroker, or give its configuration a log-in such as auth.users',
+    'pass authenticate or allowPublic: true to createBroker, or configure an authentication method such as auth.users',
   givenOrigin:
-    'add the origin of the page to the option origins of createBroker, which has the form of listeners.origins',
-  proxyCertificate: 'give the client a valid certificate, or correct the TLS settings of the proxy in listeners.proxy',
-  proxy: 'let the proxy send a valid header with the address of the client, or remove the proxy from listeners.proxy',
-  wrongListener: 'let the client use the port and the protocol of a listener in listeners.url',
-  faultyClient: 'correct the client; godwit trace client CLIENT shows what it sends',
+    'add the origin of the page to the origins option of createBroker, which has the same format as listeners.origins',
+  proxyCertificate: 'use a valid client certificate, or correct the TLS settings of the proxy in listeners.proxy',
+  proxy: 'configure the proxy to send a valid header with the client address, or remove the proxy from listeners.proxy',
+  wrongListener: 'connect with the port and protocol of a listener in listeners.url',
+  faultyClient: 'fix the client; godwit trace client CLIENT shows what it sends',
 } as const
 
 /** The remedy for a limit whose key is only known when the broker runs. */
@@ -126,17 +127,17 @@ export function noCapacity(why: string, remedy?: string): Refusal {
 
 /** @param user the user of the session, whom the client must not learn. Undefined: only another node knows it */
 export function foreignSession(user?: string): Refusal {
-  const message = 'the session of this client id belongs to another user'
+  const message = 'the session for this client ID belongs to another user'
   const detail = user === undefined ? undefined : `${message}: ${JSON.stringify(user)}`
   return { reason: Reason.clientIdNotValid, message, facts: { detail, remedy: remedies.foreignSession } }
 }
 
-const transaction = 'let the client begin the transaction again; limits.transactionSeconds limits its time'
-const shutdown = 'the client can connect again when godwit status shows a node as ready'
+const transaction = 'restart the transaction in the client; limits.transactionSeconds limits its duration'
+const shutdown = 'the client can reconnect when godwit status shows a node as ready'
 
 /** The remedies of refusals that name none. The broker does not send the other reason codes. */
 const remediesByReason = new Map<Reason, string>([
-  [Reason.unspecifiedError, 'the client can try again; godwit status shows the nodes and their alarms'],
+  [Reason.unspecifiedError, 'the client can retry; godwit status shows the nodes and their alarms'],
   [Reason.implementationError, transaction],
   [Reason.notAuthorized, remedies.deniedByRule],
   [Reason.badUserNameOrPassword, remedies.password],
@@ -146,24 +147,27 @@ const remediesByReason = new Map<Reason, string>([
   [Reason.serverShuttingDown, shutdown],
   [Reason.serverMoved, shutdown],
   [Reason.useAnotherServer, shutdown],
-  [Reason.badAuthenticationMethod, 'let the client log in with a password, or turn auth.scram on for SCRAM-SHA-256'],
+  [Reason.badAuthenticationMethod, 'authenticate with a password, or enable auth.scram for SCRAM-SHA-256'],
   [
     Reason.keepAliveTimeout,
-    'check the network, or give the client a longer keep alive; limits.keepAliveSeconds limits it for MQTT 5',
+    'check the network, or configure a longer keep-alive interval in the client; limits.keepAliveSeconds limits it for MQTT 5',
   ],
   [
     Reason.sessionTakenOver,
-    'if two devices share this id, give each its own; godwit events --type taken-over shows their addresses',
+    'if two devices share this client ID, give each its own; godwit events --type taken-over shows their addresses',
   ],
-  [Reason.topicAliasInvalid, `correct the client, or ${raise('limits.topicAliases')}`],
+  [Reason.topicAliasInvalid, `fix the client, or ${raise('limits.topicAliases')}`],
   [Reason.packetTooLarge, remedies.packetBytes],
-  [Reason.messageRateTooHigh, raise('rates.client, rates.user or the rates of the tenant')],
+  [Reason.messageRateTooHigh, raise('rates.client, rates.user or the tenant rate limits')],
   // The texts of `Quota` name the key of their limit.
-  [Reason.quotaExceeded, raise('the limit that the reason names, or limits.sharePercent for a share of it')],
+  [Reason.quotaExceeded, raise('the limit named in the reason, or limits.sharePercent for a fair-share quota')],
   [Reason.administrativeAction, remedies.kicked],
   [Reason.retainNotSupported, 'turn listeners.retainAvailable on'],
   [Reason.qosNotSupported, raise('listeners.maxQos')],
-  [Reason.maximumConnectTime, 'give the client a new token or certificate; auth.jwt and auth.certificate check them'],
+  [
+    Reason.maximumConnectTime,
+    'issue a new token or certificate to the client; auth.jwt and auth.certificate check them',
+  ],
 ])
 
 /** All other reason codes mean that a client has sent something invalid. */

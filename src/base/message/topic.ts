@@ -137,7 +137,7 @@ function topicFault(text: string): [clause: string, what: string] | undefined {
   if (text.includes('+') || text.includes('#'))
     return ['MQTT-3.3.2-2', `topic name "${text.slice(hiddenPrefixLength(text))}" contains a wildcard`]
   if (text.includes('\0')) return ['MQTT-4.7.3-2', 'a topic name must not contain U+0000']
-  if (levelsOf(text) > maxLevels) return ['MQTT-4.7.3', `a topic name may have ${maxLevels} levels at most`]
+  if (levelsOf(text) > maxLevels) return ['MQTT-4.7.3', `a topic name may have at most ${maxLevels} levels`]
   return undefined
 }
 
@@ -152,7 +152,7 @@ function checkFilter(text: string): TopicFilter {
     else if (code === plus || code === hash) checkWildcard(text, at)
   }
   if (levels > maxLevels)
-    throw new MqttError(Reason.topicFilterInvalid, 'MQTT-4.7.3', `a topic filter may have ${maxLevels} levels at most`)
+    throw new MqttError(Reason.topicFilterInvalid, 'MQTT-4.7.3', `a topic filter may have at most ${maxLevels} levels`)
   return text as TopicFilter
 }
 
@@ -318,7 +318,7 @@ export class TopicTable {
       throw new MqttError(
         Reason.topicNameInvalid,
         'MQTT-4.7.3-3',
-        'with the root of its tenant the topic name is too long',
+        'the topic name is too long once the tenant prefix is added',
       )
     if (length > this.#prefixedName.length) this.#prefixedName = new Uint8Array(maxTopicBytes)
     this.#prefixedName.set(tenantPrefix)
@@ -333,7 +333,7 @@ export class TopicTable {
       throw new MqttError(
         Reason.topicNameInvalid,
         'MQTT-4.7.3-3',
-        `a topic name may have ${maxTopicBytes} bytes at most`,
+        `a topic name may have at most ${maxTopicBytes} bytes`,
       )
     return this.at(bytes, 0, bytes.length)
   }

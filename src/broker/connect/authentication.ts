@@ -270,7 +270,7 @@ export class ClientAuthentication {
         new MqttError(
           Reason.protocolError,
           'MQTT-4.12.0-3',
-          exchange ? 'an exchange is under way' : 'no exchange is under way',
+          exchange ? 'an exchange is under way' : 'no authentication exchange is in progress',
         ),
       )
     const scram = exchange?.scram
@@ -294,7 +294,7 @@ export class ClientAuthentication {
         new MqttError(
           Reason.badAuthenticationMethod,
           'MQTT-4.12.0-1',
-          `authentication method "${step.method}" is not known here`,
+          `authentication method "${step.method}" is not supported`,
         ),
       )
     const scram = begin && { exchange: begin(), sources: logIns! }
@@ -316,7 +316,7 @@ export class ClientAuthentication {
     const { user } = scram.exchange
     const deny = (denial: Denial) => this.#deny(client, user, { ...denial, by: 'scram' })
     if (scram.sources !== this.#logInsOf(client))
-      return deny({ denied: 'SCRAM: the users were reloaded meanwhile', busy: true })
+      return deny({ denied: 'SCRAM: the users were reloaded during authentication', busy: true })
     const answer = message ? scram.exchange.final(message) : noScramData
     if ('denied' in answer) return deny(answer)
     if (this.#changesUser(client, answer.identity)) return deny({ denied: `SCRAM: ${anotherUser.message}` })
@@ -470,7 +470,7 @@ export class ClientAuthentication {
         return this.#mustLogInAgain(client, judge)
       } catch (error) {
         const fields = { client: client.clientId, remote: client.remote, err: error }
-        this.#parts.host.log.error(fields, 'the broker failed; the connection is closed')
+        this.#parts.host.log.error(fields, 'internal broker error; the connection is closed')
         return true
       }
     })
@@ -503,11 +503,11 @@ export class ClientAuthentication {
 const noScramData: Denial = { denied: 'SCRAM: no data was sent' }
 
 const ignoredName =
-  'the hook authenticate accepted a client by its headers without checking its user name, so the client is anonymous; return { username } from the hook'
+  'the authenticate hook accepted a client by its headers without checking its user name, so the client is anonymous; return { username } from the hook'
 
 const renamedByHook = new Denied(
   Reason.notAuthorized,
-  'the hook authenticate cannot change the user of a connected client, or the user that auth has determined',
+  'the authenticate hook cannot change the user of a connected client, or a user that auth has already identified',
 )
 
 const anotherUser = new MqttError(Reason.notAuthorized, 'MQTT-4.12.1-2', 'a re-authentication cannot change the user')

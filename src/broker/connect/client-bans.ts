@@ -221,7 +221,11 @@ export class ClientBans {
     ledger.refusal(Reason.banned)
     audit.refused(client, 'connect', '', `banned: ${banTargetText(ban)}`)
     this.#remember(client, facts)
-    client.close(Reason.banned, undefined, reportedBan('a banned client is refused', ban, active === undefined))
+    client.close(
+      Reason.banned,
+      undefined,
+      reportedBan('connection rejected: the client is banned', ban, active === undefined),
+    )
     return true
   }
 
@@ -248,7 +252,7 @@ export class ClientBans {
     this.#log.log(banKey(target), (more) =>
       host.log.warn(
         { ban: banTargetText(target), banSeconds, ...more },
-        'a client that reconnects in a loop is banned',
+        'client banned for reconnecting in a loop (flapping)',
       ),
     )
   }
@@ -310,7 +314,7 @@ export class ClientBans {
     this.#beforeDisconnect(client)
     // 0x8A is not allowed in DISCONNECT.
     const reason = client.state === 'connected' ? Reason.administrativeAction : Reason.banned
-    client.close(reason, 'banned', reportedBan('a banned client is disconnected', ban, active === undefined))
+    client.close(reason, 'banned', reportedBan('client disconnected because it is banned', ban, active === undefined))
   }
 }
 

@@ -42,7 +42,7 @@ export class ConnectHandshake {
   connect(client: Client, packet: ConnectPacket): void {
     if (packet.clientId === '' && packet.version !== 5 && !(packet.version === 4 && packet.clean))
       return client.fail(
-        new MqttError(Reason.clientIdNotValid, 'MQTT-3.1.3-8', 'an empty client id needs a clean session'),
+        new MqttError(Reason.clientIdNotValid, 'MQTT-3.1.3-8', 'an empty client ID requires a clean session'),
       )
     this.#parts.peers.identify(client, packet, (authenticationData) => {
       const request = { client, packet, authenticationData }
@@ -84,7 +84,7 @@ export class ConnectHandshake {
       if (--waiting > 0) return
       const current = this.#parts.sessions.get(this.#parts.peers.sessionIdOf(client))?.connection
       if (current && client.transport.wasReplacedBy?.(current.transport))
-        client.close(Reason.sessionTakenOver, 'another client connected with this client id')
+        client.close(Reason.sessionTakenOver, 'another client connected with this client ID')
       answer()
     }
     let answer: () => void
@@ -154,7 +154,7 @@ export class ConnectHandshake {
     const holder = known?.connection
     // The client id belongs to the client that sent CONNECT last, whichever log-in ends first [MQTT-3.1.4-3].
     if (holder && holder.connectNumber > client.connectNumber)
-      return client.close(Reason.sessionTakenOver, 'another client connected with this client id')
+      return client.close(Reason.sessionTakenOver, 'another client connected with this client ID')
     const expirySeconds = Math.min(packet.sessionExpirySeconds, limits.sessionExpirySeconds)
     const isNew = packet.clean || !known
     const mustRecord = store.full && needsRecord(known, packet, expirySeconds)
@@ -221,9 +221,14 @@ export class ConnectHandshake {
   }
 }
 
-const willTooLarge = new MqttError(Reason.packetTooLarge, 'godwit', 'the will is larger than limits.payloadBytes', {
-  remedy: remedies.payloadBytes,
-})
+const willTooLarge = new MqttError(
+  Reason.packetTooLarge,
+  'godwit',
+  'the last will is larger than limits.payloadBytes',
+  {
+    remedy: remedies.payloadBytes,
+  },
+)
 
 /** Clients of 3.x cannot be told a shorter keep alive, so they keep their own; TCP finds dead connections. */
 function keepAliveOf({ keepAliveSeconds, version }: ConnectPacket, limits: Limits): number {
@@ -300,7 +305,7 @@ class TakeoverLoops {
     series.loggedMs = nowMs
     this.#host.log.warn(
       { client: after.clientId, remote: after.remote, other: before.remote, times: series.count },
-      'two clients use the same client id and disconnect each other: give one of them another id',
+      'two clients use the same client ID and keep disconnecting each other: give each a unique ID',
     )
   }
 }

@@ -87,7 +87,7 @@ export class ConnectedPeers {
       : clientIdRefusal(request.clientId, limits)
     if (refusal) return peer.fail(refusal)
     if (request.clientId === '' && listener.requireClientId)
-      return peer.fail(invalidClientId('this listener needs a client id', { remedy: remedies.requiredClientId }))
+      return peer.fail(invalidClientId('this listener requires a client ID', { remedy: remedies.requiredClientId }))
     peer.clientId = request.clientId || `auto-${Buffer.from(host.random.bytes(12)).toString('hex')}`
     // For Mosquitto, an empty user name is none.
     peer.username = request.username === '' && listener.trustUserNames ? undefined : request.username
@@ -103,9 +103,14 @@ export class ConnectedPeers {
     const { username = '' } = peer
     const refusal =
       username === ''
-        ? new MqttError(Reason.notAuthorized, 'MQTT-3.1.4-2', 'this listener needs a user name as client id', {
-            remedy: remedies.userAsClientId,
-          })
+        ? new MqttError(
+            Reason.notAuthorized,
+            'MQTT-3.1.4-2',
+            'this listener requires a user name, which it uses as the client ID',
+            {
+              remedy: remedies.userAsClientId,
+            },
+          )
         : clientIdRefusal(username, this.#parts.limits)
     if (refusal) peer.fail(refusal)
     else peer.clientId = username
@@ -172,7 +177,7 @@ export class ConnectedPeers {
     else return undefined
     tenant.refused++
     const remedy = raiseLimit(`${tenants.keyOf(tenant.name)}.${key}`)
-    return errorOf(noCapacity(`its tenant may have ${limits[key]} ${key}`, remedy), 'MQTT-3.2.2')
+    return errorOf(noCapacity(`the tenant is limited to ${limits[key]} ${key}`, remedy), 'MQTT-3.2.2')
   }
 
   #connectionShare(peer: Peer): MqttError | undefined {
@@ -240,11 +245,11 @@ function invalidClientId(why: string, facts?: RefusalFacts): MqttError {
 function clientIdRefusal(clientId: string, limits: Limits): MqttError | undefined {
   const bytes = Buffer.byteLength(clientId)
   if (bytes > limits.clientIdBytes)
-    return invalidClientId(`a client id of ${bytes} bytes; ${limits.clientIdBytes} are allowed`, {
+    return invalidClientId(`the client ID is ${bytes} bytes long; the limit is ${limits.clientIdBytes}`, {
       remedy: remedies.clientIdBytes,
     })
   // They could forge output, and two of them mark session keys. Not every protocol forbids them.
-  return /\p{Cc}/u.test(clientId) ? invalidClientId('a control character in the id') : undefined
+  return /\p{Cc}/u.test(clientId) ? invalidClientId('the client ID contains a control character') : undefined
 }
 
 /** The name is stored with sessions and messages. Some clients send a token as their name. */

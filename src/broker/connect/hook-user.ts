@@ -39,6 +39,6 @@ export class HookUser {
     if (typeof accepted !== 'object' || accepted === null || !('username' in accepted))
       return this.#hasReadHeaders && !this.#hasReadName ? undefined : this.#sentName
     const { username } = accepted
-    return isName(username) ? username : new Denied(undefined, 'the hook authenticate returned no valid username')
+    return isName(username) ? username : new Denied(undefined, 'the authenticate hook returned no valid username')
   }
 }

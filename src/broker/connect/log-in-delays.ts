@@ -262,7 +262,7 @@ export class LogInDelays {
   /** Refuses the client if too many wait. */
   #mayWait(pending: Pending): boolean {
     if (this.#waiting >= maxWaiting) {
-      this.#giveUp(pending, 'too many log-ins wait')
+      this.#giveUp(pending, 'too many authentication attempts are pending')
       return false
     }
     this.#waited++
@@ -273,7 +273,7 @@ export class LogInDelays {
     this.#wait(pending, deadlineMs, (end) => {
       if (end === 'turn') onTurn()
       else if (end === 'left') onLeft()
-      else this.#giveUp(pending, 'wrong passwords for this user from this address have delayed it for too long')
+      else this.#giveUp(pending, 'throttled after repeated wrong passwords for this user from this address')
     })
   }
 

@@ -22,6 +22,18 @@ export interface LogInDenial {
   readonly certificateFault?: string | undefined
 }
 
+const sourceNames: Record<DenyingSource, string> = {
+  users: 'users file or built-in database',
+  mosquitto: 'Mosquitto password file',
+  jwt: 'JWT',
+  certificate: 'client certificate',
+  scram: 'SCRAM',
+  http: 'HTTP service',
+  sql: 'SQL database',
+  psk: 'pre-shared key',
+  'host-program': 'host application',
+}
+
 /**
  * The error that ends a denied log-in.
  * @param claimedUser the name that the client has sent
@@ -35,8 +47,8 @@ export function logInError(
   const { denied, busy, unavailable, by, certificateFault } = denial
   const wrongCredentials = claimedUser === undefined ? Reason.notAuthorized : Reason.badUserNameOrPassword
   const notChecked = unavailable ? Reason.serverUnavailable : Reason.serverBusy
-  const ignored = certificateFault === undefined ? '' : `; its certificate is ignored: ${certificateFault}`
-  const detail = `the log-in was denied${by === undefined ? '' : ` by ${by}`}: ${denied}`
+  const ignored = certificateFault === undefined ? '' : `; the client certificate was ignored: ${certificateFault}`
+  const detail = `authentication failed: ${denied}${by === undefined ? '' : ` (${sourceNames[by]})`}`
   const why = detail + ignored
   // The client gets the same text in all cases, so that it cannot learn which part was wrong.
   const error =

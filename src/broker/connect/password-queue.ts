@@ -172,7 +172,10 @@ export class PasswordQueue {
     wheel.schedule(this.#timer, waiting === 0 ? Infinity : nowMs + reviewMs)
     if (waiting > 0)
       this.#throttle.log('', () =>
-        host.log.warn({ waiting, addresses: this.#lines.size }, 'log-ins wait for the check of their password'),
+        host.log.warn(
+          { waiting, addresses: this.#lines.size },
+          'authentication attempts are waiting for password verification',
+        ),
       )
   }
 
@@ -200,4 +203,4 @@ function first<T>(items: Iterable<T>): T {
 }
 
 export const clientLeft = new BusyError('the client has left')
-const queueFull = new BusyError('the log-ins that wait for a password check use limits.bytesBeforeConnectTotal')
+const queueFull = new BusyError('pending password verifications have reached limits.bytesBeforeConnectTotal')

@@ -21,7 +21,7 @@ export interface RequestDenial extends Denial {
 /** A waiting request takes one of the 64 connections of the admin listener, which health checks need too. */
 export const requestLimits = { delayMs: 5000, ofAddress: 8, total: 24 }
 
-const delayed: RequestDenial = { denied: 'earlier attempts delay this one', busy: true, isDelayed: true }
+const delayed: RequestDenial = { denied: 'throttled because of earlier attempts', busy: true, isDelayed: true }
 
 /**
  * Passes the log-ins of HTTP requests through the delays and the password queue of the clients. Requests have lines of their own

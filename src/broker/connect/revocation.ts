@@ -84,7 +84,10 @@ export class Revocation {
     try {
       return steps.next().done === true
     } catch (err) {
-      this.#parts.host.log.error({ err }, 'not all that a revoked client has left was removed; it is not published')
+      this.#parts.host.log.error(
+        { err },
+        'some messages left by a revoked client could not be removed; they will not be published',
+      )
       return true
     } finally {
       this.#isInStep = false
@@ -103,10 +106,12 @@ export class Revocation {
     }
     for (const peer of watchdogs.keys()) {
       if (peer.session instanceof TransientSession && this.#hasEnded(peer.session))
-        checkClient(peer, () => peer.close(Reason.notAuthorized, 'log in again', { remedy: remedies.logInAgain }))
+        checkClient(peer, () =>
+          peer.close(Reason.notAuthorized, 'reconnect to authenticate again', { remedy: remedies.logInAgain }),
+        )
       if (++steps % itemsPerStep === 0) yield
     }
-    if (ended > 0) host.log.info({ sessions: ended }, 'sessions of deleted users were ended')
+    if (ended > 0) host.log.info({ sessions: ended }, 'removed the sessions of deleted users')
   }
 
   /** Ends a session if its user was deleted. @param claimant the account of the client that wants it */
@@ -118,7 +123,9 @@ export class Revocation {
     const { sessions } = this.#parts
     const client = session.connection
     if (client)
-      checkClient(client, () => client.close(Reason.notAuthorized, 'log in again', { remedy: remedies.logInAgain }))
+      checkClient(client, () =>
+        client.close(Reason.notAuthorized, 'reconnect to authenticate again', { remedy: remedies.logInAgain }),
+      )
     // One that is not persistent has ended with its connection.
     if (sessions.get(session.clientId) === session) sessions.end(session)
   }

@@ -23,7 +23,7 @@ export interface CapacityParts extends Pick<
   readonly absentDestinations: AbsentDestinations
 }
 
-const subscriberFull = noCapacity('the queue of a subscriber is full', remedies.subscriberFull)
+const subscriberFull = noCapacity('a subscriber queue is full', remedies.subscriberFull)
 
 /** Decides before a message is routed whether all of its recipients can take it, because routing cannot be undone. */
 export class Capacity {

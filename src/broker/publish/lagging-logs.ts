@@ -27,7 +27,7 @@ export class LaggingLogs {
   /** @param from the state of a recipient's packing from which the message is refused */
   refusal(message: Message, from: 'lags' | 'isOverrun'): Refusal | undefined {
     const log = this.#find(message, from)
-    return log && noCapacity(`${shownAddress(log.address)} gets messages faster than it can store them`)
+    return log && noCapacity(`${shownAddress(log.address)} is receiving messages faster than it can store them`)
   }
 
   /** Resolves when a recipient of the message no longer lags. Undefined: none does. */

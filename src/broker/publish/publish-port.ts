@@ -166,7 +166,7 @@ export class PublishPort {
     assert(address.kind === 'plain', 'only peers have transactions')
     if (rules.whenFull === 'skip') return router.inject(message, durability, handlings.skipping)
     if (rules.awaitsShares && fullQueues.isUncounted(message.topic.name))
-      return errorOf(noCapacity('the shares of the buffer of an output are not counted yet'), 'MQTT-4.3.2')
+      return errorOf(noCapacity('the fair-share quotas of an output buffer have not been computed yet'), 'MQTT-4.3.2')
     const why =
       this.capacity.refusal(message, undefined, durability, true, options?.ignoresShares) ??
       (rules.refusedIfLog && this.laggingLogs.refusal(message, rules.refusedIfLog))
@@ -273,7 +273,7 @@ function mayPublish(session: PeerSession, { topic, retain }: Message): boolean {
 const tooFast = new MqttError(
   Reason.messageRateTooHigh,
   'MQTT-4.3.2',
-  'more messages or bytes a second than this client, its user or its tenant may send',
+  'the message or byte rate limit of this client, its user or its tenant is exceeded',
 )
 
 const payloadTooLarge = new MqttError(

@@ -114,7 +114,7 @@ export class Receipts {
     // A commit is counted when its client gets the answer.
     if (ingress !== 'commit') ledger.refuse(reason, client, message, problem, isKept)
     if (client !== '') audit.refusedLater(ingress, client, username, message.topic.shown, why)
-    const detail = `a message is not published (${ingress}): ${why}`
+    const detail = `message not published (${ingress}): ${why}`
     refusals.storedMessage(
       client,
       username,

@@ -14,7 +14,7 @@ type ConditionField = (typeof conditionFields)[number]
 /** Undefined: the text can be a condition on answers. */
 export function faultOfCondition(source: string): string | undefined {
   if (source.length > commandLimits.conditionChars)
-    return `it may have ${commandLimits.conditionChars} characters at most`
+    return `it may have at most ${commandLimits.conditionChars} characters`
   try {
     const { type, usesPublisher, usesElement } = compileExpression(source)
     if (usesPublisher || usesElement) return 'it cannot use the variables client, user, item and key'

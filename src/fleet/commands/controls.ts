@@ -44,7 +44,7 @@ export class Controls {
     const fault = this.#faultOfNodes()
     if (fault) return fault
     if (isBounded(stored.header!) && !this.admissions.hasMajority)
-      return 'this node does not reach a majority of the cluster'
+      return 'this node cannot reach a majority of the cluster'
     let control = { ...this.#next(stored), isPaused: false, isRevocable: false }
     if (stop !== undefined || !before?.isPaused) {
       const { reached, reserved, failed, unknown } = stored.standing(this.circumstances)

@@ -27,22 +27,24 @@ function invalid(text: string): CommandRefusal {
 export function faultOfDraft(draft: CommandDraft): CommandRefusal | undefined {
   const { topic, answerTopic, payload, expiresSeconds } = draft
   if (payload.length > commandLimits.payloadBytes)
-    return invalid(`payload: a command may have ${commandLimits.payloadBytes} bytes at most`)
+    return invalid(`payload: a command may have at most ${commandLimits.payloadBytes} bytes`)
   if (!(expiresSeconds > 0 && expiresSeconds <= commandLimits.expiresSeconds))
     return invalid(`expires: a command can wait from 1 to ${commandLimits.expiresSeconds} seconds`)
   if (draft.answerWithinSeconds !== undefined && !draft.expectsAnswer)
-    return invalid('answerWithin: the command expects no answer; give an answer topic')
+    return invalid('answerWithin: the command expects no answer; specify an answer topic')
   if (draft.maxInProgress !== undefined && !(draft.expectsAnswer && draft.maxInProgress >= 1))
-    return invalid('maxInProgress: it must be at least 1, and the command must expect an answer; give an answer topic')
+    return invalid(
+      'maxInProgress: it must be at least 1, and the command must expect an answer; specify an answer topic',
+    )
   for (const field of conditionFields) {
     if (draft[field] === undefined) continue
     const fault = draft.expectsAnswer
       ? faultOfCondition(draft[field])
-      : 'the command expects no answer; give an answer topic'
+      : 'the command expects no answer; specify an answer topic'
     if (fault !== undefined) return invalid(`${field}: ${fault}`)
   }
   if (draft.failsIf !== undefined && draft.succeedsIf === undefined)
-    return invalid('failsIf: also give succeedsIf (--succeeds-if), or a success looks like a progress report')
+    return invalid('failsIf: also specify succeedsIf (--succeeds-if), or a success looks like a progress report')
   return (
     faultOfTopic('topic', topic) ?? (answerTopic === undefined ? undefined : faultOfTopic('answerTopic', answerTopic))
   )
@@ -59,7 +61,7 @@ export function faultOfReservedTopics(
     if (/^[^/]*%/.test(template))
       return invalid(`${field}: a first level that begins with "$" cannot have a placeholder`)
     if (!isOrdinary(template.replace(/[+#]|%[ucd]/g, 'x')))
-      return invalid(`${field}: this topic with "$" belongs to the broker, or has a special meaning for it`)
+      return invalid(`${field}: this "$" topic is reserved for the broker, or has a special meaning`)
   }
   return undefined
 }
@@ -92,7 +94,9 @@ export function isPaced(draft: CommandDraft): boolean {
 function faultOfTopic(field: (typeof topicFields)[number], template: string): CommandRefusal | undefined {
   const isTooLong = (topic: string): boolean => Buffer.byteLength(topic) + longestName.length > maxTopicBytes
   if (isTooLong(template) || isTooLong(topicFor(template, longestName, longestName, longestName)!))
-    return invalid(`${field}: the topic is too long; with the names of a device it may have ${maxTopicBytes} bytes`)
+    return invalid(
+      `${field}: the topic is too long; with the device names filled in, the limit is ${maxTopicBytes} bytes`,
+    )
   try {
     if (field === 'topic') parseTopicName(template)
     else parseFilter(template)
@@ -132,7 +136,7 @@ export function* chunkRowsOf(
   }
   return refused < size
     ? rows
-    : invalid(`${last!.field}: no device can get the command: ${recipientReasons[last!.reason]}`)
+    : invalid(`${last!.field}: no device can receive the command: ${recipientReasons[last!.reason]}`)
 }
 
 /** Why a recipient can never get a command. */

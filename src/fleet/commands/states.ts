@@ -15,10 +15,10 @@ export type RecipientState = (typeof recipientStates)[number]
 /** Why a recipient is in its state, as users read it. */
 export const recipientReasons = {
   offline: 'the device is not connected',
-  'connection-rejected': 'the broker has rejected the connection of the device',
-  'not-subscribed': 'the device has connected, but with no subscription that matches the topic',
-  'not-permitted': 'the rules do not permit the device to receive the topic, or its subscription was rejected',
-  rate: 'the rate limit, a full stage or a pause has held the command back while the device was connected',
+  'connection-rejected': "the broker rejected the device's connection",
+  'not-subscribed': 'the device connected, but has no subscription that matches the topic',
+  'not-permitted': 'the ACL rules do not permit the device to receive the topic, or its subscription was rejected',
+  rate: 'the rollout did not reach the device while it was connected, because of the rate limit, a full stage or a pause',
   'earlier-command': 'an earlier command for the device comes first',
   'earlier-question': 'the device has not answered an earlier command on the same answer topic',
   busy: 'the device has not acknowledged earlier messages',
@@ -26,22 +26,22 @@ export const recipientReasons = {
   'no-acknowledgement': 'the command was sent, but the device has not acknowledged it',
   'no-answer': 'the device has acknowledged the command, but has not answered in time',
   'answer-rejected':
-    'the broker has rejected a message of the device on the answer topic, or the connection that it needed to answer',
+    'the broker rejected a message from the device on the answer topic, or the connection that it needed to answer',
   'ambiguous-answer': 'the answer may be older than the command, or belong to another command',
   'error-answer': 'the answer meets the failure condition, or does not meet the success condition',
-  'gateway-acknowledged': 'only the gateway has acknowledged the command, so the device may not have got it',
+  'gateway-acknowledged': 'only the gateway has acknowledged the command, so the device may not have received it',
   'nameless-client':
-    'a client without a fixed id has got the command, and may not be the device; if its user has one device, set devices.identifyBy: user',
+    'a client without a fixed client ID received the command, and may not be the device; if its user has one device, set devices.identifyBy: user',
   superseded: 'a newer message on the same topic would have reached the device first',
-  disconnected: 'the client had no id of its own, and its connection has ended',
-  'refused-by-device': 'the device has answered PUBACK with an error',
-  'too-large': 'the command is larger than the maximum packet size of the device',
-  'bad-name': 'the topic needs a user name or client id that is missing, or contains /, + or #',
+  disconnected: 'the client had a generated or empty client ID, and has disconnected',
+  'refused-by-device': 'the device returned an error in PUBACK',
+  'too-large': "the command is larger than the device's maximum packet size",
+  'bad-name': 'the topic needs a user name or client ID that is missing, or contains /, + or #',
   'unnamed-device': 'the device is behind a gateway, so the topic and the answer topic must name it with %d',
-  'reserved-topic': 'a device of a tenant cannot use a topic that begins with $',
+  'reserved-topic': 'a device in a tenant cannot use a topic that begins with $',
   'unsupported-gateway':
     'the device reports through a bridge of this broker or another protocol, not through an MQTT client',
-  'user-deleted': 'the user of the device was deleted',
+  'user-deleted': "the device's user was deleted",
 } as const
 export type RecipientReason = keyof typeof recipientReasons
 

@@ -58,7 +58,7 @@ export function changeAttributes(context: DeviceContext, key: string, changes: A
   const next = withAttributes(context, row, changes)
   if (next === row) return undefined
   const [added] = [...changes].find(([, value]) => value !== undefined) ?? []
-  if (added !== undefined && table.fill >= 1) return `${added}: the list of devices is full; raise memory.limitBytes`
+  if (added !== undefined && table.fill >= 1) return `${added}: the device registry is full; raise memory.limitBytes`
   const { user } = nameOf(key)
   const account = row.account || (user === undefined ? '' : users.accountOf(user))
   table.set(key, { ...next, account, isEstablished: true })
@@ -71,10 +71,11 @@ function problemOf(values: Map<string, string>, changes: AttributeChanges): stri
   for (const [name, value] of changes) {
     if (value === undefined) continue
     if (name === '' || name.length > nameChars) return `${name}: a name must have 1 to ${nameChars} characters`
-    if (value.length > valueChars) return `${name}: a value may have ${valueChars} characters`
+    if (value.length > valueChars) return `${name}: a value may have at most ${valueChars} characters`
     if (rowText(name) !== name || rowText(value) !== value)
       return `${name}: U+0001, U+0002 and halves of surrogate pairs are not allowed`
-    if (!values.has(name) && values.size >= count) return `${name}: a device or user may have ${count} attributes`
+    if (!values.has(name) && values.size >= count)
+      return `${name}: a device or user may have at most ${count} attributes`
     values.set(name, value)
   }
   return undefined

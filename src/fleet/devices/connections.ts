@@ -305,7 +305,7 @@ export class DeviceConnections {
     const before = this.#rowsOf(watched).map((one) => ({ ...one }))
     this.#identify(client, watched)
     if (watched.key === before[0]!.key) return
-    for (const one of before) this.#noteEnd(client, one, 'the settings of the list have changed')
+    for (const one of before) this.#noteEnd(client, one, 'the device registry settings have changed')
     watched.isEstablished = false
     this.keysChanged(client)
   }

@@ -501,7 +501,7 @@ export class Devices {
     this.#warnAtMs = nowMs + warningPauseMs
     this.#parts.host.log.warn(
       { rows: rows.size, limitBytes: Math.floor(limitBytes) },
-      'the list of devices is full, so new ids may be missing: set devices.identifyBy for random ids, or raise memory.limitBytes',
+      'the device registry is full, so new devices may be missing: set devices.identifyBy if client IDs are random, or raise memory.limitBytes',
     )
   }
 
@@ -512,7 +512,7 @@ export class Devices {
     this.#crowdedUntilMs = nowMs + warningPauseMs
     this.#parts.host.log.warn(
       { ...owner },
-      'a user has filled its share of the list of devices, so new names are missing: check that devices.topics matches only devices, or raise memory.limitBytes',
+      'a user has reached its fair-share quota of the device registry, so new devices are missing: check that devices.topics matches only devices, or raise memory.limitBytes',
     )
   }
 

@@ -28,16 +28,16 @@ export function repeatedFault(
 ): { readonly detail: string; readonly remedy: string } | undefined {
   if (tls && earlier[0]?.reason === reason)
     return {
-      detail: `TLS fails repeatedly after the log-in: ${tls.why}`,
+      detail: `TLS fails repeatedly after authentication: ${tls.why}`,
       remedy:
-        'a message may be larger than the TLS buffer of the device: enlarge that buffer, let the device ask for a maximum fragment length, or remove the large queued message, retained message or command',
+        "a message may be larger than the device's TLS buffer: enlarge that buffer, make the device request a maximum fragment length, or remove the large queued message, retained message or command",
     }
   // Two connections are not enough, because the first copy often goes to one that a sleeping device has left open.
   if (command && earlier[1] && earlier[1].atMs >= command.sinceMs)
     return {
-      detail: `the device repeatedly leaves without acknowledging command ${command.id}`,
+      detail: `the device repeatedly disconnects without acknowledging command ${command.id}`,
       remedy:
-        'let the device read and acknowledge its messages before it sleeps, and check that the command fits into its MQTT buffer; godwit commands cancel ID withdraws the command',
+        'make the device read and acknowledge its messages before it sleeps, and check that the command fits into its MQTT buffer; godwit commands cancel ID withdraws the command',
     }
   return undefined
 }

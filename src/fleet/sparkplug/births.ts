@@ -34,7 +34,7 @@ interface BirthSource {
 }
 
 const moved = 'the edge node has used another connection since its birth, and must send it again'
-const foreign = 'the birth of its edge node has come through another connection'
+const foreign = 'the birth of its edge node arrived on a different connection'
 const outOfOrder = 'was retained, delayed or replayed'
 const outOfOrderJson = JSON.stringify(`the message ${outOfOrder}, so it may belong to an earlier birth`)
 
@@ -159,7 +159,7 @@ export class SparkplugBirths {
       (from === undefined ? topic.kind === 'BIRTH' : this.#speaksFor(from, edge, name)) &&
       !this.#isForeign(edge, from, this.#sources.get(edge)?.client)
     )
-      this.#store.edges.miss(topic, 'was refused or delayed')
+      this.#store.edges.miss(topic, 'was rejected or delayed')
     this.#awaitStore(from)
   }
 
@@ -187,7 +187,7 @@ export class SparkplugBirths {
   #followForeign(message: Message, { kind, device }: SparkplugTopic, edge: EdgeNode): string | undefined {
     if (kind !== 'BIRTH') return JSON.stringify(foreign)
     this.#certify(message)
-    const why = 'a DBIRTH has come through another connection than the NBIRTH'
+    const why = 'a DBIRTH arrived on a different connection than the NBIRTH'
     return void this.#store.edges.endBirths(edge, why, (_, name) => name === device)
   }
 

@@ -32,7 +32,7 @@ export interface LogInLimits {
 /** Why a user with the right credentials is refused; undefined: it is not. @param usedId default: the right one */
 export function logInRefusal({ clientId, disabled }: LogInLimits, usedId = clientId): string | undefined {
   if (disabled) return 'the user is disabled'
-  return clientId === undefined || clientId === usedId ? undefined : 'the user is bound to another client id'
+  return clientId === undefined || clientId === usedId ? undefined : 'the user is bound to another client ID'
 }
 
 /** What a log-in keeps of its user. */

@@ -93,7 +93,7 @@ export function isHook(value: unknown): boolean {
 }
 
 export const hookShape =
-  'must be a function with at most two parameters (a hook returns its answer instead of calling back)'
+  'must be a function with at most two parameters (a hook returns its result instead of calling back)'
 
 /** Thrown by a hook to deny a request with a reason code and a text. */
 export class Denied extends MqttError {
@@ -105,7 +105,7 @@ export class Denied extends MqttError {
 /** The hook did not answer in time. The request is denied, but does not count as a failed attempt. */
 export class HookTimeoutError extends Denied {
   constructor() {
-    super(Reason.notAuthorized, 'the hook did not answer in time')
+    super(Reason.notAuthorized, 'the hook timed out')
   }
 }
 

@@ -49,12 +49,12 @@ export class LimitWarnings {
 
   #abandonedRemoved({ clientId, username, sinceSeconds, pending }: Session, limit: string): void {
     const days = Math.floor((this.#parts.sessions.seconds - sinceSeconds) / 86_400)
-    const detail = `the session was offline for ${days} days, and gives way in ${limit}; queued messages: ${pending}`
+    const detail = `the session was offline for ${days} days, and was removed to make room under ${limit}; queued messages: ${pending}`
     const remedy = `to keep such sessions, raise ${limit}, or set overflow: reject`
     this.#parts.events.sessionRemoved(clientId, username, limit, detail, remedy)
     this.#abandoned.log('', (more) => {
       const fields = { client: clientIdOf(clientId), limit, offlineDays: days, messages: pending, remedy, ...more }
-      this.#parts.log.warn(fields, 'an abandoned session is removed, because a limit is reached')
+      this.#parts.log.warn(fields, 'removed an abandoned session because a limit was reached')
     })
   }
 
@@ -65,8 +65,8 @@ export class LimitWarnings {
       // The full queue is one that the cluster keeps for another node.
       if (limit === undefined) return
       const fields = { client: clientIdOf(clientId), topic: message?.topic.shown, limit: `limits.${limit}` }
-      if (isKept) this.#warn({ ...fields, ...more }, 'the queue of a client is full: messages become dead letters')
-      else this.#warn({ ...fields, ...more }, 'the queue of a client is full: messages are dropped or refused')
+      if (isKept) this.#warn({ ...fields, ...more }, 'session queue is full: messages become dead letters')
+      else this.#warn({ ...fields, ...more }, 'session queue is full: messages are dropped or rejected')
     })
   }
 
@@ -92,23 +92,24 @@ export class LimitWarnings {
         ? filledRemedy(remedies.receive, { topic: topic.shown, user: session.username })
         : undefined
       if (remedy !== undefined) {
-        const text = 'a consumer may not receive the topic of a message in its queue or stream'
+        const text = 'a consumer has no permission to receive the topic of a message in its queue or stream'
         this.#parts.events.subscriptionWarning(clientId, topic.shown, text, remedy)
       }
       const fields = { client: clientIdOf(clientId), topic: topic.shown, reason, remedy, ...more }
-      this.#parts.log.warn(fields, 'a consumer cannot get a message of its queue or stream')
+      this.#parts.log.warn(fields, 'a consumer cannot receive a message from its queue or stream')
     })
   }
 
   consumesWithQos0({ clientId }: Session, address: string): void {
     this.#consumers.log(`qos 0 ${clientId}`, (more) => {
-      const text = 'a consumer has subscribed with QoS 0: messages that it gets and does not handle are lost; use QoS 1'
+      const text =
+        'a consumer has subscribed with QoS 0: messages that it receives but does not process are lost; use QoS 1'
       this.#parts.log.warn({ client: clientIdOf(clientId), address, ...more }, text)
     })
   }
 
   unacknowledged(clientId: string, messages: number): void {
-    const text = 'a client has left messages unacknowledged until their packet ids were needed again'
+    const text = 'a client has left messages unacknowledged until their packet IDs were needed again'
     const remedy = remedies.unacknowledged
     this.#parts.events.deliveryWarning(clientId, text, remedy)
     this.#consumers.log(`unacknowledged ${clientId}`, (more) =>
@@ -117,7 +118,7 @@ export class LimitWarnings {
   }
 
   destinationDeleted(clientId: string, address: string): void {
-    const text = 'a consumer waits for a queue or stream that no longer exists'
+    const text = 'a consumer is waiting for a queue or stream that no longer exists'
     this.#parts.events.subscriptionWarning(clientId, address, text)
     this.#consumers.log(`deleted ${clientId}`, (more) =>
       this.#parts.log.warn({ client: clientIdOf(clientId), address, ...more }, text),
@@ -131,7 +132,7 @@ export class LimitWarnings {
       const client = clientId === undefined ? undefined : clientIdOf(clientId)
       const fields = { client, topic: message.topic.shown, limit: this.#retainedLimit(message, tenant) }
       const why = fields.limit === diskLimit ? 'the disk is full' : 'there are too many'
-      this.#warn({ ...fields, ...more }, `a message is not retained: ${why}`)
+      this.#warn({ ...fields, ...more }, `message not retained: ${why}`)
     })
   }
 

@@ -71,10 +71,10 @@ const quietMs = 60_000
 
 export const stepTexts = [
   '',
-  'short of memory: clients that are behind get no QoS 0',
-  'short of memory: no new clients, subscriptions and retained topics',
-  'short of memory: publishers are read a packet a second',
-  'short of memory: clients that hold the most are disconnected',
+  'low memory: dropping QoS 0 messages for slow clients',
+  'low memory: rejecting new clients, subscriptions and retained topics',
+  'low memory: throttling publishers to one packet per second',
+  'low memory: disconnecting the clients that use the most memory',
 ] as const
 
 /**
@@ -183,7 +183,7 @@ export class MemoryGuard {
   refuse(client: Peer): void {
     this.refused++
     this.#parts.ledger.refusal(Reason.serverBusy)
-    client.close(Reason.serverBusy, 'the broker is short of memory', { remedy: this.remedy })
+    client.close(Reason.serverBusy, 'the broker is low on memory', { remedy: this.remedy })
   }
 
   /** Holds a client that has published for up to `ticksPerPacket` ticks. */
@@ -273,7 +273,7 @@ export class MemoryGuard {
     turn.lowMemory = step >= 1
     if (step === 0) {
       this.#quietSinceMs = now()
-      return log.info({ disconnected: this.disconnected, refused: this.refused }, 'there is memory again')
+      return log.info({ disconnected: this.disconnected, refused: this.refused }, 'memory use is back to normal')
     }
     if (before === 0 && now() - this.#quietSinceMs > quietMs) this.#loggedStep = 0
     if (step <= this.#loggedStep) return
@@ -311,7 +311,7 @@ export class MemoryGuard {
       left -= heldBytes
       this.disconnected++
       ledger.refusal(Reason.quotaExceeded)
-      client.close(Reason.quotaExceeded, 'the broker is short of memory, and this client holds much of it', {
+      client.close(Reason.quotaExceeded, 'the broker is low on memory, and this client is using a large part of it', {
         remedy: this.remedy,
       })
       // Also frees the unsent bytes, which the client would not read.

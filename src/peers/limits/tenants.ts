@@ -68,7 +68,7 @@ export class Tenants {
 
   whyTooMany(name: string): string | undefined {
     if (this.#active.has(name) || this.#active.size < this.#maxTenants) return undefined
-    return `tenant "${name}" would be one more than ${this.#maxTenants}`
+    return `tenant "${name}" would exceed the limit of ${this.#maxTenants} tenants`
   }
 
   /** Whether the configuration names the tenant, or its clients have used this node. */

@@ -42,7 +42,11 @@ export class Watchdog implements Timed {
     } else {
       if (nowMs >= keepAliveEndMs(connection))
         return connection.fail(
-          new MqttError(Reason.keepAliveTimeout, 'MQTT-3.1.2-22', 'nothing came within 1.5 times keep alive'),
+          new MqttError(
+            Reason.keepAliveTimeout,
+            'MQTT-3.1.2-22',
+            'keep-alive timeout: no packet received within 1.5 times the keep-alive interval',
+          ),
         )
       const { unsentBytes } = connection.output
       const progress = progressOf(connection)
@@ -50,9 +54,14 @@ export class Watchdog implements Timed {
       this.#progress = progress
       if (nowMs >= this.#progressMs + this.#limits.stallSeconds * 1000) {
         connection.fail(
-          new MqttError(Reason.quotaExceeded, 'MQTT-4.13.2-1', `${unsentBytes} bytes wait and the client takes none`, {
-            remedy: remedies.stallSeconds,
-          }),
+          new MqttError(
+            Reason.quotaExceeded,
+            'MQTT-4.13.2-1',
+            `the client has stopped reading, with ${unsentBytes} bytes waiting to be sent`,
+            {
+              remedy: remedies.stallSeconds,
+            },
+          ),
         )
         // The client would not read DISCONNECT either.
         return connection.destroy()
@@ -95,6 +104,6 @@ function keepAliveEndMs({ keepAliveSeconds, lastSeenMs }: Peer): number {
 function connectTimeout(hasWaited: boolean): MqttError {
   const facts = { remedy: remedies.connectSeconds }
   if (!hasWaited) return new MqttError(Reason.protocolError, 'MQTT-3.1.4', 'no CONNECT was accepted in time', facts)
-  const why = 'the broker did not answer CONNECT within limits.connectSeconds'
+  const why = 'the broker did not respond to CONNECT within limits.connectSeconds'
   return temporary(new MqttError(Reason.serverUnavailable, 'MQTT-3.1.4', why, { ...facts, mayBeRestart: true }))
 }

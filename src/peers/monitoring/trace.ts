@@ -158,7 +158,7 @@ export class Tracing {
     const flags = `clean ${clean}, keep alive ${keepAliveSeconds} s, session expiry ${expiry}`
     const user = client.username === undefined ? '' : `, user ${client.username}`
     this.#add(client, 'CONNECT', {
-      detail: `MQTT ${versions[client.version]}, ${flags}${user}${will ? ', with a will' : ''}`,
+      detail: `MQTT ${versions[client.version]}, ${flags}${user}${will ? ', with a last will' : ''}`,
     })
   }
 

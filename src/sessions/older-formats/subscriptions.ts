@@ -30,6 +30,6 @@ export function convertSubscription(session: Session, filter: string, context: S
   if (session.tenant !== undefined || !isTenantTopic(parseFilter(filter).filter)) return false
   session.unsubscribe(filter)
   context.store.unsubscribed(session.number, filter)
-  log.warn({ client: clientIdOf(session.clientId), filter }, 'a subscription to topics of tenants is dropped')
+  log.warn({ client: clientIdOf(session.clientId), filter }, 'dropped a subscription to tenant topics')
   return true
 }

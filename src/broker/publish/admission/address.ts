@@ -26,9 +26,14 @@ const wrongTransaction = invalidTopic(
   `a transaction has the topics $tx/ID/TOPIC, $tx/ID/$commit and $tx/ID/$abort, with an ID of 1 to ${maxIdBytes} bytes`,
 )
 const nested = invalidTopic('the topic of a delayed message or of a transaction cannot begin with $tx or $delayed')
-export const reservedTopic = new MqttError(Reason.notAuthorized, 'MQTT-4.7.2', 'such topics belong to the broker', {
-  remedy: remedies.reservedTopic,
-})
+export const reservedTopic = new MqttError(
+  Reason.notAuthorized,
+  'MQTT-4.7.2',
+  'this topic is reserved for the broker',
+  {
+    remedy: remedies.reservedTopic,
+  },
+)
 
 /** @returns 0x90 for a special topic that is not valid */
 export function parseAddress(sent: Topic, topics: Pick<TopicTable, 'named'>): Address | MqttError {

@@ -12,7 +12,7 @@ import { type Address, isReserved, reservedTopic } from './address.ts'
 export const forbiddenFeature = new MqttError(
   Reason.notAuthorized,
   'MQTT-3.3.5-2',
-  'a rule denies delayed messages or transactions',
+  'an ACL rule denies delayed messages or transactions',
 )
 
 /** Topics that belong to the broker only with some settings. */

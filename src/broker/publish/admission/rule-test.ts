@@ -143,7 +143,7 @@ function receivingOf(basis: Basis, filter: string): Receiving {
 
 function reservedText({ shown }: Topic): string {
   return /^\$(SYS|share)(\/|$)/.test(shown)
-    ? 'topics under $SYS and $share belong to the broker'
+    ? 'topics under $SYS and $share are reserved for the broker'
     : reservedTopic.message
 }
 

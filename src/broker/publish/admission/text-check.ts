@@ -34,7 +34,7 @@ export class TextCheck {
     this.#throttle.log(key ?? source, (more) =>
       this.#host.log.warn(
         { client: key && clientIdOf(key), user: publisher?.username, source, topic: topic.shown, ...more },
-        'a published message has a control character or non-character in its topic or properties: some subscribers disconnect on it',
+        'a published message contains a control character or non-character in its topic or properties: some subscribers disconnect when they receive it',
       ),
     )
   }

@@ -18,7 +18,7 @@ type PublishOnceParts = Pick<
   'clock' | 'store' | 'cluster' | 'observer' | 'limits' | 'sessions' | 'stored' | 'wheel' | 'identities' | 'accounts'
 > & { readonly mesh: BridgeMesh }
 
-const afterRefusal = noCapacity('an earlier message was refused', remedies.earlierRefusal)
+const afterRefusal = noCapacity('an earlier message was rejected', remedies.earlierRefusal)
 const invalidOffset = new MqttError(Reason.protocolError, 'godwit', 'the user property producer-offset is not valid')
 
 /** Handles PUBLISH packets with the user properties `producer-id` and `message-id`, or `producer-offset`. */

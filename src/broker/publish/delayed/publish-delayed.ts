@@ -24,7 +24,7 @@ export interface PublishDelayedParts
   readonly delayedRoutes: DelayedRoutes
 }
 
-const unroutable = invalidTopic('no queue would get it', 'declare or bind its queue, and run godwit dlq replay')
+const unroutable = invalidTopic('no queue would receive it', 'declare or bind its queue, and run godwit dlq replay')
 
 /** Handles PUBLISH packets for `$delayed/SECONDS/TOPIC` and the messages of delayed exchanges, and publishes them when they are due. */
 export class PublishDelayed implements DueTarget {
@@ -146,11 +146,11 @@ export class PublishDelayed implements DueTarget {
    */
   replay(id: number): string | undefined {
     const { cluster, deadLetters, store } = this.#parts
-    if (!cluster.ready) return 'this node does not know the queues of the others yet'
+    if (!cluster.ready) return "this node does not know the other nodes' queues yet"
     const due = this.#withdrawn.restored(id)
     if (due === undefined) return 'it is damaged'
     const message = this.#routed(due)
-    if (this.#isUnroutable(message)) return 'no queue would get it: declare or bind its queue again'
+    if (this.#isUnroutable(message)) return 'no queue would receive it: declare or bind its queue again'
     return store.atomically(() => {
       const result = this.#submit(message, due)
       if (result instanceof MqttError) return result.message

@@ -30,7 +30,7 @@ const error = (reason: Reason, text: string): MqttError => new MqttError(reason,
 const wrongCount = error(Reason.payloadFormatInvalid, 'the payload of $commit must be empty or the number of messages')
 const unavailable = error(
   Reason.unspecifiedError,
-  'a hook, or a node that may have the transaction, does not answer: try again',
+  'a hook, or a node that may hold the transaction, is not responding: try again',
 )
 const failures = new Map<TransactionOutcome, MqttError>([
   [TransactionOutcome.unknown, error(Reason.implementationError, 'the transaction is not known')],
@@ -68,7 +68,7 @@ const failures = new Map<TransactionOutcome, MqttError>([
     TransactionOutcome.storeFull,
     error(
       Reason.quotaExceeded,
-      'aborted: the disk is full, the replica is not reachable, or the share of limits.transactionBytesTotal is used up',
+      'aborted: the disk is full, the replica is not reachable, or the fair-share quota of limits.transactionBytesTotal is used up',
     ),
   ],
 ])

@@ -11,7 +11,7 @@ export interface CsvRow {
   readonly cells: readonly CsvCell[]
 }
 
-export const missingValue = 'stands for a missing value: empty the cell'
+export const missingValue = 'represents a missing value: clear the cell'
 
 /** Without the apostrophe that `csvRecord` puts before a formula. */
 export function cellValue(text: string): string {
@@ -29,6 +29,6 @@ export function damageOf(text: string): string | undefined {
   const remedy = 'format the column as text, and enter the values again'
   if (/^-?\d+([.,]\d+)?e[+-]\d{2,3}$/i.test(text)) return `is a number that a spreadsheet has rounded: ${remedy}`
   if (/^(#(N\/A|NAME\?|(REF|VALUE|NUM|NULL|DIV\/0)!|#{2,})|Err:\d{3})$/.test(text))
-    return `is an error value of a spreadsheet: ${remedy}`
+    return `is a spreadsheet error value: ${remedy}`
   return text.includes('\ufffd') ? 'has a character that was lost in a conversion: enter it again' : undefined
 }

@@ -94,7 +94,7 @@ function csvEntries(text: string, faults: LineError[], warnings: LineError[]): E
     field ? fields.indexOf(field) < at : headingOf(header.cells[at]) !== '',
   )
   if (wrong >= 0) {
-    const why = fields[wrong] ? 'is repeated' : `is none of ${fieldNames.join(', ')}`
+    const why = fields[wrong] ? 'is repeated' : `is not one of ${fieldNames.join(', ')}`
     faults.push({ line: header.line, message: `the column "${header.cells[wrong]!.text.trim()}" ${why}: remove it` })
     return []
   }
@@ -142,7 +142,7 @@ function jsonEntry(item: unknown, line: number): Entry | string {
   const values: Partial<Record<Field, string>> = {}
   for (const [key, value] of Object.entries(item) as [string, unknown][]) {
     const field = fieldNames.find((name) => name === key)
-    if (!field) return `the field "${key.slice(0, 40)}" is none of ${fieldNames.join(', ')}: remove it`
+    if (!field) return `the field "${key.slice(0, 40)}" is not one of ${fieldNames.join(', ')}: remove it`
     if (value === null || typeof value === 'string') values[field] = value ?? ''
     else if (field === 'is_superuser') values[field] = JSON.stringify(value)
     else return `${field} must be a string`

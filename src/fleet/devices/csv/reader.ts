@@ -85,7 +85,7 @@ const noWords = /^(false|no|0)$/i
 const maxHeaderLine = 20
 
 export const needsHashFlags =
-  'this is a user list of EMQX: run godwit users import with --hash and --salt-position, as in its password_hash_algorithm, or with --hash plain if the passwords are not hashed'
+  'this is an EMQX user list: run godwit users import with --hash and --salt-position, as in its password_hash_algorithm, or with --hash plain if the passwords are not hashed'
 
 export function hasCsvHeader(text: string): boolean {
   return headerOf(text, unlimited) !== undefined
@@ -312,7 +312,10 @@ function columnsOf(header: CsvRow, faults: LineError[]): CsvColumns {
   const listed = (places: readonly number[]): string => places.map((at) => `"${cells[at]!.text.trim()}"`).join(', ')
   const only = (column: string, places: readonly number[]): number => {
     if (places.length > 1)
-      faults.push({ line, message: `each of ${listed(places)} could be the ${column}: name only one "${column}"` })
+      faults.push({
+        line,
+        message: `each of ${listed(places)} could be the ${column}: rename one of them to "${column}"`,
+      })
     return places[0] ?? -1
   }
   const names = nameHeadings.map((headings) => placesOf(header, headings)).find(({ length }) => length > 0)!
@@ -332,7 +335,7 @@ function columnsOf(header: CsvRow, faults: LineError[]): CsvColumns {
   const further = furtherPlaces(header, columns)
   // The key of the users file. Other spellings are common in lists that only describe devices.
   if (further.some((at) => cells[at]!.text.trim() === 'clientId'))
-    faults.push({ line, message: 'an import binds no user to a client id: move "clientId" to the users file' })
+    faults.push({ line, message: 'an import cannot bind a user to a client ID: move "clientId" to the users file' })
   return columns
 }
 
@@ -357,7 +360,7 @@ function userOf(
     if (damage !== undefined) return `the ${what} "${text}" ${damage}`
   }
   if (cells.some((cell, at) => disabledMark.test(`${headingOf(header.cells[at])}=${headingOf(cell)}`)))
-    return `"${name}" is marked as disabled, but could log in after an import: remove the row`
+    return `"${name}" is marked as disabled, but could authenticate after an import: remove the row`
   if (tenant?.toLowerCase() === 'null') return `the tenant of "${name}" ${missingValue}`
   if (tenant !== undefined && !isTenantName(tenant)) return `the tenant of "${name}" must be ${tenantNameRule}`
   const flag = nameIn(cells[columns.certificate])
@@ -370,7 +373,7 @@ function userOf(
   if (fault !== undefined) return `the password of "${name}" ${fault}`
   const isHash = password !== undefined && (hasHashes || foreignHash.test(password) || hasHasherPrefix(password))
   if (isHash && typeof parseHash(password) === 'string')
-    return `the password of "${name}" is no hash that godwit can check: give the plain ones in a column "password", and no salt. For a file of EMQX, use godwit users import with --hash and --salt-position`
+    return `the password of "${name}" is not a hash that godwit can verify: put plain-text passwords in a "password" column, without a salt. For an EMQX file, use godwit users import with --hash and --salt-position`
   return { line, name, password, ...certificate, tenant, groups: groups?.length ? [...new Set(groups)] : undefined }
 }
 

@@ -11,7 +11,8 @@ import type { Reporter } from './reporter.ts'
 
 /** So many devices of other users with the same id are compared with a new one. */
 const maxComparedOwners = 64
-const moveRemedy = 'to give the device to that user, remove it with godwit devices rm; the next report lists it again'
+const moveRemedy =
+  'to assign the device to that user, remove it with godwit devices rm; the next report registers it again'
 
 /** Writes reports into the rows of their devices. */
 export class ReportWriter {

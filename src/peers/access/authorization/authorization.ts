@@ -42,8 +42,8 @@ const notSubscribed = (remedy: string): MqttError =>
 /** Shared, because a client may be refused a million times. */
 export const notAllowed = {
   publish: denial('MQTT-3.3.5-2', 'no permission to publish to this topic', remedies.publish),
-  retain: denial('MQTT-3.3.5-2', 'no permission to publish to this topic and retain it', remedies.retain),
-  will: denial('MQTT-3.1.4-2', 'no permission to leave this will', remedies.will),
+  retain: denial('MQTT-3.3.5-2', 'no permission to publish a retained message to this topic', remedies.retain),
+  will: denial('MQTT-3.1.4-2', 'no permission to set a last will on this topic', remedies.will),
   subscribe: notSubscribed(remedies.subscribe),
   shared: notSubscribed(remedies.shared),
   consume: notSubscribed(remedies.consume),
@@ -109,7 +109,7 @@ export class SessionPermissions {
     try {
       return this.renewed(session, before)
     } catch (err) {
-      log.error({ client: clientIdOf(session.clientId), err }, 'the permissions of a client cannot be computed')
+      log.error({ client: clientIdOf(session.clientId), err }, "cannot compute a client's permissions")
       // Nothing more is sent to it, and its session stays unchanged until the stream reports its end.
       session.connection?.destroy()
       return untilLogIn

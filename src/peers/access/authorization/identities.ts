@@ -67,6 +67,6 @@ class VerifiedLogIn implements Timed {
   ) {}
 
   due(): void {
-    this.client.close(Reason.maximumConnectTime, 'the log-in has expired')
+    this.client.close(Reason.maximumConnectTime, 'the credentials have expired')
   }
 }

@@ -28,7 +28,7 @@ export class CertificateAuthenticator implements Authenticator {
     if (fault !== undefined) return { denied: `certificate: ${fault}` }
     const names = namesOf(certificate, this.#name)
     if (names === undefined) return { denied: 'certificate: its names cannot be read' }
-    if (names.length !== 1) return { denied: `certificate: ${names.length} names of the kind ${this.#name}` }
+    if (names.length !== 1) return { denied: `certificate: ${names.length} names of type ${this.#name}` }
     const [user] = names
     if (!isName(user)) return { denied: `certificate: its ${this.#name} is not a valid user name` }
     const expiry = certificate.isProxied ? {} : { expiresAt: Math.floor(Date.parse(certificate.valid_to) / 1000) }

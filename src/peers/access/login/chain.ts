@@ -17,7 +17,7 @@ import type {
 /** The result of a log-in. `by`: the authenticator that has denied it; undefined when none knew the credentials. */
 export type LogIn = { readonly identity: Identity } | (Denial & { readonly by: CredentialSource | undefined })
 
-const onlyCertificate = 'the user can log in only with a certificate'
+const onlyCertificate = 'the user can authenticate only with a certificate'
 
 /**
  * Asks the authenticators in the configured order, until one accepts or denies the credentials.
@@ -118,7 +118,7 @@ async function answerOf(
     return await ask()
   } catch (error) {
     if (error instanceof BusyError) return { denied: error.message, busy: true, isOverload: true }
-    const why = error instanceof Error ? error.message : 'something was thrown'
+    const why = error instanceof Error ? error.message : 'an exception was thrown'
     return { denied: `it cannot be checked: ${why}`, busy: true }
   }
 }

@@ -26,7 +26,7 @@ export function schemeFault(scheme: EmqxScheme, nameOf: (setting: keyof EmqxSche
     if (isGiven && !used.includes(setting)) return `${chosen} takes no ${nameOf(setting)}`
     // A wrong default would lock out every device, and EMQX's examples and schema use different ones.
     if (!isGiven && used.includes(setting) && algorithm !== 'plain')
-      return `${chosen} needs ${nameOf(setting)}: copy it from password_hash_algorithm in the configuration of EMQX`
+      return `${chosen} needs ${nameOf(setting)}: copy it from password_hash_algorithm in the EMQX configuration`
   }
   return undefined
 }

@@ -130,8 +130,8 @@ const mosquittoPbkdf2: HashFormat = {
   ...endingInSaltAndHash(padded),
   fault(fields) {
     const [, , iterations, salt, expected] = fields
-    if (fields.length !== 5 || !iterationsPattern.test(iterations!)) return 'is not a hash of the kind $7$'
-    if (!isBase64(salt!, 1, 64) || !isBase64(expected!, 64, 64)) return 'is not a hash of the kind $7$'
+    if (fields.length !== 5 || !iterationsPattern.test(iterations!)) return 'is not a $7$ hash'
+    if (!isBase64(salt!, 1, 64) || !isBase64(expected!, 64, 64)) return 'is not a $7$ hash'
     return Number(iterations) > maxIterations ? 'is a $7$ hash with more than 10,000,000 iterations' : undefined
   },
   algorithm: () => 'pbkdf2-sha512',
@@ -147,7 +147,7 @@ const mosquittoSha512: HashFormat = {
   fault: (fields) =>
     fields.length === 4 && isBase64(fields[2]!, 1, 64) && isBase64(fields[3]!, 64, 64)
       ? undefined
-      : 'is not a hash of the kind $6$',
+      : 'is not a $6$ hash',
   algorithm: () => 'sha512',
   isWeak: () => true,
   work: (fields, password) => ({
@@ -227,7 +227,7 @@ function rabbitmq(digest: 'sha256' | 'sha512' | 'md5', hashBytes: number): Begin
     fault: (fields) =>
       fields.length === 4 && isBase64(fields[3]!, bytes, bytes)
         ? undefined
-        : `is not a ${digest} hash of RabbitMQ, which has ${bytes} bytes in base64`,
+        : `is not a RabbitMQ ${digest} hash, which has ${bytes} bytes in base64`,
     algorithm: () => `rabbitmq-${digest}`,
     isWeak: () => true,
     work(fields, password) {

@@ -108,7 +108,7 @@ export class HttpHook implements Authenticator {
   #reportUnknown(field: string): void {
     if (this.#reported.has(field) || this.#reported.size >= maxReportedFields) return
     this.#reported.add(field)
-    this.#host.log.warn({ field }, 'an unknown field in the answer of the authentication service is ignored')
+    this.#host.log.warn({ field }, "ignored an unknown field in the authentication service's response")
   }
 
   #accept({ idIsOurs }: Credentials, key: string, identity: Identity): AuthenticationResult {
@@ -151,20 +151,20 @@ function answerOf(
   onUnknown: (field: string) => void,
 ): AuthenticationResult {
   const isBusy = status >= 500 || [408, 425, 429].includes(status)
-  if (status !== 200) return { denied: `http: the answer has the status ${status}`, ...(isBusy && { busy: true }) }
+  if (status !== 200) return { denied: `http: the response has status ${status}`, ...(isBusy && { busy: true }) }
   const answer = attempt((): unknown => JSON.parse(utf8.decode(body)))
-  if (answer === undefined) return { denied: 'http: the answer is not JSON' }
+  if (answer === undefined) return { denied: 'http: the response is not JSON' }
   const { result, ...claimed } = (answer ?? {}) as Partial<ClaimedIdentity> & { readonly result?: unknown }
   if (result === 'ignore') return 'not-mine'
   if (result === 'deny') return { denied: 'http: denied' }
-  if (result !== 'allow') return { denied: 'http: the answer has no result: allow, deny or ignore' }
+  if (result !== 'allow') return { denied: 'http: the response has no result: allow, deny or ignore' }
   for (const key of Object.keys(claimed)) {
     if (otherFields.includes(key) || restrictions.includes(key)) continue
     const field = key.slice(0, 64)
     // Services may send fields for other readers, so only a misspelt restriction denies.
     const meant = restrictions.find((name) => editDistance(field.toLowerCase(), name.toLowerCase()) <= 1)
     if (meant !== undefined && !(meant in claimed))
-      return { denied: `http: the answer has ${JSON.stringify(field)} instead of "${meant}"` }
+      return { denied: `http: the response has ${JSON.stringify(field)} instead of "${meant}"` }
     onUnknown(field)
   }
   const identity = identityOf({ ...claimed, user: claimed.user ?? username }, 'http', 'HTTP hook')

@@ -83,7 +83,7 @@ export function parseJwks(text: string, isPublished = false): readonly JwtKey[] 
     if (typeof key === 'string') return `key ${at + 1} ${key}`
     if (key) usable.push(key)
   }
-  return usable.length > 0 ? usable : 'has no key that tokens can be checked with'
+  return usable.length > 0 ? usable : 'has no key that can verify tokens'
 }
 
 /** A shared secret from a file; the newline at the end does not belong to it. */

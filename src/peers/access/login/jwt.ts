@@ -40,7 +40,7 @@ type Imported = Awaited<ReturnType<Jose['importJWK']>>
 const maxTokenBytes = 16_384
 const noKey = 'token: no configured key matches it'
 const otherAcl =
-  'token: the claim "acl" is not in the form of EMQX, and may be a restriction; rename it, or name it in auth.jwt.claims if it has groups or permissions'
+  'token: the claim "acl" is not in EMQX format, and may be a restriction; rename it, or name it in auth.jwt.claims if it has groups or permissions'
 const effectsOfAbsence = [
   ['tenant', 'the client shares its topics with all users without a tenant'],
   ['groups', 'no rule for a group applies to the client, not even one that denies'],
@@ -77,7 +77,7 @@ export class JwtAuthenticator implements Authenticator {
     this.#settings = settings
     this.#now = now
     this.#jose = load().catch(
-      (error: unknown) => new NoTokenLibraryError('the library that checks tokens cannot be loaded', { cause: error }),
+      (error: unknown) => new NoTokenLibraryError('cannot load the JWT verification library', { cause: error }),
     )
   }
 
@@ -185,7 +185,7 @@ export class JwtAuthenticator implements Authenticator {
       this.#reported.add(key)
       this.#log?.warn(
         { key: `auth.jwt.claims.${key}`, claim, user: claimed.user, effect },
-        'a token lacks a configured claim; auth.jwt.claims.required refuses such tokens',
+        'a token lacks a configured claim; auth.jwt.claims.required rejects such tokens',
       )
     }
   }

@@ -67,7 +67,7 @@ function* findRepeated(
     const first = lines.length > 5 ? `${lines.slice(0, 4).join(', ')} … ${last}` : lines.join(', ')
     warnings.push({
       line: last,
-      message: `user "${name}" is listed on lines ${first}; the password on line ${last} counts`,
+      message: `user "${name}" is listed on lines ${first}; the password on line ${last} is used`,
     })
   }
 }

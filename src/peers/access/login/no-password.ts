@@ -6,7 +6,7 @@ import type { StoredUser } from '../stored-access.ts'
 /** The salt and the digest are zeros. The store contains this text, so it must never change. */
 export const noPasswordHash = `$argon2id$v=19$m=19456,t=2,p=1$${'A'.repeat(22)}$${'A'.repeat(43)}`
 
-export const noCredentials = 'has no password: give it password, scram or certificate: true'
+export const noCredentials = 'has no password: set password, scram or certificate: true'
 
 interface LogInFields {
   readonly password?: unknown

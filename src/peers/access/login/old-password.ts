@@ -86,7 +86,7 @@ export function withoutOldPassword<User extends UserHashes>(
 export function keepOldFault(name: string, { password, oldPasswordUntil }: UserHashes): string | undefined {
   const user = `the user ${JSON.stringify(name)}`
   if (password === undefined)
-    return `${user} has no password that can be kept, as it logs in only by SCRAM or with a certificate`
+    return `${user} has no password that can be kept, as it authenticates only with SCRAM or a certificate`
   if (oldPasswordUntil === undefined) return undefined
   return `${user} already has an old password, which is valid until ${untilText(oldPasswordUntil)}. Another change would lock out the devices that still use it, so end it first`
 }

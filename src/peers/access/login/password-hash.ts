@@ -20,7 +20,7 @@ export function parseHash(text: string): PasswordHash | string {
   const [format, fields] = [formatOf(text), text.split('$')]
   if (format) return format.fault(fields) ?? new TextHash(text, format)
   if (!hasHasherPrefix(text) && (fields[0] !== '' || fields.length < 4)) return 'is not a password hash'
-  return 'is a hash of an unsupported kind: use $argon2id$, bcrypt ($2a$, $2b$, $2y$), PBKDF2$, pbkdf2_sha256$, $7$ or $6$'
+  return 'is an unsupported hash type: use $argon2id$, bcrypt ($2a$, $2b$, $2y$), PBKDF2$, pbkdf2_sha256$, $7$ or $6$'
 }
 
 const djangoPrefix = /^(argon2|bcrypt(_sha256)?|pbkdf2_sha\d+|scrypt|md5|sha1)\$.*\$.{16}/

@@ -72,7 +72,7 @@ export class RemoteKeys {
     this.#request = undefined
     if (typeof answer === 'string') {
       if (answer !== this.#fault)
-        this.#log.warn({ host, why: answer, kept: before.length }, 'the keys for tokens cannot be fetched')
+        this.#log.warn({ host, why: answer, kept: before.length }, 'cannot fetch the JWT verification keys (JWKS)')
       this.#fault = answer
       this.#dueMs = 0
       return false
@@ -82,7 +82,7 @@ export class RemoteKeys {
     this.keys = answer.map((key) => known.get(JSON.stringify(key)) ?? key)
     const removed = before.filter((key) => !this.has(key)).length
     if (this.#fault !== undefined || removed > 0 || this.keys.length !== before.length)
-      this.#log.info({ host, keys: this.keys.length, removed }, 'the keys for tokens were fetched')
+      this.#log.info({ host, keys: this.keys.length, removed }, 'fetched the JWT verification keys (JWKS)')
     this.#fault = undefined
     this.#dueMs = this.#clock.now() + refreshSeconds * 1000
     if (removed > 0) this.onRemoved()
@@ -91,8 +91,8 @@ export class RemoteKeys {
 }
 
 function keysIn({ status, body }: PostAnswer): readonly JwtKey[] | string {
-  if (status >= 300 && status < 400) return `the answer is a redirect (${status}), which is not followed`
-  if (status !== 200) return `the answer has the status ${status}`
+  if (status >= 300 && status < 400) return `the response is a redirect (${status}), which is not followed`
+  if (status !== 200) return `the response has status ${status}`
   const keys = parseJwks(new TextDecoder().decode(body), true)
-  return typeof keys === 'string' ? `the answer ${keys}` : keys
+  return typeof keys === 'string' ? `the response ${keys}` : keys
 }

@@ -41,7 +41,7 @@ export interface SqlFault {
 }
 
 export function sqlFaultText({ key, message }: SqlFault): string {
-  return key === undefined ? `the database of auth.sql cannot be used: ${message}` : `${key} fails: ${message}`
+  return key === undefined ? `the auth.sql database is unavailable: ${message}` : `${key} fails: ${message}`
 }
 
 /** The database has not answered a query. */
@@ -108,7 +108,7 @@ export class SqlDatabase {
     if (!outage || this.#pool.pauseMs <= probeMs) return outage ?? this.#refusals.values().next().value
     return {
       ...outage,
-      message: `${outage.message}; attempts are spaced out, and godwit config reload makes one at once`,
+      message: `${outage.message}; retrying with backoff; godwit config reload retries immediately`,
     }
   }
 
@@ -164,7 +164,7 @@ export class SqlDatabase {
   }
 
   async #run(statement: Statement, values: readonly SqlValue[]): Promise<SqlResult> {
-    if (this.#isClosed) throw new BusyError('the settings of the database have changed')
+    if (this.#isClosed) throw new BusyError('the database settings have changed')
     try {
       // A log-in that needs its rules has waited once already.
       const result = await this.#pool.query(statement.text, values, statement !== this.#statements.user)

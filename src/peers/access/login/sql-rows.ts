@@ -27,7 +27,7 @@ export const maxRuleRows = 10_000
 export function userColumnsFault(columns: readonly string[], scheme?: EmqxScheme): string | undefined {
   const names = userNamesOf(columns, scheme)
   if (!names.includes('hash') && names.includes('password_hash') && names.includes('salt'))
-    return 'it returns no column hash, but password_hash and salt: for a table of EMQX, set auth.sql.hash'
+    return 'it returns no column hash, but password_hash and salt: for an EMQX table, set auth.sql.hash'
   if (!names.includes('hash')) return `it returns no column hash, but ${listText(columns)}: write "… as hash"`
   // Other columns are ignored, unless they seem to be meant as a restriction.
   for (const meant of ['groups', 'tenant']) {
@@ -53,7 +53,7 @@ export function ruleColumnsFault(columns: readonly string[]): string | undefined
   const names = namesOf(columns, 'topic')
   if (!names.includes('topic')) return `it returns no column topic, but ${listText(columns)}: write "… as topic"`
   const unknown = names.find((name) => !ruleColumns.includes(name))
-  if (unknown !== undefined) return `it returns the column ${unknown}, which is none of ${ruleColumns.join(', ')}`
+  if (unknown !== undefined) return `it returns the column ${unknown}, which is not one of ${ruleColumns.join(', ')}`
   if (names.includes('actions') && names.includes('rw')) return 'it returns both actions and rw: leave one out'
   return repeatedFault(names, ruleColumns)
 }
@@ -63,7 +63,7 @@ export function userOf(result: SqlResult, name: string, scheme?: EmqxScheme): Sq
   const row = rowOf(result, name, scheme)
   if (typeof row !== 'object') return row
   const text = textOf(row.hash)?.trim()
-  if (!text) return 'the column hash is NULL, empty or no text'
+  if (!text) return 'the column hash is NULL, empty or not text'
   if (!scheme && /^[\da-f]{32,}$/i.test(text))
     return 'the column hash is not a password hash: for a digest in hexadecimal, set auth.sql.hash'
   const password = scheme ? saltedHashIn(row, text, scheme) : parseHash(text)

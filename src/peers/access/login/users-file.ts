@@ -262,7 +262,7 @@ function readUserMaps(document: Document, entries: YAMLMap, users: Map<string, F
   const seen = new Set<string>()
   for (const { key, value } of entries.items) {
     const name = isScalar(key) ? key.value : undefined
-    if (!isName(name)) error(offsetOf(key), 'no name of a user, or one that MQTT does not allow')
+    if (!isName(name)) error(offsetOf(key), 'the user name is missing, or not allowed by MQTT')
     else if (seen.has(name)) error(offsetOf(key), listedTwice(name))
     else if (!isMap(value)) error(offsetOf(value ?? key), `users.${name}: must be a map, written out`)
     else {
@@ -328,7 +328,7 @@ function addField(found: ParsedUserFields, name: unknown, value: unknown): strin
     if (!Array.isArray(value) || !value.every(isName)) return '.groups: must be a list of names'
     found.groups = value
   } else if (name === 'clientId') {
-    if (!isName(value)) return '.clientId: must be a text of 1 to 256 characters'
+    if (!isName(value)) return '.clientId: must be a string of 1 to 256 characters'
     found.clientId = value
   } else if (name === 'disabled' || name === 'certificate') {
     if (typeof value !== 'boolean') return `.${name}: must be true or false`

@@ -95,7 +95,7 @@ function accessOf(rest: string): { allows: boolean; actions: number; topic: stri
   const actions = accesses.get(access)
   if (actions === undefined)
     throw new Error(
-      `${JSON.stringify(word)} is none of read, write, readwrite and deny, which a topic with spaces needs`,
+      `${JSON.stringify(word)} is not one of read, write, readwrite and deny, which a topic with spaces needs`,
     )
   // The group prefix keeps `parseFilter` from treating a topic that begins with $share as a shared subscription.
   const topic = parseFilter(`$share/checked/${more === '' ? word : more}`).filter

@@ -64,6 +64,6 @@ export function conditionTexts({ address, userPattern, clientIdPattern }: Condit
   return [
     ...(address ? [`address ${address.join(' or ')}`] : []),
     ...(userPattern === undefined ? [] : [`user name matching /${userPattern}/`]),
-    ...(clientIdPattern === undefined ? [] : [`client id matching /${clientIdPattern}/`]),
+    ...(clientIdPattern === undefined ? [] : [`client ID matching /${clientIdPattern}/`]),
   ]
 }

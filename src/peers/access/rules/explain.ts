@@ -40,7 +40,8 @@ export function explain(policies: readonly Policy[], subject: Subject, action: A
     if (rule ? !rule.allows : (restriction.unmatched! & Act[action]) === 0)
       return { action, allowed: false, rule, why: rule ? `denied by ${statementText(rule)}` : notInAcl }
     const others = policies.filter((policy) => policy !== restriction)
-    if (others.length === 0) return { action, allowed: true, rule, why: 'the acl of its log-in does not deny it' }
+    if (others.length === 0)
+      return { action, allowed: true, rule, why: 'the ACL from its authentication does not deny it' }
     return explain(others, subject, action, topic)
   }
   if (policies.length === 0) return { action, allowed: true, rule: undefined, why: noRules }
@@ -109,7 +110,7 @@ export function explainReceiving(policies: readonly Policy[], subject: Subject, 
   if (denials.length > 0)
     return {
       delivered: 'some',
-      why: `some are kept back by ${denials.map(statementText).join(', and by ')}`,
+      why: `some are withheld by ${denials.map(statementText).join(', and by ')}`,
       rules: denials,
     }
   if (whole.rule) return { delivered: 'all', why: whole.why, rules: [whole.rule] }
@@ -134,7 +135,7 @@ export function explainUnusable(policies: readonly Policy[], subject: Subject): 
         used.length === 1 ? used[0]! : isUsable(pattern, { ...subject, clientId: 'x' }) ? 'client id' : 'user name'
       const value = invalidField === 'client id' ? subject.clientId : (subject.user ?? '')
       const what =
-        value === '' ? `there is no ${invalidField}` : `the ${invalidField} ${JSON.stringify(value)} cannot stand`
+        value === '' ? `there is no ${invalidField}` : `the ${invalidField} ${JSON.stringify(value)} cannot be used`
       return `${placeText(statement.place)}${what} in ${pattern.text}, so that this topic ${statement.allows ? 'allows' : 'denies'} nothing`
     }),
   )
@@ -143,8 +144,8 @@ export function explainUnusable(policies: readonly Policy[], subject: Subject): 
 
 const noAddress = 'no address was given, so rules with an address count only if they deny'
 const noRules = 'there are no rules, so everything is allowed'
-const notInAcl = 'the acl of its log-in does not allow it'
-const alwaysSubscribes = 'an acl_file allows every subscription, and keeps back the messages that may not be read'
+const notInAcl = 'the ACL from its authentication does not allow it'
+const alwaysSubscribes = 'an acl_file allows every subscription, and withholds the messages that may not be read'
 
 /** `godwit.yaml:12:5: deny receive on a/+/s for everybody` */
 function statementText({ place, text }: Statement): string {
@@ -152,7 +153,7 @@ function statementText({ place, text }: Statement): string {
 }
 
 function placeText(place: RulePlace | undefined): string {
-  if (place === undefined) return 'a rule of its token: '
+  if (place === undefined) return 'a rule in its token: '
   const { source, line, column } = place
   return `${source}${line === undefined ? '' : `:${line}`}${column === undefined ? '' : `:${column}`}: `
 }

@@ -94,7 +94,7 @@ class ClientRate implements Allowance, Timed {
     }
     const { now, ledger } = this.#parts
     if (this.#rate.take(message.contentBytes, now())) return true
-    this.#warn('what is too much is refused')
+    this.#warn('the excess is rejected')
     this.#refused++
     ledger.overRate++
     return false
@@ -131,7 +131,7 @@ class ClientRate implements Allowance, Timed {
     if (this.#slowed + this.#refused > 0)
       this.#parts.log.info(
         { client: this.#client.clientId, slowed: this.#slowed, refused: this.#refused },
-        'sent more than its rate',
+        'exceeded its rate limit',
       )
     if (!this.#held) return
     this.#held = false
@@ -147,7 +147,7 @@ class ClientRate implements Allowance, Timed {
   }
 
   #countSlowed(): void {
-    this.#warn('is not read until it has paid for it')
+    this.#warn('backpressure is applied until it is within the limit')
     this.#slowed++
     this.#parts.ledger.slowed++
   }
@@ -168,6 +168,6 @@ class ClientRate implements Allowance, Timed {
     if (this.#slowed + this.#refused > 0) return
     const { clientId, remote } = this.#client
     this.#parts.events.limitReached('rates', clientId)
-    this.#parts.log.warn({ client: clientId, remote }, `sends more than its rate: ${what}`)
+    this.#parts.log.warn({ client: clientId, remote }, `client exceeds its rate limit: ${what}`)
   }
 }

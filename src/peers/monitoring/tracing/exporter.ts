@@ -89,8 +89,8 @@ export class SpanExporter {
         this.#accepted(answer.body)
         continue
       }
-      const reason = isAnswered ? `it answered ${answer.status}` : answer
-      if (this.#failures++ === 0) log.warn({ reason }, 'the collector of tracing does not accept spans')
+      const reason = isAnswered ? `it responded with status ${answer.status}` : answer
+      if (this.#failures++ === 0) log.warn({ reason }, 'the trace collector does not accept spans')
       if (isAnswered && !retryable.has(answer.status)) {
         // What comes next would fail, too.
         this.#dropped += this.#waiting.splice(0).length
@@ -108,7 +108,7 @@ export class SpanExporter {
     // These spans must not be sent again. Only the first of a series of such answers is logged.
     const { rejected, reason } = partialSuccessOf(body)
     if (rejected > 0 && !this.#isRejectingSome)
-      this.#options.log.warn({ rejected, reason }, 'the collector of tracing has rejected some spans')
+      this.#options.log.warn({ rejected, reason }, 'the trace collector has rejected some spans')
     this.#isRejectingSome = rejected > 0
     this.#reportDropped()
   }
@@ -117,7 +117,7 @@ export class SpanExporter {
     const dropped = this.#dropped
     this.#dropped = 0
     if (dropped > 0)
-      this.#options.log.warn({ dropped }, 'spans were dropped because the collector of tracing did not accept them')
+      this.#options.log.warn({ dropped }, 'spans were dropped because the trace collector did not accept them')
   }
 
   #encode(spans: readonly Span[]): string {
