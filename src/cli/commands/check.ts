@@ -8,8 +8,8 @@ import { CliError, Exit, usageError, type Io } from '../support/io.ts'
 import { bytesText } from '../support/text.ts'
 
 const help = `
-Each check prints one line with performance data, and ends as Nagios, Icinga and others expect: 0 ok, 1 warning,
-2 critical, 3 unknown. All but conn read the admin API; a token with the scope read is enough.`
+Each check prints one line with performance data, and exits with the code that Nagios, Icinga and others expect: 0 ok,
+1 warning, 2 critical, 3 unknown. All checks except conn use the REST API; an API token with the read scope is enough.`
 
 /** `godwit check`: checks for monitoring systems. */
 export function checkCommand(io: Io): Command {
@@ -29,9 +29,9 @@ type CheckLimits = Omit<Thresholds, 'low'>
 const measures = () => import('./check/measure.ts')
 
 function alarmsCommand(io: Io): Command {
-  return adminCommand('alarms', 'list the alarms of all nodes; the state is that of the most urgent one')
-    .option('--node <name>', 'only those of this node')
-    .addOption(new Option('--ignore <kind...>', 'kinds of alarms to leave out').choices(kindNames))
+  return adminCommand('alarms', 'list the alarms of all nodes; the most urgent alarm determines the state')
+    .option('--node <name>', 'only check alarms on this node')
+    .addOption(new Option('--ignore <kind...>', 'alarm kinds to ignore').choices(kindNames))
     .action((flags: AdminFlags & { readonly ignore?: string[] }) =>
       run('alarms', undefined, io, async () => (await measures()).alarms(flags, io)),
     )
@@ -39,12 +39,12 @@ function alarmsCommand(io: Io): Command {
 
 function connCommand(io: Io): Command {
   const command = new Command('conn')
-    .description('connect to the broker as a client, and measure the time')
-    .argument('[url]', 'address of the broker', 'mqtt://127.0.0.1:1883')
+    .description('connect to the broker as a client and measure the connection time')
+    .argument('[url]', 'broker address', 'mqtt://127.0.0.1:1883')
     .option('-u, --username <name>', 'user name')
-    .option('--pw-file <file>', 'file with the password in its first line')
-    .option('--cafile <file>', 'certificates of trusted authorities (PEM), for mqtts:// and wss://')
-    .option('--timeout <seconds>', 'time limit', decimal(0.1, 3600), 10)
+    .option('--pw-file <file>', 'file with the password on its first line')
+    .option('--cafile <file>', 'trusted CA certificates (PEM), for mqtts:// and wss://')
+    .option('--timeout <seconds>', 'connection timeout', decimal(0.1, 3600), 10)
   return thresholds(command, 'seconds', decimal(0, 3600), [1, 5]).action(
     (url: string, flags: ConnectFlags & CheckLimits) =>
       run('conn', { ...flags, low: false }, io, async () => (await measures()).connection(url, flags, io)),
@@ -62,18 +62,18 @@ function diskCommand(io: Io): Command {
 }
 
 function queueCommand(io: Io): Command {
-  const command = nodeCommand('queue', 'count the messages that wait on the node, or for one client', io)
-  command.option('--client <id>', 'only those for this client, on any node')
+  const command = nodeCommand('queue', 'count the messages queued on the node, or for one client', io)
+  command.option('--client <id>', 'only count messages for this client, on any node')
   return thresholds(command, 'messages', integer(0, 1e12), [100_000, 1_000_000])
 }
 
 function certCommand(io: Io): Command {
-  const command = nodeCommand('cert', 'check when the first certificate of the node expires', io, true)
+  const command = nodeCommand('cert', "check when the node's next certificate expires", io, true)
   return thresholds(command, 'days', integer(0, 10_000), [21, 7])
 }
 
 function lagCommand(io: Io): Command {
-  const command = nodeCommand('lag', 'check the event loop delay of the last minute, which every client waits for', io)
+  const command = nodeCommand('lag', 'check the event loop delay over the last minute, which affects every client', io)
   return thresholds(command, 'seconds', decimal(0, 3600), [0.05, 0.5])
 }
 
@@ -94,8 +94,8 @@ function thresholds(
   shown: (value: number) => string = String,
 ): Command {
   return command
-    .option(`-w, --warning <${unit}>`, `threshold for a warning (default: ${shown(warning)})`, parse)
-    .option(`-c, --critical <${unit}>`, `threshold for the critical state (default: ${shown(critical)})`, parse)
+    .option(`-w, --warning <${unit}>`, `warning threshold (default: ${shown(warning)})`, parse)
+    .option(`-c, --critical <${unit}>`, `critical threshold (default: ${shown(critical)})`, parse)
     .hook('preAction', (_, action) => {
       for (const [name, value] of Object.entries({ warning, critical }))
         if (action.getOptionValue(name) === undefined) action.setOptionValue(name, value)
@@ -111,7 +111,7 @@ async function run(
   let measured: CheckMeasurement
   try {
     if (limits && (limits.low ? limits.critical > limits.warning : limits.critical < limits.warning))
-      throw usageError(`the critical threshold must be ${limits.low ? 'below' : 'above'} the one for warnings`)
+      throw usageError(`the critical threshold must be ${limits.low ? 'below' : 'above'} the warning threshold`)
     measured = await measure()
   } catch (error) {
     if (error instanceof CliError && error.exit === Exit.interrupted) throw error

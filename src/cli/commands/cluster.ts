@@ -7,7 +7,7 @@ import type { Io } from '../support/io.ts'
 
 /** `godwit cluster`: creates a cluster, and manages its nodes. */
 export function clusterCommand(io: Io): Command {
-  return commandGroup('cluster', 'create a cluster, and manage its nodes')
+  return commandGroup('cluster', 'create a cluster and manage its nodes')
     .addCommand(initCommand(io))
     .addCommand(tokenCommand(io))
     .addCommand(joinCommand(io))

@@ -32,12 +32,12 @@ const defaultRows = 10
 const minRows = 3
 
 const help = `
-q or Ctrl-C ends it. In a pipe it measures for one interval, and prints the result once.`
+Press q or Ctrl-C to quit. When piped, the command measures for one interval and prints the result once.`
 
 /** `godwit top`: the busiest clients and topics, and slow subscribers. */
 export function topCommand(io: Io): Command {
-  return adminCommand('top', 'show the busiest clients and topics, and slow subscribers, again each second')
-    .option('--interval <seconds>', 'time between two refreshes', decimal(1, 3600), 1)
+  return adminCommand('top', 'show the busiest clients and topics, and slow subscribers, refreshed every second')
+    .option('--interval <seconds>', 'refresh interval', decimal(1, 3600), 1)
     .option('--json', 'print JSON')
     .addHelpText('after', help)
     .action(async (flags: TopFlags) => {
@@ -118,7 +118,7 @@ export function textOf(status: BrokerStatus, top: OfNodes<Busiest>, slow: ListPa
       rowsText(topics.slice(0, rows), [...topicColumns, ...rates], flags, io),
       slow.items.length === 0 ? 'no slow subscribers\n' : rowsText(slow.items.slice(0, rows), slowColumns, flags, io),
     ].join('\n')
-  const unreachable = (status.unreachable ?? []).map((node) => `node ${escapeControls(node)} does not answer\n`)
+  const unreachable = (status.unreachable ?? []).map((node) => `node ${escapeControls(node)} is not responding\n`)
   const whole = unreachable.join('') + screenOf(status, flags, io)
   const height = heightOf(io.stdout)
   if (height === undefined) return `${whole}\n${lists(defaultRows)}`

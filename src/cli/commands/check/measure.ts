@@ -59,8 +59,8 @@ export async function cluster(flags: AdminFlags, io: Io): Promise<CheckMeasureme
   return {
     text:
       state === 'evicted'
-        ? 'the other nodes have evicted this one: restart it'
-        : `${lost.length} of ${plural(members.length, 'node')} not reachable${names}`,
+        ? 'the other nodes have evicted this node: restart it'
+        : `${lost.length} of ${plural(members.length, 'node')} unreachable${names}`,
     name: 'unreachable',
     value: lost.length,
     unit: '',
@@ -72,7 +72,9 @@ export async function disk(flags: AdminFlags, io: Io): Promise<CheckMeasurement>
   const samples = await scraped(flags, io)
   const value = valueOf(samples, 'godwit_store_free_bytes', 'this node stores nothing on disk')
   const isFull = samples.some(({ name, value: full }) => name === 'godwit_store_full' && full > 0)
-  const text = isFull ? `the store is full: messages are refused; ${bytesText(value)} free` : `${bytesText(value)} free`
+  const text = isFull
+    ? `storage is full: messages are being rejected; ${bytesText(value)} free`
+    : `${bytesText(value)} free`
   return { text, name: 'free', value, unit: 'B', ...(isFull && { state: 'critical' }) }
 }
 
@@ -80,7 +82,7 @@ export async function queue(flags: AdminFlags & { readonly client?: string }, io
   const { client: id } = flags
   if (id === undefined) {
     const samples = await scraped(flags, io)
-    const value = valueOf(samples, 'godwit_queued_messages', 'this node has no such metric')
+    const value = valueOf(samples, 'godwit_queued_messages', 'this node does not report the metric for this check')
     return { text: `${plural(value, 'message')} queued`, name: 'queued', value, unit: '' }
   }
   const { queued } = await callAdmin(flags, io, api.sessions.showByPath, { id, node: flags.node })
@@ -94,12 +96,16 @@ export async function cert(flags: AdminFlags, io: Io): Promise<CheckMeasurement>
   if (!first) throw new CliError(Exit.notFound, 'this node has no certificates')
   const value = Math.floor((first.value * 1000 - Date.now()) / dayMs)
   const when = new Date(first.value * 1000).toISOString().slice(0, 10)
-  const text = `the certificate of ${first.labels['listener'] ?? 'a listener'} ${value < 0 ? 'has expired' : 'expires'} on ${when}`
+  const text = `the certificate of ${first.labels['listener'] ?? 'a listener'} ${value < 0 ? 'expired' : 'expires'} on ${when}`
   return { text, name: 'days', value, unit: 'd' }
 }
 
 export async function lag(flags: AdminFlags, io: Io): Promise<CheckMeasurement> {
-  const value = valueOf(await scraped(flags, io), 'godwit_event_loop_delay_p99_seconds', 'this node has no such metric')
+  const value = valueOf(
+    await scraped(flags, io),
+    'godwit_event_loop_delay_p99_seconds',
+    'this node does not report the metric for this check',
+  )
   const text = `the event loop delay was at most ${(value * 1000).toFixed(1)} ms for 99% of the last minute`
   return { text, name: 'delay', value, unit: 's' }
 }

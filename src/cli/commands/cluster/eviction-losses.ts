@@ -62,19 +62,19 @@ export function evictionLines(
   others: readonly NodeLoss[],
 ): string[] {
   const all = [{ node: self, messages: lost.messages, kept }, ...others]
-  const dropped = totalText(all, 'messages', 'dropped from the queues for it')
+  const dropped = totalText(all, 'messages', 'dropped from its forwarding queues')
   const lines = all.some((one) => one.kept)
     ? [
         `${node} was evicted; ${totalText(all, 'kept', 'kept for its subscribers')}, and ${dropped}`,
-        'a kept message becomes a dead letter unless its client subscribes again within 48 hours: godwit dlq ls',
+        'a kept message becomes a dead letter unless its client resubscribes within 48 hours: see godwit dlq ls',
       ]
     : [`${node} was evicted; ${dropped}`]
   for (const other of others.filter(({ messages }) => messages === undefined))
-    lines.push(`node ${other.node} has not reported what it drops: its alarm "dropped" will tell`)
+    lines.push(`node ${other.node} has not reported how many messages it dropped: check its "dropped" alarm`)
   const stored = givenUp.filter((item) => item.node === node)
   if (stored.length > 0) lines.push(`given up with its data directory: ${stored.map(({ text }) => text).join(', ')}`)
   if (givenUp.some((item) => item.node !== node))
-    lines.push('queues and streams, and other members of shared subscriptions, still get their waiting messages')
+    lines.push('queues and streams, and other members of shared subscriptions, still receive their waiting messages')
   return lines
 }
 

@@ -84,18 +84,18 @@ export function clusterScreen(
 
 function* statusNotes({ nodes, room, copies = [], unbalanced = [] }: ClusterStatus): Iterable<string> {
   if (room?.devices === 0)
-    yield `no more devices fit, because node ${room.node} is full: give it more memory, or delete devices`
+    yield `no capacity for more devices, because node ${room.node} is full: give it more memory, or delete devices`
   else if (room)
-    yield `about ${plural(Number(room.devices.toPrecision(2)), 'more device')} would fit; node ${room.node} is full first`
+    yield `capacity for about ${plural(Number(room.devices.toPrecision(2)), 'more device')}; node ${room.node} will fill up first`
   for (const { text, remedy } of copies) yield* [text, remedy]
   for (const { node, standInOn } of nodes)
     if (standInOn !== undefined)
-      yield `node ${node} has stopped or failed: node ${standInOn} serves its data from the replica, and moves it to the running nodes unless ${node} returns soon`
+      yield `node ${node} has stopped or failed: node ${standInOn} is serving its data from the replica, and will move it to the running nodes unless ${node} returns soon`
   for (const { node, lost } of nodes)
     if (lost)
       yield `node ${node} has failed, and the other nodes have taken over its data: start or replace it, or run godwit cluster evict ${node}`
   for (const { node, partitions } of unbalanced)
-    yield `node ${node} has ${plural(partitions, 'partition')} less than its share: run godwit cluster rebalance`
+    yield `node ${node} is ${plural(partitions, 'partition')} short of an even share: run godwit cluster rebalance`
 }
 
 function summary({
@@ -110,13 +110,13 @@ function summary({
   const who = clusterId === undefined ? 'a single node' : `cluster ${escapeControls(clusterId)}`
   const losses = [
     ...(evicted > 0 ? [`${plural(evicted, 'message')} dropped with evicted nodes`] : []),
-    ...(unserved > 0 ? [`${plural(unserved, 'message')} for shared subscriptions without a member`] : []),
+    ...(unserved > 0 ? [`${plural(unserved, 'message')} for shared subscriptions with no members`] : []),
     ...(offline > 0 ? [`${plural(offline, 'message')} for clients of unreachable nodes`] : []),
     ...(overflowed > 0 ? [`${plural(overflowed, 'message')} for nodes whose queue was full`] : []),
   ]
-  const lost = losses.length > 0 ? `lost since the start: ${losses.join(', ')}\n` : ''
+  const lost = losses.length > 0 ? `lost since startup: ${losses.join(', ')}\n` : ''
   const gone = state === 'evicted' ? 'the other nodes have evicted this node: restart it\n' : ''
-  return `${who}, ${escapeControls(state)}; here ${plural(clients, 'client')}, ${plural(sessions, 'session')}\n${gone}${lost}\n`
+  return `${who}, ${escapeControls(state)}; ${plural(clients, 'client')} and ${plural(sessions, 'session')} on this node\n${gone}${lost}\n`
 }
 
 type Member = ClusterStatus['nodes'][number]
@@ -156,14 +156,14 @@ const successorColumn: Column<Member> = {
 }
 
 const drainHelp = `
-The node accepts no new clients, sends its clients to other nodes (MQTT 5: 0x9D with a server reference), moves their
-sessions, and its queues, streams, delayed messages, dead letters and open transactions. Then it leaves the cluster and
-ends. If something cannot be moved, the command reports it, and the node stays in the cluster. The node continues even
-if this command is interrupted.`
+The node stops accepting clients and redirects its connected clients to other nodes (MQTT 5: 0x9D with a server
+reference). It moves its sessions, queues, streams, delayed messages, dead letters and open transactions, then leaves
+the cluster and exits. If anything cannot be moved, the command reports it and the node stays in the cluster.
+Interrupting this command does not stop the drain.`
 
 /** `godwit cluster drain`: moves everything on a node, and removes it from the cluster. */
 export function drainCommand(io: Io): Command {
-  return adminCommand('drain', 'move all sessions and messages to other nodes, then take the node out of the cluster')
+  return adminCommand('drain', 'move all sessions and messages to other nodes, then remove the node from the cluster')
     .option('--rate <clients>', 'clients to move per second (default: 100)', decimal(0.1, 1_000_000))
     .option('--json', 'print JSON')
     .addHelpText('after', drainHelp)
@@ -182,7 +182,7 @@ async function drain(flags: DrainFlags, io: Io): Promise<void> {
   else note(io, `${plural(answer.moved, 'session')} moved`)
   const failure = drainFailure(answer)
   if (failure !== undefined) throw new CliError(Exit.failure, escapeControls(failure))
-  if (!flags.json) note(io, 'the node has left the cluster, and stops')
+  if (!flags.json) note(io, 'the node has left the cluster and is shutting down')
 }
 
 function withDrainProgress<Answer>(
@@ -208,14 +208,14 @@ async function statusText(client: AdminClient, node: string | undefined): Promis
 
 const leaveHelp = `
 The node is drained first, as with godwit cluster drain, so its sessions and messages move to the other nodes. If the
-drain cannot finish, the command fails, also with --yes. The last node of a cluster and the stand-in of a failed node
-leave without a drain: the command then lists what is given up, and asks for confirmation. To stop a node for a while,
-end its process instead: the other nodes then keep messages for it.`
+drain cannot finish, the command fails, even with --yes. The last node of a cluster and a failed node's stand-in leave
+without a drain: the command lists the data that will be given up and asks for confirmation. To stop a node
+temporarily, stop its process instead: the other nodes then queue messages for it.`
 
 /** `godwit cluster leave`: removes a node, after a drain if there are nodes that can take over. */
 export function leaveCommand(io: Io): Command {
-  return adminCommand('leave', 'drain a node and take it out of the cluster, or end the stand-in of a failed node')
-    .option('--node <name>', 'another node of the cluster, or the stand-in of a failed one')
+  return adminCommand('leave', "drain a node and remove it from the cluster, or stop a failed node's stand-in")
+    .option('--node <name>', "another cluster node, or a failed node's stand-in")
     .option('--yes', 'do not ask for confirmation when a stand-in or the last node gives up data')
     .option('--json', 'print JSON')
     .addHelpText('after', leaveHelp)
@@ -231,12 +231,12 @@ export function leaveCommand(io: Io): Command {
       if (flags.json) return printJson(io, answer)
       const { sessions, messages, waiting } = answer.lost
       if (answer.moved !== undefined) note(io, `${plural(answer.moved, 'session')} moved`)
-      note(io, 'the node has left the cluster, and stops')
+      note(io, 'the node has left the cluster and is shutting down')
       if (answer.givenUp) return recordGivenUp(io, 'given up:', answer.givenUp)
       for (const address of answer.sources ?? [])
         note(
           io,
-          `${escapeControls(address)} stays on the node: its messages are not available until the node is started again`,
+          `${escapeControls(address)} stays on the node: its messages are unavailable until the node is restarted`,
         )
       if (sessions > 0) note(io, `${plural(sessions, 'session')} with ${plural(messages, 'message')} remain on it`)
       for (const { node, messages } of waiting)
@@ -245,10 +245,10 @@ export function leaveCommand(io: Io): Command {
 }
 
 const evictHelp = `
-It first lists what is given up, which is what the node has last reported to store. The other nodes keep the waiting and
+The command first lists the data that will be lost, based on the node's last report. The other nodes keep queued and
 new messages for its persistent sessions and shared subscriptions for 48 hours, and deliver them when the clients
-subscribe again. Messages that wait for its queues and streams are kept for five minutes, or without a limit if these
-are configured. After that time, kept messages become dead letters.`
+resubscribe. Messages waiting for its queues and streams are kept for five minutes, or indefinitely if the queue or
+stream is defined in the configuration. When that time is up, the messages become dead letters.`
 
 function recordGivenUp(io: Io, head: string, items: readonly GivenUp[]): void {
   if (items.length > 0) note(io, head)
@@ -257,8 +257,8 @@ function recordGivenUp(io: Io, head: string, items: readonly GivenUp[]): void {
 
 /** `godwit cluster evict NODE`: removes a lost node. */
 export function evictCommand(io: Io): Command {
-  return adminCommand('evict', 'forget a node that will not come back, and give up what it stores')
-    .argument('<node>', 'name of the node, as shown by status')
+  return adminCommand('evict', 'remove a permanently lost node from the cluster, giving up its data')
+    .argument('<node>', 'node name, as shown by godwit cluster status')
     .option('--yes', 'do not ask for confirmation')
     .option('--json', 'print JSON')
     .addHelpText('after', evictHelp)
@@ -267,13 +267,13 @@ export function evictCommand(io: Io): Command {
       const { nodes, copies } = await client.call(api.cluster.status, {})
       const found = nodes.find((one) => one.node === node)
       const name = escapeControls(node)
-      if (!found) throw new CliError(Exit.notFound, `no node is named ${name}`)
+      if (!found) throw new CliError(Exit.notFound, `node ${name} not found: see godwit cluster status`)
       const { queueMessages, queueBytes } = found
       const queue = `${plural(queueMessages, 'message')} (${bytesText(queueBytes)})`
-      const question = `${name} is ${shownState(found)}, with ${queue} waiting for it here. Evict it, and give up what it stores?`
+      const question = `${name} is ${shownState(found)}, with ${queue} queued for it on this node. Evict it and give up its data?`
       const { items } = await client.call(api.cluster.inventory, { of: node })
       const stored = items.filter((item) => item.node === node)
-      if (!(flags.json && flags.yes)) recordGivenUp(io, `an eviction of ${name} gives up:`, stored)
+      if (!(flags.json && flags.yes)) recordGivenUp(io, `evicting ${name} gives up:`, stored)
       const copy = copies?.find((one) => one.node === node)
       if (copy) note(io, `${escapeControls(copy.text)}\n${escapeControls(copy.remedy)}`)
       await confirm(io, copy ? `An eviction does not use the replica. ${question}` : question, flags.yes)
@@ -283,19 +283,17 @@ export function evictCommand(io: Io): Command {
       if (flags.json) return printJson(io, { ...answer, lostElsewhere })
       for (const line of evictionLines(answer, nodes[0]?.node ?? '', lostElsewhere)) note(io, escapeControls(line))
       note(io, 'if it is still running, restart it: it may not know that it was evicted')
-      note(io, 'a replacement needs --join or cluster.join with the address of a running node')
+      note(io, 'to add a replacement node, set --join or cluster.join to the address of a running node')
     })
 }
 
 const routesHelp = `
-verify compares hashes of the tables with every node that this one has a link to. The exit code is 1 when tables
-differ that should be the same, or when a running node does not answer.`
+verify compares table hashes with every node that this node is linked to. The exit code is 1 if tables that should
+match differ, or if a running node does not respond.`
 
 /** `godwit cluster routes [verify]`: shows and compares the subscription tables. */
 export function routesCommand(io: Io): Command {
-  return showFlags(
-    adminCommand('routes', 'show the subscription table of each node, and whether all nodes have the same'),
-  )
+  return showFlags(adminCommand('routes', "show each node's subscription table, and check that all nodes agree"))
     .addArgument(new Argument('[verify]', 'compare the tables with those of the other nodes').choices(['verify']))
     .addHelpText('after', routesHelp)
     .action(async (verify: string | undefined, flags: AdminFlags & ShowFlags) => {
@@ -322,13 +320,13 @@ async function verified(client: AdminClient): Promise<AnswerOf<typeof api.cluste
 /** @throws CliError when the tables are not what they should be */
 function checkTables({ asked, silent, differences }: Verified, io: Io): void {
   for (const { owner, peer, behind } of differences) {
-    const how = behind ? 'has not caught up' : 'has other entries under the same version'
-    note(io, `the table of ${escapeControls(owner)}: ${escapeControls(peer)} ${how}`)
+    const how = behind ? 'has not caught up' : 'has different entries for the same version'
+    note(io, `subscription table of ${escapeControls(owner)}: ${escapeControls(peer)} ${how}`)
   }
-  for (const node of silent) note(io, `${escapeControls(node)} does not answer`)
+  for (const node of silent) note(io, `${escapeControls(node)} is not responding`)
   if (differences.length > 0) throw new CliError(Exit.failure, `${plural(differences.length, 'table')} differ`)
-  if (silent.length > 0) throw new CliError(Exit.failure, `${plural(silent.length, 'node')} could not be asked`)
-  note(io, `all tables are the same on this node and ${plural(asked.length, 'other')}`)
+  if (silent.length > 0) throw new CliError(Exit.failure, `${plural(silent.length, 'node')} did not respond`)
+  note(io, `all tables match on this node and ${plural(asked.length, 'other')}`)
 }
 
 const routesColumns: readonly Column<TableReport>[] = [

@@ -24,19 +24,22 @@ const maxBatch = { clients: 1000, seconds: 10 } as const
 const rejectingAlarms: readonly string[] = ['disk', 'memory', 'log-in-database', 'replica'] satisfies AlarmKind[]
 
 const rebalanceHelp = `
-With --clients, the fullest nodes disconnect MQTT clients until each node is within 10% of the average. Clients reach
-another node through their server list, a round-robin or least-connections load balancer, or the server reference of
-MQTT 5. Sessions follow their clients, and a last will is published only if its client is not back within 30 seconds.
-The command prints the measured distribution, and exits with 1 if it is still uneven or a client has not come back.`
+With --clients, the busiest nodes disconnect MQTT clients until each node is within 10% of the average. Clients reach
+another node through their server list, a round-robin or least-connections load balancer, or an MQTT 5 server
+reference. Sessions follow their clients. A last will is published only if its client does not reconnect in 30 seconds.
+The command prints the measured distribution, and exits with 1 if it is still uneven or a client has not reconnected.`
 
 /** `godwit cluster rebalance`. */
 export function rebalanceCommand(io: Io): Command {
-  return adminCommand('rebalance', 'spread partitions or connected clients evenly over the nodes, and wait for the end')
+  return adminCommand(
+    'rebalance',
+    'spread partitions or connected clients evenly across the nodes, and wait until done',
+  )
     .option('--clients', 'move connected MQTT clients instead of partitions')
     .option('--rate <clients>', 'with --clients: clients to disconnect per second (default: 100)', decimal(0.1, 1e6))
     .addHelpText('after', rebalanceHelp)
     .action(async (flags: RebalanceFlags) => {
-      if (flags.rate !== undefined && !flags.clients) throw new CliError(Exit.usage, '--rate needs --clients')
+      if (flags.rate !== undefined && !flags.clients) throw new CliError(Exit.usage, '--rate requires --clients')
       const client = await AdminClient.of(flags, io.env)
       await (flags.clients ? rebalanceClients(client, flags.rate ?? 100, io) : rebalancePartitions(client, io))
     })
@@ -47,7 +50,7 @@ async function rebalancePartitions(client: AdminClient, io: Io): Promise<void> {
   // Two answers must agree, because a node may not have heard of the last move yet.
   for (let before = -1; ; await interruptible(io, wait(pauseMs))) {
     const { nodes, unreachable } = await client.call(api.partitions.rebalance, {})
-    if (unreachable) throw new CliError(Exit.failure, `node ${escapeControls(unreachable.join(', '))} did not answer`)
+    if (unreachable) throw new CliError(Exit.failure, `node ${escapeControls(unreachable.join(', '))} did not respond`)
     const left = nodes.reduce((sum, { moves }) => sum + moves, 0)
     if (left === 0 && before === 0) return note(io, 'the partitions are balanced')
     if (left > 0 && left !== before) note(io, `${plural(left, 'partition')} to move`)
@@ -79,7 +82,7 @@ async function rebalanceClients(client: AdminClient, clientsPerSecond: number, i
   if (cleanSubscribers > 0)
     note(
       io,
-      `${plural(cleanSubscribers, 'disconnect')} affected a subscriber with a clean session, which misses the messages that are published while it reconnects`,
+      `${plural(cleanSubscribers, 'disconnect')} affected a subscriber with a clean session, which misses messages published while it reconnects`,
     )
   const problems = [...problemsOf(report)]
   if (problems.length > 0) throw new CliError(Exit.failure, problems.join('; '))
@@ -103,7 +106,7 @@ async function measure(client: AdminClient): Promise<Distribution> {
 async function checkAlarms(client: AdminClient): Promise<void> {
   for (const { node, alarms } of (await client.call(api.diagnostics.status, {})).nodes) {
     const found = alarms.find(({ alarm }) => rejectingAlarms.includes(alarm))
-    if (found) throw notServing(node, `has the alarm ${found.alarm}`)
+    if (found) throw notServing(node, `has raised the ${found.alarm} alarm`)
   }
 }
 
@@ -114,11 +117,11 @@ function notServing(node: string, why: string): CliError {
 
 const obstacleTexts: Readonly<Record<Obstacle, string>> = {
   returning:
-    'its clients keep reconnecting to it, as they do with a single address or behind a load balancer that hashes',
+    'its clients keep reconnecting to it, as they do with a single address or behind a hash-based load balancer',
   'no-candidates':
-    'it has no further client that can be moved (clients with an empty client ID and busy subscribers with a clean session stay)',
-  missing: 'most of the clients that it disconnected did not come back, so the rebalance was stopped',
-  unsteady: 'clients keep piling up on it',
+    'none of its remaining clients can be moved (clients with an empty client ID and busy subscribers with a clean session stay)',
+  missing: 'most of the clients that it disconnected did not reconnect, so the rebalance was stopped',
+  unsteady: 'its client count keeps growing',
 }
 
 function* problemsOf({ isBalanced, after, obstacles, missing }: BalanceReport): Generator<string> {

@@ -51,9 +51,9 @@ export function printRotation(io: Io, { directory, members }: RotationStatus, re
     note(io, `node ${member.node}${where}: ${problem}${remedyFor(member, directory, io)}`)
   }
   const names = waiting.map(({ node }) => node).join(', ')
-  const risk = directory.rotation ? '' : ', and may accept another key'
-  const previous = directory.rotation ? `the step ${last}` : 'the key in this directory'
-  const unconfirmed = `these nodes have not confirmed ${step === last ? `the step ${last}` : previous}${risk}: ${names}`
+  const risk = directory.rotation ? '' : ', and may accept a different key'
+  const previous = directory.rotation ? `the ${last} step` : 'the key in this directory'
+  const unconfirmed = `these nodes have not confirmed ${step === last ? `the ${last} step` : previous}${risk}: ${names}`
   const flags = without.map((node) => ` --without ${node}`).join('')
   const notTaken = step === 'status' || step === last ? '' : `${step} was not started, because `
   const again =
@@ -74,9 +74,9 @@ function remedyFor({ node, state, directory: own, isMember }: MemberKeys, direct
         ? `repeat the step when the nodes with a cluster directory are up to date. If that fails, ${rejoin}`
         : 'its directory has the files, so repeat the step or restart the node'
     case 'ahead':
-      return `its directory ${own} is further in the rotation than this one, so run the command there`
+      return `its directory ${own} is further along in the rotation than this one, so run the command there`
     case 'other-key':
-      return `if you have rotated the key in another directory, run the command there. Otherwise ${copy}, and restart it. If it has no directory, ${rejoin}`
+      return `if you have rotated the key in another directory, run the command there. Otherwise ${copy}, and restart it. If it has no cluster directory, ${rejoin}`
     case 'old-release':
       return 'it runs godwit 0.8.0 or earlier, which cannot confirm its keys, so upgrade it first'
     case 'starting':

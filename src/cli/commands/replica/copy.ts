@@ -34,10 +34,10 @@ export async function withCopy(flags: CommonFlags, io: Io, use: (copy: OpenCopy)
       Exit.config,
       flags.config !== undefined
         ? `no replica is configured in ${flags.config}`
-        : 'no replica is configured: name the configuration with --config, or set GODWIT_REPLICA',
+        : 'no replica is configured: specify the configuration file with --config, or set GODWIT_REPLICA',
     )
   const { node } = replica
-  const title = escapeControls(`copy of ${node} in ${replica.url} (schema ${replica.schema})`)
+  const title = escapeControls(`replica of ${node} in ${replica.url} (schema ${replica.schema})`)
   const database = new PostgresDatabase(replica, nodeHost(silentLog))
   const read = async (): Promise<Copy> => {
     const copy = await promiseOf(ask<Copy | undefined>((done) => database.read(node, done)))
@@ -67,7 +67,7 @@ export function remove(flags: CommonFlags, io: Io): Promise<void> {
   return withCopy(flags, io, async (open) => {
     const { node, files, history = [] } = await unusedCopy(open)
     const size = bytesText(files.reduce((sum, file) => sum + file.size, 0))
-    await confirm(io, `Delete the ${open.title}, with ${size}?`, flags.yes ?? false)
+    await confirm(io, `Delete the ${open.title} (${size})?`, flags.yes ?? false)
     // A broker may have started during the question.
     await unusedCopy(open)
     await promiseOf(ask((done) => open.database.remove(node, done)))
@@ -88,6 +88,6 @@ async function unusedCopy({ read, title }: OpenCopy): Promise<Copy> {
   const advice =
     copy.standIn === undefined
       ? `stop its broker first${isShort(copy) ? '' : '; after a failed start, wait 30 seconds'}`
-      : escapeControls(`end its stand-in on ${copy.standIn} first, with godwit cluster leave --node ${copy.node}`)
-  throw new CliError(Exit.refused, `the ${title} is being written: ${advice}`)
+      : escapeControls(`stop its stand-in on ${copy.standIn} first, with godwit cluster leave --node ${copy.node}`)
+  throw new CliError(Exit.refused, `the ${title} is in use: ${advice}`)
 }

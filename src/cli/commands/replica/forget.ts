@@ -14,9 +14,11 @@ export async function forget(flags: CommonFlags, io: Io): Promise<void> {
     throw new CliError(Exit.notFound, `${data} is not the data directory of a stopped node that needs its replica`)
   // A running node has the file too, and needs it after a crash.
   await FolderLock.assertFree(join(data, 'lock')).catch((error: unknown) => {
-    throw error instanceof LockedError ? new CliError(Exit.data, `the node in ${data} runs: stop it first`) : error
+    throw error instanceof LockedError
+      ? new CliError(Exit.data, `the node in ${data} is running: stop it first`)
+      : error
   })
-  await confirm(io, `Give up the messages that were accepted for the node in ${data} since its stop?`, flags.yes)
+  await confirm(io, `Give up the messages that were accepted for the node in ${data} since it stopped?`, flags.yes)
   removeHandedOver(data)
   note(io, `the node in ${data} can now start without its previous replica`)
 }

@@ -18,29 +18,29 @@ interface ReplicaRow extends Partial<Omit<ReplicaReport, 'state'>> {
 const help = `
 States:
   replicating   acknowledgements wait for the database
-  copying       the database gets older data; acknowledgements come from the local disk
-  unreachable   the database does not answer the node
-  fenced        another process has taken over the copy
-  offline       the database has a copy, but its node does not answer
+  copying       existing data is being copied to the database; acknowledgements come from the local disk
+  unreachable   the database is not responding to the node
+  fenced        another process has taken over the replica
+  offline       the database holds a replica, but its node is not responding
   none          the node has no replica`
 
 /** `godwit replica status`. */
 export function statusCommand(io: Io): Command {
-  return showFlags(adminCommand('status', 'show the copy of each node, and how far it is behind'))
+  return showFlags(adminCommand('status', "show each node's replica state and lag"))
     .addHelpText('after', help)
     .action(async (flags: AdminFlags & ShowFlags) => {
       const answer = await (await AdminClient.of(flags, io.env)).call(api.replica.status, {})
       if (flags.json) return printJson(io, answer)
-      for (const node of answer.unreachable ?? []) note(io, `node ${escapeControls(node)} does not answer`)
+      for (const node of answer.unreachable ?? []) note(io, `node ${escapeControls(node)} is not responding`)
       if (!answer.nodes.some(({ replica }) => replica))
         throw new CliError(
           Exit.notFound,
-          'there is no replica: set replica in the configuration, and restart the broker',
+          'no replica is configured: set replica in the configuration and restart the broker',
         )
       const rows = rowsOf(answer)
       io.stdout.write(rowsText(rows, columns, flags, io))
       for (const { copy, lastFault } of rows)
-        if (lastFault) note(io, escapeControls(`last error of ${copy}: ${lastFault}`))
+        if (lastFault) note(io, escapeControls(`last error on ${copy}: ${lastFault}`))
       for (const { message, advice } of warningsOf(answer)) note(io, escapeControls(`warning: ${message}; ${advice}`))
     })
 }

@@ -25,7 +25,7 @@ const maxAttempts = 10
 /** `godwit replica verify`. */
 export function verify(flags: CommonFlags, io: Io): Promise<void> {
   return withCopy(flags, io, (open) =>
-    withFileFaults(`verify the copy in ${tmpdir()}`, async () => {
+    withFileFaults(`verify the replica in ${tmpdir()}`, async () => {
       const folder = createTemporaryFolder('godwit-replica-')
       await interruptible(io, verifyIn(folder, open, flags, io)).finally(() => removeFolder(folder))
     }),
@@ -49,15 +49,18 @@ async function verifyIn(folder: string, open: OpenCopy, { json }: CommonFlags, i
   if (!sound)
     throw new CliError(
       Exit.failure,
-      `the ${open.title} is damaged or different; if the data directory is intact, run godwit replica rebuild`,
+      `the ${open.title} is damaged or differs from the data directory; if the data directory is intact, run godwit replica rebuild`,
     )
   if (!current)
-    throw new CliError(Exit.failure, `the ${open.title} is intact, but not current: it may lack acknowledged messages`)
+    throw new CliError(
+      Exit.failure,
+      `the ${open.title} is intact but out of date: it may be missing acknowledged messages`,
+    )
   if (json) return
   const compared =
     comparedBytes > 0
-      ? `${bytesText(comparedBytes)} of its log were compared with ${open.data}, and are equal`
-      : `it was not compared: ${open.data} does not have its log`
+      ? `${bytesText(comparedBytes)} of its log were compared with ${open.data} and match`
+      : `it was not compared: ${open.data} does not contain its log`
   io.stdout.write(`the ${open.title} is intact: ${plural(copy.files.length, 'file')}\n${escapeControls(compared)}\n`)
 }
 
@@ -87,7 +90,7 @@ async function restore({ database, read, title }: OpenCopy, target: string): Pro
   }
   throw new CliError(
     Exit.failure,
-    `the ${title} changed during each of ${maxAttempts} attempts: try again with less load`,
+    `the ${title} changed during each of ${maxAttempts} attempts: try again when the load is lower`,
   )
 }
 
