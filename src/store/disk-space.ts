@@ -37,7 +37,7 @@ export class DiskSpace {
     try {
       this.freeBytes = this.#disk.freeBytes() - (next - written)
     } catch (error) {
-      this.#log.warn({ fault: String(error) }, 'the free space of the disk cannot be read')
+      this.#log.warn({ fault: String(error) }, 'cannot determine the free disk space')
       return false
     }
     const wasLow = this.isLow

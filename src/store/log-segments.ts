@@ -38,7 +38,7 @@ export class LogSegments {
     try {
       this.droppedBytes += this.#wal.dropBefore(replayFrom)
     } catch (error) {
-      this.#log.warn({ fault: String(error) }, 'old segments of the log could not be removed')
+      this.#log.warn({ fault: String(error) }, 'old log segments could not be removed')
     }
     const left = new Set(this.#wal.segments().map(({ first }) => first))
     for (const first of this.#earlierRecipients.keys()) if (!left.has(first)) this.#earlierRecipients.delete(first)

@@ -224,9 +224,9 @@ export class StoreMaintenance implements CheckpointContext, CompactionContext {
   checkpointRefused(error: DiskError): void {
     this.#unpin()
     if (lacksDescriptors(error))
-      this.#options.log.warn({ fault: error.message }, 'the index cannot be opened; it will be tried again')
+      this.#options.log.warn({ fault: error.message }, 'cannot open the index; will retry')
     else if (!isDiskFull(error)) this.fail(error)
-    else this.#options.log.warn({ fault: error.message }, 'the index has no room on the disk; it will be tried again')
+    else this.#options.log.warn({ fault: error.message }, 'not enough disk space for the index; will retry')
     this.#checkpointAt = this.log.next + this.#checkpointBytes / 4
     this.#reclaimAtMs = this.clock.now() + retryMs
     this.#checkpointEnded?.()

@@ -146,12 +146,12 @@ export class Alarms {
       if (!this.#active.has(id))
         this.#throttles
           .get(alarm)!
-          .log(`end ${id}`, (more) => log.info({ alarm, reason, ...names, since, ...more }, 'an alarm has ended'))
+          .log(`end ${id}`, (more) => log.info({ alarm, reason, ...names, since, ...more }, 'alarm cleared'))
     for (const [id, { alarm, reason, names, text, remedy }] of this.#active)
       if (!before.has(id))
         this.#throttles
           .get(alarm)!
-          .log(id, (more) => log.warn({ alarm, reason, ...names, text, remedy, ...more }, 'an alarm has begun'))
+          .log(id, (more) => log.warn({ alarm, reason, ...names, text, remedy, ...more }, 'alarm raised'))
     return [...this.#active.values()]
   }
 

@@ -16,15 +16,15 @@ export interface NodeCertificates {
 }
 
 const remedies = {
-  listener: 'replace the file with a renewed certificate and chain; the broker loads them by itself',
+  listener: 'replace the file with a renewed certificate and chain; the broker loads them automatically',
   list:
-    'replace the file with a current revocation list, which the broker loads by itself; ' +
-    'an expired list locks out all clients with a certificate of its authority',
+    'replace the file with a current revocation list, which the broker loads automatically; ' +
+    'an expired list locks out all clients with a certificate from that CA',
   cluster:
-    'the log says why the node could not renew it; for an authority that expires, run godwit cluster rotate-key, ' +
+    'the log says why the node could not renew it; for an expiring CA, run godwit cluster rotate-key, ' +
     'and for an expired node certificate, restart the node with --cluster DIR or a new --join-token',
   renewal:
-    'make the files complete and readable for the user of the broker, with the key that belongs to the certificate; ' +
+    'make sure that the files are complete, that the broker\'s user can read them, and that the key matches the certificate; ' +
     'then run godwit config reload',
 }
 
@@ -42,7 +42,7 @@ export function* certificateAlarms({ listeners, cluster }: NodeCertificates, wal
     yield {
       alarm: 'certificate',
       reason: 'chain-lost',
-      text: `a renewed certificate has lost its chain: ${[...new Set(lostChains)].join('; ')}`,
+      text: `a renewed certificate is missing its chain: ${[...new Set(lostChains)].join('; ')}`,
       remedy: chainRemedy,
     }
   yield* expiryAlarms(expiries, remedies.listener, wallMs)
@@ -61,7 +61,7 @@ function* expiryAlarms(expiries: readonly Expiry[], certificateRemedy: string, w
     const remedy = isList ? remedies.list : certificateRemedy
     const time = timeText(expiresMs)
     yield expiresMs <= wallMs
-      ? { alarm: 'certificate-expired', names, text: `${which} has expired at ${time}`, remedy }
+      ? { alarm: 'certificate-expired', names, text: `${which} expired at ${time}`, remedy }
       : { alarm: 'certificate', reason: 'expires-soon', names, text: `${which} expires at ${time}`, remedy }
   }
 }

@@ -34,8 +34,8 @@ export class ClientAlarms {
     if (full > 0)
       yield {
         alarm: 'slow-clients',
-        text: `${full} clients are too slow for their messages: see godwit top`,
-        remedy: 'make them faster, or divide their messages with a shared subscription',
+        text: `${full} clients cannot keep up with their messages: see godwit top`,
+        remedy: 'speed them up, or spread the load with a shared subscription',
       }
   }
 
@@ -98,8 +98,8 @@ export class ClientAlarms {
         names: { client: shortened(client), ...(tenant !== undefined && { tenant }) },
         text: `${name} was taken over ${count} times in a minute, by ${remote} and ${by}`,
         remedy:
-          'if these are several clients, give each its own client id; if it is one device that sleeps or reconnects without ' +
-          'closing its connection, let it disconnect first',
+          'if these are several clients, give each its own client ID; if it is one device that sleeps or reconnects without ' +
+          'closing its connection, make it disconnect first',
       }
     }
   }

@@ -31,7 +31,7 @@ export class ClockAlarms {
         alarm: 'clocks-differ',
         names: { node },
         text: `the clock of node ${node} is ${difference} that of ${channel.self}, so they disagree about the times of bans and retained messages`,
-        remedy: 'synchronise the clocks, for example with NTP; then repeat the bans that were added meanwhile',
+        remedy: 'synchronise the clocks, for example with NTP; then repeat the bans that were added in the meantime',
       }
     }
   }

@@ -11,14 +11,14 @@ export function commandAlarms(stopped: readonly Command[]): AlarmCause[] {
       `a command for ${counted(command.size, 'device')} has stopped after ${counted(failureLimitOf(command)!, command.control?.failed ? 'further failure' : 'failure')}: ` +
       `see godwit commands show ${command.id} --status failed`,
     remedy: command.control?.isRevocable
-      ? 'correct the cause and run godwit commands resume ID, or end the rollout with godwit commands cancel ID'
-      : 'correct the cause, and continue with godwit commands send --remaining-in ID; godwit commands cancel ID only ends the alarm',
+      ? 'fix the cause and run godwit commands resume ID, or end the rollout with godwit commands cancel ID'
+      : 'fix the cause, and continue with godwit commands send --remaining-in ID; godwit commands cancel ID only clears the alarm',
   }))
 }
 
 const stallTexts: Record<Stall['cause'], (id: string) => [why: string, remedy: string]> = {
   majority: () => [
-    'this node does not reach a majority of the cluster',
+    'this node cannot reach a majority of the cluster',
     'it continues when the other nodes are reachable again, or are evicted',
   ],
   unknown: (id) => [
@@ -26,15 +26,15 @@ const stallTexts: Record<Stall['cause'], (id: string) => [why: string, remedy: s
     'it continues when those devices succeed; to continue without them, run godwit commands resume ID',
   ],
   stage: (id) => [
-    `devices of its current stage have not answered: see godwit commands show ${id}`,
-    'it continues when they answer or run out of time, which takes 10 minutes without --answer-within',
+    `devices in its current stage have not answered: see godwit commands show ${id}`,
+    'it continues when they answer or time out, which takes 10 minutes without --answer-within',
   ],
 }
 
 export function stallAlarms(stalls: readonly Stall[]): AlarmCause[] {
   return stalls.slice(0, maxPerKind + 2).map(({ command, cause }) => {
     const [why, remedy] = stallTexts[cause](command.id)
-    const text = `a command for ${counted(command.size, 'device')} stands still, because ${why}`
+    const text = `a command for ${counted(command.size, 'device')} is stalled because ${why}`
     return { alarm: 'command-stalled', names: { command: command.id }, text, remedy }
   })
 }

@@ -13,17 +13,17 @@ import { graceMs } from './node.ts'
 import { Increases, Lasting, RecentEvents } from './recent.ts'
 
 const retentionRemedy =
-  'start the reader or make it faster, raise maxAge, maxMessages or maxBytes of the stream, or remove a group that ' +
+  'start or speed up the reader, raise the stream\'s maxAge, maxMessages or maxBytes, or remove a consumer group that ' +
   'nobody uses (godwit streams rm NAME --group GROUP)'
 const fullQueueRemedies = {
-  ownLimit: 'add consumers, or raise maxMessages and maxBytes of the queue',
-  share: 'consume or delete its messages, or add space',
+  ownLimit: 'add consumers, or raise the queue\'s maxMessages and maxBytes',
+  share: 'consume or delete its messages, or add disk space',
 }
 /** Reading frees no space in a stream. */
 const fullStreamRemedies = {
   ownLimit:
-    'raise or remove maxBytes of the stream (godwit streams add NAME --unset max-bytes), or delete keys with tombstones',
-  share: 'delete messages (godwit streams trim) or streams (godwit streams rm), set maxAge or maxBytes, or add space',
+    'raise or remove the stream\'s maxBytes (godwit streams add NAME --unset max-bytes), or delete keys with tombstones',
+  share: 'delete messages (godwit streams trim) or streams (godwit streams rm), set maxAge or maxBytes, or add disk space',
 }
 
 /** RabbitMQ closes the channel of a consumer after this time without an acknowledgement. */
@@ -76,7 +76,7 @@ export class DestinationAlarms {
         yield {
           alarm: 'no-node',
           names: { source, node },
-          text: `node ${node} has an earlier part of ${source}, which is not yet copied for its Kafka consumers`,
+          text: `node ${node} holds an earlier part of ${source}, which has not yet been copied for its Kafka consumers`,
           remedy: 'if the stream does not grow, start that node, or give this one more disk space or memory',
         }
   }
@@ -90,7 +90,7 @@ export class DestinationAlarms {
       alarm: 'overtaken',
       names,
       remedy: retentionRemedy,
-      text: `retention has removed ${counted(count, 'message')} of ${source} that ${namesText(who)} had not read`,
+      text: `retention has removed ${counted(count, 'message')} from ${source} that ${namesText(who)} had not read`,
     }))
   }
 
@@ -113,8 +113,8 @@ export class DestinationAlarms {
         text:
           host === undefined
             ? `${source} ${where}: its QoS 1 and 2 messages ${fate}`
-            : `${source} is on node ${host}, which is not reachable: its consumers get no messages`,
-        remedy: 'start that node with the same definition, or correct the key node in the configuration and reload',
+            : `${source} is on node ${host}, which is unreachable: its consumers receive no messages`,
+        remedy: 'start that node with the same definition, or correct the "node" key in the configuration and reload',
       }
     }
   }
@@ -128,7 +128,7 @@ function full({ destination, stream, shares: { usedUp }, state }: HostedDestinat
     alarm: 'limit',
     reason: 'queue-full',
     names: { source },
-    text: `${source} is full, and refuses messages`,
+    text: `${source} is full and is rejecting messages`,
     // One that was removed from the file has this origin too.
     remedy: state.origin === 'api' ? `${remedy}; ${keptUntilDeleted(state.definition.kind)}` : remedy,
   }
@@ -149,8 +149,8 @@ function silentConsumer({ request, inFlight }: Member, source: string): AlarmCau
   return {
     alarm: 'stalled',
     names,
-    text: `${namesText(names)} holds ${counted(inFlight, 'message')}, and acknowledges none`,
-    remedy: 'let the consumer set a prefetch and acknowledge each message, or disconnect it (godwit sessions kick ID)',
+    text: `${namesText(names)} holds ${counted(inFlight, 'message')} and has not acknowledged any`,
+    remedy: 'make the consumer set a prefetch and acknowledge each message, or disconnect it (godwit sessions kick ID)',
   }
 }
 
@@ -166,7 +166,7 @@ function* stalled({ members }: Dispatcher, source: string, group: string | undef
     yield {
       alarm: 'stalled',
       names,
-      text: `${namesText(names)} has not acknowledged a message in time, and has not answered since`,
+      text: `${namesText(names)} has not acknowledged a message in time, and has not responded since`,
       remedy:
         'restart the consumer or disconnect it (godwit sessions kick ID); if it needs more time, raise ackSeconds',
     }

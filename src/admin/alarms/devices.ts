@@ -5,8 +5,8 @@ import { connectedText, gapRemedy, gapSubject } from '../devices/gaps.ts'
 import { type AlarmCause, counted, maxPerKind, namesText, shortened } from './alarm.ts'
 
 const remedy =
-  'check what they share (godwit devices summary --state silent --by ATTRIBUTE); ' +
-  'those that are locked out have the state refused; ' +
+  'check what they have in common (godwit devices summary --state silent --by ATTRIBUTE); ' +
+  'devices that are locked out are in the state refused; ' +
   'if such pauses are normal, raise devices.silentAfter'
 
 export function deviceAlarms(outages: readonly Outage[]): AlarmCause[] {
@@ -23,7 +23,7 @@ export function deviceAlarms(outages: readonly Outage[]): AlarmCause[] {
     return {
       alarm: 'devices-silent',
       ...(flags.length > 0 && { names }),
-      text: `${who} have fallen silent: see godwit devices ls --state silent${flags.join('')}`,
+      text: `${who} have gone silent: see godwit devices ls --state silent${flags.join('')}`,
       remedy,
     }
   })
@@ -37,10 +37,10 @@ export function gatewayAlarms(gateways: readonly LostGateway[]): AlarmCause[] {
       alarm: 'devices-silent',
       reason: 'gateway',
       names,
-      text: `${namesText(names)} is the gateway of ${counted(silent, 'silent device')}, and is not connected${why}`,
+      text: `${namesText(names)} is the gateway for ${counted(silent, 'silent device')}, and is not connected${why}`,
       remedy:
         'check the gateway and its network; godwit events --type refused shows whether it is locked out; ' +
-        'if it now has another user, remove its devices with godwit devices rm',
+        'if it now connects as a different user, remove its devices with godwit devices rm',
     }
   })
 }
@@ -64,7 +64,7 @@ export function deviceCertificateAlarms(devices: number): AlarmCause[] {
       text: `${counted(devices, 'device')} last connected with a certificate that expires soon or has expired`,
       remedy:
         'list them with godwit devices ls --certificate-expiring, and renew their certificates; ' +
-        'a renewal shows when the device connects again; remove retired devices with godwit devices rm',
+        'a renewal appears when the device reconnects; remove retired devices with godwit devices rm',
     },
   ]
 }

@@ -7,7 +7,7 @@ export function* failedDrainAlarms(failure: DrainProgress | undefined): Generato
   if (failure === undefined) return
   yield {
     alarm: 'drain-failed',
-    text: `this node accepts no clients, because its drain has failed: ${leftByDrain(failure).join('; ')}`,
+    text: `this node is not accepting clients because its drain failed: ${leftByDrain(failure).join('; ')}`,
     remedy: failedDrainRemedy,
   }
 }

@@ -76,7 +76,7 @@ export function* largestClients(quota: Pick<Quota, 'used' | 'visitClients' | 'ho
 }
 
 function percent(part: number): string {
-  return `${Math.min(100, Math.round(100 * part))}% of the use`
+  return `${Math.min(100, Math.round(100 * part))}% of the usage`
 }
 
 /** Ids differ in a random or counted end, so the prefix grows until the ids with the most use no longer agree. */

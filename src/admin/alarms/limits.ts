@@ -19,7 +19,7 @@ const clientsMs = 30_000
 const stepsAtOnce = 256
 const manyClientsMs = 300_000
 const limitRemedy = 'raise the limit in the configuration and reload, or remove what its users no longer need'
-const separateUserRemedy = `${limitRemedy}; give a program that leaks a separate user, so that it fills only its own share`
+const separateUserRemedy = `${limitRemedy}; run a leaking application as a separate user, so that it exhausts only its own fair-share quota`
 
 interface LargestClients {
   /** Undefined: there are none, or the search still runs. */
@@ -34,7 +34,7 @@ export class LimitAlarms {
   readonly #clients = new Map<Quota, LargestClients>()
   readonly #refusals = new RecentEvents((count) => ({
     alarm: 'limit',
-    text: `other users reached limits ${counted(count, 'time')}, so requests were refused`,
+    text: `other users reached limits ${counted(count, 'time')}, so requests were rejected`,
     remedy: limitRemedy,
   }))
 
@@ -61,20 +61,20 @@ export class LimitAlarms {
       text: `${counted(count, 'message')} not retained, because a limit was reached`,
       remedy: store.full
         ? remedies.diskFull
-        : 'raise the limit that godwit events --type limit names, or delete retained messages (godwit retained rm)',
+        : 'raise the limit shown by godwit events --type limit, or delete retained messages (godwit retained rm)',
     }))
     this.#refusals.add('abandoned', this.#increases.of(sessions.abandoned, ledger.abandonedSessions), (count) => ({
       alarm: 'limit',
       reason: 'sessions-removed',
       text: `${counted(count, 'abandoned session')} removed, because a limit was reached`,
       remedy:
-        'raise the limit that godwit events --type session-removed names, or correct the clients that leave sessions',
+        'raise the limit shown by godwit events --type session-removed, or fix the clients that abandon sessions',
     }))
     const dropped = this.#increases.of(retained, retained.droppedTombstones)
     this.#refusals.add('tombstones', cluster.retained.hasAllOf(0) ? 0 : dropped, (count) => ({
       alarm: 'limit',
       reason: 'tombstones-full',
-      text: `${counted(count, 'deletion')} of retained messages forgotten, so a node that was away can bring them back`,
+      text: `${counted(count, 'deletion')} of retained messages forgotten, so a node that was offline can bring the messages back`,
       remedy: 'start or evict the missing node, then check the retained messages (godwit retained ls)',
     }))
     yield* this.#refusals.problems(nowMs)
@@ -86,7 +86,7 @@ export class LimitAlarms {
     this.#refusals.add('cluster', this.#increases.of(clusterRoom, clusterRoom.refused), (count) => ({
       alarm: 'limit',
       reason: 'cluster-full',
-      text: `new sessions, subscriptions or retained topics were refused ${counted(count, 'time')}, because ${clusterRoom.lastRefusal}`,
+      text: `new sessions, subscriptions or retained topics were rejected ${counted(count, 'time')}, because ${clusterRoom.lastRefusal}`,
       remedy: 'raise that limit on the named node, or delete the devices that are no longer needed',
     }))
     const fill = this.#services.cluster.capacity?.fill
@@ -94,8 +94,8 @@ export class LimitAlarms {
     yield {
       alarm: 'limit',
       reason: 'cluster-filling',
-      text: `the devices of the cluster use ${Math.floor(100 * fill.part)}% of the memory that this node has for them`,
-      remedy: `raise ${fill.key} on this node, or delete the devices that are no longer needed; godwit cluster status says how many more fit`,
+      text: `the cluster's devices use ${Math.floor(100 * fill.part)}% of the memory that this node allows for them`,
+      remedy: `raise ${fill.key} on this node, or delete the devices that are no longer needed; godwit cluster status shows how many more fit`,
     }
   }
 
@@ -109,7 +109,7 @@ export class LimitAlarms {
       reason: key,
       names: { owner },
       remedy: separateUserRemedy,
-      text: `${owner} reached ${key} or a share of it ${counted(count, 'time')}, so requests were refused${this.#clientsText(quota)}`,
+      text: `${owner} reached ${key} or a fair-share quota of it ${counted(count, 'time')}, so requests were rejected${this.#clientsText(quota)}`,
     }))
   }
 
@@ -142,8 +142,8 @@ export class LimitAlarms {
       alarm: 'disk-filling',
       reason: diskKey,
       names: { source },
-      text: `queues and streams use ${percent}% of the disk space that they may use; the largest is ${source} with ${size}`,
-      remedy: 'set its maxBytes or the maxAge of a stream, consume or delete its messages, or enlarge the volume',
+      text: `queues and streams use ${percent}% of their allowed disk space; the largest is ${source} with ${size}`,
+      remedy: 'set its maxBytes or a stream\'s maxAge, consume or delete its messages, or enlarge the volume',
     }
   }
 }

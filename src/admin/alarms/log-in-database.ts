@@ -8,10 +8,10 @@ export function logInDatabaseAlarms(fault: SqlFault | undefined): AlarmCause[] {
     {
       alarm: 'log-in-database',
       reason: isDown ? 'unreachable' : 'query',
-      text: `${sqlFaultText(fault)}; of its users, only those that have logged in within a day can connect`,
+      text: `${sqlFaultText(fault)}; only database users that authenticated within the last day can connect`,
       remedy: isDown
-        ? 'start the database, or check the network and auth.sql.url; the broker continues by itself'
-        : 'correct the query or the grants of the database; godwit users check NAME tests them',
+        ? 'start the database, or check the network and auth.sql.url; the broker recovers automatically'
+        : 'fix the query or the database grants; test them with godwit users check NAME',
     },
   ]
 }

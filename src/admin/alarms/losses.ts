@@ -13,7 +13,7 @@ import { Increases, RecentEvents } from './recent.ts'
 
 type Loss = MessageLoss | 'withdrawn'
 
-const checkDisk = 'check the disk (smartctl, dmesg); the damaged data is in the folder quarantine of the data directory'
+const checkDisk = 'check the disk (smartctl, dmesg); the damaged data is in the quarantine subdirectory of the data directory'
 
 /** Undefined: the publisher, the subscriber or an operator has asked for it, so it raises no alarm. */
 const remedies: Readonly<Record<Loss, string | undefined> & Record<LossOfKind<'lasting-shortage'>, string>> = {
@@ -24,30 +24,30 @@ const remedies: Readonly<Record<Loss, string | undefined> & Record<LossOfKind<'l
   purged: undefined,
   'not-allowed': undefined,
   'queue-full':
-    'connect the client or make it faster, raise the limit that godwit events --type limit names, or delete its session ' +
+    'reconnect or speed up the client, raise the limit shown by godwit events --type limit, or delete its session ' +
     '(godwit sessions rm ID)',
-  'too-large': 'raise the Maximum Packet Size of the client, or publish smaller messages',
-  'refused-by-client': 'the client has answered with an error code: see its log',
-  'output-rejected': 'an output could not convert it, or its target has rejected it: see godwit dlq show',
+  'too-large': 'raise the client\'s Maximum Packet Size, or publish smaller messages',
+  'refused-by-client': 'the client responded with an error code: see its log',
+  'output-rejected': 'an output could not convert it, or its target rejected it: see godwit dlq show',
   'session-ended':
-    'unless the session was deleted on purpose or removed at a limit, let the client connect without Clean Start and with a longer session ' +
+    'unless the session was deleted on purpose or removed at a limit, make the client connect without Clean Start and with a longer session ' +
     'expiry (at most limits.sessionExpirySeconds)',
   damaged: checkDisk,
   withdrawn: 'its publisher was banned: if that was a mistake, remove the ban, and publish the message again',
   'dead-letters-full':
     'new dead letters have replaced old ones: replay or remove some (godwit dlq ls), or raise deadLetters.messages and limits.deadLetterBytes',
-  'too-many-attempts': 'see the log of the consumers for why they fail, or raise ackSeconds or maxDeliveries',
+  'too-many-attempts': 'check the consumers\' logs for the cause, or raise ackSeconds or maxDeliveries',
 }
-const fullQueueRemedy = 'add consumers, raise maxMessages and maxBytes of the queue, or set its overflow to reject'
-const shareRemedy = 'consume or delete the messages of the queue, or raise the limit that the alarm names'
+const fullQueueRemedy = 'add consumers, raise the queue\'s maxMessages and maxBytes, or set its overflow to reject'
+const shareRemedy = 'consume or delete the queue\'s messages, or raise the limit named in the alarm'
 const abandonedRemedy =
   'nobody had read the queue: raise its x-expires; if it has none, define it in the configuration, or raise limits.unusedSeconds'
-const replayRemedy = 'list them with godwit dlq ls, remove the cause, and then use godwit dlq replay or godwit dlq rm'
+const replayRemedy = 'list them with godwit dlq ls, fix the cause, and then use godwit dlq replay or godwit dlq rm'
 const mismatchRemedy = 'give all nodes the same ACL rules and users, and reload them'
 const mismatchReplayRemedy = `${mismatchRemedy}; then use godwit dlq replay --reason not-allowed, or godwit dlq rm if the denial was intended`
 /** An output that reads a stream has no buffer to which a dead letter could return. */
 const rewindRemedy =
-  'list them with godwit dlq ls --output NAME, remove the cause, send the messages again with godwit outputs rewind NAME, ' +
+  'list them with godwit dlq ls --output NAME, fix the cause, resend the messages with godwit outputs rewind NAME, ' +
   'and then use godwit dlq rm'
 
 /** Alarms for dropped messages and dead letters. A message that is not lost costs nothing here. */
@@ -63,7 +63,7 @@ export class LossAlarms {
   readonly #letters = new RecentEvents((count) => {
     const waiting = this.#deadLetters.waiting()
     if (waiting === 0) return undefined
-    const text = `${counted(count, 'new dead letter')} of other recipients, ${waiting} waiting in total`
+    const text = `${counted(count, 'new dead letter')} for other recipients, ${waiting} waiting in total`
     return { alarm: 'dead-letters', text, remedy: replayRemedy }
   })
 
@@ -75,13 +75,13 @@ export class LossAlarms {
     if (node.cluster) node.cluster.forwarding.ledger.onLoss = (loss, { clientId }) => this.#notForwarded(loss, clientId)
     // The ledger counts only the damage that is found after the start.
     const damaged = node.store?.().lostCopies ?? 0
-    this.#dropped.add('start', damaged, dropped('damaged', {}, checkDisk, 'clients that the log names'))
+    this.#dropped.add('start', damaged, dropped('damaged', {}, checkDisk, 'clients named in the log'))
   }
 
   *problems(nowMs: number): Generator<AlarmCause> {
     const forwarding = this.#node.cluster?.forwarding
     if (forwarding) {
-      const remedy = 'give the members of shared subscriptions persistent sessions, or use a queue'
+      const remedy = 'use persistent sessions for shared subscription members, or use a queue'
       const describe = dropped('unserved', {}, remedy, 'shared subscriptions without a member')
       this.#dropped.add('unserved', this.#increases.of(forwarding, forwarding.unserved), describe)
     }
@@ -152,7 +152,7 @@ export class LossAlarms {
         reason,
         names,
         remedy: mismatch === undefined ? this.#letterRemedy(names) : mismatchReplayRemedy,
-        text: `${counted(count, 'new dead letter')} of ${namesText(names)} (${reason}), ${waiting} waiting${mismatch === undefined ? '' : `: ${mismatch}`}`,
+        text: `${counted(count, 'new dead letter')} for ${namesText(names)} (${reason}), ${waiting} waiting${mismatch === undefined ? '' : `: ${mismatch}`}`,
       }
     })
   }
@@ -192,7 +192,7 @@ function withdrawn(key: string, remedy: string) {
     reason: 'withdrawn',
     names,
     remedy,
-    text: `${counted(count, 'delayed message')} of ${publisher} refused when due (withdrawn)`,
+    text: `${counted(count, 'delayed message')} from ${publisher} rejected when due (withdrawn)`,
   })
 }
 

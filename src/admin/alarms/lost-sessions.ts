@@ -12,7 +12,7 @@ export function lostSessionAlarms(waits: readonly LostWait[]): AlarmCause[] {
       names: { node },
       text: `${counted(messages, 'message')} kept for ${recipients} that node ${node} has lost, for another ${left}`,
       remedy:
-        'let the clients reconnect to any node with a persistent session and subscribe again; ' +
+        'reconnect the clients to any node with a persistent session and subscribe again; ' +
         'messages that are not collected become dead letters (godwit dlq ls)',
     }
   })

@@ -15,7 +15,7 @@ export interface MissingUsers {
 }
 
 const remedy =
-  'put the right file back, and run godwit config reload; if the users were removed on purpose, delete them with godwit users rm --missing'
+  'restore the correct file and run godwit config reload; if the users were removed on purpose, delete them with godwit users rm --missing'
 
 const withProofs = {
   accepted: {
@@ -24,7 +24,7 @@ const withProofs = {
   },
   rejected: {
     outcome: '; their passwords, certificates and pre-shared keys are rejected, and their sessions are kept',
-    remedy: `${remedy}; to move a user to certificates, keep it in a users file or the store, and run godwit users passwd NAME --certificate`,
+    remedy: `${remedy}; to move a user to certificates, keep it in a users file or the built-in database, and run godwit users passwd NAME --certificate`,
   },
 }
 
@@ -33,11 +33,11 @@ export function missingUsersAlarms(missing: MissingUsers | undefined): AlarmCaus
   const { count, example, files, deletionMs, proofs } = missing
   const name = JSON.stringify(shortened(example))
   const who = count === 1 ? `user ${name} is` : `${counted(count, 'user')}, such as ${name}, are`
-  const where = files.map(shortened).join(' or ') || 'a former file of users'
+  const where = files.map(shortened).join(' or ') || 'a former users file'
   const outcome =
     deletionMs === undefined
       ? '; their passwords in the file are rejected, other authentication methods may still accept them, and their sessions are kept'
-      : `, and cannot log in; sessions are kept until ${timeText(deletionMs)}`
+      : `, and cannot authenticate; sessions are kept until ${timeText(deletionMs)}`
   return [
     {
       alarm: 'users-missing',

@@ -35,8 +35,8 @@ export class NodeAlarms {
     if (store.full && !store.replica?.refuses)
       yield {
         alarm: 'disk',
-        text: 'the disk is full: messages and sessions that must be stored are refused',
-        remedy: 'free space on the volume of the data directory; the broker continues by itself',
+        text: 'the disk is full: messages and sessions that must be stored are rejected',
+        remedy: 'free up space on the data directory\'s volume; the broker recovers automatically',
       }
     if (memory.step > 0)
       yield {
@@ -44,7 +44,7 @@ export class NodeAlarms {
         text: stepTexts[memory.step]!,
         remedy: memory.isHeapNearer
           ? memory.remedy
-          : 'raise memory.limitBytes if the machine has more; godwit metrics bytes shows what needs the memory',
+          : 'raise memory.limitBytes if the machine has more; godwit metrics bytes shows what is using the memory',
       }
     if (this.#replica) yield* replicaProblems(this.#replica)
     for (const node of this.#standIns.of(this.#replica?.standIns ?? [], nowMs)) yield runningStandIn(node)
@@ -64,7 +64,7 @@ export class NodeAlarms {
     if (this.#unjoined.of(cluster.hasJoined ? [] : ['join'], nowMs).has('join'))
       yield {
         alarm: 'node-down',
-        text: 'no address of cluster.join has answered, so subscribers on other nodes miss the messages of this one',
+        text: 'no address in cluster.join has responded, so subscribers on other nodes miss this node\'s messages',
         remedy: 'start those nodes, or check the network; if they are gone, remove their addresses and restart',
       }
     for (const node of cluster.alone ? storedPeers(store) : [])
@@ -73,7 +73,7 @@ export class NodeAlarms {
         names: { node },
         text: `this node was started without its cluster, so subscribers on node ${node} miss its messages`,
         remedy:
-          'restart it with its cluster options; to run alone, first remove the others with godwit cluster evict NODE',
+          'restart it with its cluster options; to run it as a single node, first remove the others with godwit cluster evict NODE',
       }
     const unreachable = nodes.filter(isUnreachable)
     const lasting = this.#withoutLink.of(
@@ -84,14 +84,14 @@ export class NodeAlarms {
   }
 
   #nodeDown({ node, queueMessages }: NodeStatus): AlarmCause {
-    const text = `node ${node} is not reachable, with ${counted(queueMessages, 'message')} waiting for it`
+    const text = `node ${node} is unreachable, with ${counted(queueMessages, 'message')} waiting for it`
     const copy = this.#replica?.absentCopy(node)
     if (copy !== undefined) {
       const advice = copyAdvice(node, copy)
       return { alarm: 'node-down', names: { node }, text: `${text}; ${advice.text}`, remedy: advice.remedy }
     }
     const remedy = this.#services.cluster.isIsolated
-      ? 'this node was started without its cluster: restart it with its cluster options; to run alone: godwit cluster evict NODE'
+      ? 'this node was started without its cluster: restart it with its cluster options; to run it as a single node: godwit cluster evict NODE'
       : 'start it, or check the network; if it will not come back: godwit cluster evict NODE'
     const cause: AlarmCause = { alarm: 'node-down', names: { node }, text, remedy }
     return withWaitingDevices(cause, node, this.#services.cluster)
@@ -109,37 +109,37 @@ function withWaitingDevices(cause: AlarmCause, node: string, cluster: Cluster): 
     text += `; ${counted(devices, 'device')} with a persistent session on it cannot connect without a clean start`
     if (!isIsolated)
       remedy =
-        'start it, or check the network; to let its devices connect meanwhile, set cluster.absentOwner: fresh and ' +
+        'start it, or check the network; to let its devices connect in the meantime, set cluster.absentOwner: fresh and ' +
         'cluster.freshAfterSeconds: 30 on the other nodes and run godwit config reload; only if it will not come back: ' +
         'godwit cluster evict NODE, which discards its sessions'
   }
-  if (wills) text += `; ${counted(wills, 'will')} cannot be published until it returns`
+  if (wills) text += `; ${counted(wills, 'last will')} cannot be published until it returns`
   return { ...cause, text, remedy }
 }
 
 function* replicaProblems({ replicator }: ReplicaControl): Generator<AlarmCause> {
   const { state, lastFault = 'no answer' } = replicator.stats
   const effect = replicator.refuses
-    ? 'messages and sessions that must be stored are refused'
+    ? 'messages and sessions that must be stored are rejected'
     : 'messages are acknowledged from the local disk only'
   const problem = (text: string, remedy: string): AlarmCause => ({ alarm: 'replica', reason: state, text, remedy })
   if (state === 'unreachable')
     yield problem(
-      `the replica is not reachable (${lastFault}): ${effect}`,
-      'start the database, or check the network; the broker continues by itself',
+      `the replica is unreachable (${lastFault}): ${effect}`,
+      'start the database, or check the network; the broker recovers automatically',
     )
   if (state === 'copying')
-    yield problem(`the replica is not current yet: ${effect}`, 'wait; godwit replica status shows the progress')
+    yield problem(`the replica has not caught up yet: ${effect}`, 'wait; godwit replica status shows the progress')
   if (state === 'fenced')
-    yield problem('another process has taken over the replica', 'stop one of the two processes that use this copy')
+    yield problem('another process has taken over the replica', 'stop one of the two processes that use this replica')
 }
 
 function runningStandIn(node: string): AlarmCause {
   return {
     alarm: 'stand-in',
     names: { node },
-    text: `node ${node} has failed, and this one runs its stand-in`,
+    text: `node ${node} has failed, and this node is running its stand-in`,
     remedy:
-      'start or replace that node (not with an older release); the stand-in ends by itself when it has moved everything, and the log says what it cannot move',
+      'start or replace that node (not with an older release); the stand-in stops automatically once it has moved all data, and the log says what it cannot move',
   }
 }

@@ -7,7 +7,7 @@ import { RecentEvents } from './recent.ts'
 const failingMs = 60_000
 const nearlyFull = 0.8
 
-const spaceRemedy = 'repair or resume the output (godwit outputs show NAME), or raise its maxBytes and reload'
+const spaceRemedy = 'fix or resume the output (godwit outputs show NAME), or raise its maxBytes and reload'
 
 /** Alarms for the outputs and bridges that run on this node. */
 export class OutputAlarms {
@@ -50,7 +50,7 @@ function* causesOf(stats: OutputStats): Generator<AlarmCause, void, void> {
   if (state === 'removed')
     return yield {
       alarm: 'output-removed',
-      text: `output ${name} is no longer configured, and has ${waiting} that it has not sent`,
+      text: `output ${name} is no longer configured, but still has ${waiting} to send`,
       remedy: 'configure it again to send them, or delete them with godwit outputs rm NAME',
     }
   if (state === 'blocked')
@@ -58,14 +58,14 @@ function* causesOf(stats: OutputStats): Generator<AlarmCause, void, void> {
       alarm: 'output-blocked',
       text: `output ${name} is blocked, with ${waiting} waiting: ${problem}`,
       remedy: stats.isHeldBack
-        ? 'the output continues by itself when that cause is removed; godwit cluster status shows the nodes'
-        : 'correct the target, or the configuration and reload; godwit outputs resume NAME tries again at once',
+        ? 'the output resumes automatically once the cause is fixed; godwit cluster status shows the nodes'
+        : 'fix the target, or fix the configuration and reload; godwit outputs resume NAME retries immediately',
     }
   else if (state !== 'paused' && stats.failingMs >= failingMs)
     yield {
       alarm: 'output-failing',
-      text: `output ${name} has failed for more than a minute, with ${waiting} waiting: ${problem}`,
-      remedy: 'start the target, or check the network; the output continues by itself',
+      text: `output ${name} has been failing for more than a minute, with ${waiting} waiting: ${problem}`,
+      remedy: 'start the target, or check the network; the output resumes automatically',
     }
   const { degradation } = stats
   const resend = stats.stream === undefined ? 'godwit dlq replay --output NAME' : 'godwit outputs rewind NAME'
@@ -75,33 +75,33 @@ function* causesOf(stats: OutputStats): Generator<AlarmCause, void, void> {
       reason: degradation.hasLetters ? 'output-rejected' : 'skipped',
       text: `output ${name} is degraded: ${degradation.summary}${degradation.hasLetters ? `; see godwit dlq ls --output ${name}` : ''}`,
       remedy: degradation.hasLetters
-        ? `godwit outputs show NAME has the last error; remove the cause, and use ${resend}`
-        : 'godwit outputs test NAME --from earliest shows why; correct the output, reload, and rewind it',
+        ? `godwit outputs show NAME shows the last error; fix the cause, and use ${resend}`
+        : 'godwit outputs test NAME --from earliest shows why; fix the output, reload, and rewind it',
     }
   const absent = absentWarning(name, stats.missingFields)
   if (absent !== undefined)
     yield {
       alarm: 'output-impaired',
       reason: 'missing-field',
-      text: `output ${name} works only in part: ${absent}`,
-      remedy: 'correct the expression and reload; if the field is rare, test it with has()',
+      text: `output ${name} is only partly working: ${absent}`,
+      remedy: 'fix the expression and reload; if the field is rare, test it with has()',
     }
   if (stats.warning !== undefined)
     yield {
       alarm: 'output-impaired',
-      text: `output ${name} works only in part: ${stats.warning}`,
+      text: `output ${name} is only partly working: ${stats.warning}`,
       remedy: 'check the permissions and limits on both sides; the log has the details',
     }
   if (stats.isFull)
     yield {
       alarm: 'output-full',
-      text: `the buffer of output ${name} is full, and refuses messages`,
+      text: `the buffer of output ${name} is full and is rejecting messages`,
       remedy: spaceRemedy,
     }
   else if (lagBytes >= nearlyFull * maxBytes)
     yield {
       alarm: 'output-filling',
-      text: `the buffer of output ${name} is ${Math.min(100, Math.floor((100 * lagBytes) / maxBytes))} % full`,
+      text: `the buffer of output ${name} is ${Math.min(100, Math.floor((100 * lagBytes) / maxBytes))}% full`,
       remedy: spaceRemedy,
     }
 }

@@ -21,7 +21,7 @@ export function kafkaAddressAlarms(brokers: KafkaNodes | undefined): AlarmCause[
     alarm: 'settings-differ',
     reason: 'kafka-address',
     names: { node: shared.node },
-    text: `nodes ${brokers.self} and ${shared.node} both announce ${hostPortText(shared)} to Kafka clients, which therefore cannot reach all partitions`,
+    text: `nodes ${brokers.self} and ${shared.node} both advertise ${hostPortText(shared)} to Kafka clients, which therefore cannot reach all partitions`,
     remedy:
       'set listeners[].advertise on each node to an address that leads only to that node, and restart the nodes that you have changed',
   }))
@@ -37,12 +37,12 @@ function causeOf(self: string, { node, section, settings }: SettingsDifference):
   const details =
     openings.length > 0
       ? openings.map(({ key, isOwn }) => `only ${isOwn ? self : node} ${shortened(key)}`).join(', and ')
-      : `${listed}${isOpen ? '; one of them allows what the other refuses' : ''}`
+      : `${listed}${isOpen ? '; one of them allows what the other denies' : ''}`
   return {
     alarm: isOpen ? 'node-open' : 'settings-differ',
     reason: section,
     names: { node },
     remedy,
-    text: `nodes ${self} and ${node} differ in their settings for ${section}: ${details}`,
+    text: `nodes ${self} and ${node} have different settings for ${section}: ${details}`,
   }
 }

@@ -28,8 +28,8 @@ export class SlowReplicaAlarm {
     const meanMs = Math.round(this.#meansMs.reduce((sum, ms) => sum + ms) / this.#meansMs.length)
     yield {
       alarm: 'replica-slow',
-      text: `the database takes ${meanMs} ms for a commit, which delays acknowledgements`,
-      remedy: 'check the load and the disk of the database, its synchronous standby, and the network',
+      text: `database commits take ${meanMs} ms, which delays acknowledgements`,
+      remedy: 'check the database\'s load and disk, its synchronous standby, and the network',
     }
   }
 

@@ -33,7 +33,7 @@ export class TakeoverRoomAlarm {
         yield {
           alarm: 'no-failover',
           reason: resource,
-          text: `if this node fails, no other one can take over its data: that needs about ${bytesText(needed[resource])} of ${nouns[resource]}, and node ${node} lacks ${bytesText(missing[resource])}`,
+          text: `if this node fails, no other node can take over its data: that needs about ${bytesText(needed[resource])} of ${nouns[resource]}, and node ${node} is short by ${bytesText(missing[resource])}`,
           remedy: remedies[resource],
         }
   }

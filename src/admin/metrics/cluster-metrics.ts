@@ -8,15 +8,15 @@ const nodeStates: readonly NodeStatus['state'][] = ['alive', 'suspect', 'dead', 
 export const clusterMetrics: readonly Metric<ClusterStats>[] = [
   gauge(
     'godwit_cluster_nodes',
-    'Other nodes of the cluster, by the state in which this node sees them.',
+    'Other nodes in the cluster, by the state in which this node sees them.',
     ({ nodes }) => nodeStates.map((state) => [state, nodes.filter((node) => node.state === state).length] as const),
     'state',
   ),
   perNode(gauge, 'link_up', '1 if there is a link to the other node, otherwise 0.', ({ version }) =>
     Number(version > 0),
   ),
-  perNode(gauge, 'queued_messages', 'Messages that wait here for another node.', (node) => node.queueMessages),
-  perNode(gauge, 'queued_bytes', 'Size of the messages that wait here for another node.', (node) => node.queueBytes),
+  perNode(gauge, 'queued_messages', 'Messages queued on this node for another node.', (node) => node.queueMessages),
+  perNode(gauge, 'queued_bytes', 'Size of the messages queued on this node for another node.', (node) => node.queueBytes),
   perNode(
     counter,
     'dropped_qos0_messages_total',
@@ -26,7 +26,7 @@ export const clusterMetrics: readonly Metric<ClusterStats>[] = [
   perNode(
     counter,
     'refused_messages_total',
-    'Messages that were refused because the queue for another node was full.',
+    'Messages that were rejected because the queue for another node was full.',
     (node) => node.refused,
   ),
   counter(
@@ -46,7 +46,7 @@ export const clusterMetrics: readonly Metric<ClusterStats>[] = [
     ],
     'direction',
   ),
-  gauge('godwit_cluster_draining', '1 if this node gives its sessions to others, otherwise 0.', ({ state }) =>
+  gauge('godwit_cluster_draining', '1 if this node is moving its sessions to other nodes, otherwise 0.', ({ state }) =>
     Number(state === 'draining'),
   ),
 ]

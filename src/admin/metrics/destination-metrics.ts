@@ -59,9 +59,9 @@ const byDestination = [
     counter,
     'acknowledged_total',
     'acknowledged',
-    'Messages acknowledged by consumers of a queue, or by consumer groups.',
+    'Messages acknowledged by queue consumers or by consumer groups.',
   ],
-  [counter, 'redelivered_total', 'redelivered', 'Deliveries that were repeated after a failure.'],
+  [counter, 'redelivered_total', 'redelivered', 'Redeliveries after a failure.'],
 ] as const
 
 /** Metrics of a node that has queues or streams. */
@@ -81,7 +81,7 @@ export const destinationMetrics: readonly Metric<DestinationStats>[] = [
   ),
   gauge(
     'godwit_group_lag_messages',
-    'Messages of a stream from the offset of a consumer group on.',
+    'Consumer group lag: the messages in the stream from the group\'s offset onward.',
     ({ lags }) => lags,
     'group',
   ),

@@ -15,7 +15,7 @@ export const deviceMetrics: readonly Metric<DeviceCounts | undefined>[] = [
   {
     ...gauge(
       'godwit_devices',
-      `Devices of the ${maxCountedGroups} largest groups; an empty group stands for none. A device counts in each of its groups. All nodes report the whole cluster, so use \`max by (state, group)\`.`,
+      `Devices in the ${maxCountedGroups} largest groups; an empty group means no group. A device counts in each of its groups. All nodes report the whole cluster, so use \`max by (state, group)\`.`,
       (counts) =>
         [...(counts?.groups ?? [])].flatMap(([group, states]) =>
           deviceStates.map((state) => [state, states[state], group] as const),

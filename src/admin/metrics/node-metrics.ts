@@ -7,40 +7,40 @@ const { counter, gauge } = metricsFrom<NodeStats>()
 
 /** Metrics that every node has. */
 export const nodeMetrics: readonly Metric<NodeStats>[] = [
-  gauge('godwit_build_info', 'Always 1; the label has the version.', ({ broker }) => [[broker.version, 1]], 'version'),
+  gauge('godwit_build_info', 'Always 1; the label contains the version.', ({ broker }) => [[broker.version, 1]], 'version'),
   gauge(
     'godwit_alarms',
-    'Active alarms of the node, by kind. `godwit status` shows their names and remedies.',
+    'Active alarms on the node, by kind. `godwit status` shows their names and remedies.',
     ({ alarms }) => kindNames.map((kind) => [kind, alarms.filter(({ alarm }) => alarm === kind).length] as const),
     'kind',
   ),
 
-  gauge('godwit_connections', 'Open connections, before CONNECT and after.', (f) => f.connections),
+  gauge('godwit_connections', 'Open connections, including those that have not sent CONNECT.', (f) => f.connections),
   gauge('godwit_clients_connected', 'Clients with an accepted CONNECT.', (f) => f.broker.clientsConnected),
   gauge('godwit_sessions', 'Sessions of connected and disconnected clients.', (f) => f.broker.clientsTotal),
   counter('godwit_connects_total', 'CONNECT packets, accepted or not.', (f) => f.connects),
   counter(
     'godwit_session_takeovers_total',
-    'Clients that were disconnected because another one used their client id.',
+    'Session takeovers: clients disconnected because another connection used their client ID.',
     (f) => f.broker.clientsTakenOver,
   ),
   counter(
     'godwit_sessions_expired_total',
-    'Sessions that ended because their client did not return in time.',
+    'Sessions that expired before their client reconnected.',
     (f) => f.broker.clientsExpired,
   ),
-  gauge('godwit_subscriptions', 'Subscriptions of all sessions.', (f) => f.broker.subscriptions),
+  gauge('godwit_subscriptions', 'Subscriptions across all sessions.', (f) => f.broker.subscriptions),
 
-  counter('godwit_received_packets_total', 'Packets of all types from clients.', (f) => f.broker.messagesReceived),
-  counter('godwit_sent_packets_total', 'Packets of all types to clients.', (f) => f.broker.messagesSent),
-  counter('godwit_received_bytes_total', 'Bytes of packets from clients.', (f) => f.broker.bytesReceived),
-  counter('godwit_sent_bytes_total', 'Bytes of packets to clients.', (f) => f.broker.bytesSent),
+  counter('godwit_received_packets_total', 'Packets of all types received from clients.', (f) => f.broker.messagesReceived),
+  counter('godwit_sent_packets_total', 'Packets of all types sent to clients.', (f) => f.broker.messagesSent),
+  counter('godwit_received_bytes_total', 'Bytes of packets received from clients.', (f) => f.broker.bytesReceived),
+  counter('godwit_sent_bytes_total', 'Bytes of packets sent to clients.', (f) => f.broker.bytesSent),
 
-  counter('godwit_received_messages_total', 'PUBLISH packets from clients.', (f) => f.broker.publishReceived),
+  counter('godwit_received_messages_total', 'PUBLISH packets received from clients.', (f) => f.broker.publishReceived),
   counter(
     'godwit_published_messages_total',
-    'Messages from clients, wills, the host program and the broker itself, by result: `matched` has a subscriber, ' +
-      '`unmatched` has none, `refused` was not accepted.',
+    'Messages from clients, last wills, the host application and the broker itself, by result: `matched` has a subscriber, ' +
+      '`unmatched` has none, `refused` was rejected.',
     ({ ledger }) => [
       ['matched', ledger.matched],
       ['unmatched', ledger.unmatched],
@@ -76,7 +76,7 @@ export const nodeMetrics: readonly Metric<NodeStats>[] = [
   ),
   gauge(
     'godwit_queued_messages',
-    'Messages in the queues of sessions, and those that are not acknowledged yet.',
+    'Messages in session queues, including unacknowledged ones.',
     ({ ledger }) => ledger.pending,
   ),
   gauge('godwit_queued_bytes', 'Size of the queued messages.', (f) => f.broker.held.queuedBytes),
@@ -100,31 +100,31 @@ export const nodeMetrics: readonly Metric<NodeStats>[] = [
 
   counter(
     'godwit_refused_connections_total',
-    'Connections that ended before CONNECT, by reason.',
+    'Connections that closed before CONNECT, by reason.',
     (f) => Object.entries(f.refusals.connections),
     'reason',
   ),
   counter(
     'godwit_refused_requests_total',
-    'Refused clients, subscriptions and messages, and connections closed for an error, by MQTT reason code.',
+    'Rejected clients, subscriptions and messages, and connections closed for an error, by MQTT reason code.',
     (f) => Object.entries(f.refusals.reasons),
     'reason',
   ),
   counter(
     'godwit_denied_log_ins_total',
-    'Denied log-ins, by the source that denied them.',
+    'Failed authentication attempts, by the source that denied them.',
     (f) => Object.entries(f.refusals.logIns.denied),
     'source',
   ),
   counter(
     'godwit_delayed_log_ins_total',
-    'Log-ins that had to wait because of earlier failures.',
+    'Authentication attempts delayed because of earlier failures.',
     (f) => f.refusals.logIns.waited,
   ),
   gauge('godwit_bans', 'Bans that have not expired.', (f) => f.bans.active),
   counter(
     'godwit_ban_refusals_total',
-    'CONNECT packets that were refused because of a ban.',
+    'CONNECT packets that were rejected because of a ban.',
     (f) => f.bans.counts.refused,
   ),
   counter(
@@ -139,18 +139,18 @@ export const nodeMetrics: readonly Metric<NodeStats>[] = [
   ),
   gauge(
     'godwit_certificate_expiry_timestamp_seconds',
-    'When the certificate of a TLS listener, or of the cluster port (`cluster`), expires, in Unix time.',
+    'Certificate expiry of a TLS listener or the cluster port (`cluster`), in Unix time.',
     (f) => Array.from(f.certificates, ([listener, expiresMs]) => [listener, expiresMs / 1000] as const),
     'listener',
   ),
 
-  gauge('process_start_time_seconds', 'Start of the process in Unix time.', (f) => f.process.startedSeconds),
-  counter('process_cpu_seconds_total', 'Processor time of the process.', (f) => f.process.cpuSeconds),
+  gauge('process_start_time_seconds', 'Process start time, in Unix time.', (f) => f.process.startedSeconds),
+  counter('process_cpu_seconds_total', 'CPU time used by the process.', (f) => f.process.cpuSeconds),
   gauge('process_resident_memory_bytes', 'Resident memory of the process.', (f) => f.process.residentBytes),
-  gauge('godwit_heap_bytes', 'Memory of JavaScript objects.', (f) => f.broker.heapBytes),
+  gauge('godwit_heap_bytes', 'Heap memory used by JavaScript objects.', (f) => f.broker.heapBytes),
   gauge(
     'godwit_held_bytes',
-    'Memory that clients need, by purpose: `unsent` data for slow clients, `unread` packets, and an estimate for ' +
+    'Memory used for clients, by purpose: `unsent` data for slow clients, `unread` packets, and an estimate for ' +
       '`sessions` and their subscriptions.',
     ({ broker: { held } }) => [
       ['unsent', held.unsentBytes],
@@ -161,32 +161,32 @@ export const nodeMetrics: readonly Metric<NodeStats>[] = [
   ),
   gauge(
     'godwit_memory_step',
-    'How short memory is, from 0 (enough) to 4 (clients are disconnected).',
+    'Memory pressure, from 0 (none) to 4 (clients are disconnected).',
     (f) => f.broker.memoryStep,
   ),
   counter(
     'godwit_memory_refused_clients_total',
-    'Clients that were refused because memory was short.',
+    'Clients that were rejected because memory was low.',
     (f) => f.broker.memoryRefused,
   ),
   counter(
     'godwit_memory_disconnected_clients_total',
-    'Clients that were disconnected because memory was short.',
+    'Clients that were disconnected because memory was low.',
     (f) => f.broker.memoryDisconnected,
   ),
   counter(
     'godwit_event_loop_active_seconds_total',
-    'Time in which the event loop was busy. A rate of 1 is full load.',
+    'Time that the event loop was busy. A rate of 1 means full load.',
     (f) => f.process.activeSeconds,
   ),
   gauge(
     'godwit_event_loop_delay_p99_seconds',
-    'Delay of the event loop that was not exceeded for 99 % of the last minute.',
+    '99th percentile of the event loop delay over the last minute.',
     (f) => f.process.delayP99Seconds,
   ),
   gauge(
     'godwit_event_loop_delay_max_seconds',
-    'Longest delay of the event loop in the last minute.',
+    'Maximum event loop delay over the last minute.',
     (f) => f.process.delayMaxSeconds,
   ),
 
@@ -196,14 +196,14 @@ export const nodeMetrics: readonly Metric<NodeStats>[] = [
   tenant(gauge, 'subscriptions', 'Subscriptions of a tenant.', (t) => t.subscriptions),
   tenant(gauge, 'retained_messages', 'Retained messages of a tenant.', (t) => t.retainedMessages),
   tenant(gauge, 'retained_bytes', 'Size of the retained messages of a tenant.', (t) => t.retainedBytes),
-  tenant(counter, 'received_messages_total', 'PUBLISH packets from clients of a tenant.', (t) => t.messagesIn),
-  tenant(counter, 'sent_messages_total', 'PUBLISH packets to clients of a tenant.', (t) => t.messagesOut),
-  tenant(counter, 'received_bytes_total', 'Bytes of packets from clients of a tenant.', (t) => t.bytesIn),
-  tenant(counter, 'sent_bytes_total', 'Bytes of packets to clients of a tenant.', (t) => t.bytesOut),
+  tenant(counter, 'received_messages_total', 'PUBLISH packets received from a tenant\'s clients.', (t) => t.messagesIn),
+  tenant(counter, 'sent_messages_total', 'PUBLISH packets sent to a tenant\'s clients.', (t) => t.messagesOut),
+  tenant(counter, 'received_bytes_total', 'Bytes of packets received from a tenant\'s clients.', (t) => t.bytesIn),
+  tenant(counter, 'sent_bytes_total', 'Bytes of packets sent to a tenant\'s clients.', (t) => t.bytesOut),
   tenant(
     counter,
     'refused_total',
-    'Refused connections, subscriptions and messages of a tenant, and messages that were not retained.',
+    'Rejected connections, subscriptions and messages of a tenant, and messages that were not retained.',
     (t) => t.refused,
   ),
 ]

@@ -16,15 +16,15 @@ export const replicaMetrics: readonly Metric<Stats>[] = [
   ),
   gauge(
     'godwit_replica_missing_bytes',
-    'Part of the store that the database lacks.',
+    'Replication lag: stored data that has not reached the database.',
     (replica) => replica.missingBytes,
   ),
-  gauge('godwit_replica_epoch', 'Epoch of the copy. Each start and takeover raises it.', (replica) => replica.epoch),
+  gauge('godwit_replica_epoch', 'Epoch of the replica. Each start and takeover increments it.', (replica) => replica.epoch),
   gauge('godwit_replica_stand_ins', 'Failed nodes that this node has taken over.', (replica) => replica.standIns),
   counter('godwit_replica_commits_total', 'Commits to the database.', (replica) => replica.commits),
   counter(
     'godwit_replica_commit_seconds_total',
-    'Time of all commits to the database.',
+    'Total time spent on database commits.',
     (replica) => replica.commitSeconds,
   ),
   counter(
@@ -32,5 +32,5 @@ export const replicaMetrics: readonly Metric<Stats>[] = [
     'Data that was written to the database.',
     (replica) => replica.copiedBytes,
   ),
-  counter('godwit_replica_errors_total', 'Requests to the database that have failed.', (replica) => replica.faults),
+  counter('godwit_replica_errors_total', 'Failed database requests.', (replica) => replica.faults),
 ]

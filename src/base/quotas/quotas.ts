@@ -32,7 +32,7 @@ export function ownerText(owner: string): string {
 
 /** The reason for a refusal. @param key names the total limit */
 export function shareUsedUp(owner: string, key: string): string {
-  return `the share of ${ownerText(owner)} in ${key} is used up`
+  return `${ownerText(owner)} has used up its fair-share quota of ${key}`
 }
 
 /** The most that an owner may have of a limit while the others keep what they have. `used` includes `own`. */
@@ -60,7 +60,7 @@ export function sessionShareOf(limit: number, used: number, own: number): number
 
 /** The reason for a refusal by `sessionShareOf`. @param key names the total limit */
 export function sessionShareUsedUp(key: string): string {
-  return `the share of this client in ${key} is used up`
+  return `this client has used up its fair-share quota of ${key}`
 }
 
 /** Why an owner that has `used` of the `most` that it may have cannot take more. See `Quota.refusal`. */

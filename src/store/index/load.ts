@@ -31,7 +31,7 @@ export function* loadIndex(
     for (const damage of index.damage)
       options.log.error(
         damage,
-        'a file of the index is damaged; its copy has all of it, and the next checkpoint writes both anew',
+        'an index file is corrupt; its copy is intact, and the next checkpoint rewrites both',
       )
     return index.isAppendable ? index.end : undefined
   } finally {

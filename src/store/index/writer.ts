@@ -274,7 +274,7 @@ export class IndexWriter {
       removeGenerations(this.#options.disk, isOld)
       return true
     } catch (error) {
-      this.#options.log.warn({ fault: String(error) }, 'old files of the index could not be removed')
+      this.#options.log.warn({ fault: String(error) }, 'old index files could not be removed')
       return false
     }
   }

@@ -129,14 +129,14 @@ export function describeRange(segments: Segments, from: Lsn, to: Lsn): string {
   const file = segments.all().findLast(({ first }) => first + segmentHead <= from)
   if (file === undefined) return `${logFolder}, addresses ${from} to ${to}`
   // The end of the file or the next file is missing.
-  if (from >= file.end) return `${file.name}, behind its end`
+  if (from >= file.end) return `${file.name}, past its end`
   return `${file.name}, bytes ${from - file.first} to ${to - file.first}`
 }
 
 const noCopies: ReadonlyMap<string, number> = new Map()
 
 function damageOf({ from, to, file, records, copies }: LogLoss, segments: Segments): Damage {
-  const what = file === '' ? 'missing' : 'not as it was written'
+  const what = file === '' ? 'missing' : 'corrupt'
   return { place: describeRange(segments, from, to), what, records, copies }
 }
 
@@ -167,17 +167,17 @@ function readIndex(options: OfflineOptions, key: FrameKey, replay: RecordReplay,
     const index = findIndex(options, key)
     if (index instanceof IndexReader) {
       for (const { files, from, to } of index.gaps)
-        addDamage(`${files}, bytes ${from} to ${to}`, 'not as it was written')
+        addDamage(`${files}, bytes ${from} to ${to}`, 'corrupt')
       finish(index.read((type, reader) => check('index', () => replay.indexed(type, reader))))
       for (const { file, frames, from, fault: error } of index.damage)
-        if (error) addDamage(file, `cannot be opened: ${error}; the other file has it`)
+        if (error) addDamage(file, `cannot be opened: ${error}; the other file is intact`)
         else
-          addDamage(`${file}, from byte ${from} on`, `not as it was written (frames: ${frames}); the other file has it`)
+          addDamage(`${file}, from byte ${from} on`, `corrupt (frames: ${frames}); the other file has the data`)
       index.close()
     } else for (const entry of index) check(`index, ${JSON.stringify(entry[0])}`, () => loadEntry(entry, replay))
   } catch (error) {
     if (!(error instanceof DamagedIndexError)) throw error
-    addDamage('index', `it cannot be read: ${error.message}; what follows is what the log alone has`)
+    addDamage('index', `it cannot be read: ${error.message}; the following results come from the log only`)
   }
   for (const { head, subscriptions } of replay.sessions.values())
     for (const filter of subscriptions.keys()) check(`index, session ${head.number}`, () => checkFilter(filter))

@@ -79,8 +79,8 @@ class StoreVerification {
           gap: (from: Lsn, to: Lsn) => {
             const headEnd = first + segmentHead
             // A start does not need the head, so it does not report this.
-            if (from < headEnd) this.#damaged(from, headEnd, 'its head is not as it was written')
-            this.#unread(Math.max(from, headEnd), to, 'not as it was written')
+            if (from < headEnd) this.#damaged(from, headEnd, 'its header is corrupt')
+            this.#unread(Math.max(from, headEnd), to, 'corrupt')
           },
           frame: (lsn: Lsn, buffer: Buffer, at: number, length: number) => {
             stats.frames++
@@ -88,7 +88,7 @@ class StoreVerification {
           },
         }
         const whole = finish(scanSegment(file, segment, this.#store.key, visitor, this.#buffer))
-        this.#unread(whole, end, 'not as it was written')
+        this.#unread(whole, end, 'corrupt')
       })
     } catch (error) {
       if ((error as DiskError).code === undefined) throw error
@@ -122,7 +122,7 @@ class StoreVerification {
       const name = names.get(type) ?? `type ${type}`
       this.#records.set(name, (this.#records.get(name) ?? 0) + 1)
       const error = faultOf(() => this.#record(address, type, buffer, record + recordHead, end))
-      if (error !== undefined) this.#damaged(address, lsn + end - at, `a record (${name}) that is not valid: ${error}`)
+      if (error !== undefined) this.#damaged(address, lsn + end - at, `an invalid record (${name}): ${error}`)
     }
     return count
   }
@@ -132,7 +132,7 @@ class StoreVerification {
     if (type === RecordType.message || type === RecordType.moved) return this.#copies(lsn, bytes, start, end)
     const reader = this.#reader.over(bytes, start, end)
     const read = fields.get(type)
-    if (read === undefined) throw new CorruptRecordError('records of this type are not known')
+    if (read === undefined) throw new CorruptRecordError('unknown record type')
     read(reader)
     if (reader.left > 0) throw new CorruptRecordError('it is longer than its fields')
   }
@@ -163,7 +163,7 @@ class StoreVerification {
     let found = elsewhere.get(segment)
     if (found) return found
     const place = segment?.name ?? describeRange(this.#segments, lsn, lsn)
-    const what = segment ? 'queues have messages here that are not there' : 'missing, and queues have messages there'
+    const what = segment ? 'queues refer to messages that are missing here' : 'missing, but queues refer to messages in it'
     found = { place, from: lsn, to: lsn, what, records: undefined, copies: new Map<string, number>() }
     elsewhere.set(segment, found)
     return found

@@ -17,7 +17,7 @@ export interface LogLoss {
 const maxClients = 20
 
 export function report(loss: LogLoss, log: Log): void {
-  log.error(fieldsOf(loss), 'the log is damaged: the damaged bytes were saved, and these messages are lost')
+  log.error(fieldsOf(loss), 'the log is corrupt: the corrupt bytes were saved, and these messages are lost')
 }
 
 function fieldsOf(loss: LogLoss): object {

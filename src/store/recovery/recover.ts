@@ -73,7 +73,7 @@ function markerOf(options: DiskStoreOptions, lastMs: number): Recovered['restore
       try {
         disk.remove(file)
       } catch (error) {
-        log.warn({ file, why: (error as Error).message }, 'a file of the data directory cannot be removed')
+        log.warn({ file, why: (error as Error).message }, 'a file in the data directory cannot be removed')
       }
     }
   }

@@ -139,7 +139,7 @@ export class RecordReplay implements WalVisitor {
       case IndexRecord.checkpoint:
         return this.loadMeta(readMeta(reader))
       default:
-        throw new CorruptRecordError(`the index has a record of type ${type}, which is not known`)
+        throw new CorruptRecordError(`the index has a record of unknown type ${type}`)
     }
   }
 
@@ -157,7 +157,7 @@ export class RecordReplay implements WalVisitor {
     } catch (error) {
       // The checksum is correct, so this is a bug and not damage. The other records are still useful.
       if (!(error instanceof CorruptRecordError || error instanceof MqttError)) throw error
-      this.#log.error({ lsn, type, fault: error.message }, 'a record of the log is not valid, and was skipped')
+      this.#log.error({ lsn, type, fault: error.message }, 'skipped an invalid log record')
     }
   }
 
@@ -184,7 +184,7 @@ export class RecordReplay implements WalVisitor {
 
   loadMeta(meta: Meta): void {
     if (meta.format > format)
-      throw new StoreFormatError(`the store has format ${meta.format}, and this version reads up to ${format}`)
+      throw new StoreFormatError(`the data directory has format ${meta.format}, and this version reads up to ${format}`)
     this.indexFormat = meta.format
     this.replayFrom = meta.replayFrom
     this.floor = Math.max(this.floor, meta.replayFrom)
@@ -281,7 +281,7 @@ export class RecordReplay implements WalVisitor {
         if (this.lastMs > this.#indexedMs) this.aheadMs = reader.f64()
         return
       default:
-        throw new CorruptRecordError(`records of type ${type} are not known`)
+        throw new CorruptRecordError(`unknown record type ${type}`)
     }
   }
 

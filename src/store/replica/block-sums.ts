@@ -67,7 +67,7 @@ export class BlockSums {
   /** New checksums of these blocks would hide damage in the bytes that stay. */
   *#expectIntact(file: DiskFile, from: number, to: number): Procedure<void> {
     if (!(yield* this.matches(file, this.blocksOf(from, to))))
-      throw new ReplicaError('a file from the replica was damaged on this disk')
+      throw new ReplicaError('a file from the replica was corrupted on this disk')
   }
 
   *#renew(file: DiskFile, from: number, to: number): Procedure<void> {

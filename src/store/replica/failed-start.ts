@@ -30,7 +30,7 @@ export function* yieldToStandIn({ host, database, ask }: StartParts, found: Copy
   if (!(yield* list()).some((other) => other.node !== node && other.address !== '' && isServing(other))) return
   log.warn(
     { node },
-    'the last start of this node has failed: this one waits, so that another node can serve its clients',
+    'this node\'s last start failed: waiting so that another node can serve its clients',
   )
   // Only the lease changes. If the holder still runs, it claims the copy again, as after a lost commit.
   const owner = { holder, folder, standIn, address, storeId, format, failsOver }

@@ -40,8 +40,8 @@ export function filesToReuse(disk: WatchedDisk, copy: Copy, sharedEnd: Lsn): Sea
 export function noSpaceError({ node, files }: Copy, availableBytes: number, keptBytes = 0): ReplicaError {
   const sizes = `it needs ${sizeText(bytesOf(files))}, and ${sizeText(availableBytes)} are available`
   const kept =
-    keptBytes > 0 ? ` beside ${sizeText(keptBytes)} of the old store with writes that the replica may lack` : ''
-  const remedy = 'Free space on that volume, or enlarge it. A folder "replaced" in the data directory can be deleted'
+    keptBytes > 0 ? ` in addition to ${sizeText(keptBytes)} of old data with writes that the replica may lack` : ''
+  const remedy = 'Free up space on that volume, or enlarge it. A "replaced" subdirectory of the data directory can be deleted'
   return new ReplicaError(`the replica of "${node}" does not fit into the data directory: ${sizes}${kept}. ${remedy}`)
 }
 

@@ -130,7 +130,7 @@ export function* openReplica(options: OpenOptions): Procedure<Replicator> {
     if (found && found.format < format)
       options.host.log.warn(
         { node, from: found.format },
-        'the replica is converted to a new format, which older releases cannot open',
+        'the replica is being converted to a new format, which older releases cannot open',
       )
     if (restores) {
       // Except in a failover, a copy that counts as current may be from an old dump, or have missed an outage of the database.
@@ -283,14 +283,14 @@ function prepareRestore({ folder, host, node, makeRoom }: OpenOptions, files: Re
       'this node was replaced, and the replica may lack its last writes: they are moved to "replaced" in the data directory',
     )
   else if (marker && disk.files.size > 0)
-    host.log.info({ node }, 'this node was replaced: it continues from the replica, which has had all of its old store')
+    host.log.info({ node }, 'this node was replaced: it continues from the replica, which had received all of its old data')
   if (marker) files.adopt(filesToReuse(disk, copy, sharedEnd))
   folder.setMarker('')
   folder.reset(copy.storeId, kept, files.names)
   files.scan()
   files.compare(copy)
   const sizes = { bytes: bytesOf(copy.files), missingBytes: files.missingBytes(copy.files) }
-  host.log.info({ node, ...sizes }, 'restoring the store from the replica')
+  host.log.info({ node, ...sizes }, 'restoring the data directory from the replica')
 }
 
 /** A holder may write faster than this node reads, so the rounds are limited. */
@@ -339,7 +339,7 @@ function* restore(options: OpenOptions, files: RestoredFiles, copy: Copy, found:
     return yield* ask(options, (done) => database.chunks(node, file, after, done))
   }
   if (!isCurrent)
-    host.log.warn({ node }, 'the replica was not current: the newest acknowledged messages may be missing')
+    host.log.warn({ node }, 'the replica was not up to date: the newest acknowledged messages may be missing')
   // The files are still those of the previous claim.
   yield* reportingSpace(options, copy, files.complete({ ...copy, epoch: found.epoch, holder: found.holder }, read))
   return { ...copy, commit }

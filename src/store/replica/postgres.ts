@@ -33,7 +33,7 @@ export interface DatabaseWarning {
 }
 
 const noSync: DatabaseWarning = {
-  message: 'the database has fsync=off: a power cut there can destroy the replica',
+  message: 'the database has fsync=off: a power failure there can destroy the replica',
   advice: 'set fsync=on in PostgreSQL',
 }
 const noStandby: DatabaseWarning = {
@@ -220,7 +220,7 @@ export class PostgresDatabase implements ReplicaDatabase {
     } catch (error) {
       this.#toClean.add(node)
       this.#cleanAtMs = this.#host.clock.now() + cleanRetryMs
-      this.#host.log.debug({ node, err: (error as Error).message }, 'old data of the replica is deleted later')
+      this.#host.log.debug({ node, err: (error as Error).message }, 'old replica data will be deleted later')
     }
   }
 }

@@ -214,7 +214,7 @@ export class Replicator implements StoreReplica {
     if (nowMs < this.#soleFromMs) return 'the process that this one replaces may still run'
     const isUnchecked = this.#wasPaused || nowMs - this.#tickedMs > leaseMs.serving
     if (!isUnchecked || nowMs < this.#leaseEndMs || this.#outage.isUnreachable) return undefined
-    return 'this process was paused, and the replica has not answered since'
+    return 'this process was paused, and the replica has not responded since'
   }
 
   get isBusy(): boolean {
@@ -418,7 +418,7 @@ export class Replicator implements StoreReplica {
     // The previous holder may have committed more before the claim.
     if (found && found.holder !== copy.holder) this.#checkEarlier({ ...copy, folder: found.folder }, Infinity)
     if (this.#epoch !== undefined)
-      host.log.warn({ node }, 'the database has lost commits of the replica; they are copied again')
+      host.log.warn({ node }, 'the database has lost replica commits; copying them again')
     this.#offsetMs = copy.readMs - host.clock.now()
     this.#continue({ ...copy, isCurrent: false }, false)
   }
@@ -515,7 +515,7 @@ export class Replicator implements StoreReplica {
     const { host, node } = this.#context
     this.#isLagging ||= !this.refuses
     const effect = this.refuses
-      ? 'messages that must be stored are refused'
+      ? 'messages that must be stored are rejected'
       : 'messages are stored on the local disk only'
     host.log.error({ node, err: this.#counts.lastFault }, `the replica is not reachable: ${effect}`)
     this.#store.progress()

@@ -141,7 +141,7 @@ export class RestoredFiles {
       if (!(yield* this.#fetch(listed, Infinity, read))) {
         const filled = this.#files.get(name)?.filled ?? 0
         this.remove(name)
-        throw new ReplicaError(`the replica lacks a part of ${name}, at byte ${filled}`)
+        throw new ReplicaError(`the replica is missing part of ${name}, at byte ${filled}`)
       }
       yield* this.#finish(listed, sealed.has(listed))
     }
@@ -163,7 +163,7 @@ export class RestoredFiles {
   /** The completed disk for a store. It checks the sealed files as they are read, because `complete` has no time for that. */
   checked(disk: Disk, damaged: (error: DiskError) => void): Disk {
     return checkedDisk(disk, new Map([...this.#files].map(([name, { content }]) => [name, content])), (name) => {
-      const error = new ReplicaError(`${name} of the warm copy is damaged, and is fetched again`)
+      const error = new ReplicaError(`${name} in the warm copy is corrupt, and will be fetched again`)
       this.isDamaged = true
       damaged(error)
       return error
@@ -185,7 +185,7 @@ export class RestoredFiles {
 
   #create(id: string, name: string): RestoredFile {
     if (!/^(log|index)\/\w[\w.]*$/.test(name))
-      throw new ReplicaError(`the replica has a file ${JSON.stringify(name)}, which is no part of a store`)
+      throw new ReplicaError(`the replica has a file ${JSON.stringify(name)}, which does not belong in a data directory`)
     for (const folder of copiedFolders) this.disk.makeFolder(folder)
     this.disk.open(name, true).close()
     const file: RestoredFile = { id, content: new BlockSums(), after: 0, filled: 0, state: 'open' }

@@ -108,7 +108,7 @@ export class WarmCopy {
     const file = this.#unverified.pop()
     this.#verifyAtMs = clock.now() + (this.#unverified.length > 0 ? verifyMs.file : verifyMs.all)
     if (file !== undefined && !(yield* this.files.verify(file)))
-      log.warn({ node: this.#node, file }, 'a file of a warm copy is damaged, and is fetched again')
+      log.warn({ node: this.#node, file }, 'a warm copy file is corrupt; fetching it again')
   }
 
   #failed(why: string): void {

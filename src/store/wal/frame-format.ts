@@ -76,8 +76,8 @@ export function readSegmentHead(buffer: Buffer, first: Lsn, key: FrameKey): Segm
   if (buffer.readUInt32LE(4) !== key.checksum(buffer, 8, segmentHead, 0)) return undefined
   const segmentVersion = buffer.readUInt32LE(8)
   if (segmentVersion > version)
-    throw new LogFormatError(`a segment has version ${segmentVersion}; this program reads up to version ${version}`)
-  if (buffer.readUInt32LE(12) !== key.storeId) throw new LogFormatError('a segment belongs to another store')
+    throw new LogFormatError(`a segment has version ${segmentVersion}; this release reads up to version ${version}`)
+  if (buffer.readUInt32LE(12) !== key.storeId) throw new LogFormatError('a segment belongs to another data directory')
   if (buffer.readDoubleLE(16) !== first) return undefined
   const previous = buffer.readDoubleLE(24)
   if (segmentVersion === 2) return { previous, before: buffer.readDoubleLE(32) }

@@ -30,12 +30,12 @@ export class Quarantine {
       this.#disk.makeFolder(folder)
       file = this.#disk.open(name, true)
     } catch (error) {
-      this.#log.error({ fault: error, name }, 'damaged bytes of the log could not be saved')
+      this.#log.error({ fault: error, name }, 'could not save the corrupt log bytes')
       return ''
     }
     this.#saving++
     const done = (error: DiskError | undefined) => {
-      if (error) this.#log.error({ fault: error, name }, 'damaged bytes of the log could not be saved')
+      if (error) this.#log.error({ fault: error, name }, 'could not save the corrupt log bytes')
       file.close()
       if (--this.#saving === 0) this.#idle?.()
     }

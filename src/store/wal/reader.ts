@@ -187,7 +187,7 @@ export class WalReader {
         if (whole < complete) gap(whole, complete)
       })
     } catch (error) {
-      this.#options.log.error({ fault: error, file: segment.name }, 'a segment of the log could not be read')
+      this.#options.log.error({ fault: error, file: segment.name }, 'a log segment could not be read')
       if (lacksDescriptors(error as DiskError)) segment.isExamined = false
       else this.#reportDamage(first, end, Buffer.alloc(0))
     }
@@ -195,7 +195,7 @@ export class WalReader {
 
   #reportDamage(from: Lsn, to: Lsn, bytes: Buffer): void {
     const file = this.#options.quarantine.save(from, to, bytes)
-    this.#options.log.error({ from, to, file }, 'a part of the log is damaged')
+    this.#options.log.error({ from, to, file }, 'part of the log is corrupt')
     for (const listener of this.#listeners) listener(from, to, file)
   }
 }

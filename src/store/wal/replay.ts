@@ -116,13 +116,13 @@ export class WalReplay implements ScanVisitor {
     // The index refers to records before `from`, so if they are missing that is damage in any case.
     let next = Math.max(end, this.#from)
     for (const { first, end, name } of empty) {
-      log.error({ file: name, bytes: end - first }, 'a file of the log has lost its whole content')
+      log.error({ file: name, bytes: end - first }, 'a log file has lost all of its contents')
       // It contained at least one record, whose lsn must not be used again.
       next = Math.max(next + 1, end, first + segmentHead + 1)
     }
     if (empty.length > 0) this.#synced = next
     if (this.#handledTo !== undefined && this.#handledTo < next) this.#report(this.#handledTo, next)
-    else if (torn > 0) log.info({ bytes: torn, end }, 'cut off the torn end of the log')
+    else if (torn > 0) log.info({ bytes: torn, end }, 'truncated an incomplete write at the end of the log')
     this.#options.visitor.synced(this.#synced)
     const keepsTail = this.#options.reused === undefined
     const unsynced = keepsTail && last && empty.length === 0 && this.#tail.bytes > 0 ? this.#tail : undefined

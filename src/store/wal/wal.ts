@@ -98,7 +98,7 @@ export class WriteAheadLog implements GroupCommitSource {
     segments.openAll()
     const { end, unsynced } = replayed
     if (replayed.paddingBytes > 0) segments.truncateLast()
-    if (end < floor) log.warn({ end, floor }, 'the log ends before what is known of it')
+    if (end < floor) log.warn({ end, floor }, 'the log is shorter than expected')
     const cache = (this.#cache = new WalReadCache(cacheBytes))
     this.found = cache.found
     const written = unsynced?.first ?? end

@@ -33,14 +33,14 @@ export function openToken(file: string): string {
   try {
     writeAtomically(file, `${token}\n`, true)
   } catch (error) {
-    throw new AdminTokenError(`cannot write the admin token to ${file}: ${(error as Error).message}`, { cause: error })
+    throw new AdminTokenError(`cannot write the API token to ${file}: ${(error as Error).message}`, { cause: error })
   }
   // The next start and each command would refuse the file.
   if (isReadableByOthers(statSync(file))) {
     rmSync(file, { force: true })
     throw new AdminTokenError(
-      `the file system of ${file} ignores file modes, so other users could read the admin token: ${mountPrivately}, ` +
-        'or name a file elsewhere with GODWIT_ADMIN_TOKEN_FILE, such as /dev/shm/admin-token in a container',
+      `the file system of ${file} ignores file modes, so other users could read the API token: ${mountPrivately}, ` +
+        'or specify a file elsewhere with GODWIT_ADMIN_TOKEN_FILE, such as /dev/shm/admin-token in a container',
     )
   }
   return token
@@ -56,11 +56,11 @@ export function readToken(file: string): string {
   } catch (error) {
     // A power cut can leave a file of zeros on an SD card.
     if (error instanceof EncodingError) throw noTokenIn(file)
-    throw new AdminTokenError(`cannot read the admin token ${file}: ${(error as Error).message}`, { cause: error })
+    throw new AdminTokenError(`cannot read the API token ${file}: ${(error as Error).message}`, { cause: error })
   }
   if (isExposed)
     throw new AdminTokenError(
-      `other users of this machine can read the admin token in ${file}: delete it, and the next start creates another`,
+      `other users of this machine can read the API token in ${file}: delete it, and the next start creates a new one`,
     )
   const token = text.trim()
   // Only characters that a header can contain without quotes.
@@ -69,7 +69,7 @@ export function readToken(file: string): string {
 }
 
 function noTokenIn(file: string): AdminTokenError {
-  return new AdminTokenError(`${file} contains no admin token: delete it, and the next start creates one`)
+  return new AdminTokenError(`${file} contains no API token: delete it, and the next start creates one`)
 }
 
 /**

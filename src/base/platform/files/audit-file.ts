@@ -91,7 +91,7 @@ export class AuditFile {
     } catch (error) {
       const fields = { err: (error as Error).message, file: this.#path }
       if (!this.#cannotReopen)
-        this.#log.error(fields, 'the audit log cannot be opened again; writing continues in the old file')
+        this.#log.error(fields, 'the audit log cannot be reopened; writing continues in the old file')
       this.#cannotReopen = true
     }
     return this.#descriptor

@@ -86,7 +86,7 @@ export async function openDataFolder(path: string, create: boolean): Promise<Dat
 async function open(root: string, create: boolean): Promise<DataFolder> {
   // Checked before the lock is taken, so that nothing is written to a folder that is not a data directory.
   const isNew = identityOf(root) === undefined
-  if (isNew && !create) throw new DataFolderError('missing', `${root} contains no store; check the name`)
+  if (isNew && !create) throw new DataFolderError('missing', `${root} contains no godwit data; check the path`)
   if (isNew) createFolder(root)
   const lock = await FolderLock.take(join(root, 'lock'), randomBytes(8).toString('hex'))
   try {
@@ -126,7 +126,7 @@ export function identityOf(root: string): FolderIdentity | undefined {
   if (unexpected === undefined) return undefined
   throw new DataFolderError(
     'foreign',
-    `${root} is not a store of godwit: it contains "${unexpected}" and no ${identityName}; name an empty or new directory`,
+    `${root} is not a godwit data directory: it contains "${unexpected}" and no ${identityName}; specify an empty or new directory`,
   )
 }
 
@@ -136,13 +136,13 @@ function parseIdentity(root: string, text: string): FolderIdentity {
   if (store === 'godwit' && typeof format === 'number' && format > currentFormat)
     throw new DataFolderError(
       'newer',
-      `${root} was written by a newer version (format ${format}; this one reads up to ${currentFormat}); use that version`,
+      `${root} was written by a newer version (format ${format}; this version reads up to ${currentFormat}); use that version`,
     )
   const known = store === 'godwit' && typeof format === 'number' && format >= 1 && format === Math.floor(format)
   if (!known || typeof id !== 'number' || id !== id >>> 0)
     throw new DataFolderError(
       'damaged',
-      `${join(root, identityName)} is damaged, or not written by godwit; restore it from a backup`,
+      `${join(root, identityName)} is corrupt or was not written by godwit; restore it from a backup`,
     )
   return { format, id }
 }
@@ -156,7 +156,7 @@ export function writeIdentity(root: string, id: number): void {
 function damaged(root: string, cause: DamagedIndexError): DataFolderError {
   return new DataFolderError(
     'damaged',
-    `${root} is damaged: ${cause.message}; restore the whole folder from a backup`,
+    `${root} is corrupt: ${cause.message}; restore the whole directory from a backup`,
     cause,
   )
 }

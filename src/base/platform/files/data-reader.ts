@@ -27,7 +27,7 @@ export async function readDataFolder(path: string): Promise<ReadableFolder> {
   const root = resolve(path)
   try {
     const identity = identityOf(root)
-    if (identity === undefined) throw new DataFolderError('missing', `${root} contains no store; check the name`)
+    if (identity === undefined) throw new DataFolderError('missing', `${root} contains no godwit data; check the path`)
     await FolderLock.assertFree(join(root, 'lock'))
     const lmdb = readLmdbIndex(root)
     const close = async (): Promise<void> => {

@@ -41,7 +41,7 @@ export function otherReplicaError(data: string): DataFolderError {
   return new DataFolderError(
     'unusable',
     'the replica has changed since this node stopped, and may lack messages that another node has accepted for it. ' +
-      'Start it with the previous database, or with a dump from after the stop of the last node. ' +
-      `If both are lost, give up these messages with godwit replica forget --data ${shellWord(data)}`,
+      'Start it with the previous database, or with a dump taken after the last node stopped. ' +
+      `If both are lost, discard these messages with godwit replica forget --data ${shellWord(data)}`,
   )
 }

@@ -39,7 +39,7 @@ export function openFileBytes(path: string): FileBytes | undefined {
         if (wanted > buffer.length) buffer = Buffer.allocUnsafe(wanted)
         for (let count = 1; count > 0 && end < start + wanted; end += count)
           count = readSync(descriptor, buffer, end - start, start + wanted - end, end)
-        if (end < to) throw Object.assign(new Error('it was shortened while it was read'), { syscall: 'read' })
+        if (end < to) throw Object.assign(new Error('it was truncated while being read'), { syscall: 'read' })
       }
       return buffer.subarray(position - start, to - start)
     },

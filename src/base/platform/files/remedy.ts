@@ -29,7 +29,7 @@ export function rootWarning(directory: string): string | undefined {
   if (owner === undefined || owner.uid === 0) return undefined
   const { uid, gid } = owner
   const repair = `chown -R ${uid}:${gid} ${shellWord(resolve(directory))}`
-  return `this broker runs as root, so user ${uid} cannot use the files that it adds to the store. Before that user starts it again, run ${repair}`
+  return `this broker runs as root, so user ${uid} cannot use the files that it adds to the data directory. Before that user starts it again, run ${repair}`
 }
 
 /**
@@ -49,7 +49,7 @@ export function serviceRemedy(file: string, error: unknown): string {
 
 function readWritePaths(directory: string): string {
   // systemd does not start a unit if such a path is missing.
-  const first = existsSync(directory) ? 'Run' : `Create ${directory} for the user of the service. Then run`
+  const first = existsSync(directory) ? 'Run' : `Create ${directory} for the service user. Then run`
   const path = /^[\w./-]+$/.test(directory) ? directory : JSON.stringify(directory.replaceAll('%', '%%'))
   return `${first} "systemctl edit godwit", and add ReadWritePaths=${path} under [Service]`
 }
@@ -60,9 +60,9 @@ export function shellWord(text: string): string {
 
 function remedyFor(directory: string, { code = '', syscall, path }: NodeJS.ErrnoException): string | undefined {
   if (code === 'EROFS' && isSystemdService()) return readWritePaths(directory)
-  if (code === 'EROFS') return `Mount a volume at ${directory}, without :ro or readOnly, or name another directory`
+  if (code === 'EROFS') return `Mount a volume at ${directory}, without :ro or readOnly, or specify another directory`
   if (syscall === 'listen' && ['EPERM', 'ENOTSUP', 'EOPNOTSUPP', 'ENOSYS', 'EIO'].includes(code))
-    return 'The lock is a Unix socket, which this file system cannot hold: use a local disk, or a named volume of Docker'
+    return 'The lock is a Unix socket, which this file system cannot hold: use a local disk, or a named Docker volume'
   return code === 'EACCES' || code === 'EPERM' ? ownerRemedy(directory, path ?? directory) : undefined
 }
 
@@ -76,10 +76,10 @@ function ownerRemedy(directory: string, refused: string): string | undefined {
   const facts = `This process runs as ${owner}, and ${existing} belongs to ${uid}:${gid} with mode ${(mode & 0o7777).toString(8)}`
   const word = shellWord(directory)
   if (uid === process.geteuid?.())
-    return `${facts}. Run chmod -R u+rwX ${word}; if SELinux refuses a mount of a container, add the option :Z to it`
+    return `${facts}. Run chmod -R u+rwX ${word}; if SELinux denies access to a container mount, add the :Z option to it`
   // A directory of another user may be that of a service, which would lose it by chown.
   if (uid !== 0)
     return `${facts}. Run this command as that user, with sudo -u '#${uid}', or in a container with --user ${uid}:${gid}. In Kubernetes, set fsGroup`
   const create = existsSync(directory) ? '' : `mkdir -p ${word} && `
-  return `${facts}. Run ${create}chown -R ${owner} ${word} as root; for a container, on the directory of the host. In Kubernetes, set fsGroup`
+  return `${facts}. Run ${create}chown -R ${owner} ${word} as root; for a container, on the host directory. In Kubernetes, set fsGroup`
 }

@@ -92,7 +92,7 @@ export class HttpClient implements HttpService, HttpSender {
       let late: Error | undefined
       // A timer of its own, because a socket timeout restarts with each byte.
       const timer = setTimeout(() => {
-        late = new Error(`no answer within ${this.#options.timeoutMs} ms`)
+        late = new Error(`no response within ${this.#options.timeoutMs} ms`)
         request.destroy(late)
       }, this.#options.timeoutMs)
       const failed = (error: Error): void => {
@@ -156,7 +156,7 @@ export class HttpClient implements HttpService, HttpSender {
 }
 
 function wholeBody(response: IncomingMessage): Promise<Bytes> {
-  return readWhole(response, maxBytes, () => new Error(`an answer of more than ${maxBytes} bytes`))
+  return readWhole(response, maxBytes, () => new Error(`a response of more than ${maxBytes} bytes`))
 }
 
 /** What arrives of a body that may be endless, slow or cut off. */

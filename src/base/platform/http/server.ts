@@ -83,7 +83,7 @@ export async function openHttp(options: HttpOptions): Promise<OpenHttp> {
     socket.end(`HTTP/1.1 ${status} Refused\r\n${head}\r\n${body}`)
   })
   await listening(server, { host, port })
-  server.on('error', (err) => log.error({ err }, 'the admin listener could not accept a connection'))
+  server.on('error', (err) => log.error({ err }, 'the REST API listener could not accept a connection'))
   return {
     port: (server.address() as AddressInfo).port,
     limitConnections: (count) => void (server.maxConnections = count),
@@ -121,7 +121,7 @@ function serve(
   let bytes = 0
   let refused = false
   const send = (answer: HttpAnswer) => sendAnswer(response, answer)
-  const tooLarge = `the body of this request has at most ${bodyBytes} bytes`
+  const tooLarge = `the request body must not exceed ${bodyBytes} bytes`
   const refuse = (status: number, reason: string) => {
     refused = true
     response.setHeader('connection', 'close')

@@ -34,7 +34,7 @@ export async function initCluster(path: string): Promise<string> {
   const found = readdirSync(root).filter((name) => !isSystemEntry(name))
   if (found.some((name) => name === fileNames.certificate))
     throw new ClusterIdentityError(`${root} already contains a cluster, which was not changed`)
-  if (found.length > 0) throw new ClusterIdentityError(`${root} is not empty: name a new directory`)
+  if (found.length > 0) throw new ClusterIdentityError(`${root} is not empty: specify a new directory`)
   const clusterId = randomBytes(10).toString('hex')
   const authority = await makeAuthority(clusterId, Date.now())
   writeJoinSecret(root)
@@ -107,7 +107,7 @@ export class ClusterDirectory {
     this.clusterId = authorityOf(this.certificate, join(root, fileNames.certificate))
     if (!attempt(() => new X509Certificate(issuer.certificate).checkPrivateKey(createPrivateKey(issuer.key))))
       throw new ClusterIdentityError(
-        `${join(root, fileNames.key)} is not the key of ${fileNames.certificate}: copy both files from the same cluster directory`,
+        `${join(root, fileNames.key)} does not match ${fileNames.certificate}: copy both files from the same cluster directory`,
       )
   }
 
@@ -193,7 +193,7 @@ export class ClusterDirectory {
     this.#checkCurrent()
     // Otherwise an excluded node, or anyone with the old key, could get a certificate of the new one.
     if (this.rotation && (this.excluded.includes(node) || !this.nodes().includes(node)))
-      throw new JoinRefusal(`${node} is not part of the key rotation, and needs a new token`)
+      throw new JoinRefusal(`${node} is not part of the key rotation and needs a new token`)
     this.#takeName(node, publicKey)
     return this.#sign(node, publicKey)
   }
@@ -267,7 +267,7 @@ function readRotation(file: string): Rotation | undefined {
   } catch {
     // Not JSON, a certificate or a key.
   }
-  throw new ClusterIdentityError(`${file} is damaged: restore it from a backup`)
+  throw new ClusterIdentityError(`${file} is corrupt: restore it from a backup`)
 }
 
 /** The id of the cluster that a certificate is the authority of. @throws ClusterIdentityError */
@@ -276,7 +276,7 @@ export function authorityOf(pem: string, source: string): string {
   const owner = certificate?.ca ? certificateOwner(certificate) : undefined
   if (owner && owner.node === undefined) return owner.clusterId
   throw new ClusterIdentityError(
-    `${source} is not the certificate of a cluster authority, or is damaged: restore it from a backup`,
+    `${source} is not a cluster CA certificate, or is corrupt: restore it from a backup`,
   )
 }
 
@@ -291,9 +291,9 @@ export function keyHash(publicKey: KeyObject): string {
 
 /** A name and a public key as they came over the wire. @throws JoinRefusal */
 export function parseJoinRequest(node: unknown, publicKey: unknown): { node: string; publicKey: KeyObject } {
-  if (typeof node !== 'string' || !isNodeName(node)) throw new JoinRefusal('the name of the node is invalid')
+  if (typeof node !== 'string' || !isNodeName(node)) throw new JoinRefusal('the node name is invalid')
   const der = Buffer.from(typeof publicKey === 'string' && publicKey.length <= 500 ? publicKey : '', 'base64')
   const key = attempt(() => createPublicKey({ key: der, type: 'spki', format: 'der' }))
   if (key?.asymmetricKeyDetails?.namedCurve === 'prime256v1') return { node, publicKey: key }
-  throw new JoinRefusal('the public key of the node is not a P-256 key')
+  throw new JoinRefusal('the node\'s public key is not a P-256 key')
 }

@@ -55,7 +55,7 @@ export async function fetchCertificate(options: FetchOptions): Promise<IssuedCer
     }
   }
   throw new JoinError(
-    `no certificate: ${faults.length > 0 ? faults.join('; ') : 'name a node of the cluster with --join'}`,
+    `no certificate: ${faults.length > 0 ? faults.join('; ') : 'specify a cluster node with --join'}`,
   )
 }
 
@@ -78,7 +78,7 @@ async function fetchFrom(
     const { certificate } = answer
     const authority = authoritiesIn(answer, trusted)
     if (typeof certificate !== 'string' || !attempt(() => isFor(certificate, node, key, authority)))
-      throw new Error('its answer contains no certificate for this node')
+      throw new Error('its response contains no certificate for this node')
     return { certificate, authority }
   } finally {
     socket.destroy()
@@ -87,7 +87,7 @@ async function fetchFrom(
 
 function checkIsNode(_host: string, { raw }: PeerCertificate): Error | undefined {
   const isNode = certificateOwner(new X509Certificate(raw))?.node !== undefined
-  return isNode ? undefined : new Error('it is not a node of the cluster')
+  return isNode ? undefined : new Error('it is not a cluster node')
 }
 
 /** The outcome of asking an address about its keys. */
@@ -139,7 +139,7 @@ type UncheckedAnswer = Partial<Record<'refused' | 'certificate' | 'authority' | 
 function authoritiesIn({ authority, signature }: UncheckedAnswer, trusted: string): string {
   if (typeof authority !== 'string' || typeof signature !== 'string') return trusted
   if (verifyAuthorities(authority, signature, trusted)) return authority
-  throw new Error('its answer is not signed with the key of the cluster')
+  throw new Error('its response is not signed with the cluster key')
 }
 
 /** Gets the authority's certificate from a node and checks its fingerprint. Sends no data to the node. */
@@ -152,7 +152,7 @@ async function fetchAuthority(address: string, fingerprint: Buffer): Promise<str
       if (createHash('sha256').update(at.raw).digest().equals(fingerprint))
         return new X509Certificate(at.raw).toString()
     }
-    throw new Error('it belongs to another cluster than the token, or the key was rotated since the token was created')
+    throw new Error('the token is for a different cluster, or the key was rotated since the token was created')
   } finally {
     socket.destroy()
   }
@@ -161,7 +161,7 @@ async function fetchAuthority(address: string, fingerprint: Buffer): Promise<str
 function connectTls(address: string, options: ConnectionOptions): Promise<TLSSocket> {
   return new Promise((resolve, reject) => {
     const socket = connect({ ...splitAddress(address), ALPNProtocols: [alpn.join], minVersion: 'TLSv1.3', ...options })
-    const timer = setTimeout(() => socket.destroy(new Error('it does not answer in time')), timeoutMs)
+    const timer = setTimeout(() => socket.destroy(new Error('it did not respond in time')), timeoutMs)
     socket.on('error', (error: Error) => reject(new Error(reasonOf(error))))
     socket.once('close', () => {
       clearTimeout(timer)
@@ -180,7 +180,7 @@ function reasonOf({ message, code }: Error & { readonly code?: string }): string
   if (code === 'ECONNRESET') return 'it closed the connection'
   if (code === 'SELF_SIGNED_CERT_IN_CHAIN')
     return 'it belongs to another cluster, or this node has missed a key rotation and needs a new token'
-  if (code?.startsWith('ERR_SSL') || code === 'EPROTO') return 'the server there is not a node of a cluster'
+  if (code?.startsWith('ERR_SSL') || code === 'EPROTO') return 'the server at that address is not a cluster node'
   return message
 }
 

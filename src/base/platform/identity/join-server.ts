@@ -28,12 +28,12 @@ export async function answerJoin(socket: TLSSocket, context: JoinContext): Promi
     else {
       const answer = await answerTo(request, context)
       if ('refused' in answer)
-        log.warn({ remote, why: answer.refused }, 'the certificate request of a node was refused')
+        log.warn({ remote, why: answer.refused }, 'a node\'s certificate request was rejected')
       else log.info({ remote, node: request.node }, 'a certificate was issued to a node')
       writeLine(socket, answer)
     }
   } catch (error) {
-    log.warn({ remote, err: (error as Error).message }, 'the certificate request of a node could not be answered')
+    log.warn({ remote, err: (error as Error).message }, 'could not respond to a node\'s certificate request')
   }
   socket.end()
   // Not `socket.setTimeout`, which further bytes of the peer would extend.

@@ -93,7 +93,7 @@ export function readLine(socket: Socket, timeoutMs: number, maxBytes = lineBytes
       if (typeof message !== 'object' || message === null) return fail(new Error('its message is not valid JSON'))
       end(() => resolve(message))
     }
-    const timer = setTimeout(() => fail(new Error('it does not answer in time')), timeoutMs)
+    const timer = setTimeout(() => fail(new Error('it did not respond in time')), timeoutMs)
     socket.on('data', take).on('error', fail).on('close', closed)
   })
 }

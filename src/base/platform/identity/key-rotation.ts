@@ -91,7 +91,7 @@ async function reached(survey: KeySurvey): Promise<MemberKeys[]> {
   const faults = survey.faults()
   const why = faults.length > 0 ? faults.join('; ') : 'no node has recorded its address in this directory'
   throw new RotationRefusal(
-    `cannot reach the cluster (${why}). Start the nodes, run this command on a directory that a node uses, or name a node's cluster address with --join HOST:PORT`,
+    `cannot reach the cluster (${why}). Start the nodes, run this command on a directory that a node uses, or specify a node's cluster address with --join HOST:PORT`,
   )
 }
 
@@ -101,11 +101,11 @@ function checkExclusion(name: string, members: readonly MemberKeys[], isSwitched
   if (!found) throw new RotationRefusal(`--without: no node is named ${name}`)
   if (!isSwitched) return
   if (found.hasCurrentCertificate)
-    throw new RotationRefusal(`--without: ${name} already has a certificate of the new key: finish, and rotate again`)
+    throw new RotationRefusal(`--without: ${name} already has a certificate from the new key: finish, and rotate again`)
   // It could return as a member that still accepts the old key.
   if (found.hasCurrentCertificate === undefined && found.isMember)
     throw new RotationRefusal(
-      `--without: ${name} may already have a certificate of the new key: start it, or first remove it with godwit cluster evict. To revoke its certificate, rotate again afterwards`,
+      `--without: ${name} may already have a certificate from the new key: start it, or first remove it with godwit cluster evict. To revoke its certificate, rotate again afterwards`,
     )
 }
 

@@ -100,7 +100,7 @@ export class KeySurvey {
   faults(): string[] {
     return Array.from(this.#probes, ([address, probe]) => {
       if ('node' in probe) return `${address}: node ${probe.node} is excluded`
-      return `${address}: ${probe.kind === 'untrusted' ? 'it uses another key than this directory' : probe.why}`
+      return `${address}: ${probe.kind === 'untrusted' ? 'it uses a different key than this directory' : probe.why}`
     })
   }
 

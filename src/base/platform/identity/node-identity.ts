@@ -59,7 +59,7 @@ export async function openNodeIdentity(options: IdentityOptions, current?: NodeI
   } catch (error) {
     if (!(error instanceof JoinError) || !valid) throw error
     const until = certificate!.validTo
-    options.log.warn({ err: error.message, until }, 'the certificate of this node could not be renewed; trying again')
+    options.log.warn({ err: error.message, until }, 'could not renew this node\'s certificate; retrying')
     return valid
   }
 }
@@ -173,7 +173,7 @@ export function readIdentity(data: string): NodeIdentity | undefined {
   } catch {
     // Not a certificate or key.
   }
-  throw new ClusterIdentityError(`${folder} is damaged: remove it, and start with --cluster DIR or --join-token TOKEN`)
+  throw new ClusterIdentityError(`${folder} is corrupt: remove it, and start with --cluster DIR or --join-token TOKEN`)
 }
 
 /** @throws ClusterIdentityError */

@@ -50,7 +50,7 @@ function parametersOf(query: string): MysqlParameters | string {
   for (const pair of query.split('&').filter(Boolean)) {
     const [key, value, ...more] = pair.split('=').map(decodeURIComponent)
     const name = names.find((one) => one === key)
-    if (name === undefined) return `has a parameter that is not supported: use ${names.join(', ')}`
+    if (name === undefined) return `has an unsupported parameter: use ${names.join(', ')}`
     if (!value || more.length > 0) return 'must have parameters like name=value; write = in a value as %3D'
     parameters[name] = value
   }

@@ -156,7 +156,7 @@ export class PendingConnections {
     const maxSockets = this.#options.maxSockets - this.otherFiles()
     const connection = new PendingConnection(socket, source, bytes, this)
     if (++this.#sockets > maxSockets && !this.freeSocket()) {
-      const why = `${maxSockets} connections are open, the most that the limit of open files allows`
+      const why = `${maxSockets} connections are open, the maximum that the open file limit allows`
       // A handshake needs round trips, but CONNECT follows it at once.
       const givesWay = [this.#waiting.oldest, this.#inHandshake.oldest].find(
         (oldest) => oldest && (oldest.timer === undefined || connection.openedMs - oldest.openedMs >= minWaitMs),
@@ -269,7 +269,7 @@ export class PendingConnections {
     if (connection.refused) return
     connection.refused = true
     this.refused[refusal]++
-    this.#report(connection.remote, refusal, `a connection was refused: ${why}`, remedy)
+    this.#report(connection.remote, refusal, `a connection was rejected: ${why}`, remedy)
     this.#remove(connection)
     connection.socket.destroy()
   }
@@ -277,7 +277,7 @@ export class PendingConnections {
   /** Counts and logs a connection above `setting`, a configured number of connections. The caller closes it. */
   aboveMaximum(remote: string, setting: string, why: string): void {
     this.refused['too-many-connections']++
-    this.#report(remote, 'too-many-connections', `a connection was refused: ${why}`, raiseLimit(setting))
+    this.#report(remote, 'too-many-connections', `a connection was rejected: ${why}`, raiseLimit(setting))
   }
 
   /** Counts and logs a failed handshake. The connection is closed by its server. */
@@ -348,7 +348,7 @@ export class PendingConnections {
 
   #refuseForMemory(connection: PendingConnection): void {
     const maxBytes = this.limits.bytesBeforeConnectTotal
-    this.refuse(connection, 'no-room', `connections without a CONNECT use the permitted ${maxBytes} bytes`)
+    this.refuse(connection, 'no-room', `connections without a CONNECT have reached their limit of ${maxBytes} bytes`)
   }
 
   /** Closes connections until the memory limit holds, or this one is closed. */

@@ -41,9 +41,9 @@ export function fieldsIn(bytes: Buffer): readonly Field[] | undefined {
 export function tlsIn(fields: readonly Field[]): ProxiedTls | string | undefined {
   const [ssl, second] = valuesOf(fields, sslType)
   if (!ssl) return undefined
-  if (second) return 'a PROXY header with several fields PP2_TYPE_SSL'
+  if (second) return 'a PROXY header with several PP2_TYPE_SSL fields'
   const inner = ssl.length < sslFixedBytes ? undefined : fieldsIn(ssl.subarray(sslFixedBytes))
-  if (!inner) return 'a PROXY header with wrong lengths in PP2_TYPE_SSL'
+  if (!inner) return 'a PROXY header with invalid lengths in PP2_TYPE_SSL'
   const [name, secondName] = valuesOf(inner, commonNameType)
   if (secondName) return 'a PROXY header with several common names'
   const [client, verify] = [ssl[0]!, ssl.readUInt32BE(1)]

@@ -77,14 +77,14 @@ export class ProxyHeader {
     }
     if (size <= word.length) return last === word[size - 1] ? undefined : fault('no PROXY header')
     if (last === 0x0a) return readLine(this.#held.toString('latin1', 0, size), chunk, at)
-    return size < maxLineBytes ? undefined : fault('a PROXY line without an end')
+    return size < maxLineBytes ? undefined : fault('an unterminated PROXY line')
   }
 }
 
 /** `PROXY TCP4 192.0.2.1 198.51.100.2 50000 1883\r\n` (2.1). */
 function readLine(line: string, chunk: Bytes, at: number): ProxyReading {
   const rest = chunk.subarray(at)
-  if (!line.endsWith('\r\n') || line.indexOf('\r') !== line.length - 2) return fault('a PROXY line with a wrong end')
+  if (!line.endsWith('\r\n') || line.indexOf('\r') !== line.length - 2) return fault('a PROXY line with an invalid line ending')
   const words = line.slice(0, -2).split(' ')
   // The rest of an UNKNOWN line must be ignored (2.1).
   if (words[1] === 'UNKNOWN') return { kind: 'read', source: undefined, rest }
@@ -92,8 +92,8 @@ function readLine(line: string, chunk: Bytes, at: number): ProxyReading {
   const isAddress = family === 'TCP4' ? isIPv4 : family === 'TCP6' ? isPlainIPv6 : undefined
   if (isAddress === undefined) return fault('a PROXY line for neither TCP4, TCP6 nor UNKNOWN')
   if (others.length > 0 || !isAddress(source) || !isAddress(destination))
-    return fault('a PROXY line with wrong addresses')
-  if (!isPort(sourcePort) || !isPort(destinationPort)) return fault('a PROXY line with wrong ports')
+    return fault('a PROXY line with invalid addresses')
+  if (!isPort(sourcePort) || !isPort(destinationPort)) return fault('a PROXY line with invalid ports')
   const address = family === 'TCP4' ? source : canonical(source)
   return { kind: 'read', source: { address, port: Number(sourcePort) }, rest }
 }
@@ -109,7 +109,7 @@ function readBinary(header: Buffer, rest: Bytes, readsCertificate: boolean): Pro
   const body = header.subarray(fixedBytes)
   if (body.length < addressBytes) return fault('a PROXY header that is too short for its addresses')
   const fields = fieldsIn(body.subarray(addressBytes))
-  if (!fields) return fault('a PROXY header with wrong lengths')
+  if (!fields) return fault('a PROXY header with invalid lengths')
   const tls = readsCertificate ? tlsIn(fields) : undefined
   if (typeof tls === 'string') return fault(tls)
   return { kind: 'read', source: protocol === 1 ? sourceIn(body, family) : undefined, tls, rest }

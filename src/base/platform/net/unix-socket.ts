@@ -16,7 +16,7 @@ export async function socketPathFault(path: string): Promise<string | undefined>
   return new Promise((resolve) => {
     const probe = connect({ path }, () => {
       probe.destroy()
-      resolve('another program listens on this socket')
+      resolve('another process is listening on this socket')
     })
     probe.on('error', ({ code, message }: NodeJS.ErrnoException) =>
       resolve(code === 'ECONNREFUSED' ? undefined : message),

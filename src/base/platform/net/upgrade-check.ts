@@ -26,11 +26,11 @@ export function checkUpgrade(
   if (onlyPath !== undefined && path !== onlyPath)
     return { status: 404, why: `no WebSocket at ${path}; use ${onlyPath}` }
   if (origin !== undefined && !isOriginAllowed(origin, host))
-    return { status: 403, why: `pages of ${origin} may not connect: origins does not list it` }
+    return { status: 403, why: `pages from ${origin} may not connect: it is not listed in origins` }
   if (connection?.needsForwardedFor) {
     const source = proxies.forwardedFor(forwardedFor)
     if (!source)
-      return { status: 400, why: 'the proxy must send the address of the client: PROXY header or X-Forwarded-For' }
+      return { status: 400, why: 'the proxy must send the client\'s address: PROXY header or X-Forwarded-For' }
     connection.setProxiedSource(source)
     if (!pending.admit(connection)) return { status: 429, why: 'too many connections' }
   }

@@ -18,6 +18,6 @@ export function openDecoyKey(data: string, random: Random): Bytes {
   }
   const key = Buffer.from(text, 'hex')
   if (key.length !== keyBytes)
-    throw new ClusterIdentityError(`${file} is damaged: delete it, and the next start creates one`)
+    throw new ClusterIdentityError(`${file} is corrupt: delete it, and the next start creates one`)
   return key
 }

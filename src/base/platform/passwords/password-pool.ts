@@ -109,7 +109,7 @@ export class PasswordPool implements PasswordHasher {
 
   #start(): Worker {
     const worker = startWorker(this.#script, { execArgv: [] })
-    let error = new Error('the thread that checked the password has ended')
+    let error = new Error('the password verification thread has exited')
     worker.on('message', (answers: readonly HashAnswer[]) => {
       const jobs = this.#busy.get(worker)
       if (!jobs) return

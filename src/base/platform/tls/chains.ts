@@ -65,5 +65,5 @@ function issuerOf({ cert }: KeyPair, { ca }: TlsSettings): Issuer | undefined {
 
 function missingText({ cert }: KeyPair, { name }: Issuer): string {
   const issuer = name.replaceAll('\n', ', ')
-  return `${cert.file} lacks the intermediate certificate ${issuer}, so clients that have only the root certificate cannot connect`
+  return `${cert.file} is missing the intermediate certificate ${issuer}, so clients that have only the root certificate cannot connect`
 }

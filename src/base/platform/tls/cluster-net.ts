@@ -92,7 +92,7 @@ export class TlsNet implements Net {
     socket.once('secureConnect', () => {
       const peer = this.#peerOf(socket)
       if (peer === undefined || socket.alpnProtocol !== alpn.link)
-        return void socket.destroy(new Error('the server there is not a node of this cluster'))
+        return void socket.destroy(new Error('the server at that address is not a node of this cluster'))
       clearTimeout(timer)
       socket.off('close', fail)
       this.#open(socket, peer, opened)
@@ -134,7 +134,7 @@ export class TlsNet implements Net {
       handshakes--
       // A node closes a connection that it no longer needs, as does a health check. A node that refuses ours logs that itself.
       const level = error.code === 'ECONNRESET' || error.code === 'EPIPE' ? 'debug' : 'warn'
-      this.#logFailure(socket, 'a TLS handshake at the cluster port failed', error.message, level)
+      this.#logFailure(socket, 'a TLS handshake on the cluster port failed', error.message, level)
       // Node does not close the socket after a handshake timeout.
       socket.destroy()
     })
@@ -174,8 +174,8 @@ export class TlsNet implements Net {
       return void answerJoin(socket, context)
     }
     if (peer !== undefined && socket.alpnProtocol === alpn.link) return this.#open(socket, peer, accept)
-    const why: unknown = socket.authorizationError ?? 'its certificate names no node of this cluster'
-    this.#logFailure(socket, 'a connection to the cluster port was refused', String(why))
+    const why: unknown = socket.authorizationError ?? 'its certificate does not identify a node of this cluster'
+    this.#logFailure(socket, 'a connection to the cluster port was rejected', String(why))
     socket.destroy()
   }
 
@@ -226,7 +226,7 @@ function withPlainCause(error: Error & { code?: string }): Error & { readonly co
   if (text !== undefined) return Object.assign(new Error(text, { cause: error }), { code })
   const foreign = code.startsWith('ERR_SSL') || code.includes('CERT') || code.includes('SIGNATURE') || code === 'EPROTO'
   if (!foreign) return error
-  return Object.assign(new Error(`the server there is not a node of this cluster: ${message}`, { cause: error }), {
+  return Object.assign(new Error(`the server at that address is not a node of this cluster: ${message}`, { cause: error }), {
     code,
   })
 }

@@ -206,7 +206,7 @@ function verificationOptions(settings: TlsSettings): SecureContextOptions {
 function checkCiphers({ ciphers }: TlsSettings): void {
   if (ciphers === undefined) return
   // Node.js would take such names as suites of TLS 1.3, and the epoll engine would not.
-  if (/(^|:)!?TLS_/.test(ciphers)) throw new TlsFileError('tls.ciphers cannot name suites of TLS 1.3 (TLS_…)')
+  if (/(^|:)!?TLS_/.test(ciphers)) throw new TlsFileError('tls.ciphers cannot list TLS 1.3 suites (TLS_…)')
   checked({ file: 'tls.ciphers', pem: '' }, () => createSecureContext({ ciphers }))
 }
 
@@ -215,7 +215,7 @@ function checkPair(pair: KeyPair, nowMs: number): string[] {
   const certificate = checked(cert, (pem) => new X509Certificate(pem))
   const privateKey = isEncrypted(key) ? decrypted(key, passphrase) : checked(key, (pem) => createPrivateKey(pem))
   if (!certificate.checkPrivateKey(privateKey))
-    throw new TlsFileError(`${key.file} is not the private key of ${cert.file}`)
+    throw new TlsFileError(`${key.file} is not the private key for ${cert.file}`)
   checked(cert, () => createSecureContext(identityOptions(pair)))
   const end = certificate.validTo
   return Date.parse(end) > nowMs ? [] : [`${cert.file} has expired (${end}): clients will reject it`]
@@ -247,11 +247,11 @@ async function checkLists({ ca, crl }: TlsSettings, nowMs: number, warnings: str
       all.push({ ...list, file: file.file })
       const { issuer, endsMs, hasWrongSignature } = list
       if (hasWrongSignature)
-        warnings.push(`${file.file}: the revocation list of ${issuer} is not signed by that authority in ca`)
+        warnings.push(`${file.file}: the revocation list of ${issuer} is not signed by that CA in ca`)
       if (endsMs !== undefined && endsMs <= nowMs)
         warnings.push(
           `${file.file}: the revocation list of ${issuer} has expired (${new Date(endsMs).toISOString()}): ` +
-            'clients with certificates of this authority are refused until the list is replaced',
+            'clients with certificates from this CA are rejected until the list is replaced',
         )
     }
   }

@@ -130,5 +130,5 @@ function eachIn(
 }
 
 function check(ssl: OpenSsl, result: number): void {
-  if (result !== 1) throw new Error(`the TLS settings cannot be used: ${takeError(ssl) ?? 'OpenSSL has refused them'}`)
+  if (result !== 1) throw new Error(`the TLS settings cannot be used: ${takeError(ssl) ?? 'OpenSSL rejected them'}`)
 }

@@ -50,7 +50,7 @@ export function watchRenewal(settings: TlsSettings, clock: Clock, events: Renewa
       if ((await Promise.all(files.map(versionOf))).join() !== version) return
       if (files.every(({ pem }, at) => pem === texts[at])) {
         const gone = files.find((_, at) => first[at] && !versions[at])
-        if (gone) throw new TlsFileError(`${gone.file} is no longer a file, or is a link to none`)
+        if (gone) throw new TlsFileError(`${gone.file} is no longer a file, or is a broken link`)
         if (!isStopped && (hasChanged || reported !== undefined)) events.restored()
         checked = version
         reported = undefined

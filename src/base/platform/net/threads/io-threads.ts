@@ -95,13 +95,13 @@ export class IoThreads {
     const [toCore, toThread] = [direction(descriptors[0]), direction(descriptors[1])]
     if (descriptors.includes(-1)) {
       for (const fd of descriptors) if (fd >= 0) calls.close(fd)
-      throw new Error('the system has no descriptor for it')
+      throw new Error('no file descriptor is available for it')
     }
     if (!this.#engine?.isOpen) this.#engine = new EpollEngine(calls, clock)
     const engine = this.#engine
     const thread = new IoThread(engine, script, { toCore, toThread, epoll: descriptors[2], hasTls, hasWebSockets })
     const { worker } = thread
-    let fault = new Error('its I/O thread has ended')
+    let fault = new Error('its I/O thread has exited')
     worker.on('error', (error) => (fault = error))
     const exit = new Promise((resolve) => worker.once('exit', resolve)).then(() => {
       this.#exits.delete(exit)
