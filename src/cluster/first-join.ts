@@ -133,15 +133,16 @@ export class FirstJoin {
   #report(missing: readonly NodeId[]): void {
     const { host, join } = this.#options
     const waits = 'this new node accepts no clients until'
-    if (missing.length > 0) return host.log.warn({ nodes: missing }, `${waits} it has the subscriptions of these nodes`)
+    if (missing.length > 0)
+      return host.log.warn({ nodes: missing }, `${waits} it has received the subscriptions of these nodes`)
     if (this.#mayLackJoin())
       return host.log.warn(
         { nodes: this.#otherCertified() },
-        `${waits} it reaches the other nodes of its cluster directory: set cluster.join to the address of one of them, or to the address of this node to begin a new cluster`,
+        `${waits} it reaches the other nodes of its cluster directory: set cluster.join to the address of one of them, or to the address of this node to start a new cluster`,
       )
     host.log.warn(
       { join, unanswered: this.#unanswered() },
-      `${waits} a member of the cluster answers: check cluster.join and the firewall, or start the first node of a new cluster with only its own address there`,
+      `${waits} a cluster member responds: check cluster.join and the firewall, or start the first node of a new cluster with only its own address there`,
     )
   }
 }

@@ -57,7 +57,7 @@ export class OwnIncarnation {
     const report = (): void =>
       this.#log.error(
         { incarnation: this.value, known },
-        'the cluster knows a later start of this node: unless another process has its name, restart it to join',
+        'the cluster has seen a newer instance of this node: restart it to rejoin, unless another process is using its name',
       )
     this.#store.whenDurable(this.#store.sync(), report, 'fsync')
   }

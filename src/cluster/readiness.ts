@@ -47,7 +47,7 @@ export class Readiness {
     const waitedMs = this.#parts.clock.now() - this.#startedMs
     this.#stableTicks = this.#knowsSubscriptions() ? this.#stableTicks + 1 : 0
     if (isJoining || (waitedMs < maxWaitMs && this.#stableTicks < stableTicks)) return
-    this.#parts.log.debug({ afterMs: waitedMs }, 'the subscriptions of the other nodes are known')
+    this.#parts.log.debug({ afterMs: waitedMs }, "received the other nodes' subscriptions")
     const callbacks = this.#callbacks
     this.#callbacks = undefined
     for (const then of callbacks) then()

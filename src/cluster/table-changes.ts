@@ -105,7 +105,7 @@ export class TableChanges {
     } catch (error) {
       // The limits of the other node allow this filter. No topic that is allowed here can match it.
       if (!(error instanceof MqttError)) throw error
-      this.#log.warn({ node, key, fault: error.message }, 'ignored an invalid filter of another node')
+      this.#log.warn({ node, key, fault: error.message }, 'ignored an invalid filter from another node')
     }
   }
 }

@@ -57,7 +57,7 @@ const maxKept = 100_000
 const runBytes = 256 * 1024
 /** Pause after a node has returned a message. */
 const retryMs = 5000
-const lostDetail = 'its queue or stream was lost with the data of its node'
+const lostDetail = "its queue or stream was lost with its node's data"
 
 /**
  * Configured and pending destinations that no known node has: they are new, or their node has not started, is not known here, or
@@ -104,7 +104,7 @@ export class AbsentDestinations implements DestinationBacklog {
       },
       holdings: () => Array.from(this.#backlogs, ([name, { size }]) => ({ kind: 'kept-messages', name, count: size })),
       describe: () =>
-        [...this.#backlogs].map(([address, { size }]) => `messages that wait until ${address} exists: ${size}`),
+        [...this.#backlogs].map(([address, { size }]) => `messages waiting until ${address} exists: ${size}`),
     })
   }
 
@@ -339,7 +339,7 @@ export class AbsentDestinations implements DestinationBacklog {
     if (this.#isDeletedOnHost(address)) {
       const why = this.#broker.destinations.moves.reaches(node)
         ? undefined
-        : `${address} does not exist yet: node ${node} still has a deleted one of this name`
+        : `${address} does not exist yet: node ${node} still has a deleted one with this name`
       return [{ address, filters, node, why, exists: false }]
     }
     if (backlog === undefined || backlog.head >= backlog.orderedEnd) return this.#outdated(address)
@@ -387,7 +387,7 @@ export class AbsentDestinations implements DestinationBacklog {
   #whyNoSpace(address: string): string | undefined {
     const { store } = this.#context.queues
     if (store.full) return whyFull(store)
-    return this.#isFull(address) ? `${address} takes no messages yet, and no more can be kept for it` : undefined
+    return this.#isFull(address) ? `${address} does not accept messages yet, and no more can be kept for it` : undefined
   }
 
   /** A backlog leaves as much space as it takes, because a node with a full disk could not send it. */
@@ -399,7 +399,7 @@ export class AbsentDestinations implements DestinationBacklog {
 
   #logRefusal(address: string, why: string): void {
     this.#log.log(address, (more) =>
-      this.#context.log.warn({ address, why, ...more }, 'messages for a queue or stream are refused'),
+      this.#context.log.warn({ address, why, ...more }, 'messages for a queue or stream are being rejected'),
     )
   }
 
@@ -467,7 +467,7 @@ export class AbsentDestinations implements DestinationBacklog {
     if (backlog.size > 0) return this.#sendSoon()
     backlog.delete()
     this.#backlogs.delete(address)
-    log.warn({ address }, 'a lost queue or stream was not created again: its kept messages are dead letters now')
+    log.warn({ address }, 'a lost queue or stream was not recreated: its kept messages are now dead letters')
   }
 
   /** False: the destination takes no messages now. */

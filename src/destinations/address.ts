@@ -76,7 +76,7 @@ export function hasInvalidName(shown: string): boolean {
   return invalidNamePattern.test(shown)
 }
 
-export const invalidNameText = `the name of a queue or stream has ${destinationNameRule}`
+export const invalidNameText = `a queue or stream name must consist of ${destinationNameRule}`
 
 function namesOf(kind: ClientDefinition['kind'], own: string, prefix: string) {
   const tenant = prefix === '' ? '' : `@${TenantTopicPrefix.tenantOf(prefix)}`
@@ -183,7 +183,7 @@ export function filtersOf(address: string, definition: Definition): readonly str
 
 /** For a queue or stream that the file does not have. It has no name, because the remedies of alarms have none. */
 export function keptUntilDeleted(kind: Definition['kind']): string {
-  return `the ${kind} is not in the configuration, but stays and still collects messages until you delete it (godwit ${kind}s rm NAME)`
+  return `the ${kind} is not in the configuration, but remains and keeps collecting messages until you delete it (godwit ${kind}s rm NAME)`
 }
 
 export function noSuchDestination(address: string): MqttError {

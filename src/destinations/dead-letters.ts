@@ -520,7 +520,7 @@ export class DeadLetters extends StoredMessages {
     while (this.size > 0 && this.#isExpired(this.head)) this.#drop(this.head, 'expired')
     if (this.#unreported === 0) return
     this.#throttle.log('expired', () => {
-      const why = 'dead letters were deleted because of their age; to keep new ones longer, raise deadLetters.days'
+      const why = 'dead letters were deleted because they expired; to keep new ones longer, raise deadLetters.days'
       this.#context.log.warn({ count: this.#unreported }, why)
       this.#unreported = 0
     })

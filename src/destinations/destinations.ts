@@ -357,7 +357,7 @@ export class Destinations {
 
   #deleteAbandoned({ destination, stream }: HostedDestination): void {
     const { address, messages } = destination
-    const why = 'a queue or stream that a client has created is deleted: nobody has read it for limits.unusedSeconds'
+    const why = 'deleted a client-created queue or stream that nobody had read for limits.unusedSeconds'
     if (declarationOf(destination.definition) === undefined) this.#parts.host.log.warn({ address, messages }, why)
     if (!stream) for (let count = 0; count < messages; count++) destination.lose('expired', undefined)
     this.delete(address)

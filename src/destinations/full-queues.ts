@@ -168,7 +168,7 @@ export class FullQueues {
 }
 
 function shareText(user: string, buffer: string): string {
-  return `the share of ${ownerText(ownerOf(undefined, user || undefined))} in ${buffer}`
+  return `the fair-share quota of ${ownerText(ownerOf(undefined, user || undefined))} in ${buffer}`
 }
 
 /** An output does not get its own messages, and must not wait for its own buffer. */

@@ -60,7 +60,7 @@ export class RestoredDestinations {
     const waits = mayHaveMoved ? ', and serve Kafka clients once all nodes are reachable' : ''
     host.log.info(
       streamGap === undefined ? { offset: offsetAfter(0) } : { streamGap },
-      `the store was restored: its streams continue at higher offsets${waits}`,
+      `the data directory was restored: its streams continue at higher offsets${waits}`,
     )
     store.whenDurable(store.sync(), () => marker.remove())
   }

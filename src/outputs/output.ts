@@ -221,7 +221,7 @@ export class LocalOutput implements HostedOutput {
 function shareWarning([first, ...others]: readonly string[]): string | undefined {
   if (first === undefined) return undefined
   const more = others.length === 0 ? '' : ` and of ${others.length} more`
-  return `the share of ${ownerText(first)}${more} in its buffer is used up, so their messages are refused`
+  return `the fair-share quota of ${ownerText(first)}${more} in its buffer is used up, so their messages are rejected`
 }
 
 /** A host whose log lines have the name of the output. */

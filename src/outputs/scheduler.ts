@@ -293,7 +293,7 @@ export class OutputScheduler {
         const running = this.#running.get(name)
         if (running) this.#stop(running)
         const { lagMessages: messages } = new StoredSource(name, hosted).figures()
-        const why = 'the buffer of a removed output is deleted, because a new output has its name'
+        const why = 'deleted the buffer of a removed output, because a new output has the same name'
         this.#broker.parts.host.log.warn({ output: name, messages }, why)
         isDeleted = this.#destinations.delete(bufferAddress(name))
       }
@@ -371,11 +371,11 @@ export class OutputScheduler {
       const isStarting = this.#running.size === 0 && this.stoppedBy === undefined
       const riskMs = clock.now() - (this.#riskSinceMs ??= clock.now())
       if (riskMs < (isStarting ? startWithinMs : closeAfterMs)) return false
-      if (this.stoppedBy !== risk) log.warn({ why: risk }, 'the outputs and bridges of this node are stopped')
+      if (this.stoppedBy !== risk) log.warn({ why: risk }, "this node's outputs and bridges are stopped")
       this.stoppedBy = risk
       return false
     }
-    if (this.stoppedBy !== undefined) log.info({}, 'the outputs and bridges of this node continue')
+    if (this.stoppedBy !== undefined) log.info({}, "this node's outputs and bridges have resumed")
     this.stoppedBy = this.#riskSinceMs = undefined
     if (this.#isAwaited) for (const source of this.#running.values()) source.onReadable()
     this.#isAwaited = false

@@ -217,7 +217,7 @@ export class TopicSink implements Sink {
     const name = topic.evaluate(record)
     if (name === undefined) throw new RecordError(`${topic.source}: a field is missing`)
     if (typeof name !== 'string' || name === '')
-      throw new RecordError(`${topic.source}: a topic must be a text that is not empty`)
+      throw new RecordError(`${topic.source}: a topic must be a non-empty string`)
     if (name.startsWith('$') && !isForDestination)
       throw new RecordError(`${topic.source}: a computed topic cannot begin with "$"`)
     const whole = record.message.topic.tenantPrefix + name
@@ -301,10 +301,7 @@ export class TopicSink implements Sink {
 
   #countLoop(): undefined {
     if (this.#loops++ === 0)
-      this.#context.host.log.warn(
-        {},
-        'a message has come back to the output that published it, and is not published again',
-      )
+      this.#context.host.log.warn({}, 'a message looped back to the output that published it, and was not republished')
     return undefined
   }
 }

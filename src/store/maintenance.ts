@@ -223,8 +223,7 @@ export class StoreMaintenance implements CheckpointContext, CompactionContext {
 
   checkpointRefused(error: DiskError): void {
     this.#unpin()
-    if (lacksDescriptors(error))
-      this.#options.log.warn({ fault: error.message }, 'cannot open the index; will retry')
+    if (lacksDescriptors(error)) this.#options.log.warn({ fault: error.message }, 'cannot open the index; will retry')
     else if (!isDiskFull(error)) this.fail(error)
     else this.#options.log.warn({ fault: error.message }, 'not enough disk space for the index; will retry')
     this.#checkpointAt = this.log.next + this.#checkpointBytes / 4

@@ -24,7 +24,7 @@ const remedies = {
     'the log says why the node could not renew it; for an expiring CA, run godwit cluster rotate-key, ' +
     'and for an expired node certificate, restart the node with --cluster DIR or a new --join-token',
   renewal:
-    'make sure that the files are complete, that the broker\'s user can read them, and that the key matches the certificate; ' +
+    "make sure that the files are complete, that the broker's user can read them, and that the key matches the certificate; " +
     'then run godwit config reload',
 }
 

@@ -13,17 +13,18 @@ import { graceMs } from './node.ts'
 import { Increases, Lasting, RecentEvents } from './recent.ts'
 
 const retentionRemedy =
-  'start or speed up the reader, raise the stream\'s maxAge, maxMessages or maxBytes, or remove a consumer group that ' +
+  "start or speed up the reader, raise the stream's maxAge, maxMessages or maxBytes, or remove a consumer group that " +
   'nobody uses (godwit streams rm NAME --group GROUP)'
 const fullQueueRemedies = {
-  ownLimit: 'add consumers, or raise the queue\'s maxMessages and maxBytes',
+  ownLimit: "add consumers, or raise the queue's maxMessages and maxBytes",
   share: 'consume or delete its messages, or add disk space',
 }
 /** Reading frees no space in a stream. */
 const fullStreamRemedies = {
   ownLimit:
-    'raise or remove the stream\'s maxBytes (godwit streams add NAME --unset max-bytes), or delete keys with tombstones',
-  share: 'delete messages (godwit streams trim) or streams (godwit streams rm), set maxAge or maxBytes, or add disk space',
+    "raise or remove the stream's maxBytes (godwit streams add NAME --unset max-bytes), or delete keys with tombstones",
+  share:
+    'delete messages (godwit streams trim) or streams (godwit streams rm), set maxAge or maxBytes, or add disk space',
 }
 
 /** RabbitMQ closes the channel of a consumer after this time without an acknowledgement. */

@@ -67,8 +67,7 @@ export class LimitAlarms {
       alarm: 'limit',
       reason: 'sessions-removed',
       text: `${counted(count, 'abandoned session')} removed, because a limit was reached`,
-      remedy:
-        'raise the limit shown by godwit events --type session-removed, or fix the clients that abandon sessions',
+      remedy: 'raise the limit shown by godwit events --type session-removed, or fix the clients that abandon sessions',
     }))
     const dropped = this.#increases.of(retained, retained.droppedTombstones)
     this.#refusals.add('tombstones', cluster.retained.hasAllOf(0) ? 0 : dropped, (count) => ({
@@ -143,7 +142,7 @@ export class LimitAlarms {
       reason: diskKey,
       names: { source },
       text: `queues and streams use ${percent}% of their allowed disk space; the largest is ${source} with ${size}`,
-      remedy: 'set its maxBytes or a stream\'s maxAge, consume or delete its messages, or enlarge the volume',
+      remedy: "set its maxBytes or a stream's maxAge, consume or delete its messages, or enlarge the volume",
     }
   }
 }

@@ -13,7 +13,8 @@ import { Increases, RecentEvents } from './recent.ts'
 
 type Loss = MessageLoss | 'withdrawn'
 
-const checkDisk = 'check the disk (smartctl, dmesg); the damaged data is in the quarantine subdirectory of the data directory'
+const checkDisk =
+  'check the disk (smartctl, dmesg); the damaged data is in the quarantine subdirectory of the data directory'
 
 /** Undefined: the publisher, the subscriber or an operator has asked for it, so it raises no alarm. */
 const remedies: Readonly<Record<Loss, string | undefined> & Record<LossOfKind<'lasting-shortage'>, string>> = {
@@ -26,7 +27,7 @@ const remedies: Readonly<Record<Loss, string | undefined> & Record<LossOfKind<'l
   'queue-full':
     'reconnect or speed up the client, raise the limit shown by godwit events --type limit, or delete its session ' +
     '(godwit sessions rm ID)',
-  'too-large': 'raise the client\'s Maximum Packet Size, or publish smaller messages',
+  'too-large': "raise the client's Maximum Packet Size, or publish smaller messages",
   'refused-by-client': 'the client responded with an error code: see its log',
   'output-rejected': 'an output could not convert it, or its target rejected it: see godwit dlq show',
   'session-ended':
@@ -36,10 +37,10 @@ const remedies: Readonly<Record<Loss, string | undefined> & Record<LossOfKind<'l
   withdrawn: 'its publisher was banned: if that was a mistake, remove the ban, and publish the message again',
   'dead-letters-full':
     'new dead letters have replaced old ones: replay or remove some (godwit dlq ls), or raise deadLetters.messages and limits.deadLetterBytes',
-  'too-many-attempts': 'check the consumers\' logs for the cause, or raise ackSeconds or maxDeliveries',
+  'too-many-attempts': "check the consumers' logs for the cause, or raise ackSeconds or maxDeliveries",
 }
-const fullQueueRemedy = 'add consumers, raise the queue\'s maxMessages and maxBytes, or set its overflow to reject'
-const shareRemedy = 'consume or delete the queue\'s messages, or raise the limit named in the alarm'
+const fullQueueRemedy = "add consumers, raise the queue's maxMessages and maxBytes, or set its overflow to reject"
+const shareRemedy = "consume or delete the queue's messages, or raise the limit named in the alarm"
 const abandonedRemedy =
   'nobody had read the queue: raise its x-expires; if it has none, define it in the configuration, or raise limits.unusedSeconds'
 const replayRemedy = 'list them with godwit dlq ls, fix the cause, and then use godwit dlq replay or godwit dlq rm'

@@ -36,7 +36,7 @@ export class NodeAlarms {
       yield {
         alarm: 'disk',
         text: 'the disk is full: messages and sessions that must be stored are rejected',
-        remedy: 'free up space on the data directory\'s volume; the broker recovers automatically',
+        remedy: "free up space on the data directory's volume; the broker recovers automatically",
       }
     if (memory.step > 0)
       yield {
@@ -64,7 +64,7 @@ export class NodeAlarms {
     if (this.#unjoined.of(cluster.hasJoined ? [] : ['join'], nowMs).has('join'))
       yield {
         alarm: 'node-down',
-        text: 'no address in cluster.join has responded, so subscribers on other nodes miss this node\'s messages',
+        text: "no address in cluster.join has responded, so subscribers on other nodes miss this node's messages",
         remedy: 'start those nodes, or check the network; if they are gone, remove their addresses and restart',
       }
     for (const node of cluster.alone ? storedPeers(store) : [])

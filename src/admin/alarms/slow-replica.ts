@@ -29,7 +29,7 @@ export class SlowReplicaAlarm {
     yield {
       alarm: 'replica-slow',
       text: `database commits take ${meanMs} ms, which delays acknowledgements`,
-      remedy: 'check the database\'s load and disk, its synchronous standby, and the network',
+      remedy: "check the database's load and disk, its synchronous standby, and the network",
     }
   }
 

@@ -16,7 +16,12 @@ export const clusterMetrics: readonly Metric<ClusterStats>[] = [
     Number(version > 0),
   ),
   perNode(gauge, 'queued_messages', 'Messages queued on this node for another node.', (node) => node.queueMessages),
-  perNode(gauge, 'queued_bytes', 'Size of the messages queued on this node for another node.', (node) => node.queueBytes),
+  perNode(
+    gauge,
+    'queued_bytes',
+    'Size of the messages queued on this node for another node.',
+    (node) => node.queueBytes,
+  ),
   perNode(
     counter,
     'dropped_qos0_messages_total',

@@ -55,12 +55,7 @@ const byDestination = [
   [gauge, 'inflight_messages', 'inFlight', 'Messages that consumers have not acknowledged yet.'],
   [gauge, 'consumers', 'consumers', 'Consumers of a queue or stream, on all nodes.'],
   [counter, 'received_total', 'received', 'Messages that were added to a queue or stream.'],
-  [
-    counter,
-    'acknowledged_total',
-    'acknowledged',
-    'Messages acknowledged by queue consumers or by consumer groups.',
-  ],
+  [counter, 'acknowledged_total', 'acknowledged', 'Messages acknowledged by queue consumers or by consumer groups.'],
   [counter, 'redelivered_total', 'redelivered', 'Redeliveries after a failure.'],
 ] as const
 
@@ -81,7 +76,7 @@ export const destinationMetrics: readonly Metric<DestinationStats>[] = [
   ),
   gauge(
     'godwit_group_lag_messages',
-    'Consumer group lag: the messages in the stream from the group\'s offset onward.',
+    "Consumer group lag: the messages in the stream from the group's offset onward.",
     ({ lags }) => lags,
     'group',
   ),

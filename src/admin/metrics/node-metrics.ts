@@ -7,7 +7,12 @@ const { counter, gauge } = metricsFrom<NodeStats>()
 
 /** Metrics that every node has. */
 export const nodeMetrics: readonly Metric<NodeStats>[] = [
-  gauge('godwit_build_info', 'Always 1; the label contains the version.', ({ broker }) => [[broker.version, 1]], 'version'),
+  gauge(
+    'godwit_build_info',
+    'Always 1; the label contains the version.',
+    ({ broker }) => [[broker.version, 1]],
+    'version',
+  ),
   gauge(
     'godwit_alarms',
     'Active alarms on the node, by kind. `godwit status` shows their names and remedies.',
@@ -31,7 +36,11 @@ export const nodeMetrics: readonly Metric<NodeStats>[] = [
   ),
   gauge('godwit_subscriptions', 'Subscriptions across all sessions.', (f) => f.broker.subscriptions),
 
-  counter('godwit_received_packets_total', 'Packets of all types received from clients.', (f) => f.broker.messagesReceived),
+  counter(
+    'godwit_received_packets_total',
+    'Packets of all types received from clients.',
+    (f) => f.broker.messagesReceived,
+  ),
   counter('godwit_sent_packets_total', 'Packets of all types sent to clients.', (f) => f.broker.messagesSent),
   counter('godwit_received_bytes_total', 'Bytes of packets received from clients.', (f) => f.broker.bytesReceived),
   counter('godwit_sent_bytes_total', 'Bytes of packets sent to clients.', (f) => f.broker.bytesSent),
@@ -196,10 +205,10 @@ export const nodeMetrics: readonly Metric<NodeStats>[] = [
   tenant(gauge, 'subscriptions', 'Subscriptions of a tenant.', (t) => t.subscriptions),
   tenant(gauge, 'retained_messages', 'Retained messages of a tenant.', (t) => t.retainedMessages),
   tenant(gauge, 'retained_bytes', 'Size of the retained messages of a tenant.', (t) => t.retainedBytes),
-  tenant(counter, 'received_messages_total', 'PUBLISH packets received from a tenant\'s clients.', (t) => t.messagesIn),
-  tenant(counter, 'sent_messages_total', 'PUBLISH packets sent to a tenant\'s clients.', (t) => t.messagesOut),
-  tenant(counter, 'received_bytes_total', 'Bytes of packets received from a tenant\'s clients.', (t) => t.bytesIn),
-  tenant(counter, 'sent_bytes_total', 'Bytes of packets sent to a tenant\'s clients.', (t) => t.bytesOut),
+  tenant(counter, 'received_messages_total', "PUBLISH packets received from a tenant's clients.", (t) => t.messagesIn),
+  tenant(counter, 'sent_messages_total', "PUBLISH packets sent to a tenant's clients.", (t) => t.messagesOut),
+  tenant(counter, 'received_bytes_total', "Bytes of packets received from a tenant's clients.", (t) => t.bytesIn),
+  tenant(counter, 'sent_bytes_total', "Bytes of packets sent to a tenant's clients.", (t) => t.bytesOut),
   tenant(
     counter,
     'refused_total',

@@ -19,7 +19,11 @@ export const replicaMetrics: readonly Metric<Stats>[] = [
     'Replication lag: stored data that has not reached the database.',
     (replica) => replica.missingBytes,
   ),
-  gauge('godwit_replica_epoch', 'Epoch of the replica. Each start and takeover increments it.', (replica) => replica.epoch),
+  gauge(
+    'godwit_replica_epoch',
+    'Epoch of the replica. Each start and takeover increments it.',
+    (replica) => replica.epoch,
+  ),
   gauge('godwit_replica_stand_ins', 'Failed nodes that this node has taken over.', (replica) => replica.standIns),
   counter('godwit_replica_commits_total', 'Commits to the database.', (replica) => replica.commits),
   counter(

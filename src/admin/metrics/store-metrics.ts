@@ -11,7 +11,7 @@ export const storeMetrics: readonly Metric<StoreStats>[] = [
     type: 'histogram',
     read: (store) => store.commitLatency,
   },
-  gauge('godwit_store_free_bytes', 'Free space on the data directory\'s disk.', (store) => store.freeBytes),
+  gauge('godwit_store_free_bytes', "Free space on the data directory's disk.", (store) => store.freeBytes),
   gauge(
     'godwit_store_full',
     '1 if the disk has less free space than the reserve, so that new messages are rejected; otherwise 0.',
@@ -34,9 +34,5 @@ export const storeMetrics: readonly Metric<StoreStats>[] = [
     'Corrupt log ranges found at or since startup.',
     (store) => store.quarantined,
   ),
-  counter(
-    'godwit_store_lost_messages_total',
-    'Queued messages lost to log corruption.',
-    (store) => store.lostCopies,
-  ),
+  counter('godwit_store_lost_messages_total', 'Queued messages lost to log corruption.', (store) => store.lostCopies),
 ]

@@ -71,7 +71,7 @@ export class FailedNodes {
     database.list((fault, copies = []) => {
       this.#isAsking = false
       if (fault && !this.#hasReportedFault)
-        host.log.warn({ why: fault.message }, 'the leases cannot be read, so no failed node is taken over')
+        host.log.warn({ why: fault.message }, 'cannot read the leases, so failed nodes will not be taken over')
       this.#hasReportedFault = fault !== undefined
       if (!this.#isTrusted(copies, askedMs)) return
       for (const copy of copies) {

@@ -136,7 +136,7 @@ export class Failover {
     standIn.stop()
     host.log.warn(
       { node },
-      'this node is short of memory, and ends a stand-in: what has not moved stays in the replica',
+      'this node is low on memory and is stopping a stand-in: data that has not moved stays in the replica',
     )
   }
 
@@ -155,7 +155,7 @@ export class Failover {
       if (unmoved || remaining > 0)
         log.warn(
           { node: cluster.node, sessions: remaining, unmoved },
-          'a stand-in cannot move everything, and keeps trying',
+          'a stand-in cannot move all of its data; retrying',
         )
     })
   }
@@ -165,7 +165,7 @@ export class Failover {
     if (this.#isStopped || this.standIns.get(node) !== standIn) return
     cluster.leave()
     standIn.stop()
-    this.#parts.host.log.warn({ node }, 'all state of a failed node has moved: it has left the cluster')
+    this.#parts.host.log.warn({ node }, "all of a failed node's state has moved, and it has left the cluster")
   }
 
   #checkCopy(failure: NodeFailure): void {
@@ -236,8 +236,8 @@ export class Failover {
         standIn.drainsMs = Math.max(expectedMs, host.clock.now() + leaseMs.serving)
         room.release(node)
         this.#renewLease()
-        if (isClosed) host.log.info({ node }, 'a node has stopped: this one has taken over its replica')
-        else host.log.warn({ node }, 'a node has failed: this one has taken over its replica')
+        if (isClosed) host.log.info({ node }, 'a node has stopped: this node has taken over its replica')
+        else host.log.warn({ node }, 'a node has failed: this node has taken over its replica')
       },
       ended: (why) => {
         this.standIns.delete(node)

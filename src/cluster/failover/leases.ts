@@ -82,9 +82,9 @@ export class Leases implements ClusterModule {
     this.#isNeeded = true
     if (membership.evicted) return 'this node was evicted from the cluster; restart it'
     if (replica?.mayFailOver === true && nowMs >= this.#allSinceMs + leaseMs.serving)
-      return 'this node reaches neither the replica nor all other nodes, so one of them may take it over'
+      return 'this node can reach neither the replica nor all other nodes, so one of them may take it over'
     if (nowMs < this.#majoritySinceMs + majorityMs) return undefined
-    return 'this node reaches no majority of the cluster, which may evict it; restore the links, or evict the nodes that are lost'
+    return 'this node cannot reach a majority of the cluster, which may evict it; restore the links, or evict the lost nodes'
   }
 
   /** See `Cluster.leases.awaitsEvicted`. */

@@ -569,7 +569,7 @@ function outboxContext(store: Store, ledger: Ledger): OutboxContext {
 
 function subscriberIsFull(queue: NodeQueue): string {
   queue.refused++
-  return `the queue of a subscriber is full on node ${queue.node}`
+  return `a subscriber's queue is full on node ${queue.node}`
 }
 
 const dollar = 0x24

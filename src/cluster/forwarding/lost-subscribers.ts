@@ -443,7 +443,7 @@ export class LostSubscribers {
     const { node, missing: sessions } = orphans
     let messages = 0
     while (orphans.size > 0 && this.#budget > 0) if (this.#giveUpOldest(orphans, '')) messages++
-    if (messages > 0) this.#log.warn({ node, messages, sessions }, 'messages for lost subscribers are dead letters now')
+    if (messages > 0) this.#log.warn({ node, messages, sessions }, 'messages for lost subscribers are now dead letters')
   }
 
   /** @param why the end of the letter's detail @returns whether the message has become a dead letter */
@@ -456,7 +456,7 @@ export class LostSubscribers {
       found.message.expiresAtMs > this.#parts.forwarding.now() &&
       (!isTaken || orphans.missing > 0)
     const detail = isTaken
-      ? `a session has got it, but others that node ${node} has lost have not returned`
+      ? `one session received it, but other sessions that node ${node} lost have not returned`
       : `node ${node} has lost the subscription`
     if (isLetter) this.addDeadLetter(found.filters[0]!, found.message, detail + why)
     orphans.remove(seq)

@@ -181,7 +181,7 @@ export class NodeQueue implements StreamLink {
     if (isStored && store.full && (this.storing || message.qos === 2)) return whyFull(store)
     if (!this.isFullFor(message, ahead?.(this.node))) return undefined
     this.refused++
-    return `too much waits for node ${this.node}${this.full ? '' : ' from this user'}`
+    return `too much data is queued for node ${this.node}${this.full ? '' : ' from this user'}`
   }
 
   #reachesLimits(messages: number, bytes: number): boolean {

@@ -67,7 +67,7 @@ export interface WaitingClient {
 
 export const refusedOtherUser: SessionDecision = {
   refused: Reason.clientIdNotValid,
-  why: 'the session of this client id belongs to another user',
+  why: 'the session for this client ID belongs to another user',
   options: { remedy: remedies.foreignSession },
 }
 
@@ -76,20 +76,20 @@ const restart = { mayBeRestart: true }
 /** The other client may be this one, retrying. */
 export const refusedTakenOver: SessionDecision = {
   refused: Reason.sessionTakenOver,
-  why: 'another client connected with this client id',
+  why: 'another client connected with this client ID',
   options: restart,
 }
 
 export const refusedNoSpace: SessionDecision = {
   refused: Reason.quotaExceeded,
-  why: 'the disk of this node has no room for the queue of the session; connect to another node',
+  why: "this node has no disk space for the session's queue; connect to another node",
   options: { remedy: remedies.diskFull },
 }
 
 export function refusedUnmerged(node: NodeId): SessionDecision {
   return {
     refused: Reason.quotaExceeded,
-    why: `the session is merged into one on node ${node}, whose disk has no room for the rest of the queue; connect to that node`,
+    why: `the session is being merged into one on node ${node}, which has no disk space for the rest of the queue; connect to that node`,
     options: { remedy: remedies.diskFull },
   }
 }

@@ -145,8 +145,8 @@ export class LateMessageRelay implements Drainable {
     const sessions = active.length === 1 ? '1 moved session' : `${active.length} moved sessions`
     return [
       nodes.size > 0
-        ? `messages for ${sessions} may wait on ${[...nodes].sort().join(', ')}, which must be reachable or evicted`
-        : `messages for ${sessions} wait for the node that has the session`,
+        ? `messages for ${sessions} may be waiting on ${[...nodes].sort().join(', ')}, which must be reachable or evicted`
+        : `messages for ${sessions} are waiting for the node that holds the session`,
     ]
   }
 

@@ -293,7 +293,7 @@ export class SessionMerger {
       offer.wasPaused = true
       this.#context.parts.log.warn(
         { clientId: session.clientId, node: from },
-        'the merge of a session waits for disk space; the rest of its queue stays on the other node',
+        'a session merge is waiting for disk space; the rest of its queue stays on the other node',
       )
     }
     const confirmed = uninformed !== undefined

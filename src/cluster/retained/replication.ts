@@ -27,7 +27,7 @@ const compareTicks = 3
 /** After the limits were reached, unknown topics are not requested for this time. */
 const fullMs = 60_000
 const noSpaceText =
-  'no room for a retained message of another node: raise the limits, which should be the same everywhere'
+  'no room for a retained message from another node: raise the limits, which should be the same on all nodes'
 
 /**
  * Replicates the retained messages to all nodes. Of two changes of a topic, the one with the newer stamp wins on all nodes.

@@ -120,7 +120,10 @@ export class Dialer {
   /** Another node answers at the address. The target may return there, or its new address may become known. */
   foundOther(target: DialTarget, found: NodeId): void {
     const { node, address, isReported } = target
-    this.#host.log[isReported ? 'debug' : 'warn']({ address, wanted: node, found }, 'another node answers there')
+    this.#host.log[isReported ? 'debug' : 'warn'](
+      { address, wanted: node, found },
+      'a different node responds at that address',
+    )
     target.isReported = true
     target.state = 'waiting'
     this.#schedule(target, this.#settings.refusedMs)
@@ -176,7 +179,7 @@ export class Dialer {
     const { node, isReported } = target
     this.#host.log[isReported ? 'debug' : 'warn'](
       { node, address, err: error.message },
-      'cannot reach a node; trying again',
+      'cannot reach a node; retrying',
     )
     target.isReported = true
     target.state = 'waiting'

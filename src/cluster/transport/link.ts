@@ -185,7 +185,7 @@ export class Link implements StreamEvents, LinkFrameSink {
     if (this.state === 'over') return
     // EPIPE only means that a frame was written after the peer had closed the link.
     if (error && error.code !== 'EPIPE') this.#end('broken', error.message)
-    else this.#end('closed', 'the peer has closed it')
+    else this.#end('closed', 'the peer closed the connection')
   }
 
   frame(bytes: Uint8Array, start: number, end: number): boolean {
@@ -223,7 +223,7 @@ export class Link implements StreamEvents, LinkFrameSink {
   #goodbye(reader: RecordReader): void {
     const { end, why, laterStart } = transportFrames.goodbye.read(reader)
     if (end === 'refused' && laterStart !== undefined) this.#owner.refusedAfter(laterStart)
-    if (end === 'refused') this.abort('refused', `${this.node} refuses us: ${why}`)
+    if (end === 'refused') this.abort('refused', `${this.node} rejected the link: ${why}`)
     else this.abort(end === 'duplicate' || end === 'itself' ? end : 'closed', why)
   }
 

@@ -186,7 +186,7 @@ export class Links implements Peers, LinkOwner {
     if (this.#isStopped || !this.#isStored) return destroyed(stream)
     // The peer has given up an earlier attempt that it did not complete.
     for (const link of this.#openLinksTo(node))
-      if (link.target === undefined && link.state === 'hello') link.abort('duplicate', 'the peer has connected again')
+      if (link.target === undefined && link.state === 'hello') link.abort('duplicate', 'the peer has reconnected')
     return this.#add(new Link(node, stream, undefined, this))
   }
 
@@ -211,7 +211,7 @@ export class Links implements Peers, LinkOwner {
     if (this.#isStopped) return
     this.#isStopped = true
     this.#stopTicking()
-    for (const link of [...this.#open]) link.refuse('stopped', 'the node stops')
+    for (const link of [...this.#open]) link.refuse('stopped', 'the node is stopping')
   }
 
   // ── Peers ──────────────────────────────────────────────────────────────────────────────────────────────────────
@@ -278,7 +278,7 @@ export class Links implements Peers, LinkOwner {
     for (const other of this.#openLinksTo(node)) {
       if (other === link || other.state === 'hello') continue
       if (other.hello.incarnation < hello.incarnation) other.abort('closed', 'the node has restarted')
-      else if (this.#keepsOlder(other, link)) return link.refuse('duplicate', 'there is a link already')
+      else if (this.#keepsOlder(other, link)) return link.refuse('duplicate', 'a link already exists')
       else other.refuse('duplicate', 'there is another link')
     }
     const { incarnation, address } = hello
@@ -326,7 +326,11 @@ export class Links implements Peers, LinkOwner {
     const wasUp = this.#links.get(node) === link
     if (wasUp) this.#links.delete(node)
     const level = end === 'refused' && this.#isOfEndedProcess(link) ? 'warn' : logLevels[end]
-    this.#logEnd(level, { node, remote, end, why }, wasUp ? 'a link has ended' : 'a link could not be established')
+    this.#logEnd(
+      level,
+      { node, remote, end, why },
+      wasUp ? 'a cluster link has closed' : 'a link could not be established',
+    )
     if (end === 'itself' && target) {
       this.#ownAddresses.add(target.address)
       this.#dialer.removeSeed(target)
@@ -360,16 +364,17 @@ export class Links implements Peers, LinkOwner {
   #refusalReason(hello: Hello, node: NodeId): string | undefined {
     const { clusterId, wire, self } = this.#options
     const { address, oldest, newest } = hello
-    if (hello.clusterId !== clusterId) return `it is of cluster ${hello.clusterId}, and not of ${clusterId}`
-    if (hello.node !== node) return `it calls itself ${hello.node}, and its certificate says ${node}`
-    if (node === self) return `the node at ${address} is called ${self}, too: each needs a name of its own`
+    if (hello.clusterId !== clusterId) return `it belongs to cluster ${hello.clusterId}, not ${clusterId}`
+    if (hello.node !== node) return `it calls itself ${hello.node}, but its certificate says ${node}`
+    if (node === self) return `the node at ${address} is also named ${self}: node names must be unique`
     // After a restart at a new address, the old link is closed or falls silent.
     const linked = this.#links.get(node)
     const isAnswering = linked !== undefined && linked.silentTicks * tickMs < this.#limits.silenceMs / 2
     if (isAnswering && linked.hello.address !== address && linked.hello.incarnation < hello.incarnation)
-      return `another node, at ${linked.hello.address}, is called ${node}, too, and is running: each needs a name of its own`
+      return `another running node, at ${linked.hello.address}, is also named ${node}: node names must be unique`
     if (newest < wire.oldest) return releaseRefusal(node)
-    if (oldest > wire.newest) return `${node} speaks wire ${rangeText(hello)}, and ${self} speaks ${rangeText(wire)}`
+    if (oldest > wire.newest)
+      return `${node} supports wire protocol ${rangeText(hello)}, but ${self} supports ${rangeText(wire)}`
     return undefined
   }
 
@@ -378,7 +383,7 @@ export class Links implements Peers, LinkOwner {
     const accepted = this.#incarnations.get(node)
     if (accepted === undefined || incarnation >= accepted.incarnation) return undefined
     if (accepted.address === address) return earlierStartRefusal(node)
-    return `another node, at ${accepted.address}, is called ${node}, too, and has started later: each needs a name of its own`
+    return `another node, at ${accepted.address}, is also named ${node} and started later: node names must be unique`
   }
 
   /** Which of two links to the same process is kept? Both nodes decide alike: the one that the node with the smaller name dialled. */
@@ -433,7 +438,7 @@ export class Links implements Peers, LinkOwner {
   #flushOne(link: Link): void {
     link.encoder.flush()
     const { pendingBytes } = link.encoder
-    if (pendingBytes > this.#limits.unsentBytes) link.abort('overfull', `${pendingBytes} bytes wait for it`)
+    if (pendingBytes > this.#limits.unsentBytes) link.abort('overfull', `${pendingBytes} bytes are queued for it`)
   }
 
   // Time is counted in ticks, not by the clock: after a suspension of this process all peers would seem silent.
@@ -443,7 +448,8 @@ export class Links implements Peers, LinkOwner {
       link.tick()
       if (link.state !== 'up') {
         if (link.ticks * tickMs > helloMs) link.abort('timeout', 'no hello or welcome in time')
-      } else if (link.silentTicks * tickMs > silenceMs) link.abort('silent', `nothing for ${silenceMs / 1000} s`)
+      } else if (link.silentTicks * tickMs > silenceMs)
+        link.abort('silent', `nothing received for ${silenceMs / 1000} s`)
       else if (link.idleTicks * tickMs > silenceMs / 4) link.sendCredit()
     }
     this.#dialer.tick()
@@ -455,5 +461,5 @@ function rangeText({ oldest, newest }: { readonly oldest: number; readonly newes
 }
 
 function earlierStartRefusal(node: NodeId): string {
-  return `it is an earlier start of ${node}: a later one has been here. If that has ended, restart ${node}`
+  return `it is an older instance of ${node}: a newer one has already connected. If that one has stopped, restart ${node}`
 }

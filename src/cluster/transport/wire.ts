@@ -17,7 +17,7 @@ const oldestRelease = '0.7.0'
 /** Why a node of an older release is refused, and what the operator can do. */
 export function releaseRefusal(node: string): string {
   return (
-    `${node} runs a release before ${oldestRelease}. Upgrade all nodes to ${oldestRelease} first, one at a time, ` +
+    `${node} runs a release older than ${oldestRelease}. Upgrade all nodes to ${oldestRelease} first, one at a time, ` +
     'or stop all nodes and start them with the new release'
   )
 }

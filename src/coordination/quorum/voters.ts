@@ -62,7 +62,7 @@ export class Voters {
     // A node that was not a voter when it was last reached may have become one on the other side.
     const isTie = reach === 'half' && this.#nodes().every(({ node }) => voters.includes(node) || reached.includes(node))
     if (reach === 'majority' || (isTie && work === 'creation' && missing[0] !== voters[0])) return undefined
-    return `it needs a majority of the nodes, and these are not reachable: ${missing.join(', ')}`
+    return `it needs a majority of the nodes, and these are unreachable: ${missing.join(', ')}`
   }
 
   /** In a new cluster, each address of `join` that has not answered may be a further node. */
@@ -70,7 +70,7 @@ export class Voters {
     const channel = this.#channel
     const size = Math.max(channel.members().length + 1, reached.length + channel.unansweredSeeds())
     if (reachOf(reached.length, size) === 'majority') return undefined
-    return `it needs a majority of the nodes, and ${size - reached.length} of ${size} have not answered (see cluster.join)`
+    return `it needs a majority of the nodes, and ${size - reached.length} of ${size} have not responded (see cluster.join)`
   }
 
   #nodes(): ChannelMember[] {

@@ -209,7 +209,7 @@ export class LargeTableSync implements Drainable {
   }
 
   describe(): string[] {
-    return ['changes of users, rules or bans that other nodes are still copying']
+    return ['changes to users, rules or bans that other nodes are still copying']
   }
 
   #wait(isOver: () => boolean, then: () => void): void {

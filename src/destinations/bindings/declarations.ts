@@ -86,5 +86,5 @@ export function bindingFault(
     return 'Invalid x-match field value; expected all, any, all-with-x, or any-with-x'
   if (type === hashType && !/^\+?0*[1-9]\d*$/.test(routingKey))
     return `the binding key for ${hashType} is a weight, and must be a whole number above 0: '${routingKey}'`
-  return binding.arguments.length > maxArgumentChars ? 'the arguments of a binding have at most 4095 bytes' : undefined
+  return binding.arguments.length > maxArgumentChars ? 'binding arguments must not exceed 4095 bytes' : undefined
 }

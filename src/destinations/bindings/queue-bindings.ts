@@ -104,7 +104,7 @@ export class QueueBindings implements Iterable<ExchangeBinding> {
     if (this.size >= limits.subscriptionsPerSession) return 'limits.subscriptionsPerSession is reached'
     const tenant = this.#tenant()
     const most = tenant?.limits.subscriptions ?? Infinity
-    if (tenant && tenant.subscriptions >= most) return `its tenant may have ${most} subscriptions`
+    if (tenant && tenant.subscriptions >= most) return `its tenant is limited to ${most} subscriptions`
     if (tenant && counts.of(owner) >= sessions.quotas.shareInTenant(most, tenant.subscriptions, counts.of(owner)))
       return shareUsedUp(owner, `tenants.${tenant.name}.subscriptions`)
     const before = this.#exchanges.has(binding.exchange) ? [] : this.#filtersBefore(binding.exchange)

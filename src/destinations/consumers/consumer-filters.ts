@@ -17,7 +17,7 @@ export type ConsumerFilterParts = Pick<BrokerServices, 'host' | 'clock' | 'event
 
 const maxListedChars = 1000
 /** It tests for "#" before it removes the group. Other libraries can use the filter, so it is not refused. */
-const nodeRedDiscards = 'Node-RED discards all messages of a shared subscription to "#" alone: write "+/#" there'
+const nodeRedDiscards = 'Node-RED discards all messages of a shared subscription to a bare "#": use "+/#" instead'
 
 /**
  * Compares the filter in a subscription with what its queue or stream delivers. Some libraries acknowledge and discard a
@@ -64,7 +64,7 @@ export class ConsumerFilters {
     if (shown(filter) === '#') this.#warn(client, address, '#', nodeRedDiscards)
     const direct = topicOfAddress(address)
     const substitute = this.#parts.topics.named(substituteTopic(destination))
-    const reason = `${shownAddress(address)} has messages that the filter does not match, and the client does not get them`
+    const reason = `${shownAddress(address)} has messages that the filter does not match, and the client will not receive them`
     return (message) => {
       const { topic, qos, source, payloadStart, payloadEnd, properties, expiresAtMs } = message
       if (topicMatches(filter, topic.name)) return message

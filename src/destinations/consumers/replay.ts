@@ -77,9 +77,9 @@ export class SessionReplay implements FeedTarget {
     if (this.#refusal !== undefined) return this.#refusal
     if (sessions.get(this.#session.clientId) !== this.#session) return 'the session has ended or moved to another node'
     if (this.#feed.links.some((link) => !link.isComplete && link.attachment === undefined))
-      return 'the node of the stream is not reachable'
+      return "the stream's node is unreachable"
     if (!this.ready && !this.#session.online)
       return 'the client is offline, and its queue is half full (limits.queueMessages)'
-    return now() - this.#progressMs > stallMs ? 'the client takes no messages' : undefined
+    return now() - this.#progressMs > stallMs ? 'the client is not accepting messages' : undefined
   }
 }

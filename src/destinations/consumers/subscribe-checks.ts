@@ -41,7 +41,7 @@ export const maxGroupChars = 1024
 export const reservedFilter = new MqttError(
   Reason.notAuthorized,
   'MQTT-4.7.2',
-  'topics that begin with this belong to the broker',
+  'topics with this prefix are reserved for the broker',
   { remedy: remedies.reservedTopic },
 )
 const mayNotCreate = new MqttError(

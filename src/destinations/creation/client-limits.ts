@@ -48,7 +48,7 @@ export class ClientLimits {
     if (creator === undefined && store.full) throw errorOf(fullStore(store), 'MQTT-3.9.3')
     const share = this.counts.refuse(owner, creator !== undefined, 1, creator?.queues)
     if (share === undefined) return
-    const total = `clients may create ${limits.clientQueues} queues and streams (limits.clientQueues)`
+    const total = `clients may create at most ${limits.clientQueues} queues and streams (limits.clientQueues)`
     throw new MqttError(Reason.quotaExceeded, 'MQTT-3.9.3', this.quota.used < this.quota.limit ? share : total)
   }
 }

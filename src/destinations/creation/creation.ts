@@ -106,7 +106,7 @@ export class Creation {
     if (configured !== undefined && this.#own.directory.nodesOf(address).length === 0) {
       const { origin, owner } = this.#own.partitions.originOf(address)
       if (!this.#missing.wasSeenElsewhere(address)) return [configured, origin, owner]
-      throw new MqttError(Reason.unspecifiedError, 'MQTT-3.9.3', `${address} is being created again; subscribe again`)
+      throw new MqttError(Reason.unspecifiedError, 'MQTT-3.9.3', `${address} is being recreated; subscribe again`)
     }
     if (filter === undefined) throw noSuchDestination(address)
     this.#own.clientLimits.checkNode(request)

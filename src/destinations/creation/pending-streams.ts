@@ -54,7 +54,7 @@ export class PendingStreams {
       left: () => this.own.size,
       handOver() {},
       holdings: () => [{ kind: 'pending-streams', count: this.own.size }],
-      describe: () => Array.from(this.own.keys(), (address) => `${address}: it waits for a majority of the nodes`),
+      describe: () => Array.from(this.own.keys(), (address) => `${address}: it is waiting for a majority of the nodes`),
     })
   }
 

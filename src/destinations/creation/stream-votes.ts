@@ -132,7 +132,7 @@ export class StreamVotes {
     if (why !== undefined || this.channel.nodes().length === 0) return then(why)
     const endMs = this.#parts.clock.now() + ballotMs
     const claim = ++this.#lastClaim
-    const ballot = { claim, isNamed, endMs, waiting: [then], open: undefined, why: 'a node does not answer' }
+    const ballot = { claim, isNamed, endMs, waiting: [then], open: undefined, why: 'a node is not responding' }
     this.#ballots.set(address, ballot)
     if (address !== admission) this.channel.announce(keyOfFact({ type: 'claim', address }), claim)
     this.#ask(address, ballot)
@@ -166,7 +166,7 @@ export class StreamVotes {
         this.#calls.call(node, ballotMs, request, (code, why) => {
           if (ballot.open !== open) return
           open.delete(node)
-          if (why !== undefined) ballot.why = `${why} (says node ${node})`
+          if (why !== undefined) ballot.why = `${why} (reported by node ${node})`
           if (code === undefined || why !== undefined) ballot.open = undefined
           else if (open.size === 0) this.#end(address, ballot, this.obstacle(address, isNamed))
         })

@@ -15,10 +15,10 @@ export interface LastFailure extends LetterCause {
 export const failureTexts = {
   refused: 'the worker has refused the job',
   rejected: 'the worker has rejected the job',
-  overdue: 'the worker has not answered before the deadline (ackSeconds)',
-  disconnected: 'the connection of the worker was lost before it answered',
-  'not-allowed': 'the worker may not receive the topic of the job',
-  'too-large': 'the job exceeds the maximum packet size of the worker',
+  overdue: 'the worker did not respond before the deadline (ackSeconds)',
+  disconnected: "the worker's connection was lost before it responded",
+  'not-allowed': "the worker is not authorized to receive the job's topic",
+  'too-large': "the job exceeds the worker's maximum packet size",
 } as const
 
 /** The error of an attempt that the worker has answered with a reason code of 0x80 or higher. */

@@ -87,7 +87,7 @@ export class DestinationArrival implements LogOwner {
   unlinked(node: string): void {
     const needsAll = this.#state.is('offered') || this.#state.is('holding') || this.#state.is('atBarrier')
     if (needsAll || (this.#takesBatches && node === this.attempt.node))
-      this.#refuse(`the link to node ${node} has ended`)
+      this.#refuse(`the link to node ${node} has closed`)
   }
 
   tick(nowMs: number): void {
@@ -134,7 +134,7 @@ export class DestinationArrival implements LogOwner {
   /** Messages that were published before the offer are not in the marks of the old node, so they must not be held. */
   #subscribe(offer: StepOf<'offer'>): void {
     const { channel } = this.#context
-    if (!channel.reachesAll()) return this.#refuse('a node of the cluster is not reachable')
+    if (!channel.reachesAll()) return this.#refuse('a cluster node is unreachable')
     channel.whenForwarded(() => {
       if (!this.#state.tryAdvance('barrierPassed')) return
       const hosted = this.#parts?.hosted ?? this.#create(offer)
@@ -146,7 +146,7 @@ export class DestinationArrival implements LogOwner {
       channel.whenKnown((isKnown) => {
         if (this.#state.is('over')) return
         if (isKnown && channel.reachesAll()) this.#send({ type: 'holding' })
-        else this.#refuse('a node of the cluster does not answer')
+        else this.#refuse('a cluster node is not responding')
       })
     })
   }
@@ -160,7 +160,7 @@ export class DestinationArrival implements LogOwner {
       if (message !== undefined && marks.covers(message)) held.remove(offset, sizeOf(message))
     }
     this.tailLimit.offsets = heldTailOffsets
-    if (!channel.reachesAll()) return this.#refuse('a node of the cluster is not reachable')
+    if (!channel.reachesAll()) return this.#refuse('a cluster node is unreachable')
     // After this, no message comes that the marks cover, so they need not be stored.
     channel.whenForwarded(() => {
       if (this.#state.tryAdvance('barrierPassed')) this.#requestNext()

@@ -97,7 +97,7 @@ export class DestinationDeparture {
   /** A node that starts again before the cut may not know the subscription of the new node. */
   unlinked(node: string): void {
     const isAffected = node === this.attempt.node || !this.#isSending
-    if (isAffected && !this.#isDecided) this.#fail(`the link to node ${node} has ended`)
+    if (isAffected && !this.#isDecided) this.#fail(`the link to node ${node} has closed`)
   }
 
   tick(nowMs: number): void {
@@ -109,7 +109,7 @@ export class DestinationDeparture {
       else if (waitedMs >= repeatMs) this.#commit()
     } else if (this.#isDecided) return
     else if (JSON.stringify(this.hosted.state.definition) !== this.#definition) this.#fail('the settings have changed')
-    else if (waitedMs >= answerMs) this.#fail('a node does not answer')
+    else if (waitedMs >= answerMs) this.#fail('a node is not responding')
     else if (this.#state.is('settling') && (waitedMs >= settleMs || this.#isSettled())) this.#awaitBarrier()
   }
 
@@ -145,7 +145,7 @@ export class DestinationDeparture {
       copy.beginRound()
       return this.#prepare()
     }
-    if (!this.#context.channel.reachesAll()) return this.#fail('a node of the cluster is not reachable')
+    if (!this.#context.channel.reachesAll()) return this.#fail('a cluster node is unreachable')
     this.#state.advance('prepared')
     this.offer(this.#isDrain, false)
   }
@@ -168,7 +168,7 @@ export class DestinationDeparture {
     this.#changedMs = this.#context.parts.now()
     this.hosted.attachments.interrupt()
     this.hosted.destination.outputs.interrupt()
-    if (!channel.reachesAll()) return this.#fail('a node of the cluster is not reachable')
+    if (!channel.reachesAll()) return this.#fail('a cluster node is unreachable')
     channel.whenForwarded(() => {
       if (this.#tryAdvance('barrierPassed')) this.#cut()
     })

@@ -20,7 +20,7 @@ const maxLargeDepartures = 4
 /** Pause after a failed attempt: in a drain, and for the setting `node`. */
 const retryMs = { drain: 500, named: 3000 } as const
 /** The usual answer of a node that has just started, so it is logged only when it is repeated. */
-const notLinked = 'the node does not reach all others'
+const notLinked = 'the node cannot reach all other nodes'
 
 interface MoveFailure {
   readonly node: string
@@ -182,7 +182,7 @@ export class Moves {
   #describe(): string[] {
     return [
       ...this.#movable().map(([address, hosted]) => `${address}: ${this.#whyHere(hosted)}`),
-      ...Array.from(this.#arrivals, ([address, { attempt }]) => `${address}: it is coming from node ${attempt.node}`),
+      ...Array.from(this.#arrivals, ([address, { attempt }]) => `${address}: it is moving from node ${attempt.node}`),
     ]
   }
 
@@ -194,7 +194,9 @@ export class Moves {
     if (!this.#context.channel.reachesAll()) return 'a move needs all nodes: start or evict those that are down'
     if (failure !== undefined) return `the move to node ${failure.node} has failed: ${failure.why}`
     if (departure !== undefined) return `it is moving to node ${departure.attempt.node}`
-    return this.#targetOf(hosted) === undefined ? 'each other node has a part of it already' : 'it waits for its move'
+    return this.#targetOf(hosted) === undefined
+      ? 'every other node already holds part of it'
+      : 'it is waiting to be moved'
   }
 
   // ── departures ─────────────────────────────────────────────────────────────────────────────────────────────────
@@ -271,7 +273,7 @@ export class Moves {
     const { store } = parts
     const { node = channel.self } = this.#configured(address) ?? {}
     if (parts.cluster.draining) return 'the node is being drained'
-    if (hosted.has(address) || this.has(address)) return 'the node has a part of it already'
+    if (hosted.has(address) || this.has(address)) return 'the node already holds part of it'
     if (!isDrain && node !== channel.self) return `the configuration there names node ${node}`
     if (!parts.cluster.ready || !channel.reachesAll()) return notLinked
     if (needsDisk && !store.hasDisk) return 'the node stores nothing on disk'

@@ -23,7 +23,7 @@ export function convertTopicSize(
   if (definition === undefined) return undefined
   host.log.info(
     { address: base, maxBytes: layout.definition.maxBytes },
-    'the size limit that an earlier release gave a Kafka topic is removed: it now uses the share of its user',
+    "removed the size limit that an earlier release set on a Kafka topic: the topic now uses its user's fair-share quota",
   )
   return { ...row, revision: revision + 1, layout: { ...layout, definition } }
 }

@@ -220,7 +220,7 @@ export class Partitions {
     if (partitions === undefined || definition.kind === 'buffer' || (definition.partitions ?? 0) >= partitions)
       return definition
     if (partitions > 1)
-      this.#parts.host.log.warn({ address, partitions }, 'the number of partitions cannot shrink, and stays as it is')
+      this.#parts.host.log.warn({ address, partitions }, 'the partition count cannot be reduced, and is unchanged')
     return { ...definition, partitions }
   }
 

@@ -17,8 +17,8 @@ const reasons: Partial<Record<MessageLoss, Death['reason']>> = {
   'queue-full': 'maxlen',
   'too-many-attempts': 'delivery_limit',
 }
-const unroutable = { message: 'no queue takes the message' }
-const inCycle = { message: 'the message would go round in a cycle' }
+const unroutable = { message: 'no queue accepts the message' }
+const inCycle = { message: 'the message would loop' }
 const notReady = { message: 'this node does not know the queues of the other nodes yet', isTemporary: true }
 
 /**

@@ -32,7 +32,7 @@ export function attachReader(
   if (!isRestarted) return attached
   const created = known ? undefined : stream.storedReader(key)
   if (created) created.restartOffset = created.offset
-  const why = 'the stream was created again or restored: reading begins with its oldest new message'
+  const why = 'the stream was recreated or restored: reading starts at its oldest new message'
   parts.host.log.warn({ address, client: clientIdOf(client), group }, why)
   parts.events.subscriptionWarning(client, address, why)
   return attached

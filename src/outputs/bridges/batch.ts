@@ -80,7 +80,7 @@ export class BatchContext {
     if (rule === undefined) return undefined
     const bytes = Buffer.from(mappedTopic(rule, name) ?? '')
     if (bytes.length === 0 || bytes.length > maxTopicBytes)
-      throw new RecordError('with the prefixes of the bridge, the topic is empty, too long or begins with $')
+      throw new RecordError("with the bridge's prefixes, the topic is empty, too long or begins with $")
     if (this.#topics.size >= 10_000) this.#topics.clear()
     const topic = { bytes, qos: rule.qos, change: topicChange(wire, bytes) }
     if (bytes.length <= 256) this.#topics.set(name, topic)
@@ -116,7 +116,7 @@ export class BridgeBatch implements Batch {
     if (tag.isCircling(message)) throw new RecordError(circling)
     const topic = this.context.remoteTopic(message.topic)
     if (topic === undefined)
-      throw new RecordError('the entry of `out` for this topic was removed or changed while the message waited')
+      throw new RecordError('the `out` entry for this topic was removed or changed while the message was queued')
     const { properties, source, payloadStart: from, payloadEnd: to, expiresAtMs } = message
     const retain = message.retain && !message.origin.isOutdated
     if (retain && !this.context.onRetained(message)) return

@@ -162,7 +162,7 @@ export class Bridge implements Sink {
     const hasConnected = state.get(BridgeKey.subscribed) !== undefined
     const keepsSession = !settings.cleanStart && settings.sessionExpirySeconds > 0
     if (hasConnected && !connack.sessionPresent && keepsSession && settings.in.length > 0)
-      log.warn({ url }, 'the remote broker has no session of the bridge; messages that waited there are lost')
+      log.warn({ url }, 'the remote broker has no session for the bridge; messages that were queued there are lost')
     const seconds = connack.properties?.sessionExpiryInterval ?? Infinity
     if (seconds < settings.sessionExpirySeconds && keepsSession && settings.in.length > 0)
       log.warn({ url, seconds }, 'the remote broker has lowered the session expiry; a longer outage loses messages')

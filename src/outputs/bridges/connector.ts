@@ -185,7 +185,7 @@ export class BridgeConnector {
         const advice = reason === Reason.clientIdNotValid ? clientIdAdvice(this.#clientId) : ''
         if (reason !== 0)
           return fail(
-            `the connection is refused: ${reasonName(reason)}${advice}`,
+            `the connection was rejected: ${reasonName(reason)}${advice}`,
             needsOperator.has(reason) ? 'blocked' : 'retry',
           )
         const hadSession = this.#silent.get(url)
@@ -224,7 +224,7 @@ export class BridgeConnector {
     )
     this.#attempt = {
       deadlineMs: this.#clock.now() + timeoutSeconds * 1000,
-      expire: () => (variant.isCheck && link ? again(index + 1) : fail(`no answer within ${timeoutSeconds} s`)),
+      expire: () => (variant.isCheck && link ? again(index + 1) : fail(`no response within ${timeoutSeconds} s`)),
       cancel: () => (link ? link.close() : stopDialing()),
     }
   }
@@ -253,7 +253,7 @@ export class BridgeConnector {
 
 function clientIdAdvice(clientId: string): string {
   const remedy = 'set another `clientId`, or remove that session on the remote broker'
-  return `; the client id "${clientId}" is not allowed there, or its session belongs to another user: ${remedy}`
+  return `; the client ID "${clientId}" is not allowed there, or its session belongs to another user: ${remedy}`
 }
 
 /** Leaves a session and its messages as they were, and ends one that the check has created. */

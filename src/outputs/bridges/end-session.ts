@@ -23,7 +23,7 @@ export async function endRemoteSession(
     ? await startClean({ ...settings, urls: [url] }, clientId, dial, clock)
     : `it is at ${url}`
   return (
-    why && `the session "${clientId}" stays at the remote broker, and may collect messages: remove it there (${why})`
+    why && `the session "${clientId}" remains on the remote broker, and may collect messages: remove it there (${why})`
   )
 }
 
@@ -39,7 +39,7 @@ function startClean(
   const ignore = (): void => {}
   let stop: () => void
   return new Promise<string | undefined>((resolve) => {
-    stop = clock.every(limitMs, () => resolve(`no answer within ${limitMs / 1000} s`))
+    stop = clock.every(limitMs, () => resolve(`no response within ${limitMs / 1000} s`))
     connector.connect(
       { incoming: ignore, acknowledged: ignore, subscribed: ignore, pinged: ignore, ended: ignore },
       (result) => {

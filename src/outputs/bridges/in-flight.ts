@@ -14,7 +14,7 @@ const maxPacketBytes = 268_435_460
 /** QoS 0 messages are confirmed after this many bytes, so that a slow link shows its progress. */
 const confirmedBytes = 16 * 1024
 
-export const noQos2 = 'the remote broker has no QoS 2: set `qos: 1`'
+export const noQos2 = 'the remote broker does not support QoS 2: set `qos: 1`'
 
 /** The messages that are sent on one connection and not answered, within the limits of the remote broker. */
 export class InFlightMessages {

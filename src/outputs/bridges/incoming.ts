@@ -140,10 +140,10 @@ export class BridgeIncoming {
   }
 
   get warning(): string | undefined {
-    if (this.#whyWaiting !== undefined) return `incoming messages wait: ${this.#whyWaiting}`
+    if (this.#whyWaiting !== undefined) return `incoming messages are waiting: ${this.#whyWaiting}`
     const refusal = this.#refusal
     const isRecent = refusal !== undefined && this.#host.clock.now() - refusal.atMs < refusalShownMs
-    return isRecent ? `an incoming message was refused: ${refusal.why}` : undefined
+    return isRecent ? `an incoming message was rejected: ${refusal.why}` : undefined
   }
 
   /** @throws MqttError for a malformed packet */
@@ -181,7 +181,7 @@ export class BridgeIncoming {
   /** Takes no more messages, so the remote broker sends them again. @param done called when those taken are acknowledged */
   close(done: () => void): void {
     this.#isClosed = true
-    this.#broker.devices.sourceClosed(this.#source, 'the connection of the bridge has ended')
+    this.#broker.devices.sourceClosed(this.#source, 'the bridge connection has closed')
     this.#state.set(BridgeKey.births, this.#broker.fleet.births.bridgeClosed(bridgeClientId(this.#settings.name)))
     this.#broker.parts.gate.sendWhenDurable(this.#remote, 0, done)
   }
@@ -252,7 +252,7 @@ export class BridgeIncoming {
     const current = ruleFor(this.#settings.in, remote.name)
     const rule = current ?? ruleFor(this.#previousRules, remote.name)
     const name = rule && mappedTopic(rule, remote.name)
-    if (name === undefined) throw new MqttError(Reason.notAuthorized, 'godwit', 'no entry of `in` allows its topic')
+    if (name === undefined) throw new MqttError(Reason.notAuthorized, 'godwit', 'no `in` entry allows its topic')
     if (Buffer.byteLength(name) > maxTopicBytes) throw invalidTopic('with the local prefix, its topic is too long')
     const local = name === remote.name ? remote : topics.named(name)
     const address = this.#broker.admission.address('bridge', local)
@@ -300,7 +300,7 @@ export class BridgeIncoming {
     if (!retain && echoes.take(remote.name, payload)) return undefined
     // If the entry returns, its subscription brings the current retained message, which a replay must not replace.
     if (isOfPreviousRule)
-      throw this.#keepAsLetter('output-rejected', withoutRetain(message), false, 'its entry of `in` was removed')
+      throw this.#keepAsLetter('output-rejected', withoutRetain(message), false, 'its `in` entry was removed')
     const kind = sync.judge(message, { remoteTopic: remote.name, packetId, isRepeated })
     if (kind === 'known' || (kind === 'live' && retain && echoes.take(remote.name, payload))) return undefined
     if (tag.isCircling(message)) throw new MqttError(Reason.implementationError, 'godwit', circling)
@@ -378,7 +378,7 @@ export class BridgeIncoming {
     this.#refused++
     if (this.#refusal !== undefined && atMs - this.#refusal.atMs < 1000) return
     this.#refusal = { why, atMs }
-    this.#host.log.warn({ topic, why, refused: this.#refused }, 'the bridge has refused an incoming message')
+    this.#host.log.warn({ topic, why, refused: this.#refused }, 'the bridge rejected an incoming message')
   }
 }
 

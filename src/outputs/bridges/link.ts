@@ -119,7 +119,7 @@ export class BridgeLink implements StreamEvents, FrameSink {
   tick(nowMs: number, timeoutMs: number): void {
     if (this.pings === this.#pongs) this.#aliveMs = nowMs
     if (nowMs - this.#aliveMs > timeoutMs)
-      return this.fail(`the remote broker has not answered for ${timeoutMs / 1000} s`)
+      return this.fail(`the remote broker has not responded for ${timeoutMs / 1000} s`)
     if (this.#keepAliveMs > 0 && nowMs - this.#pingedMs >= this.#keepAliveMs * 0.75) this.ping()
   }
 
@@ -158,7 +158,7 @@ export class BridgeLink implements StreamEvents, FrameSink {
       this.#frames.receive(chunk)
     } catch (error) {
       if (!(error instanceof MqttError)) throw error
-      this.fail(`the remote broker does not follow the protocol: ${error.message}`)
+      this.fail(`the remote broker violated the protocol: ${error.message}`)
     }
   }
 
@@ -168,7 +168,7 @@ export class BridgeLink implements StreamEvents, FrameSink {
 
   checkHeader(first: number): void {
     if (this.#state === 'connecting' && first !== 0x20 && first !== 0xe0)
-      throw protocolError('MQTT-3.2.0-1', 'its answer is no CONNACK. Check the scheme and the port of the URL')
+      throw protocolError('MQTT-3.2.0-1', "its response is not a CONNACK. Check the URL's scheme and port")
   }
 
   frame(chunk: Uint8Array, start: number, body: number, end: number): void {

@@ -14,7 +14,7 @@ const checksumDigits = 8
 /** Prefixes can give a message a new topic in each round of a loop. */
 const maxRounds = 4
 
-export const circling = 'it is in a loop of bridges that change its topic'
+export const circling = 'it is in a bridge loop that changes its topic'
 
 /**
  * The user property `godwit-via: ID-PAYLOAD-TOPIC`, with the checksums of the payload and the local topic. A bridge adds it to each

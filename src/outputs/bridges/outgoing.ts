@@ -185,12 +185,12 @@ export class BridgeOutgoing {
       this.#batches[0]!.done({ type: 'retry', why, isBroken: true, isWorking: true })
       return true
     }
-    if (first.qos === 2 && this.#flight!.link.version === 4) why += '; if it has no QoS 2, set `qos: 1`'
+    if (first.qos === 2 && this.#flight!.link.version === 4) why += '; if it does not support QoS 2, set `qos: 1`'
     const probe = this.#probes.sent
     const wasProbe = probe !== undefined
     if (wasProbe) this.#probes.disconnectedAtProbe(probe)
     else if (count === 1 && this.#probes.disconnectedAt(first, nowMs))
-      this.#settle(first, `the remote broker ends the connection when it gets this message (${why})`)
+      this.#settle(first, `the remote broker closes the connection when it receives this message (${why})`)
     const lacksProbe = this.#probes.isDue && this.#unsettled(2).length < 2
     if (lacksProbe) this.#probes.isDue = false
     // A probe follows at once. If the remote broker recovered in between, the probe would overtake the message.
@@ -249,7 +249,7 @@ export class BridgeOutgoing {
       message.retain = false
     this.#strictRemote.adapt(message)
     if (!flight.send(message, producer, nowMs))
-      return this.#settle(message, `the remote broker accepts packets of ${flight.maxPacketBytes} bytes at most`)
+      return this.#settle(message, `the remote broker accepts packets of at most ${flight.maxPacketBytes} bytes`)
     this.#tokens--
     this.#sentMs = nowMs
   }
@@ -283,7 +283,7 @@ export class BridgeOutgoing {
 
   #refused(message: OutgoingMessage, reason: number, isProbe: boolean): void {
     const nowMs = this.#host.clock.now()
-    const why = `the remote broker refuses the message: ${reasonName(reason)}`
+    const why = `the remote broker rejected the message: ${reasonName(reason)}`
     const kind = kindOf(reason)
     if (this.#probes.refused(message, kind, nowMs)) {
       this.#settle(message, why)

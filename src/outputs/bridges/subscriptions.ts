@@ -189,13 +189,13 @@ export class BridgeSubscriptions {
 
   get warning(): string | undefined {
     const filters = [...this.#refused].map(([filter, reason]) => `${filter} (${reasonName(reason)})`)
-    return filters.length === 0 ? this.#lowered : `the remote broker refuses the subscription to ${filters.join(', ')}`
+    return filters.length === 0 ? this.#lowered : `the remote broker rejected the subscription to ${filters.join(', ')}`
   }
 
   tick(nowMs: number, timeoutMs: number): void {
     if (this.#check !== undefined) return
     if (this.#sentMs !== undefined) {
-      if (nowMs - this.#sentMs > timeoutMs) this.#link.fail(`no answer to the subscription to ${this.#todo[0]}`)
+      if (nowMs - this.#sentMs > timeoutMs) this.#link.fail(`no response to the subscription to ${this.#todo[0]}`)
       return
     }
     if (this.#todo.length === 0 && nowMs >= this.#retryAtMs) this.#todo = [...this.#refused.keys()]
@@ -223,7 +223,7 @@ export class BridgeSubscriptions {
       this.#active.add(filter)
     } else {
       if (!this.#refused.has(filter))
-        this.#log.warn({ filter, reason: reasonName(reason) }, 'the remote broker has refused a subscription')
+        this.#log.warn({ filter, reason: reasonName(reason) }, 'the remote broker rejected a subscription')
       this.#refused.set(filter, reason)
       this.#active.delete(filter)
     }
@@ -321,7 +321,7 @@ export class BridgeSubscriptions {
     }
     const filters = plain().filter((one, _, all) => all.some((other) => other !== one && overlap(one, other)))
     if (this.#mayDouble && filters.length > 0)
-      this.#log.warn({ filters }, 'entries of `in` overlap in part; the remote broker may send their messages twice')
+      this.#log.warn({ filters }, '`in` entries partly overlap; the remote broker may send their messages twice')
   }
 
   #sendNext(nowMs: number): void {

@@ -31,7 +31,7 @@ export class UrlCopies {
     const { state } = context.buffer!
     this.#settings = settings
     this.#state = state
-    this.#budget = new TopicBudget(context, 'its other URLs can miss changes of retained messages')
+    this.#budget = new TopicBudget(context, 'its other URLs can miss changes to retained messages')
     this.#url = this.#startUrl = textChecksum(state.get<CopyBasis>(BridgeKey.copyBasis)?.url ?? settings.urls[0]!)
     const urls = settings.urls.map(textChecksum)
     for (const [row, topics] of state.under<[string, UrlCopy[]][]>(BridgeKey.copies)) {

@@ -24,7 +24,7 @@ export function resultOfAnswer({ status, body, retryAfterMs: afterMs }: PostAnsw
   if ((status >= 200 && status < 300) || rules.successCodes?.includes(status) === true) return { type: 'confirmed' }
   if (status < 400) {
     const other = status === 302 || status === 303 ? ', or list it in successCodes if a webhook confirms with it' : ''
-    return { type: 'blocked', why: `HTTP ${status}: redirects are not followed; give the final URL${other}` }
+    return { type: 'blocked', why: `HTTP ${status}: redirects are not followed; use the final URL${other}` }
   }
   const text = Buffer.from(body).toString()
   const shown = rules.secrets
@@ -48,9 +48,9 @@ export function resultOfAnswer({ status, body, retryAfterMs: afterMs }: PostAnsw
 }
 
 export function resultOfError({ code = '', message: why }: Error & { readonly code?: string }): SendResult {
-  if (code === 'EPROTO') return { type: 'blocked', why: 'the TLS handshake has failed; the server may not use TLS' }
+  if (code === 'EPROTO') return { type: 'blocked', why: 'the TLS handshake failed; the server may not use TLS' }
   if (/CERT|UNABLE_TO_/.test(code)) return { type: 'blocked', why }
-  if (why.startsWith('no answer within')) return { type: 'retry', why, symptom: 'late' }
+  if (why.startsWith('no response within')) return { type: 'retry', why, symptom: 'late' }
   return /^(ECONNRESET|EPIPE|HPE_)/.test(code) ? { type: 'retry', why, symptom: 'unanswered' } : { type: 'retry', why }
 }
 

@@ -230,7 +230,7 @@ export class HttpSink<P extends Part> implements Sink {
     if (shown.has('webhook-signature')) shown.set('webhook-signature', '(hidden)')
     const text = Buffer.from(body).toString()
     const lines = [...shown].map(([name, value]) => `${name}: ${value}`)
-    const content = Buffer.from(text).equals(body) ? text : `(${body.length} bytes that are no text)`
+    const content = Buffer.from(text).equals(body) ? text : `(${body.length} bytes of binary data)`
     return [`POST ${this.#target.shownUrl}`, ...lines, '', content].join('\n')
   }
 }

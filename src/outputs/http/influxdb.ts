@@ -70,7 +70,7 @@ function verified(post: PostParts<Point>, confirming: Set<number>): PostParts<Po
       return { result: { type: 'blocked', why } }
     }
     if (![400, 422, 500].includes(status))
-      return { result: { type: 'retry', why: `HTTP ${first.status} in place of 204, and then ${result.why}` } }
+      return { result: { type: 'retry', why: `HTTP ${first.status} instead of 204, and then ${result.why}` } }
     // A proxy may have given the first answer while the database was down. A repeated point replaces itself.
     const second = await post(points)
     if (second.status === first.status) confirming.add(first.status!)

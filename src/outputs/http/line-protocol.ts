@@ -6,7 +6,7 @@ import { RecordError } from '../../payloads/expressions/record.ts'
 
 /** @throws RecordError */
 export function measurementOf(name: string): string {
-  if (name.startsWith('#')) throw new RecordError('the measurement begins with "#", which InfluxDB takes for a comment')
+  if (name.startsWith('#')) throw new RecordError('the measurement begins with "#", which InfluxDB treats as a comment')
   return escaped(name, /[, ]/g, 'the measurement')
 }
 
@@ -58,7 +58,7 @@ export function fieldOf(name: string, value: Scalar, isInteger: boolean): Field 
   const integer = typeof value === 'number' && Number.isInteger(value) ? BigInt(value) : value
   if (typeof integer === 'bigint' && BigInt.asIntN(64, integer) === integer)
     return { kind: 'number', text: `${integer}i` }
-  throw new RecordError(`the field ${JSON.stringify(name)} is no integer of 64 bits`)
+  throw new RecordError(`the field ${JSON.stringify(name)} is not a 64-bit integer`)
 }
 
 /** InfluxDB stores nanoseconds in 64 bits, which end in the year 2262. */
@@ -73,7 +73,7 @@ const maxRepeats = 1000
  * @throws RecordError
  */
 export function timestampOf(ms: number, offset: number, repeats: number): string {
-  if (!(ms >= 0 && ms <= maxMs)) throw new RecordError('the timestamp is no time between the years 1970 and 2262')
+  if (!(ms >= 0 && ms <= maxMs)) throw new RecordError('the timestamp is not between the years 1970 and 2262')
   if (repeats >= maxRepeats)
     throw new RecordError(`more than ${maxRepeats} points have the same measurement, tags and millisecond`)
   return `${Math.floor(ms)}${String((offset + repeats * (1_000_000 / maxRepeats)) % 1_000_000).padStart(6, '0')}`

@@ -32,7 +32,7 @@ export function linesOf(expression: Expression): Splitter {
     entries(record) {
       const text = expression.evaluate(record)
       if (text === undefined) throw new RecordError(`lines: ${whyNoValue(expression, record)}`)
-      if (typeof text !== 'string') throw new RecordError(`lines: ${expression.source} is no text`)
+      if (typeof text !== 'string') throw new RecordError(`lines: ${expression.source} is not a string`)
       return split(text)
     },
   }
@@ -74,7 +74,7 @@ export function parseLine(written: string, precision: Precision): ParsedLine {
   const need = (pattern: RegExp, what: string): RegExpExecArray => {
     const found = take(pattern)
     if (found) return found
-    throw new RecordError(`it is no line protocol: ${what} must follow at column ${at + 1}`)
+    throw new RecordError(`invalid line protocol: ${what} must follow at column ${at + 1}`)
   }
   const measurement = need(measurementPattern, 'a measurement')[0].replace(/\\([, ])/g, '$1')
   const tags = new Map<string, string>()
@@ -102,7 +102,7 @@ export function parseLine(written: string, precision: Precision): ParsedLine {
 const unescaped = (name: string): string => name.replace(/\\([,= ])/g, '$1')
 
 function addOnce<T>(map: Map<string, T>, what: string, name: string, value: T): void {
-  if (name === 'time') throw new RecordError(`InfluxDB has no ${what} named "time"`)
+  if (name === 'time') throw new RecordError(`InfluxDB does not allow a ${what} named "time"`)
   if (map.has(name)) throw new RecordError(`it has the ${what} ${JSON.stringify(name.slice(0, 100))} twice`)
   if (map.set(name, value).size > maxMembers) throw new RecordError(`it has more than ${maxMembers} ${what}s`)
 }
@@ -115,6 +115,6 @@ function parseField(name: string, text: string): Field {
   if (/^-?(\d+(\.\d*)?|\.\d+)(e[+-]?\d+)?$/i.test(text)) return fieldOf(name, Number(text), false)
   if (/^(t|T|true|True|TRUE|f|F|false|False|FALSE)$/.test(text)) return fieldOf(name, /^t/i.test(text), false)
   throw new RecordError(
-    `the field ${JSON.stringify(name.slice(0, 100))} is no number, boolean or text in double quotes`,
+    `the field ${JSON.stringify(name.slice(0, 100))} is not a number, boolean or double-quoted string`,
   )
 }

@@ -59,12 +59,12 @@ export function pointOf(record: OutputRecord, settings: PointSettings): Point {
   try {
     const point = settings.precision ? linePoint(record, settings, settings.precision) : valuePoint(record, settings)
     if (record.element && count(record, 'fields', point.fields.length) > maxMessageFields)
-      throw new RecordError(`the message gives more than ${maxMessageFields} fields`)
+      throw new RecordError(`the message produces more than ${maxMessageFields} fields`)
     return point
   } catch (error) {
     if (!(error instanceof RecordError) || record.message.payloadLength > 0) throw error
     // An empty payload deletes a retained message.
-    throw new NothingToSend('the payload is empty, and gives no point')
+    throw new NothingToSend('the payload is empty, so it produces no point')
   }
 }
 
@@ -78,7 +78,7 @@ function valuePoint(record: OutputRecord, settings: PointSettings): Point {
         return [name, fieldOf(name, value, isInteger)]
       // A float would round it.
       const exact = `${name}_text`
-      if (values.has(exact)) throw new RecordError(`the message gives the field ${JSON.stringify(exact)} twice`)
+      if (values.has(exact)) throw new RecordError(`the message produces the field ${JSON.stringify(exact)} twice`)
       return [exact, fieldOf(exact, String(value), false)]
     }),
   )
@@ -131,7 +131,7 @@ function assemble(
     readonly output?: string | undefined
   },
 ): Point {
-  if (values.size === 0) throw new NothingToSend('it gives no field: its values are null')
+  if (values.size === 0) throw new NothingToSend('it produces no fields: its values are null')
   measurement = copyOfText(measurement)
   let series = measurementOf(measurement)
   for (const [name, text] of tags) {
@@ -148,7 +148,7 @@ function assemble(
   const fields = []
   for (const [given, { kind, text }] of values) {
     const name = copyOfText(given)
-    const escapedName = nameOf(name, 'the name of a field')
+    const escapedName = nameOf(name, 'a field name')
     fields.push({ name, escapedName, kind, text })
     bytes += Buffer.byteLength(escapedName) + (kind === 'text' ? Buffer.byteLength(text) : text.length) + 2
   }
@@ -191,7 +191,8 @@ function valuesOf(
       add(name, value)
     }
     // The names may be misspelled, so the values are kept as a dead letter.
-    if (!isFound && hasValue(contentOf(record))) throw new RecordError('it gives no field, and a point needs one')
+    if (!isFound && hasValue(contentOf(record)))
+      throw new RecordError('it produces no fields, and a point needs at least one')
     return fields
   }
   if (record.message.payloadLength === 0 && !record.element) return fields
@@ -233,14 +234,13 @@ function addField(fields: Map<string, Scalar>, name: string, value: Value | unde
   if (!isScalar(value) && isSmallPart(value)) atOnce(() => addField(fields, name, value))
   else if (isList(value)) someOf(value, (member, index) => addField(fields, `${name}_${index}`, member))
   else if (!isScalar(value)) someOf(keysIn(value), (key) => addField(fields, `${name}_${key}`, memberOf(value, key)))
-  else if (fields.has(name)) throw new RecordError(`the message gives the field ${JSON.stringify(name)} twice`)
+  else if (fields.has(name)) throw new RecordError(`the message produces the field ${JSON.stringify(name)} twice`)
   else if (fields.set(name, value).size > maxFields)
-    throw new RecordError(`the message gives more than ${maxFields} fields`)
+    throw new RecordError(`the message produces more than ${maxFields} fields`)
 }
 
 function checkName(name: string): void {
-  if (name.length > maxNameLength)
-    throw new RecordError(`the name of a field has more than ${maxNameLength} characters`)
+  if (name.length > maxNameLength) throw new RecordError(`a field name has more than ${maxNameLength} characters`)
 }
 
 /** Unix milliseconds. */

@@ -186,7 +186,8 @@ export class KafkaClient {
     const refusals: Refusals = new Map()
     for (const partition of batches.keys()) {
       const answer = answers.get(partition)
-      if (answer === undefined) refusals.set(partition, new Error(`the answer does not confirm partition ${partition}`))
+      if (answer === undefined)
+        refusals.set(partition, new Error(`the response does not confirm partition ${partition}`))
       else if (answer.errorCode !== ErrorCode.none)
         refusals.set(partition, new KafkaError(answer.errorCode, answer.errorMessage))
     }

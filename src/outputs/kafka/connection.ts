@@ -83,7 +83,7 @@ export class BrokerConnection {
       return Math.min(maxVersion, other.maxVersion)
     const offered = other ? `versions ${other.minVersion} to ${other.maxVersion}` : 'no version'
     throw new SetupError(
-      `${this.#name} has ${offered} of ${name}, but the output needs a version from ${minVersion} to ${maxVersion}`,
+      `${this.#name} supports ${offered} of ${name}, but the output needs a version from ${minVersion} to ${maxVersion}`,
     )
   }
 
@@ -135,7 +135,7 @@ export class BrokerConnection {
     // A listener without SASL answers ILLEGAL_SASL_STATE, and has no mechanisms.
     if (errorCode === ErrorCode.illegalSaslState || (errorCode !== ErrorCode.none && mechanisms.length === 0))
       throw new SetupError(
-        `${this.#name} takes no log-in: remove username, passwordFile and sasl, or use a port with SASL`,
+        `${this.#name} does not use authentication: remove username, passwordFile and sasl, or use a port with SASL`,
       )
     if (errorCode !== ErrorCode.none) throw new KafkaError(errorCode, `the server offers ${mechanisms.join(', ')}`)
     await authenticate(credentials, this.#host.random, (data) => this.#saslStep(data))
@@ -167,7 +167,8 @@ export class BrokerConnection {
     const reader = new KafkaReader(await this.#exchange(writer), maxAnswer.items)
     reader.version = version
     reader.isFlexible = writer.isFlexible
-    if (int32.read(reader) !== correlationId) throw this.#end(new Error(`${this.#name} has answered another request`))
+    if (int32.read(reader) !== correlationId)
+      throw this.#end(new Error(`${this.#name} responded to a different request`))
     // The header of this response never has tagged fields.
     if (api !== apiVersions) reader.skipTags()
     return reader
@@ -192,13 +193,13 @@ export class BrokerConnection {
         this.#answered(frame)
     } catch {
       const limit = `${maxAnswer.bytes / MiB} MiB`
-      this.#end(new LostConnection(`the answer of ${this.#name} is not in Kafka's protocol, or is above ${limit}`))
+      this.#end(new LostConnection(`the response from ${this.#name} is not valid Kafka protocol, or exceeds ${limit}`))
     }
   }
 
   #answered(frame: Buffer): void {
     const request = this.#waiting.shift()
-    if (request === undefined) return void this.#end(new Error(`${this.#name} has answered without a request`))
+    if (request === undefined) return void this.#end(new Error(`${this.#name} responded without a request`))
     if (this.#waiting.length === 0) this.#timer.start(keepAliveMs)
     request.resolve(frame)
   }
@@ -206,7 +207,7 @@ export class BrokerConnection {
   /** If a keep-alive request fails, the next records only need a new connection. */
   #timeIsUp(): void {
     if (this.#waiting.length > 0)
-      this.#end(new Error(`${this.#name} has not answered within ${this.#settings.timeoutMs / 1000} s`))
+      this.#end(new Error(`${this.#name} did not respond within ${this.#settings.timeoutMs / 1000} s`))
     else if (this.isUsable) this.request(metadata, { topics: [] }).catch((error: Error) => this.#end(error))
     else this.close()
   }

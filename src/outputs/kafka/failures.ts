@@ -46,12 +46,15 @@ const maxReasonChars = 500
 
 /** By the code of a socket's error. Without a client certificate, older versions of Java send the alert `bad_certificate`. */
 const tlsAdvice: readonly (readonly [RegExp, string])[] = [
-  [/^CERT_(NOT_YET_VALID|HAS_EXPIRED)$/, "check the clock of this machine, and the dates of the server's certificate"],
+  [
+    /^CERT_(NOT_YET_VALID|HAS_EXPIRED)$/,
+    "check this machine's clock and the validity dates of the server's certificate",
+  ],
   [
     /ALERT_(CERTIFICATE_REQUIRED|BAD_CERTIFICATE)$/,
-    'the server asks for a client certificate, which the output cannot send: use a port with SASL',
+    'the server requires a client certificate, which the output cannot send: use a port with SASL',
   ],
-  [/ALERT_HANDSHAKE_FAILURE$/, 'the server may ask for a client certificate, which the output cannot send'],
+  [/ALERT_HANDSHAKE_FAILURE$/, 'the server may require a client certificate, which the output cannot send'],
 ]
 const timestampAdvice =
   "check the clocks of this machine and of Kafka, and the topic's message.timestamp.after.max.ms and " +
@@ -83,7 +86,7 @@ export class DroppedRequest extends Error {
 
   constructor(bytes: number, isTooLarge: boolean) {
     const verb = isTooLarge ? 'is' : 'may be'
-    super(`the broker has closed the connection at a request with ${bytes} bytes, which ${verb} above its limit`)
+    super(`the broker closed the connection on a request of ${bytes} bytes, which ${verb} above its limit`)
     this.isTooLarge = isTooLarge
   }
 }
@@ -93,13 +96,16 @@ export function hasError(error: unknown, codes: readonly number[]): boolean {
 }
 
 export function withIdempotenceAdvice(error: unknown): Error {
-  return new AggregateError([error, new Error('if the server lacks idempotent writes, set idempotent: false')])
+  return new AggregateError([
+    error,
+    new Error('if the server does not support idempotent writes, set idempotent: false'),
+  ])
 }
 
 /** For a leader to which no connection has ever worked. An error that Kafka has sent shows that the address is right. */
 export function withAddressAdvice(error: unknown, leader: string): unknown {
   if (error instanceof KafkaError || error instanceof SetupError) return error
-  const advice = `the cluster announces the address ${leader}: if that broker is running, check its advertised.listeners`
+  const advice = `the cluster advertises the address ${leader}: if that broker is running, check its advertised.listeners`
   return new AggregateError([error, new Error(advice)])
 }
 
@@ -143,7 +149,7 @@ function adviceOf(error: Error): string | undefined {
 }
 
 function explain(error: Error): string {
-  if (error instanceof MqttError) return `the answer is malformed: ${error.message}`
+  if (error instanceof MqttError) return `the response is malformed: ${error.message}`
   return error instanceof KafkaError && error.detail ? `${error.message}: ${error.detail}` : error.message
 }
 

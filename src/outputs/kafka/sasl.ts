@@ -32,13 +32,13 @@ export async function authenticate(
   const iterations = Number(count)
   const { least, most } = scramIterations
   if (iterations < least || iterations > most)
-    throw new SetupError(`the server asks for ${iterations} iterations of SCRAM; ${least} to ${most} are allowed`)
+    throw new SetupError(`the server asks for ${iterations} SCRAM iterations; ${least} to ${most} are allowed`)
 
   const final = `c=biws,r=${nonce}`
   const digest = mechanism === 'SCRAM-SHA-256' ? 'sha256' : 'sha512'
   const key = { digest, password, salt: Buffer.from(salt, 'base64'), iterations } as const
   const proofs = await scramProofs(key, `${first},${challenge},${final}`)
   const [verdict = ''] = (await ask(`${final},p=${proofs.client}`)).split(',')
-  if (verdict.startsWith('e=')) throw new SetupError(`the server has refused the log-in: ${verdict.slice(2)}`)
+  if (verdict.startsWith('e=')) throw new SetupError(`authentication failed: ${verdict.slice(2)}`)
   if (verdict !== `v=${proofs.server}`) throw new SetupError('the server has not proved that it knows the password')
 }

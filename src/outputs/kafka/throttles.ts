@@ -17,7 +17,7 @@ export class Throttles {
   get warning(): string | undefined {
     for (const [broker, { ms, untilMs }] of this.#byBroker)
       if (this.#clock.now() < untilMs + shownMs)
-        return `the output exceeds a quota of the Kafka broker ${broker}, which delays it by ${ms / 1000} s`
+        return `the output exceeds a quota on Kafka broker ${broker}, which throttles it by ${ms / 1000} s`
     return undefined
   }
 

@@ -13,7 +13,7 @@ export class CreationDeniedError extends TableSetupError {
   readonly statements: string
 
   constructor(reason: string, statements: string) {
-    super(`${reason}. Run this as the owner of the schema: ${statements}`)
+    super(`${reason}. Run this as the schema owner: ${statements}`)
     this.statements = statements
   }
 }
@@ -56,7 +56,7 @@ const limitOfBatch = /^(53200|53400|25P04|08P01 (query|transaction)[ _]timeout)/
 
 /** Whether fewer rows may be in time, or within another limit. @param isAlone there is one message, so only a slow trigger can be its fault */
 export function isTooSlow(error: Error, isAlone: boolean): boolean {
-  if (!(error instanceof pg.DatabaseError)) return !isAlone && error.message.includes('no answer within')
+  if (!(error instanceof pg.DatabaseError)) return !isAlone && error.message.includes('no response within')
   if (limitOfBatch.test(`${error.code} ${error.message}`)) return !isAlone
   return error.code === '57014' && (!isAlone || error.where?.includes('PL/pgSQL') === true)
 }
@@ -87,7 +87,7 @@ function isOfSetup(error: unknown): boolean {
 /** An error with a context has occurred in a row, a parameter or a function such as a trigger, and may quote a value. */
 export function summaryOf(error: Error): string | undefined {
   if (!(error instanceof pg.DatabaseError) || (error.where === undefined && !isCausedByContent(error))) return undefined
-  return `the database has refused a row (SQLSTATE ${error.code})`
+  return `the database rejected a row (SQLSTATE ${error.code})`
 }
 
 const connectionLimit = /^(53300|08P01 (no more connections allowed|client connections exceeded))/

@@ -82,7 +82,7 @@ export async function rightsProblem(client: pg.Client, use: TableUse): Promise<s
   const facts = await schemaFacts(client, use)
   if (facts === undefined) return undefined
   const rights = [...schemaRights(facts), ...(await tableRights(client, facts, use))]
-  return missingRightsText('the user of the output', rights)
+  return missingRightsText("the output's user", rights)
 }
 
 /** Without the right to use its schema, a table would seem not to exist. @throws TableSetupError */
@@ -100,7 +100,8 @@ export async function throwIfDenied(client: pg.Client, use: TableUse, error: unk
   await client.query('rollback')
   const problem = await rightsProblem(client, use)
   if (problem === undefined) return
-  const alternative = error instanceof CreationDeniedError ? `. Or keep the rights, and run: ${error.statements}` : ''
+  const alternative =
+    error instanceof CreationDeniedError ? `. Or keep the privileges, and run: ${error.statements}` : ''
   throw new TableSetupError(problem + alternative)
 }
 
@@ -113,7 +114,7 @@ export async function ownerProblem(client: pg.Client, table: string, statement: 
   const { rows } = await client.query<{ isOwner: boolean; owner: string }>(selectOwner, [table])
   const [facts] = rows
   if (facts === undefined || facts.isOwner) return undefined
-  return `only the owner of ${table} may add a column, and no grant gives that right. Run this as ${facts.owner}: ${statement}`
+  return `only the owner of ${table} may add a column, and no grant gives that privilege. Run this as ${facts.owner}: ${statement}`
 }
 
 /** A policy that refuses one row has the same code. */

@@ -85,7 +85,7 @@ export async function setUpTable(
   try {
     return await primary.connection().run(({ client }) => work(client), limitMs)
   } catch (error) {
-    throw new Error(isLate ? `no answer within ${limitMs / 1000} s` : reasonOf(error as Error), { cause: error })
+    throw new Error(isLate ? `no response within ${limitMs / 1000} s` : reasonOf(error as Error), { cause: error })
   } finally {
     stop()
     await primary.close()

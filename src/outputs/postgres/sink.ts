@@ -149,7 +149,7 @@ export class PostgresSink implements Sink {
       connection = this.#pool.acquire(() => {
         // A batch that is not answered reports the failure itself.
         if (this.#session === session && session.table && session.unanswered === 0)
-          lost('the connection to the database has ended')
+          lost('the database connection has closed')
       })
     } catch (error) {
       // Variables such as PGSSLMODE are part of the URL.
@@ -398,7 +398,7 @@ export class PostgresSink implements Sink {
   async #checkKey(client: pg.Client, table: TargetTable): Promise<void> {
     const lacksKey = this.#settings.skipsConflicts && !(await canConflict(client, table))
     this.#keyWarning = lacksKey
-      ? `onConflict: skip stores repeated rows, as they violate no key. Add one: alter table ${table.name} add unique (…)`
+      ? `onConflict: skip stores duplicate rows, because they violate no unique key. Add one: alter table ${table.name} add unique (…)`
       : undefined
   }
 

@@ -48,7 +48,7 @@ export async function accessProblem(
   const changed = key ? columns.filter((_, at) => !key.columns.includes(at)) : []
   const values = [name, columns, table.takesCopy && !skipsConflicts && !key]
   const facts = (await client.query<TableFacts>(selectFacts, values)).rows[0]!
-  if (!facts.takesRows) return `${name} accepts no rows: name a table or an updatable view`
+  if (!facts.takesRows) return `${name} does not accept inserts: specify a table or an updatable view`
   if (facts.lacksPartitions) return `${name} is partitioned, and has no partitions`
   if (skipsConflicts && !key && facts.hasDeferrableKey)
     return `${name} has a deferrable constraint, which onConflict: skip cannot use`
@@ -56,9 +56,9 @@ export async function accessProblem(
     return `${name} has a rule for INSERT or UPDATE, which onConflict does not allow`
   const denied = await rightsProblem(client, { ...use, key })
   if (denied !== undefined) return denied
-  if (!facts.hasPolicy) return `${name} has row-level security, and no policy lets the user of the connector insert`
+  if (!facts.hasPolicy) return `${name} has row-level security, and no policy lets the connector's user insert`
   if (changed.length > 0 && !facts.hasUpdatePolicy)
-    return `${name} has row-level security, and no policy lets the user of the connector read and update`
+    return `${name} has row-level security, and no policy lets the connector's user read and update`
   if (facts.generated !== null) return `the column ${facts.generated} of ${name} is generated: remove it from columns`
   return undefined
 }

@@ -198,7 +198,9 @@ function tableOf(
   if (extra) filled.push(extra)
   const unfilled = found.find((column) => column.isRequired && !filled.includes(column))
   if (unfilled)
-    throw new TableSetupError(`the column ${unfilled.column} of ${name} needs a value: add it to columns, or a default`)
+    throw new TableSetupError(
+      `the column ${unfilled.column} of ${name} needs a value: add it to columns, or give it a default`,
+    )
   return {
     name,
     quotedName: path.map(pg.escapeIdentifier).join('.'),

@@ -64,7 +64,7 @@ export function upsertRow(
   isPartitioned: boolean,
 ): Cell[] {
   const empty = key.refusesNull ? key.columns.find((at) => row[at] === null) : undefined
-  if (empty !== undefined) throw new RecordError(`column ${table.columns[empty]} is in the key, and has no value`)
+  if (empty !== undefined) throw new RecordError(`column ${table.columns[empty]} is part of the key, but has no value`)
   if (record.firstOffset !== undefined) return [...row, 'replayed']
   // With a time from the payload, one wrong value could keep out all later messages.
   return [...row, isPartitioned && key.age?.isArrivalTime ? 'partitioned' : null]

@@ -286,11 +286,11 @@ function timeOf(ms: number): string {
 
 function hexOf(bytes: Buffer): string {
   // The text has twice the size, and strings of V8 are limited.
-  if (bytes.length > 120 * 2 ** 20) throw new RecordError('the bytes are more than 120 MiB')
+  if (bytes.length > 120 * 2 ** 20) throw new RecordError('the bytes exceed 120 MiB')
   return once(bytes.length, () => `\\x${bytes.toString('hex')}`)
 }
 
 function textOf(bytes: Buffer): string {
-  if (!isUtf8(bytes)) throw new RecordError('the bytes are not UTF-8, so they need a column of the type bytea')
+  if (!isUtf8(bytes)) throw new RecordError('the bytes are not UTF-8, so they need a bytea column')
   return once(bytes.length, () => bytes.toString())
 }

@@ -113,7 +113,7 @@ export class Attempts {
   /** The target is connected. The back-off goes on if it disconnects again soon. */
   recovered(): void {
     if (this.failure === undefined) return
-    if (this.#isRecoveryDue) this.#host.log.info({}, 'the output works again')
+    if (this.#isRecoveryDue) this.#host.log.info({}, 'the output has recovered')
     this.#isRecoveryDue = false
     this.failure = undefined
     this.#recoveredMs = this.#host.clock.now()
@@ -144,7 +144,7 @@ export class Attempts {
     if (clock.now() - this.#loggedMs[type] < logIntervalMs) return
     this.#loggedMs[type] = clock.now()
     this.#isRecoveryDue = true
-    if (type === 'blocked') log.error({ reason: why }, 'the output is blocked; its messages wait')
-    else log.warn({ reason: why }, 'the output has failed and tries again')
+    if (type === 'blocked') log.error({ reason: why }, 'the output is blocked; its messages stay queued')
+    else log.warn({ reason: why }, 'the output failed; retrying')
   }
 }

@@ -27,7 +27,7 @@ const recent = { most: 100, least: 5, halfLifeMs: 60_000 }
 const leastFaults = 2.5
 /** The gap keeps the state steady while every second message is bad. */
 const degradedShare = { from: 0.55, until: 0.52 }
-const nothing = 'they give nothing to send'
+const nothing = 'they produce nothing to send'
 const logIntervalMs = 60_000
 /** As long as other alarms for events. */
 const unknownAliasMs = 5 * 60_000
@@ -194,7 +194,7 @@ export class RecentOutcomes {
       .subarray(0, 64)
       .find((byte) => byte > 0x20 && byte < 0x80)
     const isContainer = first === 0x7b || first === 0x5b
-    return `${source} fails${isContainer ? '' : ', and the payload is no JSON object'}`
+    return `${source} fails${isContainer ? '' : ', and the payload is not a JSON object'}`
   }
 
   /** @param absent the field for which it is skipped */

@@ -27,7 +27,7 @@ export interface RefillSize {
   readonly noLongerStored: number
 }
 
-export const lostDataText = 'the target has lost data; it gets the missing messages that are still stored'
+export const lostDataText = 'the target has lost data; resending the missing messages that are still stored'
 
 /** Stores where the output continues. True: that has changed, and must be durable before a batch is sent. */
 export function resume(source: OutputSource, found: FoundPosition, log: Log): boolean {

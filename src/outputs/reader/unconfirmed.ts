@@ -69,8 +69,8 @@ export class UnconfirmedBatch {
   failure(cause?: Retry | Blocked): Blocked {
     const { offset } = this.#source.progress
     const text = (reason: string | undefined): string =>
-      'the former database may have a batch that it has not confirmed' +
-      (reason === undefined ? '. Set `to` back until that is sent' : `, and cannot tell (${reason}). Repair it`) +
+      'the previous database may have a batch that it has not confirmed' +
+      (reason === undefined ? '. Set `to` back until that is sent' : `, and cannot tell (${reason}). Fix it`) +
       `, or use godwit outputs rewind NAME --to ${offset}, after which both may have that batch`
     return { type: 'blocked', why: text(cause?.why), summary: cause?.summary && text(cause.summary) }
   }

@@ -114,7 +114,7 @@ function* convertElements<P>(record: OutputRecord, each: Splitter, conversion: E
       nothing = error
     }
     if (size > maxPartsMiB * 2 ** 20)
-      throw new RecordError(`the ${each.noun}s of the message give more than ${maxPartsMiB} MiB`)
+      throw new RecordError(`the ${each.noun}s of the message produce more than ${maxPartsMiB} MiB`)
   }
   if (parts.length === 0) throw nothing ?? new NothingToSend(`the message has no ${each.noun}s`)
   yield* inTurns(() => conversion.keep(parts, record))

@@ -263,7 +263,7 @@ export class JsonReader {
     try {
       if (hasEscapes) value = JSON.parse(`"${value}"`) as string
     } catch {
-      throw new JsonSyntaxError(`the text at character ${start + 1} has an invalid escape`)
+      throw new JsonSyntaxError(`the string at character ${start + 1} has an invalid escape`)
     }
     this.#at = at
     if (this.#goal === 'jsonb' && hasUnicodeEscapes) {
@@ -301,7 +301,9 @@ export class JsonReader {
   }
 
   #unexpected(at = this.#at): JsonSyntaxError {
-    return new JsonSyntaxError(at >= this.#text.length ? 'it ends too early' : `character ${at + 1} is not expected`)
+    return new JsonSyntaxError(
+      at >= this.#text.length ? 'unexpected end of input' : `unexpected character at position ${at + 1}`,
+    )
   }
 }
 

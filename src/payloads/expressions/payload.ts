@@ -129,7 +129,7 @@ export class Payload {
     if (reader instanceof JsonReader) return reader
     if (reader instanceof JsonLimitError) throw new RecordError(reader.message)
     if ((this.text === undefined ? meantAsJsonInBytes : meantAsJson).test(content.slice(0, 1024)))
-      throw new RecordError(`the payload is broken JSON: ${reader.message}`)
+      throw new RecordError(`the payload is invalid JSON: ${reader.message}`)
     return undefined
   }
 }

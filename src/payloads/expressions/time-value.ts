@@ -16,7 +16,7 @@ export function instantOf(value: unknown, zone: TimeZone | undefined, arrivalMs:
     value instanceof Date ? { ms: value.getTime(), nanos } : isReadable && parseTime(value, zone, arrivalMs)
   if (!instant) {
     const shown = typeof value === 'string' ? JSON.stringify(value.slice(0, 40)) : 'the value'
-    throw new RecordError(`${shown} is no time: it needs a number of Unix seconds, or a text like 2030-01-31 12:00:00`)
+    throw new RecordError(`${shown} is not a time: use Unix seconds, or a string like 2030-01-31 12:00:00`)
   }
   if (!isInYearRange(instant.ms)) throw new RecordError('a time must be in the years 1 to 9999')
   return instant

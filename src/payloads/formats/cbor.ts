@@ -29,7 +29,7 @@ const maxBignumBytes = 64
 const maxIntegerDigits = 20
 /** For each known tag: the type of its value, and what else the value needs. */
 const tagContents: ReadonlyMap<number | bigint, readonly [type: string, need: string]> = new Map([
-  [Tag.timeText, ['text', 'a valid time as a text like 2030-01-31T12:00:00Z']],
+  [Tag.timeText, ['text', 'a valid time string like 2030-01-31T12:00:00Z']],
   [Tag.unixTime, ['integer', 'a number of Unix seconds in the years 1 to 9999']],
   [Tag.bignum, ['bytes', `at most ${maxBignumBytes} bytes`]],
   [Tag.negativeBignum, ['bytes', `at most ${maxBignumBytes} bytes`]],
@@ -83,7 +83,7 @@ class CborReader {
       case 'string':
         return utf8Of(bytesOf(token))
       case 'break':
-        throw new FormatError(`byte ${this.#tokens.pos()} ends nothing`)
+        throw new FormatError(`unexpected break code at byte ${this.#tokens.pos()}`)
       default:
         return isFloat32 ? float32(token.value as number) : (token.value as Decoded)
     }
@@ -145,7 +145,7 @@ function typeMismatch(need: string, found: string): FormatError {
 
 function keyText(key: Decoded): string {
   if (key instanceof Uint8Array) return asBuffer(key).toString('base64')
-  if (typeof key === 'object') throw typeMismatch('a key needs a text, number, boolean or bytes', typeOfValue(key))
+  if (typeof key === 'object') throw typeMismatch('a key must be a string, number, boolean or bytes', typeOfValue(key))
   return String(key)
 }
 

@@ -135,6 +135,7 @@ export function dateOf(unixMs: number | bigint, nanos = 0): Date {
 
 export function utf8Of(bytes: Buffer, start = 0, end = bytes.length): string {
   const text = bytes.toString('utf8', start, end)
-  if (text.includes('\uFFFD') && !isUtf8(bytes.subarray(start, end))) throw new FormatError('a text is not UTF-8')
+  if (text.includes('\uFFFD') && !isUtf8(bytes.subarray(start, end)))
+    throw new FormatError('a string is not valid UTF-8')
   return text
 }

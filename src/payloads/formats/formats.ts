@@ -68,7 +68,7 @@ function explained(
   summaryOf: (error: FormatError) => string | undefined = (error) => error.summary,
 ): PayloadFormat['decode'] {
   const failure = `cannot decode the payload as ${title}`
-  const isJson = `${failure}: it is JSON. Set the format only for the topics that have it`
+  const isJson = `${failure}: it is JSON. Set the format only for the topics that use it`
   return function* (bytes, birthNote, limitBytes) {
     try {
       return yield* decode(asBuffer(bytes), new ValueBudget(bytes.length, limitBytes), birthNote)

@@ -16,7 +16,7 @@ const replies = new Map<Reason, ReplyName>([
 export function closeReplyOf(error: Error, isLoggingIn: boolean): AmqpError {
   if (error instanceof AmqpError) return error
   if (!(error instanceof MqttError || error instanceof ClosedByBroker))
-    return new AmqpError('internalError', 'the broker has failed: its log has the cause')
+    return new AmqpError('internalError', "internal broker error: see the broker's log")
   const why = error instanceof MqttError ? error.peerMessage : (error.why ?? wordsOf(error.reason))
   // RabbitMQ has this code for its limits of connections.
   if (isLoggingIn && error.reason === Reason.quotaExceeded) return new AmqpError('notAllowed', why)

@@ -69,7 +69,7 @@ export class AmqpServer implements ProtocolServer, AmqpContext {
     const fields = { ...peer.logFields, channel: number, method: method?.name, replyCode, detail: message }
     const address = addressOf(peer)
     const write = (more: object): void =>
-      this.broker.parts.host.log.info({ ...fields, ...more }, 'an AMQP channel is closed with an error')
+      this.broker.parts.host.log.info({ ...fields, ...more }, 'an AMQP channel was closed with an error')
     this.#log.log(`${address} ${message}`, write, address)
   }
 

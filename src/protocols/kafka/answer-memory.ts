@@ -95,7 +95,7 @@ export class AnswerMemory {
     if (peer.output.unsentBytes === 0 || progress !== this.#progress) this.#progressMs = nowMs
     this.#progress = progress
     if (nowMs < this.#progressMs + stalledMs || !this.delaysOthers) return
-    const why = `the client has not read its answer for ${stalledMs / 1000} seconds, and others wait for the memory`
+    const why = `the client has not read its response for ${stalledMs / 1000} seconds, and other clients are waiting for the memory`
     peer.close(Reason.quotaExceeded, why, { remedy: remedies.memory })
     // Only this frees the unsent bytes.
     peer.destroy()

@@ -44,7 +44,7 @@ export class FirstUse {
           for (const { name = '', errorCode, errorMessage } of response?.topics ?? []) {
             // Another client may have used the topic at the same time.
             if (errorCode === ErrorCode.none || errorCode === ErrorCode.topicAlreadyExists) continue
-            this.#report(peer, name, `its creation has failed: ${errorMessage}`, remedies.kafkaTopicRefused)
+            this.#report(peer, name, `creating it failed: ${errorMessage}`, remedies.kafkaTopicRefused)
           }
           then()
         },

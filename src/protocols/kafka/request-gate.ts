@@ -29,7 +29,7 @@ export class RequestGate {
     const check = (done: () => void): void => {
       const mustWait = this.#holders.all().some(isBehind) || peer.allowance?.hasLoan()
       if (peer.state === 'closed' || !mustWait) done()
-      else if (peer.ended && isRepeated) peer.close(Reason.quotaExceeded, 'disconnected while its request waited')
+      else if (peer.ended && isRepeated) peer.close(Reason.quotaExceeded, 'disconnected while its request was waiting')
       else this.#waiting.add(() => check(done))
     }
     holdWhileConnected<void>(peer, check, then)

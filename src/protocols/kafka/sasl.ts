@@ -44,7 +44,8 @@ export class KafkaLogIns {
   }
 
   withoutSasl(peer: KafkaConnection, then: () => void): void {
-    if (this.#exchanges.has(peer)) throw malformedRequest('a request came before the end of SASL', Reason.protocolError)
+    if (this.#exchanges.has(peer))
+      throw malformedRequest('a request arrived before SASL authentication completed', Reason.protocolError)
     peer.logIn({}, then)
   }
 

@@ -294,6 +294,6 @@ export class StompConnection extends StreamPeer {
 
 function whyClosed(error: Error): string {
   if (error instanceof MqttError) return error.peerMessage
-  if (!(error instanceof ClosedByBroker)) return 'the broker has failed: its log has the cause'
+  if (!(error instanceof ClosedByBroker)) return "internal broker error: see the broker's log"
   return error.why ?? reasonName(error.reason).replace(/[A-Z]/g, ' $&').toLowerCase()
 }

@@ -70,7 +70,7 @@ export class StompConsumer extends QueueFeed {
   }
 
   ended(): void {
-    const why = `the subscription to '${this.options.destination}' has ended: its queue is deleted or no longer available`
+    const why = `the subscription to '${this.options.destination}' has ended: its queue was deleted or is no longer available`
     if (!this.isClosed) this.peer.fail(new AmqpError('notFound', why))
   }
 

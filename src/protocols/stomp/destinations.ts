@@ -61,7 +61,7 @@ export function replyDestinationOf(replyTo: string): string {
 /** RabbitMQ's clients write a slash in a name as `%2F`. */
 function nameOf(part: string, text: string): string {
   const name = part.replaceAll('%2F', '/')
-  if (Buffer.byteLength(name) > maxNameBytes) throw invalid(text, `a name or key has at most ${maxNameBytes} bytes`)
+  if (Buffer.byteLength(name) > maxNameBytes) throw invalid(text, `a name or key must not exceed ${maxNameBytes} bytes`)
   return name
 }
 

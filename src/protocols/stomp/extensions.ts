@@ -28,9 +28,9 @@ const isNotZero = (value: string): boolean => Number(value) !== 0
 const selector = { asks: isGiven, refusal: 'use a topic with wildcards' }
 const browser = { asks: isTrue, refusal: "use 'godwit queues peek' to look at messages" }
 const repetition = 'send each message with its own AMQ_SCHEDULED_DELAY'
-const noLocal = { asks: isTrue, warning: 'the client also gets its own messages' }
+const noLocal = { asks: isTrue, warning: 'the client also receives its own messages' }
 const priority = { asks: isNotZero, warning: 'all subscribers of a queue have the same priority' }
-const unfiltered = 'the subscriber gets all messages of the stream'
+const unfiltered = 'the subscriber receives all messages in the stream'
 const streamStorage = { asks: isGiven, warning: 'the broker decides how it stores a stream' }
 
 const commonRules = {
@@ -58,7 +58,7 @@ export const headerRules: Readonly<Record<'SEND' | 'SUBSCRIBE', ReadonlyMap<stri
     'no-local': noLocal,
     'activemq.priority': priority,
     'x-priority': priority,
-    'activemq.retroactive': { asks: isTrue, warning: 'the subscriber gets no earlier messages of the topic' },
+    'activemq.retroactive': { asks: isTrue, warning: 'the subscriber receives no earlier messages on the topic' },
     'activemq.maximumPendingMessageLimit': {
       asks: (value) => Number(value) > 0,
       warning: "a slow subscriber keeps its messages, unless it sets 'x-max-length'",
@@ -83,7 +83,7 @@ const nameRules: readonly NameRule[] = [
   { feature: 'a destination option', pattern: /\?[\w.-]+=/, queue: options, topic: literal },
   { feature: 'a list of destinations', pattern: /,/, queue: list, topic: literal },
   {
-    feature: 'a wildcard in the name of a queue',
+    feature: 'a wildcard in a queue name',
     pattern: /(?:^|\.)[*>#](?:\.|$)/,
     queue: { refusal: 'name each queue, or use a topic' },
   },

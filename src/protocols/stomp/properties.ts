@@ -69,7 +69,7 @@ export function propertiesOfHeaders(headers: Headers, replyQueue: string | undef
   for (const name of [delayHeader, ...timeHeaders]) rest.delete(name)
   const group = rest.get('_AMQ_GROUP_ID')
   if (group !== undefined && !rest.has(groupProperty)) rest.set(groupProperty, group)
-  for (const name of rest.keys()) shortText(name, 'the name of a header')
+  for (const name of rest.keys()) shortText(name, 'a header name')
   const encoded = encodeContentProperties({ ...properties, headers: rest.size > 0 ? encodeTable(rest) : undefined })
   return copyBytes(encoded, 0, encoded.length)
 }
@@ -106,6 +106,6 @@ function numberOf(headers: Headers, name: string, most: number): number | undefi
 
 function shortText(text: string, what: string): Buffer {
   const bytes = Buffer.from(text)
-  if (bytes.length > maxShortTextBytes) throw protocolError(`${what} may have ${maxShortTextBytes} bytes at most`)
+  if (bytes.length > maxShortTextBytes) throw protocolError(`${what} must not exceed ${maxShortTextBytes} bytes`)
   return bytes
 }

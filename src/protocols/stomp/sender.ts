@@ -87,11 +87,11 @@ export class Sender implements ReceiptTaker {
     const receipt = this.#unconfirmed.oldest!
     this.#unconfirmed.shift()
     const isReported = why !== undefined && (!isAtOwnLimit || receipt.id !== undefined)
-    this.#peer.settle(receipt, isReported ? invalid(`a message is refused: ${why}`) : undefined)
+    this.#peer.settle(receipt, isReported ? invalid(`a message was rejected: ${why}`) : undefined)
   }
 
   refused({ message, facts }: Refusal): void {
-    const why = `a message for ${this.#target.topic.shown} is refused: ${message}`
+    const why = `a message for ${this.#target.topic.shown} was rejected: ${message}`
     this.#peer.refuse(invalid(facts?.remedy === undefined ? why : `${why}; ${facts.remedy}`), this.#latest)
   }
 

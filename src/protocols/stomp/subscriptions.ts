@@ -72,7 +72,7 @@ export class Subscriptions {
     const consumer = this.#consumers.get(id.slice(0, tagStart))
     const tag = Number(id.slice(tagStart) || NaN)
     if (!Number.isInteger(tag) || (consumer === undefined && !id.startsWith(this.#token ?? '\0')))
-      throw invalid(`the header '${name}' of ${command} names no message of this connection: '${id}'`)
+      throw invalid(`the header '${name}' of ${command} does not match a message on this connection: '${id}'`)
     let outcome: Outcome = Outcome.acknowledged
     if (command === 'NACK') outcome = flagOf(headers, 'requeue') === false ? Outcome.rejected : Outcome.requeued
     return (confirmed) => {

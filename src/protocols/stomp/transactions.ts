@@ -93,7 +93,7 @@ export class Transactions {
   #checkMemory(): void {
     const maxBytes = Math.floor(this.#model.broker.parts.turn.input.maxBytes / 2)
     if (this.#peer.transactionBytes > maxBytes)
-      throw new AmqpError('resourceError', `open transactions may have ${maxBytes} bytes at most: commit more often`)
+      throw new AmqpError('resourceError', `open transactions must not exceed ${maxBytes} bytes: commit more often`)
   }
 
   #free({ messages, bytes }: OpenTransaction): void {

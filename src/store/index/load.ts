@@ -29,10 +29,7 @@ export function* loadIndex(
     if (gap) throw new DamagedIndexError(`bytes ${gap.from} to ${gap.to} cannot be read from ${gap.files}`)
     yield* index.read(replay.indexed)
     for (const damage of index.damage)
-      options.log.error(
-        damage,
-        'an index file is corrupt; its copy is intact, and the next checkpoint rewrites both',
-      )
+      options.log.error(damage, 'an index file is corrupt; its copy is intact, and the next checkpoint rewrites both')
     return index.isAppendable ? index.end : undefined
   } finally {
     index.close()

@@ -166,13 +166,11 @@ function readIndex(options: OfflineOptions, key: FrameKey, replay: RecordReplay,
   try {
     const index = findIndex(options, key)
     if (index instanceof IndexReader) {
-      for (const { files, from, to } of index.gaps)
-        addDamage(`${files}, bytes ${from} to ${to}`, 'corrupt')
+      for (const { files, from, to } of index.gaps) addDamage(`${files}, bytes ${from} to ${to}`, 'corrupt')
       finish(index.read((type, reader) => check('index', () => replay.indexed(type, reader))))
       for (const { file, frames, from, fault: error } of index.damage)
         if (error) addDamage(file, `cannot be opened: ${error}; the other file is intact`)
-        else
-          addDamage(`${file}, from byte ${from} on`, `corrupt (frames: ${frames}); the other file has the data`)
+        else addDamage(`${file}, from byte ${from} on`, `corrupt (frames: ${frames}); the other file has the data`)
       index.close()
     } else for (const entry of index) check(`index, ${JSON.stringify(entry[0])}`, () => loadEntry(entry, replay))
   } catch (error) {

@@ -163,7 +163,9 @@ class StoreVerification {
     let found = elsewhere.get(segment)
     if (found) return found
     const place = segment?.name ?? describeRange(this.#segments, lsn, lsn)
-    const what = segment ? 'queues refer to messages that are missing here' : 'missing, but queues refer to messages in it'
+    const what = segment
+      ? 'queues refer to messages that are missing here'
+      : 'missing, but queues refer to messages in it'
     found = { place, from: lsn, to: lsn, what, records: undefined, copies: new Map<string, number>() }
     elsewhere.set(segment, found)
     return found

@@ -28,10 +28,7 @@ export function* yieldToStandIn({ host, database, ask }: StartParts, found: Copy
   const list = (): Procedure<readonly CopyState[]> => ask((done) => database.list(done))
   const { node, epoch, holder, folder, standIn, address, storeId, format, failsOver } = found
   if (!(yield* list()).some((other) => other.node !== node && other.address !== '' && isServing(other))) return
-  log.warn(
-    { node },
-    'this node\'s last start failed: waiting so that another node can serve its clients',
-  )
+  log.warn({ node }, "this node's last start failed: waiting so that another node can serve its clients")
   // Only the lease changes. If the holder still runs, it claims the copy again, as after a lost commit.
   const owner = { holder, folder, standIn, address, storeId, format, failsOver }
   yield* ask((done) => database.claim({ ...owner, node, epoch, leaseMs: leaseMs.serving }, done))

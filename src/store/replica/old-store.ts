@@ -41,7 +41,8 @@ export function noSpaceError({ node, files }: Copy, availableBytes: number, kept
   const sizes = `it needs ${sizeText(bytesOf(files))}, and ${sizeText(availableBytes)} are available`
   const kept =
     keptBytes > 0 ? ` in addition to ${sizeText(keptBytes)} of old data with writes that the replica may lack` : ''
-  const remedy = 'Free up space on that volume, or enlarge it. A "replaced" subdirectory of the data directory can be deleted'
+  const remedy =
+    'Free up space on that volume, or enlarge it. A "replaced" subdirectory of the data directory can be deleted'
   return new ReplicaError(`the replica of "${node}" does not fit into the data directory: ${sizes}${kept}. ${remedy}`)
 }
 

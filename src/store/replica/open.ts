@@ -283,7 +283,10 @@ function prepareRestore({ folder, host, node, makeRoom }: OpenOptions, files: Re
       'this node was replaced, and the replica may lack its last writes: they are moved to "replaced" in the data directory',
     )
   else if (marker && disk.files.size > 0)
-    host.log.info({ node }, 'this node was replaced: it continues from the replica, which had received all of its old data')
+    host.log.info(
+      { node },
+      'this node was replaced: it continues from the replica, which had received all of its old data',
+    )
   if (marker) files.adopt(filesToReuse(disk, copy, sharedEnd))
   folder.setMarker('')
   folder.reset(copy.storeId, kept, files.names)

@@ -417,8 +417,7 @@ export class Replicator implements StoreReplica {
     if (copy === undefined) return yield* pause(host.clock, retryMs)
     // The previous holder may have committed more before the claim.
     if (found && found.holder !== copy.holder) this.#checkEarlier({ ...copy, folder: found.folder }, Infinity)
-    if (this.#epoch !== undefined)
-      host.log.warn({ node }, 'the database has lost replica commits; copying them again')
+    if (this.#epoch !== undefined) host.log.warn({ node }, 'the database has lost replica commits; copying them again')
     this.#offsetMs = copy.readMs - host.clock.now()
     this.#continue({ ...copy, isCurrent: false }, false)
   }

@@ -185,7 +185,9 @@ export class RestoredFiles {
 
   #create(id: string, name: string): RestoredFile {
     if (!/^(log|index)\/\w[\w.]*$/.test(name))
-      throw new ReplicaError(`the replica has a file ${JSON.stringify(name)}, which does not belong in a data directory`)
+      throw new ReplicaError(
+        `the replica has a file ${JSON.stringify(name)}, which does not belong in a data directory`,
+      )
     for (const folder of copiedFolders) this.disk.makeFolder(folder)
     this.disk.open(name, true).close()
     const file: RestoredFile = { id, content: new BlockSums(), after: 0, filled: 0, state: 'open' }

@@ -275,9 +275,7 @@ export function authorityOf(pem: string, source: string): string {
   const certificate = attempt(() => new X509Certificate(pem))
   const owner = certificate?.ca ? certificateOwner(certificate) : undefined
   if (owner && owner.node === undefined) return owner.clusterId
-  throw new ClusterIdentityError(
-    `${source} is not a cluster CA certificate, or is corrupt: restore it from a backup`,
-  )
+  throw new ClusterIdentityError(`${source} is not a cluster CA certificate, or is corrupt: restore it from a backup`)
 }
 
 /** SHA-256 of a certificate. */
@@ -295,5 +293,5 @@ export function parseJoinRequest(node: unknown, publicKey: unknown): { node: str
   const der = Buffer.from(typeof publicKey === 'string' && publicKey.length <= 500 ? publicKey : '', 'base64')
   const key = attempt(() => createPublicKey({ key: der, type: 'spki', format: 'der' }))
   if (key?.asymmetricKeyDetails?.namedCurve === 'prime256v1') return { node, publicKey: key }
-  throw new JoinRefusal('the node\'s public key is not a P-256 key')
+  throw new JoinRefusal("the node's public key is not a P-256 key")
 }

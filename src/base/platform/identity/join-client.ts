@@ -54,9 +54,7 @@ export async function fetchCertificate(options: FetchOptions): Promise<IssuedCer
       faults.push(`${address}: ${(error as Error).message}`)
     }
   }
-  throw new JoinError(
-    `no certificate: ${faults.length > 0 ? faults.join('; ') : 'specify a cluster node with --join'}`,
-  )
+  throw new JoinError(`no certificate: ${faults.length > 0 ? faults.join('; ') : 'specify a cluster node with --join'}`)
 }
 
 async function fetchFrom(

@@ -27,13 +27,12 @@ export async function answerJoin(socket: TLSSocket, context: JoinContext): Promi
       writeLine(socket, { report: peer === undefined ? null : await reportKeys(wantedIn(request.keys)) })
     else {
       const answer = await answerTo(request, context)
-      if ('refused' in answer)
-        log.warn({ remote, why: answer.refused }, 'a node\'s certificate request was rejected')
+      if ('refused' in answer) log.warn({ remote, why: answer.refused }, "a node's certificate request was rejected")
       else log.info({ remote, node: request.node }, 'a certificate was issued to a node')
       writeLine(socket, answer)
     }
   } catch (error) {
-    log.warn({ remote, err: (error as Error).message }, 'could not respond to a node\'s certificate request')
+    log.warn({ remote, err: (error as Error).message }, "could not respond to a node's certificate request")
   }
   socket.end()
   // Not `socket.setTimeout`, which further bytes of the peer would extend.

@@ -59,7 +59,7 @@ export async function openNodeIdentity(options: IdentityOptions, current?: NodeI
   } catch (error) {
     if (!(error instanceof JoinError) || !valid) throw error
     const until = certificate!.validTo
-    options.log.warn({ err: error.message, until }, 'could not renew this node\'s certificate; retrying')
+    options.log.warn({ err: error.message, until }, "could not renew this node's certificate; retrying")
     return valid
   }
 }

@@ -84,7 +84,8 @@ export class ProxyHeader {
 /** `PROXY TCP4 192.0.2.1 198.51.100.2 50000 1883\r\n` (2.1). */
 function readLine(line: string, chunk: Bytes, at: number): ProxyReading {
   const rest = chunk.subarray(at)
-  if (!line.endsWith('\r\n') || line.indexOf('\r') !== line.length - 2) return fault('a PROXY line with an invalid line ending')
+  if (!line.endsWith('\r\n') || line.indexOf('\r') !== line.length - 2)
+    return fault('a PROXY line with an invalid line ending')
   const words = line.slice(0, -2).split(' ')
   // The rest of an UNKNOWN line must be ignored (2.1).
   if (words[1] === 'UNKNOWN') return { kind: 'read', source: undefined, rest }

@@ -30,7 +30,7 @@ export function checkUpgrade(
   if (connection?.needsForwardedFor) {
     const source = proxies.forwardedFor(forwardedFor)
     if (!source)
-      return { status: 400, why: 'the proxy must send the client\'s address: PROXY header or X-Forwarded-For' }
+      return { status: 400, why: "the proxy must send the client's address: PROXY header or X-Forwarded-For" }
     connection.setProxiedSource(source)
     if (!pending.admit(connection)) return { status: 429, why: 'too many connections' }
   }

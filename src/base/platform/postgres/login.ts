@@ -64,7 +64,7 @@ export async function logIn(login: PostgresLogin): Promise<pg.Client> {
   throw new AggregateError(errors, [...reasons].join('; '))
 }
 
-const noPassword = 'the server asks for a password, but none is given: set passwordFile'
+const noPassword = 'the server requires a password, but none is configured: set passwordFile'
 
 /** The driver has looked in PGPASSWORD and ~/.pgpass by now. */
 function lacksPassword({ password }: pg.Client, error: Error): boolean {

@@ -242,7 +242,7 @@ export class PrimaryConnection {
         ticks = received() === bytes ? ticks + 1 : 0
         bytes = received()
         if (ticks * tickMs < limitMs) return
-        const message = `no answer within ${Math.round(limitMs / 1000)} s`
+        const message = `no response within ${Math.round(limitMs / 1000)} s`
         reject((client.connection.stream as Socket).connecting ? new Error(message) : new SilentServerError(message))
       })
       // This warning has no code of its own, and its text and severity are translated.

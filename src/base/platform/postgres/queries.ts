@@ -61,7 +61,7 @@ export const connect: SqlConnect = async ({ url, readPassword }, signal, ended) 
 function settled(work: Promise<unknown>, signal: AbortSignal, limitMs: number | undefined): Promise<unknown> {
   let timer: NodeJS.Timeout | undefined
   return new Promise((resolve, reject) => {
-    const giveUp = (): void => reject(new Error('no answer in time'))
+    const giveUp = (): void => reject(new Error('no response in time'))
     if (limitMs !== undefined) timer = setTimeout(giveUp, limitMs)
     signal.addEventListener('abort', giveUp)
     work.finally(() => signal.removeEventListener('abort', giveUp)).then(resolve, reject)

@@ -39,7 +39,7 @@ export async function announceNode(directory: string | undefined, node: Announce
   } catch (error) {
     log.warn(
       { directory, err: (error as Error).message },
-      'cannot use the runtime directory, so the health check and commands may not find this broker; set GODWIT_RUNTIME_DIRECTORY to another one',
+      'cannot use the runtime directory, so the health check and commands may not find this broker; set GODWIT_RUNTIME_DIRECTORY to another directory',
     )
   }
   return () => void server.close()

@@ -49,6 +49,6 @@ export class ParameterError extends QueryError {
   override readonly name = 'ParameterError'
 
   constructor() {
-    super('the user name or the client id does not fit the type of its column')
+    super('the user name or the client ID does not fit the column type')
   }
 }

@@ -187,5 +187,5 @@ function isIdle({ connection, jobs }: Slot): boolean {
   return connection !== undefined && jobs.size === 0
 }
 
-const overloaded = new BusyError('too many log-ins are waiting for the database')
-const silent = new Error(`no answer within ${sqlTimeoutMs / 1000} s`)
+const overloaded = new BusyError('too many authentication requests are waiting for the database')
+const silent = new Error(`no response within ${sqlTimeoutMs / 1000} s`)

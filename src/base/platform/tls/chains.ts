@@ -9,7 +9,7 @@ import { keyPairsOf } from './key-pairs.ts'
 const timestampsId = Buffer.from('060a2b06010401d679020402', 'hex')
 
 export const chainRemedy =
-  'put the certificate and then its chain into the file, as in the fullchain.pem of certbot; the broker loads it by itself'
+  "put the certificate and then its chain in the file, as in certbot's fullchain.pem; the broker loads it automatically"
 
 /** The issuer of a certificate that a listener presents. */
 interface Issuer {

@@ -226,7 +226,10 @@ function withPlainCause(error: Error & { code?: string }): Error & { readonly co
   if (text !== undefined) return Object.assign(new Error(text, { cause: error }), { code })
   const foreign = code.startsWith('ERR_SSL') || code.includes('CERT') || code.includes('SIGNATURE') || code === 'EPROTO'
   if (!foreign) return error
-  return Object.assign(new Error(`the server at that address is not a node of this cluster: ${message}`, { cause: error }), {
-    code,
-  })
+  return Object.assign(
+    new Error(`the server at that address is not a node of this cluster: ${message}`, { cause: error }),
+    {
+      code,
+    },
+  )
 }

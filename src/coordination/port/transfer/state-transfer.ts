@@ -290,9 +290,9 @@ function counted(count: number, { nouns }: MovableState): string {
 }
 
 function refusalText(code: number | undefined, { limits }: MovableState): string {
-  if (code === undefined) return 'it does not answer'
+  if (code === undefined) return 'it is not responding'
   if (code === TransferAnswer.draining) return 'it is being drained'
-  if (code === TransferAnswer.storeFull) return 'its disk is full, or its replica is not reachable'
+  if (code === TransferAnswer.storeFull) return 'its disk is full, or its replica is unreachable'
   if (code === TransferAnswer.overLimit) return `no room within ${limits}`
   return 'a topic is over its limits, or its release cannot read them'
 }

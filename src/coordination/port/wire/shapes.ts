@@ -99,14 +99,14 @@ export function byTag<Value extends object, Key extends keyof Value>(
 /** @throws CorruptRecordError, which names the wrong part */
 export function checkedJson<Value>(shape: Shape<Value>, text: string): Value {
   const value = parseJson(text)
-  if (value === undefined) throw new CorruptRecordError('another node has sent a text that is not JSON')
+  if (value === undefined) throw new CorruptRecordError('another node sent invalid JSON')
   return checkedValue(shape, value)
 }
 
 /** For JSON that is parsed already. @throws CorruptRecordError, which names the wrong part */
 export function checkedValue<Value>(shape: Shape<Value>, value: unknown): Value {
   const fault = shape.fault(value)
-  if (fault !== undefined) throw new CorruptRecordError(`the JSON of another node has a wrong value at $${fault}`)
+  if (fault !== undefined) throw new CorruptRecordError(`JSON from another node has an invalid value at $${fault}`)
   return value as Value
 }
 

@@ -127,7 +127,7 @@ export class CelCompiler {
     if (!typeNames.has(name))
       throw new ExpressionError(
         // A long name may be a secret that was pasted at the wrong key.
-        `${name.length > 10 ? 'the name' : `"${name}"`} is none of ${[...variables.keys()].join(', ')}; a text needs quotes inside the expression`,
+        `${name.length > 10 ? 'the name' : `"${name}"`} is not one of ${[...variables.keys()].join(', ')}; a string needs quotes inside the expression`,
         at,
       )
     const type = libraryFunction(0, () => name)!()

@@ -21,7 +21,7 @@ export function format(template: string, values: readonly unknown[], budget: Cos
     copied = index + clause.length
     if (clause === '%%') text += '%'
     else if (!/[sdfexXob]/.test(conversion) || Number(precision) > maxPrecision)
-      throw new RecordError(`format() does not know ${JSON.stringify(clause.slice(0, 20))}`)
+      throw new RecordError(`format() does not support ${JSON.stringify(clause.slice(0, 20))}`)
     else if (used === values.length) throw new RecordError('format() has too few values')
     else text += converted(withoutUint(values[used++]), conversion, Number(precision), budget)
   }

@@ -26,7 +26,7 @@ function matcher(budget: CostBudget, constant: unknown): CelFunction {
     if (typeof text !== 'string' || typeof pattern !== 'string') throw wrongTypes('matches()', text, pattern)
     if (constant === undefined) {
       if (pattern.length > maxPatternLength)
-        throw new RecordError(`a computed pattern may have ${maxPatternLength} characters at most`)
+        throw new RecordError(`a computed pattern must not exceed ${maxPatternLength} characters`)
       budget.spend(pattern.length * 200)
       if (compiled?.pattern() !== pattern) {
         if (expandedSize(pattern) > maxExpandedSize)
@@ -59,7 +59,7 @@ function integerOf(name: string, given: unknown): bigint {
   }
   if (typeof value !== 'string') throw wrongTypes(`${name}()`, value)
   if (/^[+-]?\d{1,100}$/.test(value)) return BigInt(value)
-  throw new RecordError(`${name}() needs a text with a whole number`)
+  throw new RecordError(`${name}() needs a string that contains an integer`)
 }
 
 function ownFunction(name: string, count: number, budget: CostBudget): CelFunction | undefined {

@@ -144,7 +144,7 @@ function decodeBase64(text: string): Uint8Array {
     digits % 4 === 1 ||
     (digits < text.length && text.length % 4 !== 0)
   )
-    throw new RecordError('base64.decode() needs a text in Base64')
+    throw new RecordError('base64.decode() needs a Base64 string')
   return Buffer.from(text, 'base64')
 }
 

@@ -48,7 +48,7 @@ function parseDuration(text: string): CelDuration {
   const unsigned = text.replace(/^[+-]/, '')
   const parts = text.length > maxDurationLength ? [] : [...unsigned.matchAll(durationPart)]
   if (unsigned !== '0' && (unsigned === '' || parts.map(([part]) => part).join('') !== unsigned))
-    throw new RecordError('duration() needs a text like 90s, -1.5h or 2h45m')
+    throw new RecordError('duration() needs a string like 90s, -1.5h or 2h45m')
   let nanos = 0n
   for (const [, whole, fraction = '', unit] of parts)
     nanos += (BigInt(whole + fraction) * BigInt(unitNanos[unit as 'h'])) / 10n ** BigInt(fraction.length)

@@ -89,7 +89,7 @@ export class ProtobufSchema {
     const message: MessageType = { name: type.fullName.slice(1), fields: new Map() }
     this.#types.set(type, message)
     for (const field of type.fieldsArray) {
-      if (field.name === '__proto__') throw new Error(`${message.name}: a field cannot have the name __proto__`)
+      if (field.name === '__proto__') throw new Error(`${message.name}: a field cannot be named __proto__`)
       message.fields.set(field.id, field.map ? this.#mapField(field) : this.#field(field))
     }
     return message
@@ -152,7 +152,7 @@ function declaredDefault(field: Protobuf.Field): Decoded | undefined {
   else if (resolvedType instanceof library().Enum && Object.hasOwn(resolvedType.values, text))
     value = resolvedType.values[text]
   if (value === undefined)
-    throw new Error(`${field.fullName.slice(1)}: its default ${quoted(text)} is no valid ${type}`)
+    throw new Error(`${field.fullName.slice(1)}: its default ${quoted(text)} is not a valid ${type}`)
   return value
 }
 

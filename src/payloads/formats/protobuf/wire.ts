@@ -98,7 +98,7 @@ export class ProtobufReader {
 
   /** @returns where these bytes begin */
   take(length: number): number {
-    if (length > this.end - this.at) throw new FormatError('it ends inside a field')
+    if (length > this.end - this.at) throw new FormatError('it is truncated inside a field')
     return (this.at += length) - length
   }
 

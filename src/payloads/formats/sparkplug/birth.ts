@@ -121,9 +121,7 @@ export class Birth {
     const perByte = mayBeCompressed(payload) ? 256 : 32
     const budget = { left: Math.min(2 * maxNameLength + perByte * payload.length, 4 * 2 ** 20) }
     const definitions = this.#definitions(metrics, budget)
-    return JSON.stringify(
-      budget.left < 0 ? 'the names of the metrics are too long for a message of this size' : definitions,
-    )
+    return JSON.stringify(budget.left < 0 ? 'the metric names are too long for a message of this size' : definitions)
   }
 
   #definitions(metrics: readonly SentMetric[], budget: { left: number }): MetricDefinitions {

@@ -96,7 +96,7 @@ class MetricConverter {
   #typeOf(number: number | undefined, sent: SentValue): string {
     const type = number ? dataTypes[number] : evidentType(sent)
     if (type !== undefined) return type
-    throw new FormatError(number ? `there is no data type ${number}` : `it has no data type: ${this.#whyUnknown}`)
+    throw new FormatError(number ? `unknown data type ${number}` : `it has no data type: ${this.#whyUnknown}`)
   }
 
   /** @param path of a property */

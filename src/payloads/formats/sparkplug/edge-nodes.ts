@@ -20,7 +20,7 @@ import type { SparkplugTopic } from './topic.ts'
 
 const bytesPerEdge = 1600 + 8 * seqCount
 const noBirth =
-  'its birth is unknown here, has ended, or found no room; for later messages, request Node Control/Rebirth or disconnect the edge node'
+  'its birth is unknown here, has ended, or did not fit in memory; for later messages, request Node Control/Rebirth or disconnect the edge node'
 const contradicted =
   'its sender has reconnected, and data did not fit its birth, so a newer one may be lost; the edge node must send it again'
 
@@ -184,7 +184,7 @@ export class EdgeNodes {
       if (known.owner === owner) return this.#define(known, topic, outline, { ...identity, number, qos })
       // To keep it would take from the share of the edge node's owner.
       if (known.births.has('')) {
-        known.whyNoBirth = 'a DBIRTH came from another user than the NBIRTH'
+        known.whyNoBirth = 'a DBIRTH came from a different user than the NBIRTH'
         return this.#endBirth(known, device)
       }
     }

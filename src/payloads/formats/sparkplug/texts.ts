@@ -8,6 +8,6 @@ export function textOf(bytes: Buffer, start: number, end: number): string {
   const latin1 = bytes.toString('latin1', start, end)
   // A valid sequence shows damaged UTF-8, and a control character shows another code page.
   if (/[\x80-\uFFFC\uFFFE\uFFFF]/.test(text) || /[\x80-\x9f]/.test(latin1))
-    throw new FormatError('a text is neither UTF-8 nor Latin-1')
+    throw new FormatError('a string is neither UTF-8 nor Latin-1')
   return latin1
 }

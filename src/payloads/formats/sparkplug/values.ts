@@ -77,7 +77,7 @@ function signed(sent: number | bigint, bits: number, type: string): number {
   const whole = Number(signed64(sent))
   const value = (whole << (32 - bits)) >> (32 - bits)
   if (whole === value || whole === value >>> 0 || (value < 0 && whole === value + 2 ** bits)) return value
-  throw new FormatError(`the integer ${sent} is no ${type}`, `an integer is out of the range of ${type}`)
+  throw new FormatError(`the integer ${sent} is not a valid ${type}`, `an integer is out of the range of ${type}`)
 }
 
 const elements = new Map<string, readonly [bytes: number, read: (bytes: Buffer, at: number) => Decoded]>([

@@ -27,7 +27,7 @@ export class BlockedPublishers {
    */
   hold(peer: Publisher, resume: () => void): boolean {
     const { parts, consuming } = this.#broker
-    peer.blocked?.(parts.store.full ? whyFull(parts.store) : 'the broker is short of memory')
+    peer.blocked?.(parts.store.full ? whyFull(parts.store) : 'the broker is low on memory')
     const { feeds, cancelled } = consuming.port.feedsOf(peer)
     const isHeld = feeds.size + cancelled.size === 0 && !peer.ended
     this.#blocked.set(peer, isHeld ? resume : undefined)

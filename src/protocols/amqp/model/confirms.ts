@@ -49,7 +49,7 @@ export class Confirms {
     return id
   }
 
-  receipt(id: number, reason: number, why = 'the message is refused'): void {
+  receipt(id: number, reason: number, why = 'the message was rejected'): void {
     const run = this.#runs.oldest
     assert(run !== undefined && id === this.#awaitedId, 'receipts have the order of their messages')
     this.#awaitedId = (id + 1) & 0xffff

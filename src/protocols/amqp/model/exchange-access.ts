@@ -36,7 +36,7 @@ export function authorizeBinding(
     const { filter } = refused.entry
     then(() => {
       countRefusedFilter(parts, peer, filter, refused.denied)
-      return new AmqpError('accessRefused', `the binding is refused: no permission to subscribe to ${filter}`)
+      return new AmqpError('accessRefused', `the binding was denied: no permission to subscribe to ${filter}`)
     })
   })
 }
@@ -56,7 +56,7 @@ export function refuseHiddenTopics(
 ): AmqpError {
   countRefusedFilter(parts, peer, filter, notAllowed.subscribe)
   const why = `no permission to receive all of ${filter}, which ${by} could pass on`
-  return new AmqpError('accessRefused', `the binding is refused: ${why}; bind a narrower key, or allow receive`)
+  return new AmqpError('accessRefused', `the binding was denied: ${why}; bind a narrower key, or allow receive`)
 }
 
 /** For a new exchange, which needs the permission to publish or to subscribe to its topics. */

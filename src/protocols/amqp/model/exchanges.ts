@@ -328,7 +328,7 @@ export class Exchanges {
     // Rows are sent at once, so they arrive before this call.
     calls.tellAll(callMs, writing(json(bindingCall.request), {}), () =>
       calls.callJson(calls.channel.self, callMs, bindingCall, {}, (result) => {
-        const why = result === undefined ? 'the disk does not answer' : result.why
+        const why = result === undefined ? 'the disk is not responding' : result.why
         this.#unconfirmed -= count
         answer(why === undefined ? undefined : new AmqpError('resourceError', `the change may not be stored: ${why}`))
       }),

@@ -12,8 +12,8 @@ interface Ignored {
 
 const noTimeout = { instead: 'a consumer can hold a message for any time, unless an operator sets ackSeconds' }
 const oneCopy = { instead: 'one node stores the queue, and only a replica keeps a copy', except: 1 }
-const ownNode = { instead: 'the node of the client stores a new queue', except: 'client-local' }
-const noFilter = { instead: 'the consumer gets all messages, and must filter them itself' }
+const ownNode = { instead: "a new queue is stored on the client's node", except: 'client-local' }
+const noFilter = { instead: 'the consumer receives all messages, and must filter them itself' }
 
 const ofQueues = {
   'x-consumer-timeout': noTimeout,
@@ -26,8 +26,8 @@ const ofQueues = {
   'x-initial-cluster-size': oneCopy,
   'x-queue-leader-locator': ownNode,
   'x-queue-master-locator': ownNode,
-  'x-stream-max-segment-size-bytes': { instead: 'the broker selects the size of segments' },
-  'x-stream-filter-size-bytes': { instead: 'consumers get all messages of a stream' },
+  'x-stream-max-segment-size-bytes': { instead: 'the broker selects the segment size' },
+  'x-stream-filter-size-bytes': { instead: 'consumers receive all messages in a stream' },
 }
 const ofConsumers = {
   'x-priority': { instead: 'all consumers have the same priority', except: 0 },
@@ -41,7 +41,7 @@ const ignored = {
   stream: ofConsumers,
   queue: {
     ...ofConsumers,
-    [streamOffsetName]: { instead: 'the consumer begins with the oldest message of the queue' },
+    [streamOffsetName]: { instead: 'the consumer starts at the oldest message in the queue' },
   },
 }
 

@@ -110,7 +110,7 @@ export function definitionOf(declaration: QueueDeclaration, subject: string): Cl
   const why = faultOf(declaration, subject)
   if (why !== undefined) return new AmqpError('preconditionFailed', why)
   if (encoded.length > maxArgumentBytes)
-    return new AmqpError('preconditionFailed', `the arguments for ${subject} have more than ${maxArgumentBytes} bytes`)
+    return new AmqpError('preconditionFailed', `the arguments for ${subject} exceed ${maxArgumentBytes} bytes`)
   const number = (key: string): number | undefined => (given.has(key) ? Number(given.get(key)) : undefined)
   const text = (key: string): string | undefined => given.get(key) as string | undefined
   const declared: Declaration = {
@@ -198,7 +198,7 @@ export function differenceOf(wanted: ClientDefinition, current: ClientDefinition
     if (key === 'x-queue-type') continue
     if (own !== undefined && value !== own.get(key)) return differs(key, shown(value), shown(own.get(key)))
     if (own === undefined && value !== undefined && effect(wanted) !== effect(current))
-      return differs(key, shown(value), 'different in the definition of the operator')
+      return differs(key, shown(value), "different in the operator's definition")
   }
   return undefined
 }

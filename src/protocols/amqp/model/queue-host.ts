@@ -68,7 +68,7 @@ export class QueueHost {
     const hasNewPolicy = setsPolicy && definition.declared!.policy !== current.declared?.policy
     if (hasNewPolicy && definition.declared!.type !== current.declared?.type)
       return reply(
-        refused('preconditionFailed', `${subject} cannot get the policy, because it was not declared with this type`),
+        refused('preconditionFailed', `${subject} cannot use the policy, because it was not declared with this type`),
       )
     hosted.markUsed()
     let next = hasNewPolicy ? withPolicyOf(definition, current) : current
@@ -131,7 +131,7 @@ export class QueueHost {
     this.#hasWarnedOfQuorum = true
     host.log.warn(
       { address },
-      'a client has declared a quorum queue, but one node stores each queue: configure a replica, so that it survives the loss of that node',
+      'a client has declared a quorum queue, but each queue is stored on one node: configure a replica so that the queue survives the loss of that node',
     )
   }
 

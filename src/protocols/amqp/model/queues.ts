@@ -247,7 +247,7 @@ export class Queues {
       const node = isTemporary(definition) ? destinations.self : (destinations.holderOf(address) ?? destinations.self)
       const replied = (reply: QueueReply | undefined): void => {
         const result = resultOf(reply)
-        const why = reply?.obstacle ?? `node '${node}' must create it, and does not answer`
+        const why = reply?.obstacle ?? `node '${node}' must create it, but is not responding`
         if (result !== undefined) answer(result)
         else if (!this.#repeats(endMs, next)) answer(cannotNow(`declare ${subject}`, why))
       }
@@ -349,7 +349,7 @@ function nameFault(name: string): AmqpError | undefined {
   if (name.startsWith('amq.'))
     return new AmqpError('accessRefused', `queue name '${name}' contains reserved prefix 'amq.*'`)
   if (name === '' || isDestinationName(encodeName(name))) return undefined
-  return new AmqpError('preconditionFailed', 'the name of a queue has at most 249 bytes')
+  return new AmqpError('preconditionFailed', 'a queue name must not exceed 249 bytes')
 }
 
 const kinds = ['queue', 'stream'] as const

@@ -24,9 +24,10 @@ export function routingHeadersOf(headers: Buffer | undefined): RoutingHeaders {
   const fields = splitTable(headers)
   const blind = fields.get(blindCopyHeader)?.decode()
   const keys = [...keysIn(fields.get(copyHeader)?.decode()), ...keysIn(blind)]
-  if (keys.length > maxKeys) throw invalid(`the headers CC and BCC can have ${maxKeys} keys, and have ${keys.length}`)
+  if (keys.length > maxKeys)
+    throw invalid(`the CC and BCC headers allow at most ${maxKeys} keys, but have ${keys.length}`)
   if (keys.some((key) => Buffer.byteLength(key) > maxShortTextBytes))
-    throw invalid(`a key in the headers CC and BCC can have ${maxShortTextBytes} bytes`)
+    throw invalid(`a key in the CC and BCC headers must not exceed ${maxShortTextBytes} bytes`)
   if (!isFieldArray(blind)) return { keys, shown: undefined, showsBlindCopy: blind !== undefined }
   fields.delete(blindCopyHeader)
   return { keys, shown: encodeTable(fields), showsBlindCopy: false }

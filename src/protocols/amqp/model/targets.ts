@@ -105,7 +105,7 @@ export class PublishTarget {
     if (delayMs === 0 || !this.#peer.session!.mayPublish(sent.topic)) return undefined
     const result = this.#context.broker.parts.delayedRoutes.delayed(sent, delayMs)
     if (typeof result !== 'string') return result
-    throw new AmqpError('preconditionFailed', `a message for ${sent.topic.shown} is refused: ${result}`)
+    throw new AmqpError('preconditionFailed', `a message for ${sent.topic.shown} was rejected: ${result}`)
   }
 
   /** Call it before a message is published, and give the result to `Confirms.publishing`. */
@@ -152,7 +152,7 @@ export class PublishTarget {
     const named = `exchange '${name}' in vhost '${this.#peer.virtualHost}'`
     const topic = this.#topicNamed(topicOfRoute(name, routingKey))
     if (!this.#peer.session!.mayPublish(topic))
-      return new AmqpError('accessRefused', `no rule allows publishing to ${topic.shown}`)
+      return new AmqpError('accessRefused', `no ACL rule allows publishing to ${topic.shown}`)
     if (exchange === undefined) return new AmqpError('notFound', `no ${named}`)
     return new AmqpError('accessRefused', `cannot publish to internal ${named}`)
   }

@@ -41,7 +41,7 @@ export class Transaction {
     // The rest is for the other clients. One message always fits, because it has arrived.
     const maxBytes = Math.floor(input.maxBytes / 2)
     if (this.#bytes > 0 && this.#bytes + bytes > maxBytes)
-      throw new AmqpError('preconditionFailed', `a transaction may have ${maxBytes} bytes at most: commit more often`)
+      throw new AmqpError('preconditionFailed', `a transaction must not exceed ${maxBytes} bytes: commit more often`)
     this.#sends.push(send)
     this.#bytes += bytes
     this.#peer.countIncoming(bytes)

@@ -82,7 +82,7 @@ export class ChannelPublisher implements ReceiptTaker {
   }
 
   refused({ message, facts }: Refusal, problem: MessageProblem): void {
-    const why = `a message for ${this.#target.topic.shown} is refused: ${message}`
+    const why = `a message for ${this.#target.topic.shown} was rejected: ${message}`
     const text = facts?.remedy === undefined ? why : `${why}; ${facts.remedy}`
     const hasAnswer = this.#confirms !== undefined || this.#transaction !== undefined
     if (problem === 'not-authorized') this.#fail(new AmqpError('accessRefused', text))
@@ -101,7 +101,7 @@ export class ChannelPublisher implements ReceiptTaker {
     if (properties === this.#properties && !this.#template!.asksDirectReply) return this.#template!
     const { peer, consumers } = this.#channel
     const template = new MessageTemplate(properties, peer, this.#context.broker.parts.limits, consumers.replyQueue)
-    if (template.routing.showsBlindCopy) throw invalid('the header BCC must be a list of routing keys')
+    if (template.routing.showsBlindCopy) throw invalid('the BCC header must be a list of routing keys')
     if (properties.length > maxKeptPropertiesBytes) return template
     this.#properties = properties
     return (this.#template = template)
@@ -118,7 +118,7 @@ export class ChannelPublisher implements ReceiptTaker {
     // All copies are in memory until they are written together.
     const { maxBytes } = this.#context.broker.parts.turn.input
     if (keys.length * (bodyBytes + bytes) > maxBytes)
-      throw invalid(`the copies for CC and BCC may have ${maxBytes} bytes together: publish with fewer keys`)
+      throw invalid(`the copies for CC and BCC must not exceed ${maxBytes} bytes in total: publish with fewer keys`)
   }
 
   #addToTransaction(route: PublishRoute, template: MessageTemplate, body: Uint8Array): void {

@@ -100,7 +100,7 @@ export function configWarnings(configs: readonly ConfigChange[]): string[] {
 function applyChange(settings: Settings, change: ConfigChange, parts: SettingParts): string | undefined {
   const { name, operation = ConfigOperation.set } = change
   const setting = topicSettings.get(name)
-  if (setting === undefined) return 'is not a setting of a topic'
+  if (setting === undefined) return 'is not a topic setting'
   if (operation === ConfigOperation.delete || change.value === null) return void settings.delete(name)
   const { type, preset, refusal } = setting
   let value = change.value.trim()

@@ -89,7 +89,8 @@ function nodeRefusal(
 ): string | undefined {
   const refusal = (key: string, limit: number | undefined, total: number, own: number): string | undefined => {
     if (limit === undefined) return undefined
-    if (total + added > limit) return `clients may create ${limit} queues, streams and partitions on a node (${key})`
+    if (total + added > limit)
+      return `clients may create at most ${limit} queues, streams and partitions on a node (${key})`
     const most = parts.sessions.quotas.shareInTenant(limit, total, own)
     return own + added > most ? shareUsedUp(owner, key) : undefined
   }

@@ -20,7 +20,8 @@ export function authorizeChange(
   const { parts } = context.broker
   const { hooks, hookRunner, audit, refusals } = parts
   const base = context.topics.baseOf(peer, name)
-  if (base === undefined) return refuse(refused(ErrorCode.invalidTopic, `a name has ${destinationNameRule}`))
+  if (base === undefined)
+    return refuse(refused(ErrorCode.invalidTopic, `a name must consist of ${destinationNameRule}`))
   const session = peer.session!
   const filter = shownAddress(base)
   const topic = topicOfAddress(base)

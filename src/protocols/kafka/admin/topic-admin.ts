@@ -22,9 +22,9 @@ import { copiesRefusal, type SettingParts } from './topic-settings.ts'
 
 const Resource = { topic: 2, broker: 4 } as const
 const maxEntries = 1000
-const tooMany = refused(ErrorCode.invalidRequest, `a request can have ${maxEntries} entries`)
+const tooMany = refused(ErrorCode.invalidRequest, `a request can have at most ${maxEntries} entries`)
 const noAssignments = refused(ErrorCode.invalidReplicaAssignment, 'the cluster selects the nodes')
-const onlyTopics = refused(ErrorCode.invalidRequest, 'only the settings of topics can be changed through Kafka')
+const onlyTopics = refused(ErrorCode.invalidRequest, 'only topic settings can be changed through Kafka')
 
 type NewTopic = RequestOf<typeof createTopics>['topics'][number]
 

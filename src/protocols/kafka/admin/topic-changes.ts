@@ -49,10 +49,10 @@ const callMs = 15_000
 const success: Outcome = { errorCode: ErrorCode.none }
 const missing = refused(ErrorCode.unknownTopicOrPartition, 'there is no such stream')
 export const existing = refused(ErrorCode.topicAlreadyExists, 'a stream with this name exists')
-const unavailable = refused(ErrorCode.requestTimedOut, 'the stream is moving, or its node does not answer: try again')
+const unavailable = refused(ErrorCode.requestTimedOut, 'the stream is moving, or its node is not responding: try again')
 const configured = refused(
   ErrorCode.policyViolation,
-  'the configuration file of godwit defines the topic: change it there',
+  "the topic is defined in godwit's configuration file: change it there",
 )
 
 /** Runs commands that have passed the rules. The node of partition 0 decides about an existing topic, so its changes have one order. */

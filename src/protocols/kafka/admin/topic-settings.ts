@@ -118,7 +118,7 @@ export const topicSettings: ReadonlyMap<string, TopicSetting> = new Map(
       preset: '1',
       refusal: (value, parts) => copiesRefusal(Number(value), parts),
       warning: (value) =>
-        Number(value) > 1 ? 'the database of the replica and replica.whenUnreachable decide about copies' : undefined,
+        Number(value) > 1 ? 'the replica database and replica.whenUnreachable determine replication' : undefined,
     },
 
     'compression.type': {
@@ -161,7 +161,7 @@ export const topicSettings: ReadonlyMap<string, TopicSetting> = new Map(
 /** For a replication factor and `min.insync.replicas`. How many copies the replica has is up to its database. */
 export function copiesRefusal(copies: number, { store }: SettingParts): string | undefined {
   if (copies <= 1 || store.replica !== undefined) return undefined
-  return 'must be 1, because the broker has no replica: use 1, or set replica.url in the configuration of godwit'
+  return "must be 1, because the broker has no replica: use 1, or set replica.url in godwit's configuration"
 }
 
 function ifTrue(why: string): (value: string) => string | undefined {

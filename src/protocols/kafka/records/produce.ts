@@ -47,7 +47,7 @@ const unconfirmed = {
 } as const
 
 const holdsBackDevices =
-  'a transaction cannot write to a stream that takes MQTT topics, because it would hold back the messages of devices'
+  'a transaction cannot write to a stream that captures MQTT topics, because it would hold back device messages'
 
 /** The records of a request may expand to this multiple of `limits.packetBytes`, but exceed it by no more than these bytes. */
 const maxExpansion = { factor: 8, bytes: 14 * MiB }
@@ -113,7 +113,9 @@ export class Producers implements KafkaService {
       const failed = all.find(({ answer }) => answer.errorCode !== undefined)?.answer
       if (failed === undefined) return respond(undefined)
       // Without an answer, only this makes the client look for the leader again.
-      peer.fail(malformedRequest(`records with acks=0 are refused: error ${failed.errorCode}`, Reason.unspecifiedError))
+      peer.fail(
+        malformedRequest(`records with acks=0 were rejected: error ${failed.errorCode}`, Reason.unspecifiedError),
+      )
     }
     inOrder(
       all,
@@ -237,7 +239,7 @@ export class Producers implements KafkaService {
     this.#context.broker.parts.host.log.warn(
       { ...peer.logFields, address: stream.address, timestamp },
       'a record is more than an hour in the future: check the clocks, and that the producer sends milliseconds; ' +
-        'set message.timestamp.after.max.ms to refuse such records',
+        'set message.timestamp.after.max.ms to reject such records',
     )
   }
 

@@ -29,12 +29,12 @@ export interface BatchContext {
 
 const Fault = {
   noKey: { refusal: 'invalid', why: 'a record of a compacted topic needs a key' },
-  timestamp: { refusal: 'timestamp', why: 'the timestamp of a record is negative, or too large for Unix milliseconds' },
+  timestamp: { refusal: 'timestamp', why: "a record's timestamp is negative, or too large for Unix milliseconds" },
   past: { refusal: 'timestamp', why: 'a timestamp is earlier than message.timestamp.before.max.ms allows' },
   future: { refusal: 'timestamp', why: 'a timestamp is later than message.timestamp.after.max.ms allows' },
   recordBytes: { refusal: 'too-large', why: 'a record is larger than limits.packetBytes' },
   storedBytes: { refusal: 'too-large', why: 'a record is larger than 255 MiB as it is stored' },
-  valueBytes: { refusal: 'too-large', why: 'the value of a record is larger than limits.payloadBytes' },
+  valueBytes: { refusal: 'too-large', why: "a record's value is larger than limits.payloadBytes" },
 } as const satisfies Record<string, RecordFault>
 
 /** What a batch, a record and a header count in the budget besides their bytes. A Kafka output decodes all headers of a list at once. */
@@ -59,7 +59,7 @@ export function readBatch(
   if (bytes.readInt32BE(BatchField.length) !== bytes.length - BatchField.leaderEpoch || count < 1)
     throw new RefusedBatch('invalid', 'a partition takes one batch with at least one record')
   if (bytes.readUInt32BE(BatchField.crc) !== crc32c(bytes, BatchField.attributes))
-    throw new RefusedBatch('checksum', 'the CRC of the batch is wrong')
+    throw new RefusedBatch('checksum', 'the batch CRC does not match')
   const attributes = bytes.readUInt16BE(BatchField.attributes)
   if (attributes & BatchAttribute.control) throw new RefusedBatch('invalid', 'only the broker writes control batches')
   const sequence = sequenceOf(bytes, (attributes & BatchAttribute.transactional) !== 0)

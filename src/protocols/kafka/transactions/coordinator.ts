@@ -73,7 +73,7 @@ export class TransactionCoordinator {
       if (state.transaction === undefined) continue
       this.#activate(state)
       if (state.outcome !== undefined) this.#complete(state)
-      else if (state.isStale) this.abort(state, 'the store was restored')
+      else if (state.isStale) this.abort(state, 'the data directory was restored')
     }
   }
 
@@ -97,7 +97,7 @@ export class TransactionCoordinator {
   abort(state: IdState, why: string): void {
     const { owner, id, producerId, epoch } = state
     this.#log.log(owner + why, (more) =>
-      this.#parts.host.log.warn({ owner, transactionalId: id, ...more }, `a Kafka transaction is aborted: ${why}`),
+      this.#parts.host.log.warn({ owner, transactionalId: id, ...more }, `a Kafka transaction was aborted: ${why}`),
     )
     this.#fence(state, { producerId, epoch })
   }
@@ -108,7 +108,7 @@ export class TransactionCoordinator {
       while (held.length > 0 && nowMs >= held[0]!.untilMs) held.shift()!.answer(busy)
       this.#abortIfUserDeleted(active)
       const state = nowMs >= dueMs ? this.#ids.get(active) : undefined
-      if (isOpen(state)) this.abort(state!, 'it has taken longer than its transaction.timeout.ms')
+      if (isOpen(state)) this.abort(state!, 'it exceeded its transaction.timeout.ms')
     }
     this.#ids.expire(nowMs)
   }
@@ -221,7 +221,7 @@ export class TransactionCoordinator {
 
   #check(call: CallTo<'check'>, state: IdState | undefined): CallResult {
     if (!state?.transaction || state.producerId !== call.producerId || state.number !== call.number) return notOpen
-    if (call.holdsBackDevices && isOpen(state)) this.abort(state, 'one of its streams now takes MQTT topics')
+    if (call.holdsBackDevices && isOpen(state)) this.abort(state, 'one of its streams now captures MQTT topics')
     return done
   }
 

@@ -114,7 +114,7 @@ function writablePartitions(
   const topic = broker.parts.topics.named(topicOfAddress(base))
   if (peer.session!.mayPublish(topic))
     return indexes.map((index) => topics.addressOf(peer, name, index) ?? ErrorCode.unknownTopicOrPartition)
-  const message = 'the rules do not allow the client to write to this stream'
+  const message = 'the ACL rules do not allow the client to write to this stream'
   report(context, peer, { reason: Reason.notAuthorized, message, facts: { remedy: remedies.publish } }, topic.shown)
   return indexes.map(() => ErrorCode.topicAuthorizationFailed)
 }

@@ -136,7 +136,7 @@ export class KafkaTransactions {
     const state = coordinator.stateOf({ owner: ownerOf(tenant, user), id })
     if (state?.transaction === undefined) return done('not-open')
     if (state.outcome === 'commit') return done('committing')
-    if (state.outcome === undefined) coordinator.abort(state, 'an operator has asked for it')
+    if (state.outcome === undefined) coordinator.abort(state, 'an operator requested it')
     const answer: Answer = ({ error }) => done(error === ErrorCode.none ? 'aborted' : 'unavailable')
     answerWhenDurable(parts.store, answer, { error: ErrorCode.none })
   }
