@@ -4,9 +4,10 @@ import { unlessOutage } from '../store/replica-outage.ts'
 import { AdminProblem } from './http/problem.ts'
 
 const checkMs = 200
-const notOnDisk = 'the disk is full: the change applies, but is lost if the broker stops before there is space'
+const notOnDisk =
+  'the disk is full: the change is in effect, but will be lost if the broker stops before space is freed'
 const notInReplica =
-  'the replica is not reachable: the change applies, but is lost if this node fails before the database returns'
+  'the replica is unreachable: the change is in effect, but will be lost if this node fails before the database is back'
 
 /** For changes that may use the reserve of the disk. @throws AdminProblem when nothing can be written */
 export function refuseStalled(store: Store): void {

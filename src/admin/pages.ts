@@ -175,7 +175,7 @@ function compareKeys([a, aId]: SortKey, [b, bId]: SortKey, compare: Compare): nu
 export function parsePage(value: unknown): Page<unknown> {
   const page = wirePageSchema.safeParse(value)
   if (page.success) return page.data
-  throw new AdminProblem(504, 'unknown-answer', 'another node answered in a format that this one does not know')
+  throw new AdminProblem(504, 'unknown-answer', 'another node responded in a format that this node does not support')
 }
 const wirePageSchema = z.object({
   items: z.array(z.unknown()),

@@ -35,7 +35,7 @@ interface Changed {
   readonly preview?: AccessPreview
 }
 
-const passwordIsMissing = 'password: is missing; only a user with certificate: true needs none'
+const passwordIsMissing = 'password: is required unless the user has certificate: true'
 
 /**
  * Turns requests into changes of stored users and rules, and makes or previews them. Requests read and change users one
@@ -56,7 +56,7 @@ export class AccessAdmin {
   async addUser({ body }: Request<'addUser'>): Promise<{ name: string; password?: string }> {
     const { name, certificate, tenant, groups } = body
     const generates = body.generatePassword ?? (body.password === undefined && !certificate)
-    if (generates && body.password !== undefined) throw malformed('password: leave it out with generatePassword')
+    if (generates && body.password !== undefined) throw malformed('password: cannot be combined with generatePassword')
     const generated = generates ? generatePassword(this.#random) : undefined
     const password = body.password ?? generated
     this.#checkWritable(name)
@@ -70,10 +70,10 @@ export class AccessAdmin {
 
   async updateUser(request: Request<'updateUser'>): Promise<Changed & { password?: string }> {
     const { name, generatePassword: generates, keepOld, endOld, dryRun, ...given } = request.body
-    if (generates && given.password !== undefined) throw malformed('password: leave it out with generatePassword')
+    if (generates && given.password !== undefined) throw malformed('password: cannot be combined with generatePassword')
     const password = generates ? generatePassword(this.#random) : given.password
     if (keepOld !== undefined && typeof password !== 'string')
-      throw malformed('keepOld: needs password or generatePassword')
+      throw malformed('keepOld: requires password or generatePassword')
     const secrets = typeof password === 'string' ? await this.#secretsOf(password, generates === true) : undefined
     const result = await this.#run(request, () => {
       const user: StoredUser = endOld ? withoutOldPassword(this.#user(name)) : this.#user(name)
@@ -109,7 +109,7 @@ export class AccessAdmin {
         this.#checkWritable(name)
         const old = fromStored(this.#stored.users.get(name))
         if (old?.password === password.text) return []
-        if (old && !replace) throw exists(name, ' with another password; the option replace changes it')
+        if (old && !replace) throw exists(name, ' with a different password; use the replace option to change it')
         const kept = old && this.#kept(name, old, keepOld)
         return [
           [
@@ -257,7 +257,7 @@ export class AccessAdmin {
 
   #checkWritable(name: string): void {
     if (userSources.some((source) => this.#access()[source]?.has(name)))
-      throw new AdminProblem(409, 'read-only', `the user ${JSON.stringify(name)} is in a file: change it there`)
+      throw new AdminProblem(409, 'read-only', `the user ${JSON.stringify(name)} is defined in a file: change it there`)
   }
 
   #checkRule(id: string): void {
@@ -299,11 +299,12 @@ function membership(name: string, user: StoredUser | undefined, group: string, i
 }
 
 function exists(name: string, more = ''): AdminProblem {
-  return new AdminProblem(409, 'exists', `the user ${JSON.stringify(name)} exists already${more}`)
+  return new AdminProblem(409, 'exists', `the user ${JSON.stringify(name)} already exists${more}`)
 }
 
 function refusal(error: Error): never {
-  if (error.name === 'BusyError') throw new AdminProblem(503, 'busy', 'too many passwords are being hashed: try again')
+  if (error.name === 'BusyError')
+    throw new AdminProblem(503, 'busy', 'too many passwords are being hashed; try again later')
   if (!(error instanceof AccessChangeError)) throw error
   throw error.kind === 'invalid' ? malformed(error.message) : new AdminProblem(409, 'not-possible', error.message)
 }

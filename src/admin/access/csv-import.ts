@@ -57,7 +57,7 @@ export async function importCsvRows(
   }
   for (const { row, old } of changes)
     if (JSON.stringify(old) !== JSON.stringify(fromStored(parts.access().stored.users.get(row.name))))
-      throw new AdminProblem(409, 'not-possible', `the user ${JSON.stringify(row.name)} was changed meanwhile`)
+      throw new AdminProblem(409, 'not-possible', `the user ${JSON.stringify(row.name)} was changed during the import`)
   const { preview } = users.length > 0 ? await call(api.access.apply, { users, dryRun }) : { preview: undefined }
   if (!dryRun && attributes.length > 0) await call(api.access.importUsers, { attributes })
 
@@ -96,14 +96,14 @@ function faultOf(
   plan: PlannedUser,
   body: ImportBody,
 ): string | undefined {
-  if (access.users?.has(name) || access.mosquitto?.has(name)) return `"${name}" is in a file: change it there`
+  if (access.users?.has(name) || access.mosquitto?.has(name)) return `"${name}" is defined in a file: change it there`
   if (user.generated && !/^[0-9a-f]{32}$/.test(user.password ?? ''))
-    return `the password of "${name}" is marked as generated, but has another form`
+    return `the password of "${name}" is marked as generated, but does not have the format of a generated password`
   if (!body.generate && needsPassword(plan.row, plan.old))
-    return `"${name}" has no password: add one, write true in a column "certificate", or choose to generate passwords; import a device behind a gateway after its first report`
+    return `"${name}" has no password: add one, set a "certificate" column to true, or choose to generate passwords; import a device behind a gateway after its first report`
   if (!isChange(plan)) return undefined
   if (plan.old && !body.replace)
-    return `"${name}" exists already with another password, tenant or groups: remove the row, or choose to replace existing users`
+    return `"${name}" already exists with a different password, tenant or groups: remove the row, or choose to replace existing users`
   if (plan.old && !plan.keepsPassword && body.keepOld !== undefined) {
     const isRotating = access.stored.oldPasswords.validRotation(name, plan.old) !== undefined
     const refusal = keepOldFault(name, isRotating ? plan.old : withoutOldPassword(plan.old))
@@ -134,6 +134,7 @@ function outcomeOf({ row, old, password, keepsPassword }: RowChange): CsvUserOut
 }
 
 function whenBusy(error: unknown): never {
-  if (error instanceof BusyError) throw new AdminProblem(503, 'busy', 'too many passwords are being hashed: try again')
+  if (error instanceof BusyError)
+    throw new AdminProblem(503, 'busy', 'too many passwords are being hashed; try again later')
   throw error
 }

@@ -38,7 +38,7 @@ export function previewLines(preview: AccessPreview): string[] {
   return [
     ...(effects.length > 0 ? effects : ['No client would be disconnected or lose a subscription']),
     ...(delayedMessages > 0 ? [delayedLine(delayedMessages, preview.lostLetters)] : []),
-    ...unreachable.map((node) => `Node ${node} did not answer, so its clients are not included`),
+    ...unreachable.map((node) => `Node ${node} did not respond, so its clients are not included`),
   ]
 }
 
@@ -46,8 +46,8 @@ export function previewLines(preview: AccessPreview): string[] {
 export function delayedLine(count: number, lostLetters = 0): string {
   const line =
     count === 1
-      ? '1 delayed message would not be published, and become a dead letter'
-      : `${count} delayed messages would not be published, and become dead letters`
+      ? '1 delayed message would become a dead letter instead of being published'
+      : `${count} delayed messages would become dead letters instead of being published`
   if (lostLetters === 0) return line
   return `${line}; about ${lostLetters} would be lost, unless you first raise deadLetters.messages or limits.deadLetterBytes`
 }
@@ -85,7 +85,7 @@ export async function importPasswordFile(call: ApiCall, text: string, options: U
     for (let at = 0; at < lines.length; at += batchLength) {
       const batch = { lines: lines.slice(at, at + batchLength), firstLine: at + 1, replace, keepOld, dryRun }
       const { changed, preview } = await call(api.access.importUsers, batch).catch((error: Error) => {
-        if (!dryRun && at > 0) error.message += `; the first ${at} lines are imported`
+        if (!dryRun && at > 0) error.message += `; the first ${at} lines were imported`
         throw error
       })
       result = { changed: result.changed + changed, preview: sumOfPreviews([result.preview, preview]) }

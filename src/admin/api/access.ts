@@ -15,29 +15,34 @@ export const userSources = ['users', 'mosquitto'] as const
 const texts = z.array(z.string())
 const effect = z.enum(['allow', 'deny'])
 const place = { source: z.string().optional(), line: int.optional(), column: int.optional() }
-const readOnly = z.boolean().describe('It is in a file, so the API cannot change it.')
-const unused = z.string().optional().describe('Why the configuration of this node allows no stored entries.')
+const readOnly = z.boolean().describe('Defined in a file, so the API cannot change it.')
+const unused = z
+  .string()
+  .optional()
+  .describe("Why this node's configuration does not allow entries in the built-in database.")
 const until = z.string().describe('A time, or `used`: until the new password is first used.')
 
 export const certificate = z
   .boolean()
   .optional()
-  .describe('The user logs in with a certificate, and needs no password.')
+  .describe('The user authenticates with a client certificate, and needs no password.')
 
 const page = z.object({
-  limit: pageLimit.describe('Most items in the answer.'),
+  limit: pageLimit.describe('Maximum number of items to return.'),
   cursor: z
     .string()
-    .regex(/^\d{1,15}(:|$)/, 'must be `next` of an earlier answer')
+    .regex(/^\d{1,15}(:|$)/, 'must be the `next` value from an earlier response')
     .default('0')
-    .describe('`next` of the previous page.'),
+    .describe('The `next` value from the previous page.'),
 })
 export type AccessRange = z.output<typeof page>
 
 const search = page.extend({
-  search: z.string().default('').describe('Part of the name, or of the rule, in any letter case.'),
+  search: z.string().default('').describe('Case-insensitive substring of the name or rule.'),
 })
-const ruleSearch = search.extend({ stored: z.stringbool().default(false).describe('Leave out the entries of files.') })
+const ruleSearch = search.extend({
+  stored: z.stringbool().default(false).describe('Exclude entries defined in files.'),
+})
 export type RuleListQuery = z.output<typeof ruleSearch>
 const userSearch = ruleSearch.extend({ group: z.string().optional().describe('Only the members of this group.') })
 export type UserSearch = z.output<typeof userSearch>
@@ -50,46 +55,46 @@ const userPage = pageSchema(
     certificate,
     tenant: z.string().nullable(),
     groups: texts,
-    clientId: z.string().optional().describe('The only client id that a user of the users file may use.'),
+    clientId: z.string().optional().describe('The only client ID that the user may use (users file only).'),
     disabled: z.boolean().optional(),
     oldPassword: z
       .object({ until, valid: z.boolean() })
       .optional()
-      .describe('The last change of the password has kept the old one.'),
+      .describe('The last password change kept the old password valid.'),
     source: z.enum([...userSources, 'stored']),
     readOnly,
   }),
 ).extend({
-  methods: texts.describe('Log-in methods in order.'),
+  methods: texts.describe('Authentication methods, in order.'),
   nameProofs: z
     .array(z.enum(nameProofs))
     .optional()
-    .describe('The methods of any listener that authenticate a user by name, whatever its password is.'),
-  scram: z.boolean().optional().describe('Log-ins by SCRAM are enabled.'),
+    .describe('The methods, on any listener, that authenticate a user by name regardless of its password.'),
+  scram: z.boolean().optional().describe('SCRAM authentication is enabled.'),
   unused,
 })
 export type UserPage = z.input<typeof userPage>
 
 const groupPage = pageSchema(
-  z.object({ name: z.string(), users: int, readOnlyUsers: int.describe('Those of them that are in a file.') }),
+  z.object({ name: z.string(), users: int, readOnlyUsers: int.describe('Members that are defined in a file.') }),
 )
 export type GroupPage = z.input<typeof groupPage>
 
-export const name = z.string().refine(isName, 'must have 1 to 256 characters, and no control characters')
-const names = z.array(z.string().min(1)).min(1, 'must name one, or be left out').optional()
+export const name = z.string().refine(isName, 'must be 1 to 256 characters long, without control characters')
+const names = z.array(z.string().min(1)).min(1, 'must not be empty if present').optional()
 const yes = z.literal(true).optional()
 const clients = z.strictObject({ everybody: yes, anonymous: yes, users: names, groups: names, clientIds: names })
 
 const rulePage = pageSchema(
   z.object({
     number: int.nullable().describe('Null for a line of an acl_file, and for a stored rule.'),
-    id: z.string().optional().describe('Of a stored rule.'),
+    id: z.string().optional().describe('Only for a stored rule.'),
     clients: clients
       .extend({ address: names, userPattern: z.string().optional(), clientIdPattern: z.string().optional() })
       .optional()
-      .describe('`who` as it was given.'),
-    priority: z.int().optional().describe('Of a rule in `permissions`, if it is not 0.'),
-    filters: z.enum(['exact', 'wildcard']).optional().describe('Of a rule in `permissions`.'),
+      .describe('`who` as originally specified.'),
+    priority: z.int().optional().describe('Only for a rule in `permissions`, if it is not 0.'),
+    filters: z.enum(['exact', 'wildcard']).optional().describe('Only for a rule in `permissions`.'),
     effect,
     who: z.string(),
     actions: texts,
@@ -104,7 +109,7 @@ const newRule = z.strictObject({
   effect,
   who: clients
     .refine((who) => Object.keys(who).length > 0, 'must name users, groups, clientIds, anonymous or everybody')
-    .describe('The clients that at least one of these fields names.'),
+    .describe('Clients that match at least one of these fields.'),
   actions: z.array(z.enum(actions)).min(1, 'must list an action'),
   topics: z.array(parsedText('must be a topic filter', checkTopic)).min(1, 'must list a topic filter'),
 })
@@ -112,7 +117,7 @@ const newRule = z.strictObject({
 export const password = z
   .string()
   .min(1, 'is empty')
-  .refine((text) => Buffer.byteLength(text) <= 65_535, 'has more than 65535 bytes')
+  .refine((text) => Buffer.byteLength(text) <= 65_535, 'exceeds 65535 bytes')
 export const keepOld = z
   .string()
   .refine((text) => keepOldSeconds(text) > 0, `must be ${keepOldRule}`)
@@ -133,31 +138,31 @@ const userWithHashes = z.strictObject({
 
 const entryChanges = z.strictObject({
   users: z
-    .array(z.strictObject({ name, user: userWithHashes.optional().describe('Absent: removes the user.') }))
+    .array(z.strictObject({ name, user: userWithHashes.optional().describe('Omit to remove the user.') }))
     .max(1000)
     .default([]),
   rules: z
-    .array(z.strictObject({ id: name, rule: newRule.optional().describe('Absent: removes the rule.') }))
+    .array(z.strictObject({ id: name, rule: newRule.optional().describe('Omit to remove the rule.') }))
     .max(1000)
     .default([]),
 })
 export type EntryChanges = z.output<typeof entryChanges>
 
 export const preview = z.object({
-  disconnected: int.describe('Connected clients that must log in again.'),
-  clients: texts.describe('The client ids of some of them.'),
+  disconnected: int.describe('Connected clients that must reauthenticate.'),
+  clients: texts.describe('A sample of their client IDs.'),
   subscriptions: int.describe('Subscriptions that are no longer allowed.'),
-  restricted: texts.describe('The client ids of some of their sessions.'),
+  restricted: texts.describe("A sample of the affected sessions' client IDs."),
   delayedMessages: int.optional().describe('Delayed messages of a removed user, which become dead letters.'),
-  lostLetters: int.optional().describe('About so many of these dead letters would not fit.'),
-  unreachable: texts.optional().describe('Nodes that did not answer: their clients are missing.'),
+  lostLetters: int.optional().describe('Estimated number of these dead letters that would not fit.'),
+  unreachable: texts.optional().describe('Nodes that did not respond. Their clients are not included.'),
 })
 /** What a change of users or rules would do to the clients of all nodes. */
 export type AccessPreview = z.output<typeof preview>
 
-export const dryRun = z.boolean().default(false).describe('Change nothing, and answer with `preview`.')
+export const dryRun = z.boolean().default(false).describe('Return `preview` without changing anything.')
 const changed = z.object({ changed: int.describe('Users and rules.'), preview: preview.optional() })
-const generated = z.string().optional().describe('A generated password. No later answer has it.')
+const generated = z.string().optional().describe('The generated password. It is returned only once.')
 const change = { scope: 'admin', answer: changed } as const
 const bodyBytes = 4 * 1024 * 1024
 
@@ -170,7 +175,7 @@ export const ruleQuestion = z.object({
     .string()
     .refine((text) => parseAddress(text) !== undefined, 'must be an IP address')
     .optional()
-    .describe('IP address of the client, for rules with `address`.'),
+    .describe("The client's IP address, for rules with `address`."),
   retain: z.stringbool().default(false),
   will: z.stringbool().default(false),
 })
@@ -190,13 +195,14 @@ export const ruleVerdict = z.object({
 export const accessContract = contractOf(paths.access, () => ({
   users: {
     scope: 'admin',
-    summary: 'Users of files, then stored users by name, without their hashes',
+    summary: 'Lists users from files, then users in the built-in database by name, without password hashes',
     query: userSearch,
     answer: userPage,
   },
   addUser: {
     scope: 'admin',
-    summary: 'Stores a new user; without a password or `certificate`, a password is generated',
+    summary:
+      'Creates a user in the built-in database; generates a password unless a password or `certificate` is given',
     body: z.strictObject({
       name,
       password: password.optional(),
@@ -209,14 +215,14 @@ export const accessContract = contractOf(paths.access, () => ({
   },
   updateUser: {
     scope: 'admin',
-    summary: 'Changes the given fields of a stored user',
+    summary: 'Updates the given fields of a stored user',
     body: z.strictObject({
       name,
-      password: password.nullable().optional().describe('Null: none, which needs `certificate`.'),
+      password: password.nullable().optional().describe('Null removes the password, which requires `certificate`.'),
       certificate,
       generatePassword: z.boolean().default(false),
       keepOld,
-      endOld: z.boolean().optional().describe('Ends the old password that an earlier change has kept.'),
+      endOld: z.boolean().optional().describe('Invalidates the old password that an earlier change kept.'),
       tenant: name.nullable().optional().describe('Null: none.'),
       groups: groups.optional(),
       dryRun,
@@ -231,42 +237,45 @@ export const accessContract = contractOf(paths.access, () => ({
   },
   importUsers: {
     ...change,
-    summary:
-      'Stores the users of up to 1,000 lines of a password_file of Mosquitto, all or none, and attributes of users',
+    summary: 'Imports up to 1,000 lines of a Mosquitto password_file, all or nothing, and sets user attributes',
     bodyBytes,
     body: z.strictObject({
       lines: texts.max(1000).default([]),
-      firstLine: int.min(1).default(1).describe('Its number in the file, for error messages.'),
-      replace: z.boolean().default(false).describe('Replace the passwords of users who exist already.'),
+      firstLine: int.min(1).default(1).describe('Line number in the file, for error messages.'),
+      replace: z.boolean().default(false).describe('Replace the passwords of existing users.'),
       keepOld,
       attributes: z
         .array(z.strictObject({ name, values: attributeValues }))
         .max(1000)
         .optional()
-        .describe('Attributes for all devices of these users, who may also be in a file. Their other attributes stay.'),
+        .describe(
+          'Attributes for all devices of these users, who may also be defined in a file. Their other attributes are unchanged.',
+        ),
       dryRun,
     }),
     answer: changed.extend({ changedAttributes: texts.optional().describe('The users whose attributes differed.') }),
   },
   exportUsers: {
     scope: 'admin',
-    summary: 'A page of stored users with their hashes, for `godwit defs export`',
+    summary: 'Returns a page of stored users with their password hashes, for `godwit defs export`',
     body: page.strict(),
     answer: pageSchema(z.object({ name: z.string(), user: userWithHashes })),
   },
   authentication: {
     scope: 'admin',
-    summary: 'Users by the method with which their devices last authenticated, for `godwit users passwd --migrated`',
+    summary: 'Groups users by how their devices last authenticated, for `godwit users passwd --migrated`',
     slow: true,
     answer: z.object({
       certificate: texts.describe('All their devices used a certificate.'),
       password: texts.describe('One of their devices used a password.'),
-      unknown: texts.describe('The method of one device is unknown, or the registry cannot list all their clients.'),
+      unknown: texts.describe(
+        "One device's authentication method is unknown, or the registry cannot list all their clients.",
+      ),
       other: texts.describe('One of their devices used another method.'),
-      incomplete: texts.describe('Why the registry may lack devices of any user.'),
+      incomplete: texts.describe('Why the device registry may be missing devices of any user.'),
     }),
   },
-  groups: { scope: 'admin', summary: 'Groups that have users', query: search, answer: groupPage },
+  groups: { scope: 'admin', summary: 'Lists groups that have members', query: search, answer: groupPage },
   updateGroup: {
     ...change,
     summary: 'Adds stored users to a group, or removes them from it',
@@ -281,20 +290,20 @@ export const accessContract = contractOf(paths.access, () => ({
   },
   rules: {
     scope: 'admin',
-    summary: 'Permission rules of files, then stored rules; without any, everything is allowed',
+    summary: 'Lists ACL rules from files, then stored rules; if there are none, everything is allowed',
     query: ruleSearch,
     answer: rulePage,
   },
   addRule: {
     scope: 'admin',
-    summary: 'Stores a rule; the same rule always gets the same id',
-    body: newRule.extend({ replaces: name.optional().describe('Id of a stored rule to remove.'), dryRun }),
+    summary: 'Adds an ACL rule to the built-in database; identical rules always get the same ID',
+    body: newRule.extend({ replaces: name.optional().describe('ID of a stored rule to remove.'), dryRun }),
     answer: changed.extend({ id: z.string() }),
   },
   deleteRule: { ...change, summary: 'Removes a stored rule', body: z.strictObject({ id: name, dryRun }) },
   test: {
     scope: 'admin',
-    summary: 'Whether a client may publish or subscribe, and which rule decides',
+    summary: 'Checks whether a client may publish or subscribe, and which ACL rule decides',
     query: ruleQuestion,
     answer: ruleVerdict,
   },
@@ -306,7 +315,7 @@ export const accessContract = contractOf(paths.access, () => ({
   },
   preview: {
     scope: 'admin',
-    summary: 'Clients that such changes would disconnect, or take subscriptions from',
+    summary: 'Previews which clients such changes would disconnect or unsubscribe',
     nodes: 'all',
     combined: true,
     bodyBytes,

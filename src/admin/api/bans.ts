@@ -9,8 +9,8 @@ import { contractOf, type Infer } from './route.ts'
 
 const addressRule = 'must be an IP address, or a range such as 192.0.2.0/24 or 2001:db8::/32'
 const noWildcard =
-  '"*" is no wildcard, names are compared exactly. Ban a user or an address range, or use the option literal if the name has this character'
-const name = z.string().max(maxBannedName, `has more than ${maxBannedName} characters`)
+  '"*" is not a wildcard here: names must match exactly. Ban a user or an address range, or use the literal option if the name contains this character'
+const name = z.string().max(maxBannedName, `exceeds ${maxBannedName} characters`)
 const target = {
   client: name.min(1).optional().describe('Client id.'),
   user: name.optional().describe('User name. Empty: clients without one.'),
@@ -28,18 +28,18 @@ const target = {
     .describe('Only clients of this tenant. Empty: those without a tenant. Default: all.'),
   fingerprint: parsedText('must be the SHA-256 fingerprint of a certificate', parseFingerprint)
     .optional()
-    .describe('SHA-256 fingerprint of a certificate, with or without colons, or as the line that OpenSSL prints.'),
+    .describe('SHA-256 fingerprint of a certificate, with or without colons, or as printed by OpenSSL.'),
 }
 const text = z.string().optional()
 const shownTarget = { client: text, user: text, address: text, tenant: text }
 
 const ban = z.object({
   ...shownTarget,
-  fingerprint: text.describe('SHA-256 of a certificate: 64 hexadecimal digits in lower case.'),
+  fingerprint: text.describe("A certificate's SHA-256 fingerprint: 64 lowercase hexadecimal digits."),
   reason: z.string(),
   createdAt: z.string(),
   expiresAt: text.describe('Absent: never.'),
-  automatic: z.boolean().describe('The broker has added it because of a reconnect loop.'),
+  automatic: z.boolean().describe('Added automatically because of a reconnect loop.'),
 })
 export type BanItem = Infer<typeof ban>
 
@@ -49,7 +49,7 @@ const loop = z.object({
   connections: int.describe('Since the loop began.'),
   lastAt: z.string(),
   remote: z.string().describe('Address and port of the last connection.'),
-  reason: z.string().describe('Why it has ended.'),
+  reason: z.string().describe('Why the last connection ended.'),
   banned: z.boolean(),
 })
 export type LoopItem = Infer<typeof loop>
@@ -57,9 +57,9 @@ export type LoopItem = Infer<typeof loop>
 export const banContract = contractOf(paths.bans, () => ({
   list: {
     scope: 'read',
-    summary: 'Bans that have not expired, the newest first',
+    summary: 'Lists active bans, newest first',
     query: pageQuery.extend({
-      search: z.string().default('').describe('Part of a name, an address, a fingerprint or the reason.'),
+      search: z.string().default('').describe('Substring of a name, an address, a fingerprint or the reason.'),
     }),
     answer: pageSchema(ban),
   },
@@ -71,14 +71,14 @@ export const banContract = contractOf(paths.bans, () => ({
         ...target,
         reason: z
           .string()
-          .max(500, 'has more than 500 characters')
+          .max(500, 'exceeds 500 characters')
           .default('')
-          .describe('For operators; clients do not get it.'),
+          .describe('For operators only; never sent to clients.'),
         seconds: wholeNumber(1, 36_500 * 86_400)
           .optional()
-          .describe('Duration. Without it and `expiresAt`, the ban does not end.'),
+          .describe('Duration. Without it or `expiresAt`, the ban is permanent.'),
         expiresAt: requestedTime.optional(),
-        literal: z.boolean().default(false).describe('Accept `*` as a character of `client` or `user`.'),
+        literal: z.boolean().default(false).describe('Treat `*` as a literal character in `client` or `user`.'),
       })
       .superRefine((given, context) => {
         const field = given.literal ? undefined : fieldWithStar(given)
@@ -91,14 +91,14 @@ export const banContract = contractOf(paths.bans, () => ({
     summary: 'Removes the bans that have the given fields',
     body: z.strictObject({
       ...target,
-      exact: z.boolean().default(false).describe('Only the ban that has no further fields.'),
-      dryRun: z.boolean().optional().describe('Only count them.'),
+      exact: z.boolean().default(false).describe('Match only the ban that has no other fields.'),
+      dryRun: z.boolean().optional().describe('Only count the matches.'),
     }),
     answer: z.object({ removed: int }),
   },
   loops: listOf({
     scope: 'read',
-    summary: 'Clients that have reconnected in a loop in the last ten minutes, those with the most connections first',
+    summary: 'Lists clients caught in a reconnect loop in the last ten minutes, most connections first',
     query: {},
     item: loop,
   }),

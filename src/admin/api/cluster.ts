@@ -8,7 +8,10 @@ import { contractOf, type DeepReadonly, type Infer } from './route.ts'
 const queue = z.object({ node: z.string(), messages: int }).describe('Messages queued for another node.')
 const sources = z.array(z.string()).optional().describe('Queues and streams that stay on the node.')
 export const successor = z
-  .object({ node: z.string(), ready: z.boolean().describe('It has a warm copy, and the memory for a takeover.') })
+  .object({
+    node: z.string(),
+    ready: z.boolean().describe('The node has a warm copy, and enough memory for a takeover.'),
+  })
   .optional()
   .describe('The node that would take this one over. Only with a replica.')
 const nodeStatus = z.object({
@@ -16,16 +19,16 @@ const nodeStatus = z.object({
   address: z.string(),
   state: z.enum(['self', 'alive', 'suspect', 'dead', 'left', 'evicted']),
   incarnation: z.number(),
-  version: int.describe('Version of the link; 0 without a link.'),
-  queueMessages: int.describe('Messages that wait here for the node.'),
+  version: int.describe('Link protocol version; 0 if there is no link.'),
+  queueMessages: int.describe('Messages queued on this node for that node.'),
   queueBytes: int,
-  handoff: z.boolean().describe('They are stored on disk.'),
+  handoff: z.boolean().describe('Whether they are stored on disk.'),
   draining: z.boolean(),
   standInOn: z
     .string()
     .optional()
     .describe(
-      'The node has stopped or failed, and the named one runs its stand-in. The other fields describe the stand-in.',
+      'The node has stopped or failed, and the named node runs its stand-in. The other fields describe the stand-in.',
     ),
   lost: z
     .boolean()
@@ -47,18 +50,18 @@ const status = z.object({
   unserved: int.describe('Dropped messages for shared subscriptions without a member.'),
   lost: z.record(z.string(), int),
   merged: volume,
-  nodes: z.array(nodeStatus).describe('This node first, the others by name.'),
+  nodes: z.array(nodeStatus).describe('This node first, then the others by name.'),
   room: z
     .object({
       devices: int.describe(
-        'About how many more devices with persistent sessions fit, if they are like the present ones.',
+        'Estimated number of additional devices with persistent sessions that would fit, if they resemble the current ones.',
       ),
-      node: z.string().describe('The node that is full first.'),
+      node: z.string().describe('The node that will fill up first.'),
     })
     .optional()
-    .describe('Absent without a cluster, and if no node has a memory limit.'),
-  unmoved: z.array(z.string()).optional().describe('In a drain: what is still to be moved, besides sessions.'),
-  copies: z.array(copyAdvice).optional().describe('What the replica has of unreachable nodes, and how to use it.'),
+    .describe('Absent without a cluster, or if no node has a memory limit.'),
+  unmoved: z.array(z.string()).optional().describe('During a drain: what remains to be moved, besides sessions.'),
+  copies: z.array(copyAdvice).optional().describe('What the replica holds for unreachable nodes, and how to use it.'),
   unbalanced: z
     .array(z.object({ node: z.string(), partitions: int }))
     .optional()
@@ -73,36 +76,36 @@ const table = z.object({
 })
 
 const difference = z.object({
-  owner: z.string().describe('The node of the table.'),
+  owner: z.string().describe('The node that the table describes.'),
   peer: z.string().describe('The node with the different copy.'),
   behind: z.boolean().describe('The versions differ, so gossip will correct it. Otherwise the difference is an error.'),
 })
 
 const verified = z.object({
-  asked: z.array(z.string()).describe('Nodes that answered.'),
-  silent: z.array(z.string()).describe('Running nodes that did not answer.'),
+  asked: z.array(z.string()).describe('Nodes that responded.'),
+  silent: z.array(z.string()).describe('Running nodes that did not respond.'),
   differences: z.array(difference),
 })
 
 const leftBehind = volume.extend({ waiting: z.array(queue) }).describe('What is stored only on the node.')
 const evicted = z
   .object({ messages: int, bytes: int })
-  .describe('Messages that waited on the answering node, and that at least one recipient does not get.')
+  .describe('Messages that were queued on the responding node, and that at least one recipient will not receive.')
 const kept = int
   .optional()
-  .describe('Messages that the answering node keeps for sessions and shared subscriptions, unless there are none.')
+  .describe('Messages that the responding node keeps for sessions and shared subscriptions, if any.')
 
 const givenUp = z.object({
   kind: z.enum(holdingKinds),
   node: z.string().describe('Where it is stored.'),
-  name: z.string().optional().describe('The queue, stream or output buffer, or the node for which messages wait.'),
-  count: int.optional().describe('For an item with a name: its messages. Absent if the node has not reported it.'),
+  name: z
+    .string()
+    .optional()
+    .describe('The queue, stream or output buffer, or the node that the messages are queued for.'),
+  count: int.optional().describe('For a named item: its message count. Absent if the node has not reported it.'),
   text: z.string(),
 })
-const allGivenUp = z
-  .array(givenUp)
-  .optional()
-  .describe('The inventory of the node at that moment, unless it was empty.')
+const allGivenUp = z.array(givenUp).optional().describe("The node's inventory at that time, unless it was empty.")
 
 const drained = z.object({
   moved: int.describe('Sessions that were moved.'),
@@ -116,11 +119,11 @@ const drained = z.object({
 })
 
 const movedClients = z.object({
-  moved: int.describe('Clients that have connected to another node.'),
-  returned: int.describe('Clients that have connected to this node again.'),
+  moved: int.describe('Clients that reconnected to another node.'),
+  returned: int.describe('Clients that reconnected to this node.'),
   missing: int.describe('Clients that have not reconnected within 30 seconds.'),
   cleanSubscribers: int.describe(
-    'How many of all these have subscriptions and a clean session, and can miss messages.',
+    'How many of all these clients have subscriptions and a clean session, and so can miss messages.',
   ),
 })
 
@@ -129,20 +132,20 @@ const clientsPerSecond = z.number().min(0.1).max(1_000_000).default(defaultClien
 
 export const clusterContract = contractOf(paths.cluster, () => ({
   status: {
-    summary: 'The nodes of the cluster, and the messages queued for each',
+    summary: "Lists the cluster's nodes, and the messages queued for each",
     scope: 'read',
     answer: status,
   },
   routes: {
-    summary: 'The subscription tables that this node has of each node',
+    summary: "Returns this node's copy of each node's subscription table",
     scope: 'read',
-    query: z.object({ verify: z.string().optional().describe('Compares them with those of the other nodes.') }),
+    query: z.object({ verify: z.string().optional().describe("Compare them with the other nodes' copies.") }),
     answer: z.looseObject({ tables: z.array(table), verified: verified.optional() }),
   },
   inventory: {
-    summary: 'Everything that is given up if a node leaves or is evicted',
+    summary: 'Lists everything that would be lost if a node left or was evicted',
     scope: 'read',
-    query: z.object({ of: z.string().min(1).max(255).optional().describe('The node. Default: the one that answers.') }),
+    query: z.object({ of: z.string().min(1).max(255).optional().describe('The node. Default: the responding node.') }),
     answer: z.object({ items: z.array(givenUp) }),
   },
   leave: {
@@ -153,30 +156,36 @@ export const clusterContract = contractOf(paths.cluster, () => ({
       force: z
         .boolean()
         .default(false)
-        .describe('For a stand-in or the last node, which leave without a drain: also if the inventory is not empty.'),
+        .describe(
+          'For a stand-in or the last node, which leave without a drain: leave even if the inventory is not empty.',
+        ),
     }),
     answer: z.looseObject({
       left: z.boolean(),
-      moved: int.optional().describe('Sessions that were moved. Absent if the node has left without a drain.'),
+      moved: int.optional().describe('Sessions that were moved. Absent if the node left without a drain.'),
       lost: leftBehind,
       sources,
       givenUp: allGivenUp,
     }),
   },
   drain: {
-    summary: 'Moves all clients, sessions and messages to other nodes; answers at the end',
+    summary: 'Moves all clients, sessions and messages to other nodes; responds when finished',
     scope: 'admin',
     slow: true,
     body: z.strictObject({ clientsPerSecond }),
     answer: drained,
   },
   moveClients: {
-    summary: 'Disconnects one batch of clients for a rebalance, and reports where they have reconnected',
+    summary: 'Disconnects one batch of clients for a rebalance, and reports where they reconnected',
     scope: 'admin',
     slow: true,
     body: z.strictObject({
-      run: z.string().min(1).max(64).describe('Any id. Batches with the same id disconnect a client at most twice.'),
-      count: int.min(1).max(1000).describe('Most clients to disconnect.'),
+      run: z
+        .string()
+        .min(1)
+        .max(64)
+        .describe('An arbitrary ID. Batches with the same ID disconnect a client at most twice.'),
+      count: int.min(1).max(1000).describe('Maximum number of clients to disconnect.'),
       clientsPerSecond,
     }),
     answer: movedClients,

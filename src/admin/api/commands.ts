@@ -30,7 +30,7 @@ const recipients = z
       .array(namedDevice)
       .max(commandLimits.namedDevices)
       .optional()
-      .describe('Exact ids. Add `user` or `tenant` if several devices have an id.'),
+      .describe('Exact device IDs. Add `user` or `tenant` if several devices share an ID.'),
     failedIn: z
       .string()
       .optional()
@@ -43,12 +43,12 @@ const recipients = z
       .describe(
         'The ID or name of a command: the recipients to which it was not sent before it stopped, expired, or was cancelled or superseded, unless a continuation has reached them or is still open for them.',
       ),
-    all: z.literal(true).optional().describe('Needed to select all devices without a condition.'),
+    all: z.literal(true).optional().describe('Required to select all devices without a condition.'),
     ...deviceSearch,
   })
-  .describe('The devices that meet all conditions now. The conditions are those of `GET /v1/devices`.')
+  .describe('The devices that currently meet all conditions. The conditions are those of `GET /v1/devices`.')
 
-const failuresRule = 'must be a number of devices from 1, or a part of them from 0.001% to 100%'
+const failuresRule = 'must be a device count of at least 1, or a percentage from 0.001% to 100%'
 const failures = z.union(
   [
     int.min(1, failuresRule).max(10_000_000, failuresRule),
@@ -67,18 +67,18 @@ const request = z.strictObject({
   to: recipients,
   topic: z
     .string()
-    .describe(
-      '`%u` stands for the user, `%c` for the client id, `%d` for the id of the device, and `%%` for a percent sign.',
-    ),
+    .describe('`%u` stands for the user, `%c` for the client ID, `%d` for the device ID, and `%%` for a percent sign.'),
   payload: z.string(),
-  encoding: encoding.default('utf8').describe('Encoding of the payload.'),
-  expires: duration(1, commandLimits.expiresSeconds).default(86_400).describe('How long it waits for a device.'),
+  encoding: encoding.default('utf8').describe('Payload encoding.'),
+  expires: duration(1, commandLimits.expiresSeconds)
+    .default(86_400)
+    .describe('How long the command waits for a device.'),
   answer: z.boolean().default(false).describe('Expect an answer, which MQTT 5 identifies by its correlation data.'),
   answerTopic: z
     .string()
     .optional()
     .describe(
-      'Expect an answer on this topic, also from devices with MQTT 3.1.1. It may contain placeholders and wildcards.',
+      'Expect an answer on this topic, which also works for MQTT 3.1.1 devices. It may contain placeholders and wildcards.',
     ),
   answerIf: z.string().optional().describe('A CEL condition. Only a message that meets it is the answer.'),
   succeedsIf: z
@@ -94,19 +94,26 @@ const request = z.strictObject({
   answerWithin: duration(1, commandLimits.expiresSeconds)
     .optional()
     .describe(
-      'A device fails if it has not answered this long after it acknowledged. One that does not acknowledge in this time counts for `stopAfterFailures` until it does.',
+      'A device fails if it has not answered this long after acknowledging. A device that does not acknowledge in this time counts toward `stopAfterFailures` until it does.',
     ),
   stopAfterFailures: failures
     .optional()
     .describe(
-      'Stop at this number of failed recipients, or at a part of all, such as `5%`. If an answer is expected, the command runs in stages: the first has this many devices, and each next one twice as many.',
+      'The failure limit: a number of failed recipients, or a percentage such as `5%`. If an answer is expected, the command runs in stages: the first has this many devices, and each later stage twice as many.',
     ),
   maxInProgress: wholeNumber(1, 10_000_000)
     .optional()
-    .describe('The most devices in one stage. Needs an expected answer.'),
+    .describe('Maximum number of devices in a stage. Requires an expected answer.'),
   devicesPerMinute: wholeNumber(1, 10_000_000).optional(),
-  idempotencyKey: z.string().min(1).max(200).optional().describe('A repeated request returns the first command.'),
-  wait: duration(0, commandLimits.waitSeconds).optional().describe('Answer when it has finished, or after this time.'),
+  idempotencyKey: z
+    .string()
+    .min(1)
+    .max(200)
+    .optional()
+    .describe('Repeating a request with the same key returns the original command.'),
+  wait: duration(0, commandLimits.waitSeconds)
+    .optional()
+    .describe('Respond when the command finishes, or after this time.'),
 })
 
 const previewRequest = request.extend({ payload: z.string().default('') })
@@ -116,7 +123,7 @@ const recipient = z.object({
   user: z.string().optional(),
   tenant: z.string().optional(),
   status: status.describe(
-    'Sums up `state`, `result` and `reason`. The result `failed` is either `failed` or `not-sent`.',
+    'Summarizes `state`, `result` and `reason`. The result `failed` is either `failed` or `not-sent`.',
   ),
   state: z.enum(recipientStates),
   result: z.enum(recipientResults),
@@ -126,7 +133,7 @@ const recipient = z.object({
     .string()
     .optional()
     .describe(
-      'While the result is open: what goes wrong at each connection of the device, and the remedy. With `connection-rejected` and `answer-rejected`: its latest rejection.',
+      'While the result is open: what goes wrong each time the device connects, and the remedy. With `connection-rejected` and `answer-rejected`: its latest rejection.',
     ),
   since: z.iso.datetime(),
   answer: z.object({ payload: z.string(), encoding, isCut: z.boolean() }).optional().describe(onlyForSenders),
@@ -137,38 +144,41 @@ const recipient = z.object({
 })
 
 const completeness = {
-  incomplete: z.array(z.string()).describe('Sentences that say why the selection may lack devices.'),
+  incomplete: z.array(z.string()).describe('Explains why the selection may be missing devices.'),
   isMissingDevices: z.boolean().describe('Devices are known or likely to be missing from the selection.'),
 }
 
 const command = z.object({
   id: z.string(),
   name: z.string().optional(),
-  sender: z.string().optional().describe('Such as `the user ann`. Absent if 0.6.0 has accepted the command.'),
+  sender: z.string().optional().describe('Such as `the user ann`. Absent if the command was accepted by 0.6.0.'),
   selection: z.string().describe('Describes how the recipients were selected.'),
   ...completeness,
   topic: z.string(),
-  payload: z.string().optional().describe(`${onlyForSenders} Not in lists.`),
+  payload: z.string().optional().describe(`${onlyForSenders} Omitted from lists.`),
   encoding: encoding.optional(),
   answer: z.boolean(),
   answerTopic: z.string().optional(),
-  answerIf: z.string().optional().describe('Needs the scope `inspect`.'),
-  succeedsIf: z.string().optional().describe('Needs the scope `inspect`.'),
-  failsIf: z.string().optional().describe('Needs the scope `inspect`.'),
+  answerIf: z.string().optional().describe('Requires the `inspect` scope.'),
+  succeedsIf: z.string().optional().describe('Requires the `inspect` scope.'),
+  failsIf: z.string().optional().describe('Requires the `inspect` scope.'),
   answerWithin: int.optional().describe('In seconds.'),
   devicesPerMinute: int.optional(),
   stopAfterFailures: z.union([int, z.string()]).optional(),
-  stopped: z.boolean().optional().describe('With `stopAfterFailures`: the failures have cancelled the command.'),
+  stopped: z
+    .boolean()
+    .optional()
+    .describe('With `stopAfterFailures`: reaching the failure limit cancelled the command.'),
   maxInProgress: int.optional(),
   paused: z.boolean(),
   resumable: z
     .boolean()
-    .describe('It is paused, has stopped itself, or is held back by unknown outcomes, and a resume continues it.'),
+    .describe('The command is paused, has stopped itself, or is held back by unknown outcomes, and can be resumed.'),
   stages: z
     .array(z.object({ size: counted, statuses: z.record(status, counted) }))
     .optional()
     .describe(
-      'The past, current and planned stages of a rollout. Of more than 50, the first and the last entry combine several. Not in lists.',
+      'The past, current and planned stages of a rollout. Beyond 50 stages, the first and last entries each combine several. Omitted from lists.',
     ),
   created: z.iso.datetime(),
   expires: z.iso.datetime(),
@@ -182,11 +192,11 @@ const command = z.object({
 })
 
 const sent = command.extend({
-  repeated: z.boolean().describe('An earlier request with the idempotency key has sent it.'),
+  repeated: z.boolean().describe('An earlier request with the same idempotency key already sent the command.'),
   warnings: z
     .array(z.string())
     .describe(
-      'Sentences that say why devices cannot get it, or why its rate or its limit of failures may not protect them.',
+      'Explains why devices cannot receive the command, or why its rate limit or failure limit may not protect them.',
     ),
   devices: z
     .array(recipient)
@@ -198,11 +208,11 @@ const preview = z.object({
   total: counted,
   connected: counted,
   example: z.object({ id: z.string(), topic: z.string() }).nullable().describe('One recipient with its topic.'),
-  warnings: z.array(z.string()).describe('Those that sending the command would return.'),
+  warnings: z.array(z.string()).describe('The warnings that sending the command would return.'),
   repeats: z
     .string()
     .optional()
-    .describe('The ID of the command that an earlier request with the idempotency key has sent.'),
+    .describe('The ID of the command that an earlier request with the same idempotency key sent.'),
   ...completeness,
 })
 
@@ -212,17 +222,21 @@ const recipientFilter = {
   status: status.optional(),
   state: z.enum(recipientStates).optional(),
   result: z.enum(recipientResults).optional(),
-  withoutRemaining: z.stringbool().optional().describe('Leaves out the recipients that `remainingIn` selects.'),
+  withoutRemaining: z.stringbool().optional().describe('Excludes the recipients that `remainingIn` selects.'),
 }
 
-const search = z.string().max(200).optional().describe('Part of the name, ID, topic or selection, in any letter case.')
+const search = z
+  .string()
+  .max(200)
+  .optional()
+  .describe('Case-insensitive substring of the name, ID, topic or selection.')
 
 const parameters = z.object({ id: z.string().describe('The ID or name of the command.') })
 const bodyBytes = 4 * 1024 * 1024
 
 export const commandContract = contractOf(paths.commands, () => ({
   send: {
-    summary: 'Sends a command to devices, and keeps it for those that are not connected',
+    summary: 'Sends a command to devices, and queues it for those that are offline',
     scope: 'command',
     slow: true,
     bodyBytes,
@@ -230,7 +244,7 @@ export const commandContract = contractOf(paths.commands, () => ({
     answer: sent,
   },
   preview: {
-    summary: 'Makes the checks of sending a command, and counts its recipients. Nothing is sent',
+    summary: 'Validates a command and counts its recipients, without sending it',
     scope: 'command',
     onlyReads: true,
     slow: true,
@@ -239,41 +253,46 @@ export const commandContract = contractOf(paths.commands, () => ({
     answer: preview,
   },
   list: {
-    summary: 'The commands, the latest first',
+    summary: 'Lists commands, newest first',
     scope: 'read',
     query: pageQuery.extend({ search }),
     answer: pageSchema(command),
   },
-  show: { summary: 'A command, with its counts by status', scope: 'read', parameters, answer: command },
+  show: {
+    summary: 'Returns a command with its recipient counts by status',
+    scope: 'read',
+    parameters,
+    answer: command,
+  },
   devices: {
-    summary: 'The recipients of a command, sorted by their ids',
+    summary: "Lists a command's recipients by device ID",
     scope: 'read',
     parameters,
     query: pageQuery.extend(recipientFilter),
     answer: pageSchema(recipient),
   },
   ofDevice: {
-    summary: 'The commands for one device: the open ones, then the others, each with the latest first',
+    summary: "Lists a device's commands: open ones first, then the others, each newest first",
     scope: 'read',
     parameters: oneDevice.parameters,
     query: pageQuery.extend(oneDevice.query.shape),
     answer: pageSchema(deviceCommand),
   },
   cancel: {
-    summary: 'Stops sending a command for good. For one that has stopped itself, it also ends the alarm',
+    summary: 'Cancels a command permanently; also clears the alarm if the command has stopped itself',
     scope: 'command',
     parameters,
     answer: command,
   },
   pause: {
-    summary: 'Sends a command to no further device until it is resumed',
+    summary: 'Pauses a command, so that it is sent to no more devices until it is resumed',
     scope: 'command',
     slow: true,
     parameters,
     answer: command,
   },
   resume: {
-    summary: 'Continues a command that is paused or has stopped itself',
+    summary: 'Resumes a command that is paused or has stopped itself',
     scope: 'command',
     parameters,
     answer: command,

@@ -5,7 +5,7 @@ import { paths } from './paths.ts'
 import { contractOf, type Infer } from './route.ts'
 
 const settingSchema = z.object({
-  key: z.string().describe('Its key in the configuration file; entries of lists have numbers.'),
+  key: z.string().describe('Its key in the configuration file; list entries are numbered.'),
   value: z.unknown(),
   source: z.string().describe('`default`, a line of a file, a variable or a flag.'),
   description: z.string().optional().describe('Only with `descriptions=true`.'),
@@ -23,7 +23,7 @@ export type ConfigChange = Readonly<z.output<typeof changeSchema>>
 
 const removedSchema = z.object({
   users: int,
-  names: z.array(z.string()).describe('The names of some of them.'),
+  names: z.array(z.string()).describe('A sample of their names.'),
   sessions: int.describe('Their sessions on this node.'),
 })
 export type RemovedUsers = Readonly<z.output<typeof removedSchema>>
@@ -31,19 +31,22 @@ export type RemovedUsers = Readonly<z.output<typeof removedSchema>>
 const deletionsSchema = removedSchema.extend({
   disabled: int
     .optional()
-    .describe('How many of them are deleted only after a week. The others have returned with another password hash.'),
+    .describe('How many of them are deleted only after a week. The others reappeared with a different password hash.'),
 })
 export type Deletions = Readonly<z.output<typeof deletionsSchema>>
 
 const reloadSchema = z.object({
   changes: z.array(changeSchema).describe('Settings that the reload changes.'),
-  restart: z.array(changeSchema).describe('Settings that differ from those at the start, and need a restart.'),
-  files: z.array(z.string()).optional().describe('Absolute paths of the files that the node has read again.'),
-  disconnected: int.describe('Connected clients that must log in again.'),
-  clients: z.array(z.string()).describe('The client ids of some of them.'),
-  warnings: z.array(z.string()).optional().describe('What does not take effect, stops, or is probably not meant.'),
+  restart: z.array(changeSchema).describe('Settings that have changed since startup, and require a restart.'),
+  files: z.array(z.string()).optional().describe('Absolute paths of the files that the node reloaded.'),
+  disconnected: int.describe('Connected clients that must reauthenticate.'),
+  clients: z.array(z.string()).describe('A sample of their client IDs.'),
+  warnings: z
+    .array(z.string())
+    .optional()
+    .describe('Warnings about what does not take effect, what stops, and what is probably unintended.'),
   subscriptions: int.describe('Subscriptions that are no longer allowed.'),
-  deleted: deletionsSchema.optional().describe('Users that the files no longer have, or that new users replace.'),
+  deleted: deletionsSchema.optional().describe('Users that are no longer in the files, or that new users replace.'),
 })
 /** What a reload of the configuration changes. */
 export type ReloadReport = Readonly<z.output<typeof reloadSchema>>
@@ -51,12 +54,12 @@ export type ReloadReport = Readonly<z.output<typeof reloadSchema>>
 /** Sections of the configuration that are the same for all nodes, and name no files. */
 export const definitionSections = ['permissions', 'tenants', 'queues', 'streams'] as const
 
-const changedFile = z.string().describe('Absolute path. The node refuses the change unless it uses this file.')
+const changedFile = z.string().describe('Absolute path. The node rejects the change unless it uses this file.')
 const fileChangeSchema = z.discriminatedUnion('part', [
   z.strictObject({
     part: z.literal('users'),
     file: changedFile,
-    names: z.array(z.string()).optional().describe('Users to read again. Default: all.'),
+    names: z.array(z.string()).optional().describe('Users to reload. Default: all.'),
   }),
   z.strictObject({
     part: z.literal('definitions'),
@@ -64,7 +67,9 @@ const fileChangeSchema = z.discriminatedUnion('part', [
     sections: z.array(z.enum(definitionSections)).describe('`queues` and `streams` are always read together.'),
     before: z
       .string()
-      .describe('SHA-256 (hex) of a JSON array of these sections before the change. The node must have them in use.'),
+      .describe(
+        'SHA-256 (hex) of a JSON array of these sections before the change. The node must currently be using them.',
+      ),
   }),
 ])
 /** A change that a command has made to a file of a node. */
@@ -77,7 +82,10 @@ export function sectionsText(written: unknown, sections: readonly string[]): str
 
 const appliedSchema = reloadSchema.pick({ disconnected: true, subscriptions: true }).extend({
   inCluster: z.boolean(),
-  warnings: z.array(z.string()).optional().describe('Users who cannot log in, as the node lacks their tenant.'),
+  warnings: z
+    .array(z.string())
+    .optional()
+    .describe('Users who cannot authenticate, because their tenant does not exist on the node.'),
 })
 export type AppliedChanges = z.output<typeof appliedSchema>
 
@@ -86,7 +94,7 @@ const levels = z.object({
     z.object({
       component: z.enum(['all', ...logComponents]),
       level: z.enum(logLevels),
-      until: z.string().optional().describe('When the configured level returns.'),
+      until: z.string().optional().describe('When the configured level is restored.'),
     }),
   ),
 })
@@ -95,34 +103,37 @@ const maxSeconds = 7 * 86_400
 
 export const configContract = contractOf(paths.config, () => ({
   show: {
-    summary: 'All settings in use, and where each comes from; secrets are hidden',
+    summary: 'Lists all effective settings, and where each comes from; secrets are hidden',
     scope: 'admin',
-    query: z.object({ descriptions: z.stringbool().optional().describe('Include what each setting does.') }),
+    query: z.object({ descriptions: z.stringbool().optional().describe("Include each setting's description.") }),
     answer: z.object({ settings: z.array(settingSchema) }),
   },
   reload: {
-    summary: 'Reads the configuration again, as SIGHUP does; an invalid one changes nothing',
+    summary: 'Reloads the configuration, as SIGHUP does; an invalid configuration changes nothing',
     scope: 'admin',
     slow: true,
     body: z.strictObject({
-      dryRun: z.boolean().default(false).describe('Only tell what would change, also for connected clients.'),
+      dryRun: z
+        .boolean()
+        .default(false)
+        .describe('Only report what would change, including the effects on connected clients.'),
     }),
     answer: reloadSchema,
   },
   apply: {
-    summary: 'Reads only the named users or sections again, and leaves other edits for a reload',
+    summary: 'Reloads only the named users or sections, and leaves other edits for a full reload',
     scope: 'admin',
     slow: true,
     body: z.strictObject({ changes: z.array(fileChangeSchema).min(1).max(2) }),
     answer: appliedSchema,
   },
   deleteMissingUsers: {
-    summary: 'Deletes users who have disappeared from the files of this node at once, with their sessions on all nodes',
+    summary: "Immediately deletes users who are no longer in this node's files, with their sessions on all nodes",
     scope: 'admin',
     slow: true,
     body: z.strictObject({
       name: z.string().optional().describe('Only this user. Default: all that are missing.'),
-      dryRun: z.boolean().default(false).describe('Only count them.'),
+      dryRun: z.boolean().default(false).describe('Only count the matches.'),
     }),
     answer: removedSchema,
   },
@@ -130,19 +141,19 @@ export const configContract = contractOf(paths.config, () => ({
 
 export const logLevelContract = contractOf(paths.logLevel, () => ({
   show: {
-    summary: 'Log levels of the node and its components',
+    summary: 'Returns the log levels of the node and its components',
     scope: 'read',
     nodes: 'all',
     answer: levels,
   },
   set: {
-    summary: 'Changes the log level of the node or of a component, until a restart or for some time',
+    summary: 'Changes the log level of the node or of a component, until a restart or for a given time',
     scope: 'admin',
     nodes: 'all',
     body: z.strictObject({
-      level: z.enum([...logLevels, 'configured']).describe('`configured` returns to the level of the configuration.'),
+      level: z.enum([...logLevels, 'configured']).describe('`configured` restores the configured level.'),
       component: z.enum(['all', ...logComponents]).default('all'),
-      seconds: int.min(1).max(maxSeconds).optional().describe('Time after which the configured level returns.'),
+      seconds: int.min(1).max(maxSeconds).optional().describe('Time after which the configured level is restored.'),
     }),
     answer: levels,
   },

@@ -20,7 +20,7 @@ export const credentials = z.union(
     z.strictObject({ token: z.string() }),
     z.strictObject({ user: z.string(), password: z.string() }),
   ],
-  'the body must have either code or token, or user and password',
+  'the body must contain either code or token, or user and password',
 )
 
 const own = { scope: 'read', direct: true } as const
@@ -35,27 +35,27 @@ export const logInContract = contractOf(paths.logIn, () => ({
   },
   methods: {
     ...own,
-    summary: 'Whether people can log in with a password',
+    summary: 'Reports whether password login is available',
     scope: 'public',
     answer: z.object({ password: z.boolean() }),
   },
   show: {
     ...own,
-    summary: 'The scope and the user of the caller, and the WebSocket listeners',
+    summary: "Returns the caller's scope and user, and the WebSocket listeners",
     answer: logIn,
   },
   delete: {
     ...own,
-    summary: 'Logs the browser out, and ends its event streams',
+    summary: 'Logs the browser out, and closes its event streams',
     answer: z.object({}),
   },
   code: {
     ...own,
-    summary: 'Creates a code for one log-in within 10 minutes, with the scope of the token',
+    summary: "Creates a single-use login code, valid for 10 minutes, with the token's scope",
     answer: z.object({
       code: z.string(),
       expiresAt: z.iso.datetime(),
-      publicUrl: z.string().optional().describe('The setting `admin.publicUrl`.'),
+      publicUrl: z.string().optional().describe('The `admin.publicUrl` setting.'),
       lanAddress: z
         .string()
         .optional()
@@ -64,7 +64,10 @@ export const logInContract = contractOf(paths.logIn, () => ({
   },
 }))
 
-const standInOn = z.string().optional().describe('The node has stopped or failed, and the named one runs its stand-in.')
+const standInOn = z
+  .string()
+  .optional()
+  .describe('The node has stopped or failed, and the named node runs its stand-in.')
 
 const link = z.object({
   node: z.string(),
@@ -73,7 +76,7 @@ const link = z.object({
   standInOn,
   up: z.boolean(),
   messagesIn: z.number().describe('Messages per second that were published on that node and forwarded to this one.'),
-  queueMessages: int.describe('Messages that wait here for that node.'),
+  queueMessages: int.describe('Messages queued on this node for that node.'),
   queueBytes: int,
 })
 
@@ -86,14 +89,18 @@ const liveSample = nodeOverview.extend({
   queuedBytes: int,
   residentBytes: int,
   commits: z
-    .object({ perSecond: z.number(), meanMs: z.number(), p99Ms: z.number().describe('Upper bound of its bucket.') })
+    .object({
+      perSecond: z.number(),
+      meanMs: z.number(),
+      p99Ms: z.number().describe('Upper bound of its histogram bucket.'),
+    })
     .optional()
     .describe('Absent if nothing is stored.'),
   disk: z
     .object({ freeBytes: z.number(), totalBytes: z.number().optional() })
     .optional()
     .describe('The volume of the data directory. Absent if nothing is stored.'),
-  unmatchedSys: int.optional().describe('The part of `messages.unmatched` that the broker has published to `$SYS`.'),
+  unmatchedSys: int.optional().describe('The part of `messages.unmatched` that the broker published to `$SYS`.'),
   eventLoop: z.object({ utilization: z.number(), delayP99Ms: z.number(), delayMaxMs: z.number() }),
   links: z.array(link),
 })
@@ -101,14 +108,15 @@ export type LiveSample = z.infer<typeof liveSample>
 
 export const liveContract = contractOf(paths.live, () => ({
   feed: {
-    summary: 'Server-sent events, one per second: as /v1/live/sample, with `at`, and `messagesOut` for each link',
+    summary:
+      'Streams one server-sent event per second: like /v1/live/sample, with `at`, and `messagesOut` for each link',
     scope: 'read',
     direct: true,
     type: 'text/event-stream',
     answer: z.string(),
   },
   sample: {
-    summary: 'The status of each node, with its rates, commits, event loop and links since the previous sample',
+    summary: "Returns each node's status, with its rates, commits, event loop and links since the previous sample",
     scope: 'read',
     nodes: 'all',
     answer: liveSample,

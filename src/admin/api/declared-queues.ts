@@ -7,10 +7,10 @@ const { tenant, name, autoDelete, arguments: table } = exchangeDefinition.shape
 
 export const queueDeclaration = z.strictObject({
   tenant,
-  name: name.describe('As AMQP clients write it.'),
-  autoDelete: autoDelete.describe('It is deleted when its last consumer has left.'),
-  arguments: table.describe('Those that clients declare it with, such as `x-queue-type`.'),
-  policy: table.describe('Arguments that apply in addition or instead, and that clients leave out.'),
+  name: name.describe('As AMQP clients specify it.'),
+  autoDelete: autoDelete.describe('Deleted when its last consumer has left.'),
+  arguments: table.describe('The arguments that clients declare it with, such as `x-queue-type`.'),
+  policy: table.describe('Additional or overriding arguments, which clients do not send.'),
 })
 export type DeclaredQueue = Infer<typeof queueDeclaration>
 
@@ -20,7 +20,7 @@ export const declaredQueueContract = contractOf(paths.declaredQueues, () => ({
     summary:
       'Declares a durable queue or stream as an AMQP client does, or replaces its policy; 409 if its arguments differ',
     slow: true,
-    body: queueDeclaration.extend({ dryRun: z.boolean().optional().describe('Only check the name and the values.') }),
-    answer: z.object({ created: z.boolean().describe('False: it existed already.') }),
+    body: queueDeclaration.extend({ dryRun: z.boolean().optional().describe('Only validate the name and values.') }),
+    answer: z.object({ created: z.boolean().describe('False if it already existed.') }),
   },
 }))

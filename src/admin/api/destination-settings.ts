@@ -45,7 +45,7 @@ export function plainSettings(settings: { readonly key?: unknown }): Record<stri
 }
 
 const ownFilter = plainFilter.refine((filter) => !isTenantTopic(filter), 'must not name topics of tenants')
-const propertyText = z.string('must be a text in quotes').max(256, 'must have at most 256 characters')
+const propertyText = z.string('must be a quoted string').max(256, 'must have at most 256 characters')
 const binding = z.strictObject({
   topic: ownFilter,
   match: z
@@ -53,17 +53,17 @@ const binding = z.strictObject({
       propertyText,
       z.union(
         [propertyText, z.array(propertyText).min(1, 'must not be empty')],
-        'must be a text in quotes, or a list of them',
+        'must be a quoted string, or a list of them',
       ),
       'must be a map of user properties, with names of at most 256 characters',
     )
     .optional(),
 })
 const filterList = z
-  .array(z.union([ownFilter, binding], 'must be a topic filter, or { topic, match } with texts as values'))
+  .array(z.union([ownFilter, binding], 'must be a topic filter, or { topic, match } with string values'))
   .min(1, 'must not be empty')
   // Each node announces the definition to the others.
-  .refine((list) => JSON.stringify(list).length <= 16_384, 'must have at most 16,384 characters in all')
+  .refine((list) => JSON.stringify(list).length <= 16_384, 'must have at most 16,384 characters in total')
 const filters = z.union([ownFilter, filterList], {
   error: ({ input }) =>
     Array.isArray(input) || typeof input === 'string'
@@ -102,7 +102,7 @@ function commonShape(defaults: ClientDefinition) {
     filter: filters
       .optional()
       .describe(
-        `Messages that match it are added, besides those published to \`$${defaults.kind}/NAME\`. An entry of a list can be \`{ topic, match }\`, with the user properties that a message must have.`,
+        `Topic filter. Matching messages are added, as well as those published to \`$${defaults.kind}/NAME\`. A list entry can be \`{ topic, match }\`, with the user properties that a message must have.`,
       ),
     partitions: wholeNumber(1, maxPartitions)
       .optional()
@@ -114,26 +114,28 @@ function commonShape(defaults: ClientDefinition) {
       .overwrite(plainKey)
       .default(defaults.key)
       .describe(
-        'Key of a message: `topic`, a level of the topic such as `levels[1]` for the second (also written `level:2`), or `property:NAME` for a user property. A message without it is ordered by its topic, and replaces no other.',
+        'Message key: `topic`, a topic level such as `levels[1]` for the second (also written `level:2`), or `property:NAME` for a user property. A message without a key is ordered by its topic, and never replaces another.',
       ),
-    maxMessages: wholeNumber(1, 1e12).optional().describe('Most messages. Default: no limit.'),
-    maxBytes: storedSize.optional().describe('Largest size of all messages, like `500M` or `2G`. Default: no limit.'),
+    maxMessages: wholeNumber(1, 1e12).optional().describe('Maximum number of messages. Default: no limit.'),
+    maxBytes: storedSize
+      .optional()
+      .describe('Maximum total size of the messages, such as `500M` or `2G`. Default: no limit.'),
     compress: flag.default(defaults.compress).describe('Compresses closed segments on disk.'),
     prefetch: wholeNumber(1, 65_535)
       .optional()
-      .describe('Most unacknowledged messages of a consumer. Default: as many as it completes in a second.'),
+      .describe('Maximum unacknowledged messages per consumer. Default: as many as it completes in a second.'),
     ackSeconds: duration(1, 7 * daySeconds)
       .default(defaults.ackSeconds)
-      .describe('Time in which a consumer must acknowledge a message.'),
+      .describe('Time within which a consumer must acknowledge a message.'),
     maxDeliveries: wholeNumber(1, 1_000_000)
       .default(defaults.maxDeliveries)
-      .describe('Failed deliveries after which a message becomes a dead letter.'),
+      .describe('Number of failed deliveries after which a message becomes a dead letter.'),
     retrySeconds: duration(0, daySeconds)
       .default(defaults.retrySeconds)
-      .describe('Delay before the second delivery. It doubles with each further one.'),
+      .describe('Delay before the second delivery. It doubles with each further attempt.'),
     maxRetrySeconds: duration(0, daySeconds)
       .default(defaults.maxRetrySeconds)
-      .describe('Longest delay between two deliveries.'),
+      .describe('Maximum delay between deliveries.'),
   }
 }
 
@@ -142,7 +144,7 @@ const queueShape = {
   strategy: z
     .enum(strategies, `must be ${strategies.join(', ')}`)
     .default(queueDefaults.strategy)
-    .describe('Selects the consumer of a message.'),
+    .describe('How the consumer for each message is selected.'),
   overflow: z
     .enum(overflows, `must be ${overflows.join(', ')}`)
     .default(queueDefaults.overflow)
@@ -155,7 +157,7 @@ const streamShape = {
   ...commonShape(streamDefaults),
   maxAge: durationWithUnit(1)
     .optional()
-    .describe('Time for which a message is kept, like `12h` or `7d`. Default: no limit.'),
+    .describe('How long a message is kept, such as `12h` or `7d`. Default: no limit.'),
   compact: flag.default(streamDefaults.compact).describe('A message removes the earlier ones with the same key.'),
   compactAfterSeconds: duration(0, 365 * daySeconds)
     .default(streamDefaults.compactAfterSeconds)
@@ -173,7 +175,7 @@ function schemasOf(queue: typeof queueShape, stream: typeof streamShape) {
       .strictObject(queue, { error })
       .refine(({ priorities, lastValue }) => !(priorities && lastValue), {
         path: ['lastValue'],
-        error: 'is not possible together with priorities',
+        error: 'cannot be combined with priorities',
       })
       .transform((settings): ClientDefinition => ({ kind: 'queue', ...withBindings(settings) })),
     stream: z.strictObject(stream, { error }).transform(({ maxAge, ...settings }): ClientDefinition => ({
@@ -194,7 +196,7 @@ function withoutLimits<Shape extends ReturnType<typeof commonShape>>(shape: Shap
       .default(unlimited)
       .meta({
         default: field.def.defaultValue,
-        description: `${field.description} What an AMQP client has declared has no limit by default.`,
+        description: `${field.description} Unlimited by default if declared by an AMQP client.`,
       })
   return { ...shape, ackSeconds: open(shape.ackSeconds), maxDeliveries: open(shape.maxDeliveries) }
 }

@@ -14,27 +14,27 @@ import { type DestinationKind, maxBindings, maxConsumers, requestSchemas } from 
 
 const deliveryFields = {
   consumers: int,
-  inFlight: int.describe('Messages that were sent and are not acknowledged.'),
-  acknowledged: int.describe('Since it was moved, or its node has started. For a stream: by its consumer groups.'),
-  redelivered: int.describe('Since it was moved, or its node has started.'),
+  inFlight: int.describe('Messages sent but not yet acknowledged.'),
+  acknowledged: int.describe('Since it was moved or its node started. For a stream: by its consumer groups.'),
+  redelivered: int.describe('Since it was moved or its node started.'),
 }
 
 const plainSummary = z.object({
   name: z.string(),
-  node: z.string().describe('With partitions: their nodes, separated by commas.'),
-  origin: z.enum(['configuration', 'api', 'client']).describe('Who has defined it.'),
+  node: z.string().describe("If partitioned: the partitions' nodes, separated by commas."),
+  origin: z.enum(['configuration', 'api', 'client']).describe('Who defined it.'),
   state: z
     .enum(['active', 'full', 'moved', 'pending', 'partial'])
     .describe(
-      '`full` refuses messages. `moved`: it is moving to another node, or another node takes the new messages. `pending`: it is new and waits for a majority of the nodes, and its messages are kept. `partial`: the nodes that answered have only some of its partitions.',
+      '`full` rejects messages. `moved`: it is moving to another node, or another node takes the new messages. `pending`: it is new and is waiting for a majority of the nodes, and its messages are kept. `partial`: the nodes that responded have only some of its partitions.',
     ),
   isEarlierPart: z
     .literal(true)
     .optional()
-    .describe('Its node has returned with it, and another node takes the new messages. Consumers get both parts.'),
+    .describe('Its node has returned with it, and another node takes the new messages. Consumers receive both parts.'),
   filter: z.string().optional(),
   messages: int.describe('Including those in flight.'),
-  bytes: int.describe('Of topics, properties and payloads, before compression.'),
+  bytes: int.describe('Size of the topics, properties and payloads, before compression.'),
   received: int.describe('Messages since it was created.'),
   ...deliveryFields,
 })
@@ -42,13 +42,13 @@ const plainSummary = z.object({
 const partitionSummary = plainSummary.omit({ name: true, origin: true, filter: true }).extend({
   partition: int,
   node: z.string(),
-  lag: int.describe('The messages of a queue, or the largest lag of a consumer group.'),
+  lag: int.describe("A queue's message count, or the largest consumer group lag."),
 })
 
 const earlierPart = z.object({
   partition: int.optional(),
   node: z.string(),
-  messages: int.optional().describe('Absent if the node does not answer.'),
+  messages: int.optional().describe('Absent if the node does not respond.'),
 })
 
 const amqpTable = z.record(z.string(), z.unknown())
@@ -57,7 +57,7 @@ const amqpRoute = z.object({ exchange: z.string(), routingKey: z.string() })
 const destinationSummary = plainSummary.extend({
   amqp: z
     .object({
-      name: z.string().describe('As AMQP clients write it.'),
+      name: z.string().describe('As AMQP clients specify it.'),
       type: z.enum(['classic', 'quorum', 'stream']),
       durable: z.boolean(),
       exclusive: z.boolean(),
@@ -66,19 +66,19 @@ const destinationSummary = plainSummary.extend({
       policy: amqpTable.optional().describe('Arguments from an import, which take precedence.'),
     })
     .optional()
-    .describe('If an AMQP client has declared it.'),
+    .describe('Present if an AMQP client declared it.'),
   hasOneCopy: z.boolean().optional().describe('It was declared as a quorum queue, but its node has no replica.'),
   bindingCount: int.optional().describe('If it is bound to AMQP exchanges.'),
   filters: z
     .array(z.union([z.string(), z.object({ topic: z.string(), match: z.record(z.string(), z.array(z.string())) })]))
     .optional()
-    .describe('In place of `filter`, if it has several or conditions.'),
+    .describe('Replaces `filter` if there are several filters, or conditions.'),
   ...waitingLetterFields,
   partitionCount: int.optional().describe('If it has several partitions.'),
   partitions: z
     .array(partitionSummary)
     .optional()
-    .describe('Those that have answered. The other fields are their total.'),
+    .describe('The partitions that responded. The other fields are their totals.'),
   earlierParts: z
     .array(earlierPart)
     .optional()
@@ -89,11 +89,11 @@ const destinationDetails = destinationSummary.extend({
   unavailable: z
     .array(z.object({ partition: int, node: z.string().optional() }))
     .optional()
-    .describe('Partitions without a node that answers.'),
+    .describe('Partitions whose node is not responding.'),
   createdAt: z.iso.datetime(),
   storedBytes: int.describe('After compression.'),
-  firstOffset: int.optional().describe('Of a stream, or of one partition.'),
-  nextOffset: int.optional().describe('Of a stream, or of one partition: the offset that the next message gets.'),
+  firstOffset: int.optional().describe('For a stream, or a single partition.'),
+  nextOffset: int.optional().describe('For a stream, or a single partition: the offset of the next message.'),
   settings: z.record(z.string(), z.union([z.string(), z.number(), z.boolean(), z.array(z.unknown())]).optional()),
   bindings: z
     .array(amqpRoute.extend({ arguments: amqpTable }))
@@ -113,8 +113,8 @@ const destinationDetails = destinationSummary.extend({
 })
 
 const groupFields = {
-  offset: int.describe('Of the oldest message that is not acknowledged.'),
-  lag: int.describe('Messages from the offset on. In a compacted stream there can be fewer.'),
+  offset: int.describe('Refers to the oldest unacknowledged message.'),
+  lag: int.describe('Messages from the offset onward. In a compacted stream there can be fewer.'),
   ...deliveryFields,
 }
 
@@ -125,7 +125,7 @@ const groupSummary = z.object({
     .array(z.object({ partition: int, node: z.string(), ...groupFields }))
     .optional()
     .describe(
-      'If the stream has several: those in which the group has an offset, or begins with the oldest message. `offset` and `lag` are their sums.',
+      'If the stream is partitioned: the partitions in which the group has an offset, or begins with the oldest message. `offset` and `lag` are their sums.',
     ),
   missingPartitions: z
     .array(int)
@@ -160,26 +160,26 @@ export const peekQuery = partitionQuery.extend({
   limit: pageQuery.shape.limit,
   cursor: z
     .string()
-    .regex(/^(?!$)(\d-\d{1,15})?(\.(\d-\d{1,15})?)*$/, 'must be `next` of an earlier answer')
+    .regex(/^(?!$)(\d-\d{1,15})?(\.(\d-\d{1,15})?)*$/, 'must be the `next` value from an earlier response')
     .optional()
-    .describe('`next` of the previous page.'),
+    .describe('The `next` value from the previous page.'),
   payload: payloadFlag.describe('Include payloads and properties.'),
-  newest: z.stringbool().optional().describe('The newest first, within each priority.'),
+  newest: z.stringbool().optional().describe('Newest first, within each priority.'),
   ...peekFilters,
 })
 
 const item = z.object({
-  partition: int.optional().describe('In a list of all partitions.'),
-  offset: int.describe('Each priority of a queue has its own offsets.'),
+  partition: int.optional().describe('Only when listing all partitions.'),
+  offset: int.describe('Each queue priority has its own offsets.'),
   at: z.iso.datetime().describe('When it arrived.'),
   topic: z.string(),
   qos: int,
-  bytes: int.describe('Size of the payload.'),
-  publisher: z.object(publisherFields).optional().describe('Absent: it is not known.'),
+  bytes: int.describe('Payload size.'),
+  publisher: z.object(publisherFields).optional().describe('Absent if unknown.'),
   expiresAt: z.iso.datetime().optional(),
   priority: int.optional().describe('In a queue.'),
   failures: int.optional().describe('In a queue: failed deliveries.'),
-  consumer: z.string().optional().describe('In a queue: the client that has it now.'),
+  consumer: z.string().optional().describe('In a queue: the client that currently holds it.'),
   ...shownContent,
   amqp: amqpRoute
     .extend({ properties: amqpTable.optional().describe('Only with `payload=true`. Bytes are shown as UTF-8.') })
@@ -210,7 +210,7 @@ const group = z
   .string()
   .refine(
     (name) => /^\P{Cs}+$/u.test(name) && new TextEncoder().encode(name).length <= 32_767,
-    'must be a text of 1 to 32,767 bytes',
+    'must be a string of 1 to 32,767 bytes',
   )
 
 export const rewind = z
@@ -219,7 +219,10 @@ export const rewind = z
     messages: int.min(1).optional(),
     seconds: int.min(1).optional().describe('Before the arrival of its next message; without one, before now.'),
   })
-  .refine(({ messages, seconds }) => (messages === undefined) !== (seconds === undefined), 'give messages or seconds')
+  .refine(
+    ({ messages, seconds }) => (messages === undefined) !== (seconds === undefined),
+    'specify messages or seconds',
+  )
 
 const read = { parameters, query: partitionQuery, nodes: 'first', scope: 'read' } as const
 const changeAll = { parameters, nodes: 'first', scope: 'operate' } as const
@@ -229,8 +232,13 @@ const peek = { ...read, payloadScope: 'inspect', contentFilters, answer: peekPag
 /** The routes that queues and streams have in common. */
 function commonSpecs<Kind extends DestinationKind>(kind: Kind) {
   return {
-    list: listOf({ summary: `All ${kind}s by name`, scope: 'read', query: naturalQuery, item: destinationSummary }),
-    show: { ...read, summary: `A ${kind} with its settings and consumers`, answer: destinationDetails },
+    list: listOf({
+      summary: `Lists all ${kind}s by name`,
+      scope: 'read',
+      query: naturalQuery,
+      item: destinationSummary,
+    }),
+    show: { ...read, summary: `Returns a ${kind} with its settings and consumers`, answer: destinationDetails },
     set: {
       ...changeAll,
       summary: `Creates a ${kind}, or replaces all its settings`,
@@ -252,15 +260,15 @@ export type CommonDestinationSpecs = ReturnType<typeof commonSpecs<DestinationKi
 
 export const workQueueContract = contractOf(paths.queues, () => ({
   ...commonSpecs('queue'),
-  peek: { ...peek, summary: 'The messages of a queue, by priority and age', query: peekQuery },
-  purge: { ...change, summary: 'Deletes all messages of a queue, also those in flight', answer: removed },
+  peek: { ...peek, summary: "Lists a queue's messages by priority and age", query: peekQuery },
+  purge: { ...change, summary: 'Deletes all messages in a queue, including those in flight', answer: removed },
 }))
 
 export const streamContract = contractOf(paths.streams, () => ({
   ...commonSpecs('stream'),
   groups: {
     ...read,
-    summary: 'The consumer groups of a stream with offset and lag',
+    summary: "Lists a stream's consumer groups with their offset and lag",
     query: pageQuery.extend(naturalQuery).extend(partitionQuery.shape),
     answer: pageSchema(groupSummary),
   },
@@ -272,7 +280,7 @@ export const streamContract = contractOf(paths.streams, () => ({
   },
   rewindGroup: {
     ...change,
-    summary: 'Moves a consumer group back by a number of messages, or by a time',
+    summary: 'Rewinds a consumer group by a number of messages, or by a duration',
     body: rewind,
     answer: groupSummary,
   },
@@ -284,14 +292,17 @@ export const streamContract = contractOf(paths.streams, () => ({
   },
   peek: {
     ...peek,
-    summary: 'The messages of a stream, the oldest first',
+    summary: "Lists a stream's messages, oldest first",
     query: peekQuery
       .extend({
         from: position.optional(),
-        last: z.coerce.number().int().min(1).optional().describe('Begin with the last so many messages.'),
+        last: z.coerce.number().int().min(1).optional().describe('Start this many messages before the end.'),
       })
-      .refine(({ from, last }) => from === undefined || last === undefined, 'give from or last, not both')
-      .refine(({ from, last, newest }) => !newest || (from ?? last) === undefined, 'newest excludes from and last')
+      .refine(({ from, last }) => from === undefined || last === undefined, 'specify from or last, not both')
+      .refine(
+        ({ from, last, newest }) => !newest || (from ?? last) === undefined,
+        'newest cannot be combined with from or last',
+      )
       .refine((query) => query.last === undefined || !isSearch(query), 'last: with a filter, use newest and limit'),
   },
   trim: {
@@ -302,25 +313,25 @@ export const streamContract = contractOf(paths.streams, () => ({
   },
   replay: {
     ...changeAll,
-    summary: 'Sends a session the messages again that match its subscriptions; answers at the end',
+    summary: "Resends the messages that match a session's subscriptions; responds when finished",
     slow: true,
     body: z.strictObject({
       client: z.string(),
-      user: z.string().optional().describe('Needed only when each user has client ids of its own.'),
+      user: z.string().optional().describe('Required only if client IDs are scoped per user.'),
       since: position,
     }),
     answer: z.object({
       messages: int.describe('Messages that were sent or queued.'),
-      problem: z.string().optional().describe('Why it has ended early.'),
+      problem: z.string().optional().describe('Why it ended early.'),
     }),
   },
 }))
 
 export const partitionContract = contractOf(paths.partitions, () => ({
   rebalance: {
-    summary: 'Begins moves that spread partitions evenly over the nodes; repeat it until none remains',
+    summary: 'Starts moving partitions to spread them evenly across the nodes; repeat until no moves remain',
     scope: 'admin',
     nodes: 'all',
-    answer: z.object({ moves: int.describe('Moves from this node that have not ended.') }),
+    answer: z.object({ moves: int.describe('Moves from this node that have not finished.') }),
   },
 }))

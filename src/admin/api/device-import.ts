@@ -87,9 +87,10 @@ export async function readInventory(
     const warn = (text: string): void => void warnings.push({ line, message: `${JSON.stringify(name)} ${text}` })
     const isUser = password !== undefined || certificate === true || ofUsers.has(line)
     if (ofDevices.has(line)) {
-      if (isUser) warn('is both a device behind a gateway and a user; remove that user unless it logs in')
+      if (isUser)
+        warn('is both a device behind a gateway and a user; remove that user unless it connects to the broker itself')
       else takenLines.add(line)
-      if (!isUser && groups) warn('is behind a gateway, and so has only the group from devices.topics')
+      if (!isUser && groups) warn('is behind a gateway, so its group comes only from devices.topics')
     } else if (!isUser && generates) warn('becomes a user, as no gateway has reported for it')
     else if (!isUser) {
       warn('is skipped, as it has no password and no gateway has reported for it; import it after its first report')

@@ -8,7 +8,7 @@ import { contractOf, type Infer } from './route.ts'
 
 export const deviceOrders = ['id', 'lastMessage', 'lastConnect'] as const
 
-const wildcard = '`*` stands for any characters.'
+const wildcard = '`*` matches any characters.'
 const seconds = z.coerce.number().int().min(0).optional()
 const time = z.iso.datetime().nullable()
 const counted = int.min(0)
@@ -16,20 +16,22 @@ const counted = int.min(0)
 const filterFields = {
   state: z.enum(deviceStates).optional(),
   connected: z.stringbool().optional(),
-  id: z.string().optional().describe(`Id of the device. ${wildcard}`),
+  id: z.string().optional().describe(`Device ID. ${wildcard}`),
   search: z
     .string()
     .min(1, 'is empty')
-    .max(500, 'has more than 500 characters')
+    .max(500, 'exceeds 500 characters')
     .optional()
     .describe(
-      'Part of the device ID or of an attribute value, in any letter case. With `*`, a pattern for the whole ID or value.',
+      'Case-insensitive substring of the device ID or an attribute value. With `*`, a pattern for the whole ID or value.',
     ),
   user: z.string().optional().describe(`User name. ${wildcard}`),
   group: z.string().optional().describe('Empty: the devices without a group.'),
   tenant: z.string().optional().describe('The exact name. Empty: the devices without a tenant.'),
-  silentSeconds: seconds.describe('No message for at least this time, which begins at the first connect.'),
-  reportedSeconds: seconds.describe('A message within this time.'),
+  silentSeconds: seconds.describe(
+    'No message for at least this long, counted from the first connection at the earliest.',
+  ),
+  reportedSeconds: seconds.describe('Sent a message within this time.'),
   authentication: z.enum(authenticationMethods).optional().describe('How its last connection was authenticated.'),
   oldPassword: z.stringbool().optional().describe('Whether the device has `oldPasswordUntil`.'),
   certificateExpiring: z.stringbool().optional().describe('Whether the device has `certificateExpiring`.'),
@@ -38,7 +40,7 @@ const filterFields = {
     .string()
     .optional()
     .describe(
-      'Attributes that must all match, such as `firmware=1.2,site!=north`. `*` in a value stands for any characters, ' +
+      'Attributes that must all match, such as `firmware=1.2,site!=north`. `*` in a value matches any characters, ' +
         'an empty value for a missing attribute, and `\\,` for a comma. `<`, `<=`, `>` and `>=` compare whole numbers ' +
         'and versions, or decimal numbers if the bound has a sign. A value may have a decimal comma.',
     ),
@@ -61,14 +63,14 @@ const device = z.object({
   id: z
     .string()
     .describe(
-      'Client id or name in the topic; user name if that identifies devices, or if no client id of the user is known.',
+      "The client ID, or the name in the topic. The user name if devices are identified by user, or if none of the user's client IDs is known.",
     ),
   user: z.string().optional(),
   tenant: z.string().optional(),
   nameless: z
     .literal(true)
     .optional()
-    .describe('Nobody has chosen its id, so it is listed only while it is connected.'),
+    .describe('Its client ID is generated or empty, so it is listed only while it is connected.'),
   groups: z.array(z.string()),
   state: z.enum(deviceStates),
   connected: z.boolean(),
@@ -82,13 +84,16 @@ const device = z.object({
     })
     .optional()
     .describe(
-      'Only for a device by topic: the client that speaks for it. The fields about connections are those of this client.',
+      'Only for a device identified by topic: the gateway that reports for it. The connection fields describe the gateway.',
     ),
-  topics: z.array(z.string()).optional().describe('Only for a device by topic: the topic filters for its reports.'),
+  topics: z
+    .array(z.string())
+    .optional()
+    .describe('Only for a device identified by topic: the topic filters for its reports.'),
   client: z
     .string()
     .optional()
-    .describe('Client id of the last connection, or of the last report for a device by topic.'),
+    .describe('Client ID of the last connection, or of the last report for a device identified by topic.'),
   node: z.string().optional().describe('Node of the last connection.'),
   address: z.string().nullable().describe('Address and port of the last connection.'),
   firstConnect: time,
@@ -98,7 +103,7 @@ const device = z.object({
     .datetime()
     .optional()
     .describe(
-      'Only if a node has stopped or does not answer: messages and connections up to this time may be missing.',
+      'Only if a node has stopped or is not responding: messages and connections up to this time may be missing.',
     ),
   lastDisconnect: z.object(ending).nullable(),
   lastRefusal: z.object({ ...ending, remedy: z.string().optional() }).nullable(),
@@ -114,7 +119,7 @@ const device = z.object({
     .string()
     .optional()
     .describe(
-      'SHA-256 of the last verified certificate that it presented, even if it has since connected without one: 64 hexadecimal digits in lower case.',
+      'SHA-256 fingerprint of the last verified certificate that it presented, even if it has since connected without one: 64 lowercase hexadecimal digits.',
     ),
   oldPasswordUntil: z
     .string()
@@ -125,8 +130,10 @@ const device = z.object({
   certificateExpires: z.iso
     .datetime()
     .optional()
-    .describe('The end of the verified certificate of its last connection. A device by topic has none.'),
-  certificateExpiring: z.literal(true).optional().describe('The alarm `device-certificates` counts it.'),
+    .describe(
+      'When the verified certificate from its last connection expires. Absent for a device identified by topic.',
+    ),
+  certificateExpiring: z.literal(true).optional().describe('The device counts toward the `device-certificates` alarm.'),
   attributes: z.record(z.string(), z.string()),
 })
 
@@ -140,7 +147,7 @@ const incomplete = z
   .array(z.string())
   .optional()
   .describe(
-    'Sentences that say which devices may be missing: nameless clients, those with a value that `where` cannot read, or those whose last message is not known.',
+    'Explains which devices may be missing: clients with a generated or empty client ID, devices with a value that `where` cannot interpret, or devices whose last message is unknown.',
   )
 
 const summary = counts.extend({
@@ -167,12 +174,12 @@ export const attributeValues = z
       if (name === '' || name.length > nameChars)
         return context.addIssue(`a name must have 1 to ${nameChars} characters`)
       if (value === null || (typeof value === 'string' && value.length <= valueChars)) continue
-      const message = `must be a text of at most ${valueChars} characters, or null`
+      const message = `must be a string of at most ${valueChars} characters, or null`
       return context.addIssue({ code: 'custom', path: [name], message })
     }
   })
   .meta({
-    description: 'Null or an empty text removes an attribute.',
+    description: 'Null or an empty string removes an attribute.',
     type: 'object',
     propertyNames: { type: 'string', minLength: 1, maxLength: nameChars },
     additionalProperties: { anyOf: [{ type: 'string', maxLength: valueChars }, { type: 'null' }] },
@@ -181,14 +188,17 @@ export const attributeValues = z
 export const oneDevice = {
   parameters: z.object({ id: z.string() }),
   query: z.object({
-    user: z.string().optional().describe('Needed only if several users have a device with this id. Empty: no user.'),
-    tenant: z.string().optional().describe('Needed only if several tenants have one. Empty: no tenant.'),
+    user: z.string().optional().describe('Required only if several users have a device with this ID. Empty: no user.'),
+    tenant: z
+      .string()
+      .optional()
+      .describe('Required only if several tenants have a device with this ID. Empty: no tenant.'),
   }),
   answer: device,
 }
 
 const revocationRequest = z.strictObject({
-  reason: z.string().max(500, 'has more than 500 characters').optional().describe('Shown in the list of bans.'),
+  reason: z.string().max(500, 'exceeds 500 characters').optional().describe('Shown in the ban list.'),
   fingerprint: parsedText('must be the SHA-256 fingerprint of a certificate', parseFingerprint)
     .optional()
     .describe('Revoke only if this is still its last certificate, as returned by a dry run.'),
@@ -196,14 +206,14 @@ const revocationRequest = z.strictObject({
 })
 
 const revocation = z.object({
-  fingerprint: z.string().describe('To lift the revocation, remove the ban of this fingerprint.'),
+  fingerprint: z.string().describe('To lift the revocation, remove the ban on this fingerprint.'),
   nodes: z.array(z.string()).describe('The nodes that have confirmed it. Empty without a cluster, and in a dry run.'),
   warnings: z.array(z.string()).describe('How the device can still connect, and which other devices are affected.'),
 })
 
 export const deviceContract = contractOf(paths.devices, () => ({
   list: {
-    summary: 'The devices of the cluster, with their states',
+    summary: 'Lists the devices in the device registry, with their states',
     scope: 'read',
     query: pageQuery.extend({
       ...filterFields,
@@ -214,7 +224,7 @@ export const deviceContract = contractOf(paths.devices, () => ({
     answer: pageSchema(device).extend({ incomplete }),
   },
   summary: {
-    summary: 'The number of devices in each state',
+    summary: 'Counts the devices in each state',
     scope: 'read',
     query: z.object({
       ...filterFields,
@@ -229,13 +239,13 @@ export const deviceContract = contractOf(paths.devices, () => ({
   show: { ...oneDevice, summary: 'One device', scope: 'read' },
   set: {
     ...oneDevice,
-    summary: 'Sets attributes of a device, and leaves its others as they are',
+    summary: "Sets a device's attributes, leaving the others unchanged",
     scope: 'operate',
     body: z.strictObject({ attributes: attributeValues }),
   },
   delete: {
     ...oneDevice,
-    summary: 'Forgets a device until it connects again. Its session and user stay',
+    summary: 'Removes a device from the registry until it reconnects; its session and user are kept',
     scope: 'operate',
   },
   revoke: {

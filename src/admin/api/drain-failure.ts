@@ -19,5 +19,5 @@ export function leftByDrain({ remaining, waiting, unmoved = [] }: DrainReport): 
 export function drainFailure(report: DrainReport): string | undefined {
   const left = leftByDrain(report)
   if (left.length === 0) return undefined
-  return `${left.join('; ')}. The node has not left the cluster, and accepts no clients: ${failedDrainRemedy}`
+  return `${left.join('; ')}. The node has not left the cluster, and does not accept clients: ${failedDrainRemedy}`
 }

@@ -26,7 +26,9 @@ const positions = z
     }
     return parsed
   })
-  .describe('Only what came later: `next` of the previous answer, as `node:next` for each node, joined by commas.')
+  .describe(
+    'Return only later entries: `next` from the previous response, as `node:next` for each node, joined by commas.',
+  )
 
 /** The position for one node. */
 export function positionOf(given: ReadonlyMap<string, number>, node: string): number | undefined {
@@ -38,41 +40,41 @@ const event = z.object({
   at: z.string().describe('Time in UTC.'),
   type: z.enum(eventTypes),
   client: z.string().describe('Empty: no client is known.'),
-  user: z.string().optional().describe('For refusals and disconnects by the broker. An unknown user is left out.'),
+  user: z.string().optional().describe('For rejections and broker-initiated disconnects. An unknown user is omitted.'),
   tenant: z.string().optional(),
-  remote: z.string().optional().describe('Address and port of the client.'),
-  by: z.string().optional().describe('For `taken-over`: the address that has the client id now, or `node NAME`.'),
-  packet: z.enum(['CONNECT', 'SUBSCRIBE', 'PUBLISH']).optional().describe('For `refused`: what the client has sent.'),
+  remote: z.string().optional().describe("The client's address and port."),
+  by: z.string().optional().describe('For `taken-over`: the address that now holds the client ID, or `node NAME`.'),
+  packet: z.enum(['CONNECT', 'SUBSCRIBE', 'PUBLISH']).optional().describe('For `refused`: what the client sent.'),
   topic: z.string().optional(),
   reason: z.string().optional(),
-  detail: z.string().optional().describe('The cause of a refusal or disconnect, with the value at fault.'),
+  detail: z.string().optional().describe('The cause of a rejection or disconnect, with the offending value.'),
   remedy: z.string().optional().describe('The configuration key or the command that changes the outcome.'),
-  count: int.describe('Repetitions within a second are counted in one event.'),
+  count: int.describe('Repeats within one second are combined into one event.'),
 })
 export type EventRecord = z.infer<typeof event>
 
 export const eventContract = contractOf(paths.events, () => ({
   list: {
-    summary: 'Recent connections, refusals, takeovers, dropped messages and reached limits',
+    summary: 'Lists recent connections, rejections, takeovers, dropped messages and limits that were reached',
     scope: 'read',
     nodes: 'all',
     query: z.object({
       after: positions,
       type: z.enum(eventTypes).optional(),
       client: z.string().optional().describe('Client id.'),
-      limit: pageLimit.describe('Most events of each node.'),
+      limit: pageLimit.describe('Maximum number of events per node.'),
     }),
     answer: z.object({
       events: z.array(event).describe('Oldest first.'),
       next: int.describe('Position for `after`.'),
-      missed: z.boolean().describe('Later events than `after` are no longer in memory.'),
+      missed: z.boolean().describe('Some events since `after` are no longer in memory.'),
     }),
   },
 }))
 
 const target = {
   kind: z.enum(traceKinds),
-  value: z.string().min(1).max(65_535).describe('A client id, a topic filter or an address.'),
+  value: z.string().min(1).max(65_535).describe('A client ID, a topic filter or an address.'),
 }
 
 const step = z.object({
@@ -93,7 +95,7 @@ export type TraceStepRecord = z.infer<typeof step>
 
 export const traceContract = contractOf(paths.traces, () => ({
   start: {
-    summary: 'Starts to record the packets of a client, topic or address; ends after 30 s without a reader',
+    summary: 'Starts tracing the packets of a client, topic or address; stops after 30 s without a reader',
     // Topics and payloads of any client.
     scope: 'inspect',
     nodes: 'all',
@@ -105,14 +107,14 @@ export const traceContract = contractOf(paths.traces, () => ({
     answer: z.object({ next: int.describe('Position for `after`.') }),
   },
   read: {
-    summary: 'What a trace has recorded',
+    summary: 'Returns what a trace has recorded',
     scope: 'inspect',
     nodes: 'all',
     query: z.object({ ...target, after: positions }),
     answer: z.object({
       steps: z.array(step),
       next: int.describe('Position for `after`.'),
-      missed: z.boolean().describe('Later steps than `after` are no longer in memory.'),
+      missed: z.boolean().describe('Some steps since `after` are no longer in memory.'),
       running: z.boolean().describe('False: the trace has ended, or was not started on this node.'),
     }),
   },

@@ -51,7 +51,7 @@ export function durationWithUnit(minSeconds: number): z.ZodType<number, string> 
 }
 
 // Certificates contain it as a host name, which is case-insensitive.
-const nodeRule = 'must be a name of up to 63 small letters, digits and "-", with "-" at neither end'
+const nodeRule = 'must be up to 63 lowercase letters, digits and "-", and must not start or end with "-"'
 export const nodeName = z.string(nodeRule).regex(/^[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?$/, nodeRule)
 
 /** A text that `parse` converts. What it throws is the issue. @param rule the message for a value that is not a text */
@@ -69,7 +69,7 @@ export function parsedText<T>(rule: string, parse: (text: string) => T) {
 /** A topic filter without a group. */
 export const plainFilter = parsedText('must be a topic filter', (text) => {
   const { filter, group } = parseFilter(text)
-  if (group !== undefined) throw new Error('must not be a shared subscription: leave out $share/<group>/')
+  if (group !== undefined) throw new Error('must not be a shared subscription: omit $share/<group>/')
   return filter
 })
 
@@ -91,10 +91,10 @@ export const int = z.int()
 export const partitionQuery = z.object({
   partition: z
     .string()
-    .regex(/^[0-9]{1,5}$/, 'must be a whole number from 0')
+    .regex(/^[0-9]{1,5}$/, 'must be a non-negative whole number')
     .transform(Number)
     .optional()
-    .describe('Only this partition, from 0.'),
+    .describe('Only this partition, numbered from 0.'),
 })
 
 export const missingExpiryField = z

@@ -3,7 +3,7 @@ import { paths } from './paths.ts'
 import { contractOf } from './route.ts'
 
 const ready = {
-  summary: 'Whether the node accepts new clients: 200, or else 503. It does not wait for other nodes',
+  summary: 'Readiness check: 200 if the node accepts new clients, otherwise 503. It does not wait for other nodes',
   scope: 'public',
   answer: z.object({ ready: z.boolean(), state: z.string() }),
 } as const
@@ -12,7 +12,7 @@ export const healthContract = contractOf(paths.health, () => ({
   ready,
   readyz: ready,
   live: {
-    summary: 'Answers as long as the process works; restart it when there is no answer',
+    summary: 'Liveness check: responds as long as the process is working; restart the process if it does not respond',
     scope: 'public',
     answer: z.object({ live: z.literal(true) }),
   },
@@ -20,7 +20,7 @@ export const healthContract = contractOf(paths.health, () => ({
 
 export const openApiContract = contractOf(paths.openApi, () => ({
   read: {
-    summary: 'This document: OpenAPI 3.1',
+    summary: 'Returns the OpenAPI 3.1 description of this API',
     scope: 'public',
     unversioned: true,
     answer: z.looseObject({ openapi: z.string() }),

@@ -8,14 +8,14 @@ const source = z
   .string()
   .regex(/^\$(queue|stream|output)\/./, 'must be $queue/NAME, $stream/NAME or $output/NAME')
   .optional()
-  .describe('`$queue/NAME`, `$stream/NAME` or `$output/NAME`. Default: the figures of the nodes.')
+  .describe('`$queue/NAME`, `$stream/NAME` or `$output/NAME`. Default: the node metrics.')
 const series = z
   .record(z.string(), z.array(z.number().nullable()))
-  .describe('For each figure, a value for each step. Null: nothing was recorded. Counters are given per second.')
+  .describe('For each metric, one value per step. Null: nothing was recorded. Counters are given per second.')
 
 export const historyContract = contractOf(paths.history, () => ({
   read: {
-    summary: 'Figures of the last day for charts, combined over all nodes',
+    summary: "Returns the last day's metrics for charts, aggregated across all nodes",
     scope: 'read',
     query: z.object({
       source,
@@ -24,19 +24,19 @@ export const historyContract = contractOf(paths.history, () => ({
     }),
     answer: z.object({
       start: int.describe('Unix time at which the first step begins.'),
-      end: int.describe('Unix time at which the last step ends, which can be shorter.'),
+      end: int.describe('Unix time at which the last step ends. That step can be shorter.'),
       stepSeconds: int,
       series,
-      unreachable: z.array(z.string()).optional().describe('Nodes that did not answer.'),
+      unreachable: z.array(z.string()).optional().describe('Nodes that did not respond.'),
     }),
   },
   nodes: {
-    summary: 'The recorded figures of each node, by their age',
+    summary: "Returns each node's recorded metrics, by age",
     scope: 'read',
     nodes: 'all',
     query: z.object({
       source,
-      ageMs: whole(0, 1e15).default(60_000).describe('The age of the beginning of the range.'),
+      ageMs: whole(0, 1e15).default(60_000).describe('How long ago the range begins.'),
       seconds: whole(0, 90_000).default(60).describe('Its length: at most 1,000 steps.'),
       stepSeconds: whole(1, 3600).default(1),
     }),

@@ -16,7 +16,7 @@ const item = z.object({
     .enum(['open', 'committing', 'aborting'])
     .describe('After `open`, the outcome is decided, and some partitions have not stored it yet.'),
   since: z.iso.datetime(),
-  timeoutMs: int.describe('The broker aborts the transaction if it is open for so long.'),
+  timeoutMs: int.describe('The broker aborts the transaction if it stays open this long.'),
   partitions: z.array(z.string()).describe('The partitions that it writes to, such as `$stream/orders:2`.'),
   offsetPartitions: z.array(z.string()).describe('The partitions in which it commits the offset of a group.'),
   node: z.string().describe('The node that coordinates it.'),
@@ -25,16 +25,16 @@ export type KafkaTransactionItem = Infer<typeof item>
 
 export const kafkaTransactionContract = contractOf(paths.kafkaTransactions, () => ({
   list: listOf({
-    summary: 'Transactions of Kafka producers that have not ended, the oldest first',
+    summary: 'Lists unfinished Kafka transactions, oldest first',
     scope: 'read',
     query: {
-      user: z.string().optional().describe('Only those of this user.'),
-      tenant: z.string().optional().describe('Only those of this tenant.'),
+      user: z.string().optional().describe("Only this user's transactions."),
+      tenant: z.string().optional().describe("Only this tenant's transactions."),
     },
     item,
   }),
   abort: {
-    summary: 'Aborts the open transaction of a Kafka producer, as its time-out would',
+    summary: "Aborts a Kafka producer's open transaction, as its timeout would",
     scope: 'operate',
     nodes: 'first',
     body: z.strictObject(name),

@@ -10,7 +10,7 @@ import { contractOf, type Infer } from './route.ts'
 export const tenantName = z.string().refine(isTenantName, { error: `must be ${tenantNameRule}` })
 
 const properties = z.strictObject({
-  payloadFormatIndicator: z.boolean().optional().describe('The payload is text in UTF-8.'),
+  payloadFormatIndicator: z.boolean().optional().describe('The payload is UTF-8 text.'),
   contentType: z.string().optional(),
   responseTopic: z.string().optional(),
   correlationData: z.base64().max(87_380).optional(),
@@ -21,9 +21,9 @@ const properties = z.strictObject({
 /** What a message has besides its topic. */
 export const messageFields = {
   payload: z.string(),
-  encoding: z.enum(['utf8', 'base64']).default('utf8').describe('Encoding of the payload.'),
+  encoding: z.enum(['utf8', 'base64']).default('utf8').describe('Payload encoding.'),
   qos: z.literal([0, 1, 2]).default(0),
-  properties: properties.optional().describe('Properties of MQTT 5.'),
+  properties: properties.optional().describe('MQTT 5 properties.'),
   expiresAt: requestedTime.optional().describe('When the message expires.'),
 }
 
@@ -31,7 +31,7 @@ export const messageContent = z.strictObject(messageFields)
 export type MessageContent = z.output<typeof messageContent>
 
 export const amqpPropertiesField = {
-  amqpProperties: z.base64().optional().describe('The properties of an AMQP message, as its content header has them.'),
+  amqpProperties: z.base64().optional().describe('The properties of an AMQP message, as in its content header.'),
 }
 
 /** The content of a message in answers. */
@@ -64,17 +64,17 @@ export function messagesOf(message: z.ZodType) {
   const { $schema: _, ...json } = z.toJSONSchema(message, { io: 'input', unrepresentable: 'any' })
   return {
     messages: z.array(z.unknown().meta(json as Record<string, unknown>)).max(1000),
-    dryRun: z.boolean().default(false).describe('Only check the messages.'),
-    skipInvalid: z.boolean().default(false).describe('Accept the valid messages also when others are not valid.'),
+    dryRun: z.boolean().default(false).describe('Only validate the messages.'),
+    skipInvalid: z.boolean().default(false).describe('Accept the valid messages even if others are invalid.'),
   }
 }
 
 const refused = z.object({ index: int.describe('Position in `messages`.'), reason: z.string() })
 export const accepted = z.object({
   accepted: int,
-  expired: int.describe('Messages that had expired, and were left out.'),
-  refused: z.array(refused).describe('Messages that are not valid.'),
-  stopped: refused.optional().describe('The first message for which there was no room. No later one was accepted.'),
+  expired: int.describe('Messages that had expired, and were skipped.'),
+  refused: z.array(refused).describe('Invalid messages.'),
+  stopped: refused.optional().describe('The first message that did not fit. No later message was accepted.'),
 })
 
 const published = accepted.extend({
@@ -94,7 +94,7 @@ export type AcceptOptions = Omit<Infer<ReturnType<typeof messagesOf>>, 'messages
 
 export const messageContract = contractOf(paths.messages, () => ({
   publish: {
-    summary: 'Publishes messages. If one is not valid, none is published, unless `skipInvalid` is set',
+    summary: 'Publishes messages. If one is invalid, none is published, unless `skipInvalid` is set',
     scope: 'operate',
     slow: true,
     bodyBytes,

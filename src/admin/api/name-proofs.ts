@@ -31,7 +31,7 @@ export function proofWarning(
   const effect = {
     password: 'still authenticates, whatever the password is',
     listed: 'authenticates as that user, even one that was issued before a removal',
-    removed: 'is not revoked, and authenticates whenever the name is listed again, for example by an import',
+    removed: 'is not revoked, and authenticates again whenever the name is re-added, for example by an import',
     missing:
       'is not revoked, and authenticates if the name is listed again or was only in the password_file of other listeners',
   }[kind]

@@ -8,7 +8,7 @@ export type SortKey = readonly [value: string | number, id: string]
 
 /** Query parameters of a list. Add them to the schema of the query: `pageQuery.extend({ … })`. */
 export const pageQuery = z.object({
-  limit: pageLimit.describe('Most items in the answer.'),
+  limit: pageLimit.describe('Maximum number of items to return.'),
   cursor: z
     .string()
     .optional()
@@ -16,15 +16,15 @@ export const pageQuery = z.object({
       if (text === undefined) return undefined
       const key: SortKey | undefined = keySchema.safeParse(parseJson(Buffer.from(text, 'base64url').toString())).data
       if (key) return key
-      context.addIssue('must be `next` of an earlier answer')
+      context.addIssue('must be the `next` value from an earlier response')
       return z.NEVER
     })
-    .describe('`next` of the previous page.'),
+    .describe('The `next` value from the previous page.'),
 })
 
 /** For lists that are sorted by a name. It is not the default, as all nodes must sort in the same way. */
 export const naturalQuery = {
-  natural: z.stringbool().optional().describe('Sort numbers in names by their size: `a2` before `a10`.'),
+  natural: z.stringbool().optional().describe('Sort numbers in names numerically: `a2` before `a10`.'),
 }
 
 export type PageRequest = z.output<typeof pageQuery> & { readonly natural?: boolean | undefined }
@@ -32,12 +32,12 @@ export type PageRequest = z.output<typeof pageQuery> & { readonly natural?: bool
 export const searchReport = z
   .object({
     scanned: int.describe('Messages that were read.'),
-    remaining: int.describe('About so many are still to be read.'),
-    unknownPublisher: int.describe('Messages that are left out because their publisher is not known.'),
-    unreadable: int.describe('Messages that are left out because `where` or `key` could not be tested.'),
-    problem: z.string().optional().describe('Why one of them could not be tested.'),
+    remaining: int.describe('Estimated number of messages still to be read.'),
+    unknownPublisher: int.describe('Messages that were skipped because their publisher is not known.'),
+    unreadable: int.describe('Messages that were skipped because `where` or `key` could not be evaluated.'),
+    problem: z.string().optional().describe('Why one of them could not be evaluated.'),
   })
-  .describe('Only in a search for messages: the work for this page. The next page may count a message again.')
+  .describe('Only in a message search: the work done for this page. The next page may count a message again.')
 export type SearchReport = z.output<typeof searchReport>
 
 /** The part of a sorted list that one node has. */
@@ -58,16 +58,16 @@ export interface Page<Item> {
 export function pageSchema<Item extends z.ZodType>(item: Item) {
   return z.object({
     items: z.array(item),
-    total: int.describe('Items on all pages.'),
+    total: int.describe('Total number of items across all pages.'),
     isPartial: z
       .boolean()
       .optional()
       .describe(
-        'A search has seen a part of the list: `total` counts only its matches, and a short or empty page may have `next`.',
+        'The search covered only part of the list: `total` counts only its matches, and a short or empty page may have `next`.',
       ),
     search: searchReport.optional(),
-    next: z.string().optional().describe('The cursor of the next page; absent on the last one.'),
-    unreachable: z.array(z.string()).optional().describe('Nodes that did not answer: their items are missing.'),
+    next: z.string().optional().describe('The cursor for the next page; absent on the last page.'),
+    unreachable: z.array(z.string()).optional().describe('Nodes that did not respond. Their items are not included.'),
   })
 }
 

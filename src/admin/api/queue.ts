@@ -19,8 +19,8 @@ export const queuedMessage = z.strictObject({
 const owner = { tenant: z.string().optional(), user: z.string().optional() }
 const search = (count: z.ZodType<number>) => ({
   filter: z.string().optional().describe('Topic filter.'),
-  olderSeconds: count.optional().describe('Written to disk at least so long ago.'),
-  from: count.default(0).describe('First position; `next` of the previous answer.'),
+  olderSeconds: count.optional().describe('Written to disk at least this long ago.'),
+  from: count.default(0).describe('The first position: `next` from the previous response.'),
 })
 const inQuery = z.coerce.number().int().min(0)
 const inBody = int.min(0)
@@ -34,7 +34,7 @@ const item = z.object({
   qos: z.literal([0, 1, 2]),
   retain: z.boolean(),
   topic: z.string().exactOptional().describe('Absent if the message is damaged, or was not kept after it was sent.'),
-  bytes: int.exactOptional().describe('Size of the payload.'),
+  bytes: int.exactOptional().describe('Payload size.'),
   ageSeconds: int.exactOptional().describe('Time since it was written to disk.'),
   expiresAt: z.iso.datetime().exactOptional(),
   subscriptionIds: z.array(int).exactOptional(),
@@ -44,7 +44,7 @@ const next = int.exactOptional().describe('The position at which the next reques
 const page = z.object({ items: z.array(item), next })
 const purged = z.object({
   purged: int,
-  inflight: int.describe('Matching messages that stay, as the client may have received them.'),
+  inflight: int.describe('Matching messages that were kept, because the client may have received them.'),
   next,
 })
 
@@ -56,7 +56,7 @@ const add = { scope: 'operate', slow: true, bodyBytes, answer: accepted } as con
 export const sessionQueueContract = contractOf(paths.sessionQueue, () => ({
   showByPath: {
     ...path,
-    summary: 'Queued and in-flight messages of a session. A page may be short, or empty, and others follow',
+    summary: "Lists a session's queued and in-flight messages. A page may be short or empty even if more follow",
     scope: 'read',
     payloadScope: 'inspect',
     query: z.object({ ...owner, ...search(inQuery), limit: pageLimit, payload }),
@@ -65,13 +65,13 @@ export const sessionQueueContract = contractOf(paths.sessionQueue, () => ({
   addByPath: {
     ...path,
     ...add,
-    summary: 'Adds messages to the queue of a session. If one is not valid, none is added, unless `skipInvalid` is set',
+    summary: "Adds messages to a session's queue. If one is invalid, none is added, unless `skipInvalid` is set",
     query: z.object(owner),
     body: z.strictObject(messagesOf(queuedMessage)),
   },
   purgeByPath: {
     ...path,
-    summary: 'Deletes messages from the queue of a session',
+    summary: "Deletes messages from a session's queue",
     scope: 'operate',
     query: z.object({
       ...owner,
@@ -83,7 +83,7 @@ export const sessionQueueContract = contractOf(paths.sessionQueue, () => ({
   },
   show: {
     ...body,
-    summary: 'As GET /v1/sessions/{id}/queue, with a client id of any length',
+    summary: 'Same as GET /v1/sessions/{id}/queue, with a client ID of any length',
     scope: 'read',
     payloadScope: 'inspect',
     query: z.object({ payload }),
@@ -93,12 +93,12 @@ export const sessionQueueContract = contractOf(paths.sessionQueue, () => ({
   add: {
     ...body,
     ...add,
-    summary: 'As POST /v1/sessions/{id}/queue, with a client id of any length',
+    summary: 'Same as POST /v1/sessions/{id}/queue, with a client ID of any length',
     body: named.extend(messagesOf(queuedMessage)),
   },
   purge: {
     ...body,
-    summary: 'As DELETE /v1/sessions/{id}/queue, with a client id of any length',
+    summary: 'Same as DELETE /v1/sessions/{id}/queue, with a client ID of any length',
     scope: 'operate',
     body: named.extend({
       ...search(inBody),

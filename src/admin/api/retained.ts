@@ -7,24 +7,24 @@ import { contractOf, type Infer } from './route.ts'
 const count = z.coerce.number().int().min(0)
 const search = {
   filter: z.string().default('#').describe('Topic filter.'),
-  tenant: tenantName.optional().describe('Messages of this tenant, with topics as its clients see them.'),
-  bytesAbove: count.optional().describe('With a larger payload.'),
-  bytesBelow: count.optional().describe('With a smaller payload.'),
-  olderSeconds: count.optional().describe('Set at least so long ago.'),
-  newerSeconds: count.optional().describe('Set at most so long ago.'),
+  tenant: tenantName.optional().describe('Messages in this tenant, with topics as its clients see them.'),
+  bytesAbove: count.optional().describe('Only payloads larger than this.'),
+  bytesBelow: count.optional().describe('Only payloads smaller than this.'),
+  olderSeconds: count.optional().describe('Set at least this long ago.'),
+  newerSeconds: count.optional().describe('Set at most this long ago.'),
 }
-const cursor = z.string().optional().describe('`next` of the previous answer.')
+const cursor = z.string().optional().describe('The `next` value from the previous response.')
 const payload = payloadFlag.describe('Include the payload and the properties.')
 const named = z.object({ topic: z.string(), tenant: tenantName.optional() })
-const next = z.string().exactOptional().describe('The cursor of the next request; absent at the end.')
+const next = z.string().exactOptional().describe('The cursor for the next request; absent at the end.')
 const item = z.object({
   topic: z.string(),
   tenant: z.string().exactOptional(),
   qos: z.literal([0, 1, 2]),
-  bytes: int.describe('Size of the payload.'),
-  ageSeconds: int.describe('Time since it was set. A message that 0.7.0 has stored without a cluster may be older.'),
+  bytes: int.describe('Payload size.'),
+  ageSeconds: int.describe('Time since it was set. A message stored by 0.7.0 without a cluster may be older.'),
   expiresAt: z.iso.datetime().exactOptional(),
-  client: z.string().exactOptional().describe('Client id of the publisher, if it is known.'),
+  client: z.string().exactOptional().describe("The publisher's client ID, if known."),
   ...shownContent,
 })
 
@@ -33,7 +33,7 @@ const one = { query: named, answer: item } as const
 export const retainedContract = contractOf(paths.retained, () => ({
   get: {
     ...one,
-    summary: 'The retained message of a topic',
+    summary: "Returns a topic's retained message",
     scope: 'read',
     payloadScope: 'inspect',
     query: named.extend({ payload }),
@@ -47,22 +47,22 @@ export const retainedContract = contractOf(paths.retained, () => ({
   },
   delete: {
     ...one,
-    summary: 'Deletes the retained message of a topic. Subscribers get an empty message',
+    summary: 'Deletes the retained message of a topic. Subscribers receive an empty message',
     scope: 'operate',
   },
   list: {
-    summary: 'Retained messages, sorted by topic. A page also ends after 1 MiB of payload',
+    summary: 'Lists retained messages by topic. A page also ends after 1 MiB of payload',
     scope: 'read',
     payloadScope: 'inspect',
     query: z.object({ ...search, limit: pageLimit, cursor, payload }),
     answer: z.object({
       items: z.array(item),
-      total: int.exactOptional().describe('Items on all pages; only on the first one.'),
+      total: int.exactOptional().describe('Total number of items across all pages; only on the first page.'),
       next,
     }),
   },
   deleteAll: {
-    summary: 'Deletes retained messages, up to `limit` in one request. Subscribers get an empty message for each',
+    summary: 'Deletes retained messages, up to `limit` in one request. Subscribers receive an empty message for each',
     scope: 'operate',
     slow: true,
     query: z.object({

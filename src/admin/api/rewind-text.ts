@@ -9,11 +9,12 @@ export function rewindText(
 ): string {
   const parts: string[] = []
   const messages = many(repeatedMessages, 'message')
-  if (repeatedMessages > 0 && kind !== 'postgres') parts.push(`This sends ${messages} again.`)
+  if (repeatedMessages > 0 && kind !== 'postgres') parts.push(`This resends ${messages}.`)
   else if (repeatedMessages > 0) {
     const rows = repeatedRows === undefined ? `the rows of ${messages}` : `up to ${many(repeatedRows, 'row')}`
-    parts.push(`This inserts ${rows} again, and deletes no row.`)
+    parts.push(`This inserts ${rows} again, and does not delete any rows.`)
   }
-  if (skippedUnsent > 0) parts.push(`This skips ${many(skippedUnsent, 'unsent message')}, which the target never gets.`)
-  return parts.join(' ') || 'This repeats no message, and leaves out none.'
+  if (skippedUnsent > 0)
+    parts.push(`This skips ${many(skippedUnsent, 'unsent message')}, which the target will never receive.`)
+  return parts.join(' ') || 'This does not resend or skip any messages.'
 }

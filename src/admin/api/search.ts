@@ -14,8 +14,8 @@ export const time = z.union([z.string(), z.number()], `must be ${timeRule}`).tra
 })
 
 export const messageFilters = {
-  publisher: z.string().min(1, 'must be a client id').optional().describe('Client id of the publisher.'),
-  user: z.string().optional().describe('User name of the publisher; empty: it has none.'),
+  publisher: z.string().min(1, 'must be a client ID').optional().describe("The publisher's client ID."),
+  user: z.string().optional().describe("The publisher's user name. Empty: no user name."),
   key: z.string().optional().describe('The key of a Kafka record, or else the key that the queue or stream defines.'),
   messageId: z.string().optional().describe('The user property or AMQP property `message-id`.'),
   where: z

@@ -8,15 +8,15 @@ import { contractOf, type Infer } from './route.ts'
 export const sessionOrders = ['client', 'since', 'queued', 'inflight', 'subscriptions', 'bytes'] as const
 export type SessionOrder = (typeof sessionOrders)[number]
 
-const wildcard = '`*` stands for any characters.'
+const wildcard = '`*` matches any characters.'
 const ownerFields = {
-  tenant: z.string().optional().describe('Tenant of the client.'),
-  user: z.string().optional().describe('User name; needed only when each user has client ids of its own.'),
+  tenant: z.string().optional().describe("The client's tenant."),
+  user: z.string().optional().describe('User name. Required only if client IDs are scoped per user.'),
 }
 
 /** @param count a whole number: in a query it is a text */
 const filterFields = (count: z.ZodType<number>) => ({
-  client: z.string().optional().describe(`Client id. ${wildcard}`),
+  client: z.string().optional().describe(`Client ID. ${wildcard}`),
   user: z.string().optional().describe(`User name. ${wildcard}`),
   address: z.string().optional().describe('Address or network of connected clients, such as `10.0.0.0/8`.'),
   tenant: z.string().optional(),
@@ -37,12 +37,12 @@ const summary = z.object({
   address: z.string().optional().describe('Address and port of a connected client.'),
   fingerprint: z.string().optional().describe('SHA-256 fingerprint of the verified certificate of a connected client.'),
   subscriptions: counted,
-  queued: counted.describe('Messages that were not sent yet.'),
-  inflight: counted.describe('Messages that were sent and not acknowledged.'),
-  bytes: counted.describe('Bytes of all these messages.'),
+  queued: counted.describe('Messages waiting to be sent.'),
+  inflight: counted.describe('Messages sent but not yet acknowledged.'),
+  bytes: counted.describe('Total size of these messages.'),
   // Nodes of earlier releases do not send these.
-  unsentBytes: counted.optional().describe('Data that waits for the socket, including messages with QoS 0.'),
-  sessionBytes: counted.optional().describe('Memory of the session itself, with its subscriptions and will.'),
+  unsentBytes: counted.optional().describe('Data waiting to be written to the socket, including QoS 0 messages.'),
+  sessionBytes: counted.optional().describe('Memory used by the session itself, with its subscriptions and last will.'),
   totalBytes: counted.optional().describe('The sum of `bytes`, `unsentBytes` and `sessionBytes`.'),
 })
 
@@ -56,7 +56,7 @@ export const subscriptionFields = {
   conditions: z
     .array(z.object({ name: z.string(), value: z.string() }))
     .optional()
-    .describe('The user properties that a property filter asks for.'),
+    .describe('The user properties that a property filter requires.'),
 }
 
 export const omittedFilters = z
@@ -65,7 +65,7 @@ export const omittedFilters = z
   .describe('Present if `filters` is incomplete.')
 
 const details = summary.extend({
-  expirySeconds: z.number().nullable().describe('Time that the session is kept after a disconnect; null: forever.'),
+  expirySeconds: z.number().nullable().describe('How long the session is kept after a disconnect; null: forever.'),
   connection: z
     .object({
       protocol: z.enum(['3.1', '3.1.1', '5.0']),
@@ -82,14 +82,14 @@ const details = summary.extend({
   limits: z.object({
     queueMessages: z.number(),
     queueBytes: z.number(),
-    inflight: z.number().describe('The present window, which can grow if the client acknowledges quickly.'),
+    inflight: z.number().describe('The current in-flight window, which can grow if the client acknowledges quickly.'),
     subscriptions: z.number(),
-    messagesPerSecond: z.number().optional().describe('What the client may publish; absent: no limit.'),
+    messagesPerSecond: z.number().optional().describe("The client's publish limit; absent if unlimited."),
     bytesPerSecond: z.number().optional(),
   }),
   disconnects: z
     .array(z.object({ at: z.iso.datetime(), address: z.string(), reason: z.string() }))
-    .describe('The last three of a client in the list of devices, the latest first.'),
+    .describe('The last three, newest first, for a client in the device registry.'),
 })
 
 // U+0000 and lone surrogates cannot be sent, and other control characters could confuse the logs of the client.
@@ -98,21 +98,21 @@ const disconnectFields = {
   reasonCode: z
     .literal([...disconnectReasons] as Reason[])
     .optional()
-    .describe('Reason code of DISCONNECT (MQTT 5). Default: 152, administrative action.'),
-  reason: z.string().max(1000).regex(sendable).optional().describe('Reason string of DISCONNECT (MQTT 5).'),
+    .describe('DISCONNECT reason code (MQTT 5). Default: 152, administrative action.'),
+  reason: z.string().max(1000).regex(sendable).optional().describe('DISCONNECT reason string (MQTT 5).'),
 }
-const will = 'Publish the will, if there is one.'
+const will = 'Publish the last will, if there is one.'
 const dryRun = z.boolean().default(false).describe('Only count the sessions.')
 const selected = z.object({
   sessions: counted,
-  online: counted.describe('Those whose client was connected.'),
+  online: counted.describe('Sessions whose client was connected.'),
   messages: counted.describe('Their queued and in-flight messages.'),
 })
 
 /** For the longest client id, in JSON. */
 const bodyBytes = 400_000
 const named = { id: z.string().describe('Client id.'), ...ownerFields }
-const anyLength = ', with a client id of any length'
+const anyLength = ', with a client ID of any length'
 
 /** A request without a filter is refused, as it may be a mistake. */
 function manySessions<Fields extends z.ZodRawShape>(fields: Fields) {
@@ -120,7 +120,7 @@ function manySessions<Fields extends z.ZodRawShape>(fields: Fields) {
   return z
     .strictObject({ ...filters, ...fields, dryRun })
     .refine((body) => Object.keys(filters).some((name) => (body as Record<string, unknown>)[name] !== undefined), {
-      error: 'give at least one filter; {"client": "*"} selects all sessions',
+      error: 'specify at least one filter; {"client": "*"} selects all sessions',
     })
 }
 
@@ -130,7 +130,7 @@ const one = { nodes: 'first', parameters: z.object({ id: z.string() }), query: z
 
 export const sessionContract = contractOf(paths.sessions, () => ({
   list: listOf({
-    summary: 'Sessions, connected or not',
+    summary: 'Lists sessions, both online and offline',
     scope: 'read',
     query: {
       ...filterFields(z.coerce.number().int().min(0)),
@@ -142,7 +142,7 @@ export const sessionContract = contractOf(paths.sessions, () => ({
   }),
   showByPath: {
     ...one,
-    summary: 'A session with its subscriptions, limits and last disconnects',
+    summary: 'Returns a session with its subscriptions, limits and recent disconnects',
     scope: 'read',
     answer: details,
   },
@@ -155,7 +155,7 @@ export const sessionContract = contractOf(paths.sessions, () => ({
   },
   deleteByPath: {
     ...one,
-    summary: 'Ends a session: its client is disconnected, its subscriptions and queue are deleted',
+    summary: 'Deletes a session with its subscriptions and queue, and disconnects its client',
     scope: 'operate',
     query: one.query.extend({ will: z.stringbool().default(true).describe(will) }),
     answer: summary,
@@ -188,15 +188,15 @@ export const sessionContract = contractOf(paths.sessions, () => ({
   },
   deleteAll: {
     ...many,
-    summary: 'Ends all sessions that match the filters',
+    summary: 'Deletes all sessions that match the filters',
     body: manySessions({ will: z.boolean().default(true).describe(will) }),
   },
   drain: {
-    summary: 'Sends clients to other nodes, those first that connected first; answers at the end',
+    summary: 'Redirects clients to other nodes, longest-connected first; responds when finished',
     scope: 'operate',
     slow: true,
     body: z.strictObject({
-      count: int.min(1).max(1000).describe('Most clients to disconnect.'),
+      count: int.min(1).max(1000).describe('Maximum number of clients to disconnect.'),
       clientsPerSecond: z.number().min(0.1).max(1_000_000).default(100),
     }),
     answer: z.object({ disconnected: counted }),

@@ -20,36 +20,36 @@ const tenant = z.object({
 
 export const statsContract = contractOf(paths.stats, () => ({
   tenants: {
-    summary: 'Figures of each tenant on the node',
+    summary: 'Returns per-tenant statistics for the node',
     scope: 'read',
     answer: z.object({
       forgotten: int,
       tenants: z.array(tenant),
-      configured: z.array(z.string()).optional().describe('The names in the section `tenants`, which can include `*`.'),
-      acceptsAll: z.boolean().optional().describe('There are no log-ins, so AMQP clients can use any tenant.'),
+      configured: z.array(z.string()).optional().describe('The names in the `tenants` section, which can include `*`.'),
+      acceptsAll: z.boolean().optional().describe('Authentication is off, so AMQP clients can use any tenant.'),
     }),
   },
   refusals: {
-    summary: 'Refused connections and log-ins by reason',
+    summary: 'Counts rejected connections and authentication failures by reason',
     scope: 'read',
     answer: z.object({
-      connections: counts.describe('Connections refused before CONNECT.'),
-      rates: counts.describe('Those refused by a rate, by limit.'),
+      connections: counts.describe('Connections rejected before CONNECT.'),
+      rates: counts.describe('Connections rejected by a rate limit, for each limit.'),
       logIns: z.object({
-        denied: counts.describe('Denied log-ins, by the source that denied them.'),
+        denied: counts.describe('Authentication failures, by the source that denied access.'),
         waited: int.describe('Attempts that had to wait because of earlier failures.'),
-        waiting: int.describe('Those that wait now.'),
-        failing: int.describe('Pairs of address and user with recent wrong passwords.'),
+        waiting: int.describe('Attempts that are waiting now.'),
+        failing: int.describe('Address and user pairs with recent wrong passwords.'),
         forgotten: int.describe('Such pairs that were dropped because there were too many.'),
       }),
-      reasons: counts.describe('Refusals and connections closed for an error, by MQTT reason code.'),
+      reasons: counts.describe('Rejections, and connections closed because of an error, by MQTT reason code.'),
     }),
   },
 }))
 
 export const metricsContract = contractOf(paths.metrics, () => ({
   read: {
-    summary: 'The metrics of the node in the text format of Prometheus',
+    summary: "Returns the node's metrics in the Prometheus text format",
     scope: 'metrics',
     type: 'text/plain; version=0.0.4; charset=utf-8',
     answer: z.string(),

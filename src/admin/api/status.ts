@@ -47,9 +47,9 @@ export type TopicAccountRecord = z.infer<typeof topicAccount>
 export const clientAccount = z.object({
   client: z.string(),
   tenant: z.string().optional(),
-  published: int.describe('Messages from the client, with refused ones.'),
+  published: int.describe('Messages from the client, including rejected ones.'),
   refused: int,
-  copies: int.describe('Messages for the client, since its session is on this node.'),
+  copies: int.describe('Messages for the client, since its session has been on this node.'),
   delivered: int,
   queued: int,
   deadLetters,
@@ -64,21 +64,21 @@ const names = z.object({
   user: z.string().optional().describe('A user whose clients cannot be told apart, or the user of a transaction.'),
   tenant: z.string().optional(),
   source: z.string().optional().describe('`$queue/NAME` or `$stream/NAME`.'),
-  group: z.string().optional().describe('A consumer group of the stream, or a group of devices.'),
+  group: z.string().optional().describe('A consumer group of the stream, or a device group.'),
   node: z.string().optional(),
   output: z.string().optional().describe('An output or bridge.'),
-  command: z.string().optional().describe('The id of a command for devices.'),
+  command: z.string().optional().describe('The ID of a device command.'),
   transaction: z.string().optional().describe('The `transactional.id` of a Kafka producer.'),
-  owner: z.string().optional().describe('Whose share of a limit it is.'),
-  file: z.string().optional().describe('The file of a certificate, or of users.'),
+  owner: z.string().optional().describe('Whose fair-share quota it is.'),
+  file: z.string().optional().describe('A certificate file or users file.'),
 })
 export type AlarmNames = z.infer<typeof names>
 
 const alarm = z.object({
   alarm: z.enum(kindNames),
-  text: z.string().describe('What has happened, with names.'),
+  text: z.string().describe('What happened, including names.'),
   severity: z.enum(['warning', 'critical']).optional(),
-  reason: z.string().optional().describe('The reason of a loss, or the key of a limit.'),
+  reason: z.string().optional().describe('The reason for a loss, or the key of a limit.'),
   names: names.optional().describe('Only this field and `text` contain names.'),
   remedy: z.string().optional(),
   since: z.iso.datetime().optional(),
@@ -100,20 +100,20 @@ export const nodeOverview = z.object({
   standInOn: z
     .string()
     .optional()
-    .describe('The node has stopped or failed, and the named one runs its stand-in, which the other fields describe.'),
+    .describe('The node has stopped or failed, and the named node runs its stand-in, which the other fields describe.'),
   version: z.string(),
   uptimeSeconds: z.number(),
   clients: int.describe('Connected clients.'),
   sessions: int,
   subscriptions: int,
-  retainedMessages: int.describe('Without the `$SYS` topics of the broker.'),
-  waitingLetters: int.optional().describe('Dead letters that wait on this node now.'),
+  retainedMessages: int.describe("Excludes the broker's `$SYS` topics."),
+  waitingLetters: int.optional().describe('Dead letters currently waiting on this node.'),
   rates: rates.describe('Per second, over the last minute.'),
   messages: nodeAccount,
   forwarding: z
     .object({
-      waiting: int.describe('Messages that wait here for nodes that are not reachable.'),
-      dropped: int.describe('Messages for other nodes that were dropped since the start, for example by an eviction.'),
+      waiting: int.describe('Messages queued here for unreachable nodes.'),
+      dropped: int.describe('Messages for other nodes that were dropped since startup, for example by an eviction.'),
     })
     .optional()
     .describe('These are not counted in `messages`. Absent if both are 0.'),
@@ -122,10 +122,10 @@ export const nodeOverview = z.object({
     .optional()
     .describe('Other nodes to which this one has no link. Absent if there are none.'),
   listeners: z.array(listener).optional(),
-  threads: int.optional().describe('I/O threads that run.'),
+  threads: int.optional().describe('Running I/O threads.'),
   replica: replicaState.optional(),
   outputs: z
-    .object({ states: z.record(z.string(), int).describe('Their number in each state.'), lagMessages: int })
+    .object({ states: z.record(z.string(), int).describe('The count in each state.'), lagMessages: int })
     .optional()
     .describe('Outputs and bridges. Absent if none runs on the node.'),
   alarms: z.array(alarm),

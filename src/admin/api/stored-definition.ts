@@ -53,7 +53,7 @@ export const storedDefinition = z
   .strictObject(
     {
       connector: plainName.optional(),
-      to: z.literal('topic', 'must be topic: only a connector has an address').optional(),
+      to: z.literal('topic', 'must be topic: an external address requires a connector').optional(),
       ...(settings as Record<(typeof storedKeys)[number], z.ZodOptional<z.ZodUnknown>>),
     },
     {
@@ -61,11 +61,11 @@ export const storedDefinition = z
         issue.code === 'unrecognized_keys' ? unknownKey(issue.keys[0]!.slice(0, 40)) : 'must be a map',
     },
   )
-  .refine(({ connector, to }) => (connector === undefined) !== (to === undefined), 'give connector, or to: topic')
+  .refine(({ connector, to }) => (connector === undefined) !== (to === undefined), 'specify connector, or to: topic')
   .refine((all) => isShallow(all, 4), { error: 'is nested too deeply', abort: true })
   .refine((all) => Buffer.byteLength(JSON.stringify(all)) <= maxDefinitionBytes, 'is larger than 32 KiB')
   .overwrite(withPlainSpellings)
-  .describe('The keys of an entry of `outputs` or `bridges`, with `connector` in place of the address and secrets.')
+  .describe('The keys of an entry in `outputs` or `bridges`, with `connector` in place of the address and secrets.')
 export type StoredDefinition = z.output<typeof storedDefinition>
 
 const plainSpellings = new Map([

@@ -17,7 +17,7 @@ const bulkFields = {
   all: z.boolean().default(false).describe('Selects all messages. Otherwise a message must match all given filters.'),
   dryRun: z.boolean().default(false).describe('Only count the messages.'),
   filter: plainFilter.optional().describe('Topic filter. For the messages of a tenant, add `tenant`.'),
-  tenant: tenantName.optional().describe('Messages of this tenant, with topics as its clients see them.'),
+  tenant: tenantName.optional().describe('Messages in this tenant, with topics as its clients see them.'),
 }
 
 /** A request that has lost its filters by mistake must not select everything. */
@@ -25,58 +25,60 @@ function selectsInOneWay(fields: { readonly all: boolean }): boolean {
   const isFilter = (name: string): boolean => !['all', 'dryRun', 'toClient'].includes(name)
   return fields.all !== Object.keys(fields).some(isFilter)
 }
-const selectionRule = 'give either filters or "all": true'
+const selectionRule = 'specify either filters or "all": true'
 
 const affected = z.object({
-  messages: int.describe('Messages that were changed; with `dryRun`, that are selected.'),
-  unreachable: z.array(z.string()).exactOptional().describe('Nodes that did not answer.'),
+  messages: int.describe('Messages that were changed; with `dryRun`, messages that are selected.'),
+  unreachable: z.array(z.string()).exactOptional().describe('Nodes that did not respond.'),
 })
 export type Affected = Infer<typeof affected>
 
 const affectedDelayed = affected.extend({
   lostLetters: int
     .exactOptional()
-    .describe('With `dryRun` and `user`: about so many dead letters would not fit if the user were removed.'),
+    .describe(
+      'With `dryRun` and `user`: the estimated number of dead letters that would not fit if the user were removed.',
+    ),
 })
 export type AffectedDelayed = Infer<typeof affectedDelayed>
 
 const delayedFields = {
   ...bulkFields,
-  client: z.string().optional().describe('Client id of the publisher.'),
-  user: z.string().optional().describe('User name of the publisher.'),
+  client: z.string().optional().describe("The publisher's client ID."),
+  user: z.string().optional().describe("The publisher's user name."),
   dueWithinSeconds: seconds.describe('Due in at most this time.'),
   dueAfterSeconds: seconds.describe('Due in more than this time.'),
 }
 export type DelayedSelection = Infer<typeof delayedFields>
 
 const delayedItem = z.object({
-  id: int.describe('Number of the message on its node.'),
+  id: int.describe("The message's number on its node."),
   node: z.string(),
-  dueAt: z.iso.datetime().describe('When it is published.'),
+  dueAt: z.iso.datetime().describe('When it will be published.'),
   topic: z.string().optional().describe('Absent: the message is damaged.'),
   qos: int.optional(),
   retain: z.boolean().optional(),
-  bytes: int.optional().describe('Size of the payload.'),
+  bytes: int.optional().describe('Payload size.'),
 })
 
 export type DelayedItem = z.output<typeof delayedItem>
 
 export const delayedContract = contractOf(paths.delayed, () => ({
   list: listOf({
-    summary: 'Messages that are published later, the next one first',
+    summary: 'Lists delayed messages, soonest first',
     scope: 'read',
     query: {},
     item: delayedItem,
   }),
   delete: {
-    summary: 'Cancels a delayed message. Name its node with `node`',
+    summary: 'Cancels a delayed message. Specify its node with `node`',
     scope: 'operate',
     parameters: z.object({ id: z.coerce.number().int().min(0) }),
     answer: z.object({ id: int }),
   },
   deleteAll: {
     ...bulk,
-    summary: 'Cancels the delayed messages that match filters, or all',
+    summary: 'Cancels all delayed messages, or those that match the filters',
     body: z.strictObject(delayedFields).refine(selectsInOneWay, selectionRule),
     answer: affectedDelayed,
   },
@@ -84,7 +86,7 @@ export const delayedContract = contractOf(paths.delayed, () => ({
 
 export const birthNote = z
   .string()
-  .regex(/^[["][^\x00-\x1f]*$/, 'must be `birthNote` of an earlier answer')
+  .regex(/^[["][^\x00-\x1f]*$/, 'must be the `birthNote` value from an earlier response')
   .optional()
 
 export const firstArrival = z
@@ -94,23 +96,26 @@ export const firstArrival = z
     retain: z.boolean(),
     birthNote: birthNote.describe('Names from its Sparkplug birth; only with the payload.'),
   })
-  .describe('How a message that an output has rejected had reached it. A replay keeps these values.')
+  .describe('How a message originally reached the output that rejected it. A replay keeps these values.')
 
 /**
  * A replay passes these fields from the dead letter to `outputs.add`. A node refuses a field that it does not know, so during a
  * rolling upgrade a replay with a new field fails until the node of the output is upgraded.
  */
 export const publisherFields = {
-  client: z.string().default('').describe('Client id of the publisher.'),
-  user: z.string().default('').describe('User name of the publisher.'),
+  client: z.string().default('').describe("The publisher's client ID."),
+  user: z.string().default('').describe("The publisher's user name."),
 } satisfies { [Name in keyof PublisherFacts]: z.ZodType<PublisherFacts[Name]> }
 
 const deadLetterItem = z.object({
-  id: int.describe('Number of the letter on its node.'),
+  id: int.describe("The dead letter's number on its node."),
   node: z.string(),
-  at: z.string().optional().describe('When the letter was written. Absent, with all following fields: it is damaged.'),
+  at: z
+    .string()
+    .optional()
+    .describe('When the dead letter was written. If it is damaged, this and all following fields are absent.'),
   reason: z.string().optional(),
-  client: z.string().optional().describe('Client that did not get the message.'),
+  client: z.string().optional().describe('Client that did not receive the message.'),
   isOfSource: z
     .boolean()
     .optional()
@@ -118,16 +123,16 @@ const deadLetterItem = z.object({
   tenant: z.string().optional(),
   topic: z.string().optional(),
   qos: int.optional(),
-  bytes: int.optional().describe('Size of the payload.'),
-  count: int.optional().describe('How often this delivery has failed.'),
+  bytes: int.optional().describe('Payload size.'),
+  count: int.optional().describe('How many times this delivery has failed.'),
   detail: z
     .string()
     .optional()
     .describe(
-      'The last error of a job, or why the target of an output has rejected the message. It may quote the payload, so it needs the scope `inspect`.',
+      "A job's last error, or why an output's target rejected the message. It may quote the payload, so it requires the `inspect` scope.",
     ),
-  worker: z.string().optional().describe('Client id of the consumer at which the last attempt of a job has failed.'),
-  publisher: z.object(publisherFields).optional().describe('Who has published the message, if that is known.'),
+  worker: z.string().optional().describe("Client ID of the consumer on which the job's last attempt failed."),
+  publisher: z.object(publisherFields).optional().describe('Who published the message, if known.'),
   arrival: firstArrival.optional(),
 })
 export type DeadLetterItem = z.output<typeof deadLetterItem>
@@ -137,44 +142,47 @@ const name = z.string().refine(isDestinationName, `must be ${destinationNameRule
 const letterFilters = {
   filter: bulkFields.filter,
   tenant: bulkFields.tenant,
-  queue: name.describe('Letters of this queue.'),
-  stream: name.describe('Letters of the consumer groups of this stream.'),
-  output: name.describe('Letters of this output or bridge.'),
+  queue: name.describe('Dead letters from this queue.'),
+  stream: name.describe("Dead letters from this stream's consumer groups."),
+  output: name.describe('Dead letters from this output or bridge.'),
   since: time.optional().describe(`Written at or after ${timeRule}.`),
   until: time.optional().describe('Written before this time.'),
   reason: z.string().optional(),
-  client: z.string().optional().describe('Client id, queue or consumer group, as `client` of a letter.'),
-  olderSeconds: seconds.describe('Written at least so long ago.'),
-  newerSeconds: seconds.describe('Written at most so long ago.'),
+  client: z.string().optional().describe("Client ID, queue or consumer group, as in a dead letter's `client`."),
+  olderSeconds: seconds.describe('Written at least this long ago.'),
+  newerSeconds: seconds.describe('Written at most this long ago.'),
 }
 export type LetterFilters = Infer<typeof letterFilters>
 const letterFields = { ...bulkFields, ...letterFilters }
 export type LetterSelection = Infer<typeof letterFields>
 
 const replayed = affected.extend({
-  remaining: int.describe('Letters that could not be sent, and stay.'),
+  remaining: int.describe('Dead letters that could not be sent, and were kept.'),
   problem: z.string().exactOptional().describe('Why the first of them was not sent.'),
 })
 export type ReplayedLetters = Infer<typeof replayed>
 
 const letterTotals = z.object({
-  waiting: int.describe('All dead letters that wait, also those of clients.'),
+  waiting: int.describe('All waiting dead letters, including those for clients.'),
   sources: z
     .array(z.object({ source: z.string().describe('`$queue/NAME`, `$stream/NAME` or `$output/NAME`.'), waiting: int }))
-    .describe('The queues, streams and outputs that have dead letters, also deleted ones.'),
+    .describe('The queues, streams and outputs that have dead letters, including deleted ones.'),
   unreachable: affected.shape.unreachable,
 })
 export type LetterTotals = Infer<typeof letterTotals>
 
 /** For the requests that list or show queues, streams and outputs. */
 export const waitingLetterFields = {
-  waitingLetters: int.optional().describe('Its dead letters that wait now, on all nodes and of all partitions.'),
-  uncountedNodes: z.array(z.string()).optional().describe('Nodes whose letters `waitingLetters` lacks.'),
+  waitingLetters: int.optional().describe('Its waiting dead letters, across all nodes and partitions.'),
+  uncountedNodes: z
+    .array(z.string())
+    .optional()
+    .describe('Nodes whose dead letters are missing from `waitingLetters`.'),
 }
 export type WaitingLetters = Infer<typeof waitingLetterFields>
 
 const decodedFields = {
-  format: z.string().optional().describe('That of the topic in `formats`.'),
+  format: z.string().optional().describe("The topic's format in `formats`."),
   decoded: z.string().optional().describe('The payload in that format, as JSON text with exact integers.'),
   decodeError: z.string().optional().describe('Why there is no `decoded`.'),
 }
@@ -183,7 +191,7 @@ const named = z.object({ id: z.coerce.number().int().min(0) })
 
 export const deadLetterContract = contractOf(paths.deadLetters, () => ({
   list: listOf({
-    summary: 'Messages that did not reach a client, the latest first; all, or those that match filters',
+    summary: 'Lists dead letters (messages that did not reach a client), newest first, optionally filtered',
     scope: 'read',
     contentFilters,
     query: {
@@ -196,14 +204,14 @@ export const deadLetterContract = contractOf(paths.deadLetters, () => ({
     item: deadLetterItem,
   }),
   counts: {
-    summary: 'How many dead letters wait, in total and for each queue, stream and output',
+    summary: 'Counts waiting dead letters, in total and for each queue, stream and output',
     scope: 'read',
     nodes: 'all',
     combined: true,
     answer: letterTotals,
   },
   show: {
-    summary: 'A dead letter with its payload',
+    summary: 'Returns a dead letter with its payload',
     scope: 'inspect',
     parameters: named,
     answer: deadLetterItem.extend(shownContent).extend(decodedFields).extend(amqpPropertiesField),
@@ -215,14 +223,14 @@ export const deadLetterContract = contractOf(paths.deadLetters, () => ({
     answer: z.object({ id: int }),
   },
   publish: {
-    summary: 'Publishes the delayed message in a dead letter (reason `withdrawn`), and removes the letter',
+    summary: 'Publishes the delayed message in a dead letter (reason `withdrawn`), and removes the dead letter',
     scope: 'operate',
     parameters: named,
     answer: z.object({ id: int }),
   },
   replayAll: {
     ...bulk,
-    summary: 'Sends the dead letters that match filters again, or all, and removes them',
+    summary: 'Replays and removes all dead letters, or those that match the filters',
     body: z
       .strictObject({ ...letterFields, toClient: z.string().optional().describe('Send them to this client.') })
       .refine(selectsInOneWay, selectionRule),
@@ -230,7 +238,7 @@ export const deadLetterContract = contractOf(paths.deadLetters, () => ({
   },
   deleteAll: {
     ...bulk,
-    summary: 'Removes the dead letters that match filters, or all',
+    summary: 'Removes all dead letters, or those that match the filters',
     body: z.strictObject(letterFields).refine(selectsInOneWay, selectionRule),
     answer: affected,
   },

@@ -10,33 +10,33 @@ const tenant = z.string().optional()
 
 export const subscriptionContract = contractOf(paths.subscriptions, () => ({
   list: listOf({
-    summary: 'Subscriptions of all sessions',
+    summary: 'Lists the subscriptions of all sessions',
     scope: 'read',
     query: {
-      filter: z.string().optional().describe('Begin of the topic filter, without `$share/GROUP/`.'),
-      client: z.string().optional().describe('Client id. `*` stands for any characters.'),
-      group: z.string().optional().describe('Name of a shared group.'),
+      filter: z.string().optional().describe('Topic filter prefix, without `$share/GROUP/`.'),
+      client: z.string().optional().describe('Client ID. `*` matches any characters.'),
+      group: z.string().optional().describe('Shared subscription group name.'),
       tenant,
     },
     item: z.object({ ...subscriber, ...subscriptionFields }),
   }),
   match: listOf({
-    summary: 'Sessions that a message on a topic is for',
+    summary: 'Lists the sessions that would receive a message on a topic',
     scope: 'read',
-    query: { topic: z.string().describe('Topic name, as clients write it.'), tenant, ...naturalQuery },
+    query: { topic: z.string().describe('Topic name, as clients specify it.'), tenant, ...naturalQuery },
     item: z.object({
       ...subscriber,
       state: z.enum(['online', 'offline']),
-      qos: subscriptionFields.qos.describe('Highest QoS with which it gets messages.'),
+      qos: subscriptionFields.qos.describe('Highest QoS at which it receives messages.'),
       retainAsPublished: z.boolean(),
       subscriptionIds: z.array(int),
       filters: z.array(z.string()).describe('The matching filters, up to 100.'),
       omitted: omittedFilters,
-      allowed: z.boolean().describe('Whether the permissions allow the delivery.'),
+      allowed: z.boolean().describe('Whether the ACL rules allow delivery.'),
       next: z
         .boolean()
         .optional()
-        .describe('For members of a shared group: gets the next message that is published on its node.'),
+        .describe('For a shared subscription member: whether it receives the next message published on its node.'),
     }),
   }),
 }))

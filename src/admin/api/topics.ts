@@ -9,12 +9,12 @@ export const previewBytes = 256
 
 const topicQuery = z.object({
   parent: z.string().optional().describe('The topic whose next level is listed. Default: the first level.'),
-  limit: pageLimit.describe('Most items in the answer.'),
+  limit: pageLimit.describe('Maximum number of items to return.'),
   cursor: z
     .string()
-    .regex(/^\/[^/]*$/, 'must be `next` of an earlier answer')
+    .regex(/^\/[^/]*$/, 'must be the `next` value from an earlier response')
     .optional()
-    .describe('`next` of the previous page.'),
+    .describe('The `next` value from the previous page.'),
   payload: payloadFlag.describe(`Include the first ${previewBytes} bytes of payloads.`),
   sort: z
     .enum(['code', 'natural'])
@@ -28,26 +28,26 @@ const topicSearch = topicQuery.pick({ limit: true, payload: true }).extend({
     .string()
     .min(1)
     .max(1000)
-    .describe('With `+` or `#`: a topic filter. Otherwise a part of the name, in any case.'),
+    .describe('With `+` or `#`: a topic filter. Otherwise a case-insensitive substring of the name.'),
   cursor: z
     .string()
-    .regex(/^\//, 'must be `next` of an earlier answer')
+    .regex(/^\//, 'must be the `next` value from an earlier response')
     .optional()
-    .describe('`next` of the previous page.'),
+    .describe('The `next` value from the previous page.'),
 })
 export type TopicSearch = z.output<typeof topicSearch>
 
 const preview = z.object({
   qos: int,
-  bytes: int.describe('Size of the whole payload.'),
+  bytes: int.describe('Full payload size.'),
   ...shownContent,
-  truncated: z.boolean().optional().describe('`payload` has only the first bytes.'),
-  format: z.string().optional().describe('That of the topic in `formats`.'),
+  truncated: z.boolean().optional().describe('`payload` contains only the first bytes.'),
+  format: z.string().optional().describe("The topic's format in `formats`."),
   decoded: z.string().optional().describe('The payload in that format, as JSON text with exact integers.'),
   bytesFields: z
     .array(z.array(z.string()))
     .optional()
-    .describe('Paths of the first fields of `decoded`, or of its items, that are bytes in Base64.'),
+    .describe('Paths of the first fields of `decoded`, or of its items, that are Base64-encoded bytes.'),
   schemaFields: z
     .array(
       z.object({
@@ -56,29 +56,29 @@ const preview = z.object({
       }),
     )
     .optional()
-    .describe('The first fields that `decoded` can have, by its Protobuf schema.'),
+    .describe('The first fields that `decoded` can have, according to its Protobuf schema.'),
   decodeError: z.string().optional().describe('Why there is no `decoded`.'),
   birthNote: z.string().optional().describe('Names from the Sparkplug birth, for testing an output with this message.'),
 })
 const value = preview.extend({
   at: z.iso.datetime().describe('When it arrived.'),
   retain: z.boolean(),
-  client: z.string().optional().describe('Client id of the publisher, if it is known.'),
+  client: z.string().optional().describe("The publisher's client ID, if known."),
 })
 export type TopicValue = z.infer<typeof value>
 
 const ofTopic = z.object({
-  topic: z.string().min(1).describe('The topic of a tenant begins with `$tenant/NAME/`.'),
+  topic: z.string().min(1).describe("A tenant's topic begins with `$tenant/NAME/`."),
   payload: payloadFlag.describe('Include the first 64 KiB of payloads, and the properties.'),
 })
 const recentValues = z.object({
-  values: z.array(value.extend({ number: int.describe('Counts the messages of the topic on this node.') })),
+  values: z.array(value.extend({ number: int.describe("Counts the topic's messages on this node.") })),
   publishers: z.array(
     z.object({
       client: z.string(),
       tenant: z.string().optional(),
       messages: int,
-      at: z.iso.datetime().describe('Of its latest message.'),
+      at: z.iso.datetime().describe('From its latest message.'),
     }),
   ),
 })
@@ -86,7 +86,7 @@ export type RecentValues = z.infer<typeof recentValues>
 
 const storedQuery = ofTopic.extend({
   ...partitionQuery.shape,
-  before: z.coerce.number().int().min(0).optional().describe('`next` of the previous answer.'),
+  before: z.coerce.number().int().min(0).optional().describe('The `next` value from the previous response.'),
 })
 export type StoredValuesQuery = z.output<typeof storedQuery>
 
@@ -102,7 +102,7 @@ const item = z.object({
   hasChildren: z.boolean(),
   rate: z.number().describe('Messages per second on this topic and below it.'),
   messages: int.describe('Messages on this topic and below it since counting began.'),
-  subscribers: int.describe('Sessions and members of shared groups with a filter that matches this topic.'),
+  subscribers: int.describe('Sessions and shared subscription members with a filter that matches this topic.'),
   retained: preview.optional(),
   latest: value.optional().describe('The latest message since counting began, retained or not.'),
 })
@@ -110,10 +110,12 @@ export type TopicItem = z.infer<typeof item>
 
 const topicPage = z.object({
   items: z.array(item),
-  next: z.string().optional().describe('The cursor of the next page; absent on the last one.'),
-  incomplete: z.boolean().describe('Some topics count only in their parents, as they are too many or too long.'),
+  next: z.string().optional().describe('The cursor for the next page; absent on the last page.'),
+  incomplete: z
+    .boolean()
+    .describe('Some topics are counted only in their parents, because there are too many or they are too long.'),
   valuesLeftOut: z.boolean().describe('There was no room for the latest payloads of some topics.'),
-  unreachable: z.array(z.string()).optional().describe('Nodes that did not answer.'),
+  unreachable: z.array(z.string()).optional().describe('Nodes that did not respond.'),
 })
 export type TopicPage = z.infer<typeof topicPage>
 
@@ -123,20 +125,22 @@ const topics = { ...read, nodes: 'all', combined: true, answer: topicPage } as c
 export const topicContract = contractOf(paths.topics, () => ({
   list: {
     ...topics,
-    summary: 'One level of the topic tree. Messages are counted from the first request until 60 s after the last one',
+    summary:
+      'Returns one level of the topic tree. Messages are counted from the first request until 60 s after the last one',
     query: topicQuery,
   },
-  search: { ...topics, summary: 'Topics by a part of their name or by a filter, in natural order', query: topicSearch },
+  search: { ...topics, summary: 'Searches topics by substring or topic filter, in natural order', query: topicSearch },
   recent: {
     ...read,
-    summary: 'The recent messages and publishers of a topic, from the first request until 60 s after the last one',
+    summary:
+      "Returns a topic's recent messages and publishers, recorded from the first request until 60 s after the last one",
     nodes: 'all',
     query: ofTopic,
     answer: recentValues,
   },
   stored: {
     ...read,
-    summary: 'The newest messages of a topic in a stream, the oldest of them first',
+    summary: "Returns a topic's newest messages in a stream, oldest first",
     nodes: 'first',
     parameters: z.object({ name: z.string().refine(isDestinationName, `must be ${destinationNameRule}`) }),
     query: storedQuery,

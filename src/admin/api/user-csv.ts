@@ -9,11 +9,14 @@ const lineProblem = z.object({ line: int, message: z.string() })
 export type LineProblem = z.output<typeof lineProblem>
 
 const row = z.strictObject({
-  line: int.describe('Its number in the file, for error messages.'),
+  line: int.describe('Line number in the file, for error messages.'),
   name,
   user: z.strictObject({
     password: password.optional().describe('As clients send it, or its hash.'),
-    generated: z.boolean().default(false).describe('`password` is from the answer to a dry run, and gets a fast hash.'),
+    generated: z
+      .boolean()
+      .default(false)
+      .describe("`password` comes from a dry run's response, and is stored with a fast hash."),
     certificate,
     tenant: name.optional(),
     groups: groups.optional(),
@@ -33,8 +36,8 @@ export type CsvDeviceRow = z.input<typeof deviceRow>
 
 const outcome = z.object({
   name: z.string(),
-  change: z.enum(['new', 'changed', 'attributes']).describe('`attributes`: the user itself stays as it is.'),
-  password: z.string().optional().describe('A generated password. No later answer has it.'),
+  change: z.enum(['new', 'changed', 'attributes']).describe('`attributes`: the user itself is unchanged.'),
+  password: z.string().optional().describe('The generated password. It is returned only once.'),
 })
 export type CsvUserOutcome = z.output<typeof outcome>
 
@@ -45,14 +48,12 @@ export const userCsvContract = contractOf(paths.userCsv, () => ({
     onlyReads: true,
     bodyBytes: 6 * 1024 * 1024,
     body: z.strictObject({
-      content: z
-        .base64()
-        .describe('The bytes of the file, with up to 50,000 lines, or fewer under a low memory limit.'),
+      content: z.base64().describe("The file's contents, with up to 50,000 lines, or fewer under a low memory limit."),
     }),
     answer: z.object({
-      users: z.array(row).describe('Empty if the file has faults.'),
-      devices: z.array(deviceRow).optional().describe('In place of `users`, for an export of the list of devices.'),
-      attributes: z.array(z.string()).describe('The names of the attributes that further columns give.'),
+      users: z.array(row).describe('Empty if the file has errors.'),
+      devices: z.array(deviceRow).optional().describe('Replaces `users` if the file is a device registry export.'),
+      attributes: z.array(z.string()).describe('The names of the attributes in the additional columns.'),
       faults: z.array(lineProblem),
       warnings: z.array(lineProblem),
       guessedEncoding: z.boolean().describe('The file is not in UTF-8, and was read as Windows-1252.'),
@@ -61,7 +62,7 @@ export const userCsvContract = contractOf(paths.userCsv, () => ({
   import: {
     scope: 'admin',
     summary:
-      'Stores up to 100 users of a CSV file, all or none, and then their attributes; or the attributes of devices',
+      'Imports up to 100 users from a CSV file, all or nothing, and then their attributes; or imports device attributes',
     bodyBytes: 4 * 1024 * 1024,
     body: z.strictObject({
       users: z.array(row).max(100).default([]),
@@ -74,7 +75,7 @@ export const userCsvContract = contractOf(paths.userCsv, () => ({
         .boolean()
         .optional()
         .describe('`devices` means only devices behind gateways. Other rows are ignored without a warning.'),
-      replace: z.boolean().default(false).describe('Change users who exist already.'),
+      replace: z.boolean().default(false).describe('Update existing users.'),
       generate: z
         .boolean()
         .default(false)
@@ -83,11 +84,11 @@ export const userCsvContract = contractOf(paths.userCsv, () => ({
       dryRun,
     }),
     answer: z.object({
-      users: z.array(outcome).describe('Without those that are unchanged.'),
-      faults: z.array(lineProblem).describe('Only of a dry run; otherwise the first one is an error.'),
+      users: z.array(outcome).describe('Excludes unchanged ones.'),
+      faults: z.array(lineProblem).describe('Only for a dry run; otherwise the first one fails the request.'),
       preview: preview.optional(),
-      changedDevices: z.array(z.string()).optional().describe('For `devices`: the ids of those that have changed.'),
-      unknownDevices: int.optional().describe('For `devices`: the number of rows whose device is not in the list.'),
+      changedDevices: z.array(z.string()).optional().describe('For `devices`: the IDs of the devices that changed.'),
+      unknownDevices: int.optional().describe('For `devices`: the number of rows whose device is not in the registry.'),
       deviceLines: z.array(int).optional().describe('For `inventory`: the rows that name a device behind a gateway.'),
       userLines: z.array(int).optional().describe('For `inventory`: the rows that name an existing user.'),
       warnings: z.array(lineProblem).optional().describe('For `devices`: the rows and cells that were skipped.'),

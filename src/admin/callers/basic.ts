@@ -67,6 +67,7 @@ export class BasicLogIns {
 function claimOf(encoded: string, remote: string): RequestClaim {
   const bytes = Buffer.from(encoded, 'base64')
   const colon = bytes.indexOf(':')
-  if (colon < 0) throw unauthorized('the scheme Basic needs NAME:PASSWORD in Base64; a token has the scheme Bearer')
+  if (colon < 0)
+    throw unauthorized('Basic authentication requires NAME:PASSWORD in Base64; use the Bearer scheme for an API token')
   return { remote, user: bytes.toString('utf8', 0, colon), password: bytes.subarray(colon + 1) }
 }

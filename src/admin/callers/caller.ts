@@ -48,7 +48,7 @@ export class RefusedCaller extends AdminProblem {
 }
 
 export function unauthorized(
-  detail = 'the token is missing or wrong; it is in admin-token in the data directory',
+  detail = 'the API token is missing or invalid; the default token is in the admin-token file in the data directory',
 ): RefusedCaller {
   return new RefusedCaller(401, 'unauthorized', detail)
 }

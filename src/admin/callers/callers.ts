@@ -81,7 +81,7 @@ export class Callers {
     const byCookie = scheme === undefined || named ? await this.#byCookie(head, ways) : undefined
     const isBasic = scheme?.toLowerCase() === 'basic'
     if (!byCookie && !named && !isBasic)
-      throw unauthorized(scheme === undefined && cookieOf(head) ? 'the log-in has ended; log in again' : undefined)
+      throw unauthorized(scheme === undefined && cookieOf(head) ? 'you have been logged out; log in again' : undefined)
     // Browsers add all of these to the requests of other pages too. Only scripts with a password send no Origin.
     checkOrigin(head, head.method !== 'GET' && (byCookie ?? named) !== undefined, ways.publicUrl)
     const remote = this.remoteOf(head)

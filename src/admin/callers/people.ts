@@ -27,18 +27,18 @@ export interface PeopleParts {
   readonly replacedBy: (hash: string) => string | undefined
 }
 
-const wrongPassword = 'the name or the password is wrong, or the user is in no group of admin.groups'
-const noGroup = 'the user is in no group of admin.groups'
+const wrongPassword = 'wrong user name or password, or the user is not in any group in admin.groups'
+const noGroup = 'the user is not in any group in admin.groups'
 const delayed = new AdminProblem(
   429,
   'delayed',
-  'earlier attempts to log in delay this one; check the password, and try again in 30 seconds',
+  'login is delayed because of earlier attempts; check the password, and try again in 30 seconds',
   { 'retry-after': '30' },
 )
 const unavailable = new AdminProblem(
   503,
   'unavailable',
-  'users cannot be checked at the moment; try again later, or use a token',
+  'user authentication is currently unavailable; try again later, or use an API token',
 )
 
 /** Gives users the scope of their groups, and tells whether they still have it. */
@@ -60,7 +60,7 @@ export class People {
   /** @throws AdminProblem, which is the same for a wrong password and for a user without a scope */
   async logIn(claim: RequestClaim): Promise<Grant> {
     if (!this.acceptsPasswords)
-      throw new RefusedCaller(401, 'unauthorized', 'a log-in with a password needs auth and admin.groups; use a token')
+      throw new RefusedCaller(401, 'unauthorized', 'password login requires auth and admin.groups; use an API token')
     this.#checkBansOfName(claim.user, claim.remote)
     let found: FoundUser | undefined
     const result = await this.#parts.requests.check<Grant>(claim, async (turn) => {
@@ -69,7 +69,7 @@ export class People {
         // Read before the check, so that a password that changes meanwhile ends the log-in.
         found = sources && (await this.#records.find(sources.chain, claim.user, 'fresh'))
       } catch {
-        return { denied: 'the user cannot be looked up', busy: true }
+        return { denied: 'the user lookup failed', busy: true }
       }
       return sources ? this.#verify(sources.chain, claim, found, turn) : { denied: 'auth was removed' }
     })
@@ -86,7 +86,7 @@ export class People {
     const refusal = this.#refusalOf({ groups }) ?? this.#refusalInFile(user)
     if (refusal === undefined)
       return { scope: this.#scopeOf(groups)!, person: { user, source: 'proxy', groups, hashes: [] } }
-    const detail = `the proxy has logged in ${JSON.stringify(user)} with the groups ${JSON.stringify(groups)}, but ${refusal}`
+    const detail = `the proxy authenticated ${JSON.stringify(user)} with the groups ${JSON.stringify(groups)}, but ${refusal}`
     throw new RefusedCaller(403, 'scope', detail, refusal, user)
   }
 
@@ -119,7 +119,7 @@ export class People {
   #checkBansOfName(user: string, remote: string): void {
     const { bans, clock } = this.#parts
     if (bans.find({ user, address: hostOf(remote), tenant: '' }, clock.wall()))
-      throw new RefusedCaller(403, 'banned', 'this user or address is banned; a token still works')
+      throw new RefusedCaller(403, 'banned', 'this user or address is banned; an API token still works')
   }
 
   /** The fingerprints of a hash, and of the weak one that it has replaced. */
@@ -142,7 +142,7 @@ export class People {
     const { identity } = logIn
     if (!chain.directories.some(({ source }) => source === identity.source)) return this.#grantOf(identity, undefined)
     if (found?.source === identity.source) return this.#grantOf(identity, found.record)
-    return { denied: 'the user was changed during the log-in', busy: true }
+    return { denied: 'the user was changed during authentication', busy: true }
   }
 
   #grantOf(identity: Identity, record: UserRecord | undefined): Grant | Denial {
@@ -183,7 +183,7 @@ export class People {
 
 function limitOf({ disabled, clientId }: UserTraits): string | undefined {
   if (disabled) return 'the user is disabled'
-  return clientId === undefined ? undefined : 'the user is bound to a client id'
+  return clientId === undefined ? undefined : 'the user is bound to a client ID'
 }
 
 function sorted(groups: readonly string[] = []): readonly string[] {

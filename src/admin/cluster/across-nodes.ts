@@ -104,13 +104,13 @@ export class AcrossNodes {
   async #ask(node: string, request: ForwardedRequest, body: Bytes, slow: boolean): Promise<unknown> {
     const sent: PeerRequest = { ...request, body: Buffer.from(body).toString() }
     const answer = await this.#nodes.ask(node, sent, slow)
-    if (!answer) throw new AdminProblem(504, 'no-answer', `node ${node} did not answer`)
+    if (!answer) throw new AdminProblem(504, 'no-answer', `node ${node} did not respond`)
     const { problem, value } = answer
     if (problem?.code === 'not-found' || problem?.code === 'method')
-      throw new AdminProblem(504, 'no-answer', `node ${node} has an older release, which does not know this request`)
+      throw new AdminProblem(504, 'no-answer', `node ${node} runs an older release that does not support this request`)
     // This node has accepted the parameter.
     if (problem?.detail.startsWith('this path has no parameter'))
-      throw new AdminProblem(problem.status, problem.code, `node ${node} has an older release: ${problem.detail}`)
+      throw new AdminProblem(problem.status, problem.code, `node ${node} runs an older release: ${problem.detail}`)
     if (problem) throw new AdminProblem(problem.status, problem.code, problem.detail)
     return value
   }

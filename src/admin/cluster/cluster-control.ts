@@ -20,7 +20,7 @@ export interface ClusterControlParts {
 }
 
 const noTargetText =
-  'there is no other node that can take over the sessions, so nothing was changed; godwit cluster status shows which nodes are down or draining'
+  'no other node can take over the sessions, so nothing was changed; godwit cluster status shows which nodes are down or draining'
 
 /** The cluster API of a node in a cluster. */
 export function clusterControl(parts: ClusterControlParts): ClusterControl {
@@ -45,7 +45,7 @@ export function clusterControl(parts: ClusterControlParts): ClusterControl {
       drained = undefined
       resolveReport(report)
       if (done) void leave()
-      else parts.log?.warn(report, 'the drain has failed: the node stays in the cluster, and accepts no clients')
+      else parts.log?.warn(report, 'the drain failed: the node remains in the cluster, but does not accept clients')
     })
     if (!started) throw new AdminProblem(409, 'not-possible', noTargetText)
     return (drained = result)
@@ -132,7 +132,7 @@ function evict(cluster: ClusterNode, node: string): Evicted {
     throw new AdminProblem(
       409,
       'not-possible',
-      `${node} needs no eviction: node ${standInOn} has taken it over, and removes it when its data has moved`,
+      `${node} does not need to be evicted: node ${standInOn} has taken it over, and will remove it once its data has moved`,
     )
   if (state === 'self') throw new AdminProblem(409, 'not-possible', 'a node cannot evict itself: use leave or drain')
   if (state === 'alive' || state === 'suspect')

@@ -4,11 +4,11 @@ import type { AbsentCopy } from '../../cluster/failover/absent-copies.ts'
 import type { CopyCondition } from '../../cluster/failover/copy-condition.ts'
 
 const conditionTexts: Record<CopyCondition, string> = {
-  current: 'it is current, and the log says why if no node takes it over',
-  leased: 'it is not taken over yet, because the node still writes to it, or did so less than a minute ago',
-  outdated: 'it is not taken over, because it is older than the last start of the node',
-  behind: 'it is not taken over, because it may lack the newest messages: the node was still copying',
-  unconfirmed: 'it is not taken over, because the node may have acknowledged later messages without the database',
+  current: 'it is current; if no node takes it over, the log explains why',
+  leased: 'it has not been taken over yet, because the node is still writing to it, or did so less than a minute ago',
+  outdated: "it will not be taken over, because it predates the node's last start",
+  behind: 'it will not be taken over, because it may lack the newest messages: the node was still copying',
+  unconfirmed: 'it will not be taken over, because the node may have acknowledged later messages without the database',
 }
 
 /** What the replica has of an unreachable node, and how to use it. */
@@ -18,7 +18,7 @@ export function copyAdvice(node: string, copy: AbsentCopy): CopyAdvice {
     `godwit start --node ${node} --data EMPTY_DIRECTORY, with the usual options of a node`
   const { condition } = copy
   if (condition === 'unknown')
-    return { node, condition, text: `the replica may have a copy of node ${node}, but has not answered`, remedy }
+    return { node, condition, text: `the replica may have a copy of node ${node}, but has not responded`, remedy }
   const { bytes, standIn, unwrittenSinceMs, missingSpaceBytes, missingMemoryBytes } = copy
   const unwrittenSince = unwrittenSinceMs === undefined ? undefined : new Date(unwrittenSinceMs).toISOString()
   const age = unwrittenSince === undefined ? '' : `, not written since ${unwrittenSince}`
@@ -26,7 +26,7 @@ export function copyAdvice(node: string, copy: AbsentCopy): CopyAdvice {
   const lacks = [...lackOfSpace(missingSpaceBytes), ...lackOfMemory(missingMemoryBytes)]
   if (lacks.length > 0) {
     const text = `${found}; it is current, but this node lacks ${lacks.map(({ what }) => what).join(' and ')} to take it over`
-    const makeRoom = `${lacks.map(({ action }) => action).join(' and ')}, and the takeover begins by itself`
+    const makeRoom = `${lacks.map(({ action }) => action).join(' and ')}, and the takeover will start automatically`
     const missing = { missingSpaceBytes, missingMemoryBytes }
     return { node, condition, bytes, ...missing, unwrittenSince, text, remedy: `${makeRoom}; or ${remedy}` }
   }
@@ -43,7 +43,7 @@ interface Lack {
 function lackOfSpace(bytes: number | undefined): Lack[] {
   if (bytes === undefined) return []
   const size = bytesText(bytes)
-  return [{ what: `${size} of disk space`, action: `free ${size} on the volume of this node's data directory` }]
+  return [{ what: `${size} of disk space`, action: `free ${size} on this node's data volume` }]
 }
 
 function lackOfMemory(bytes: number | undefined): Lack[] {

@@ -20,7 +20,7 @@ const wordings: Record<HoldingKind, Wording> = {
   'delayed-messages': ['delayed message', 'delayed messages'],
   'dead-letters': ['dead letter', 'dead letters'],
   transactions: ['open transaction', 'open transactions'],
-  'transaction-outcomes': ['outcome of a transaction', 'outcomes of transactions'],
+  'transaction-outcomes': ['transaction outcome', 'transaction outcomes'],
   'message-ids': ['message id', 'message ids', () => 'for deduplication'],
   'moving-sessions': [...messages, () => 'for sessions that are moving or have moved'],
 }

@@ -59,11 +59,11 @@ export class Doubts {
     if (this.#ofList.length > 0) incomplete.push(`The selection may be incomplete: ${this.#ofList.join(', and ')}.`)
     const ids = [
       this.#assumed.count > 0 &&
-        `No client id is known for ${this.#assumed.text}, so only the first client of the user gets the command. ` +
-          'A nameless client leaves it unconfirmed.',
+        `No client ID is known for ${this.#assumed.text}, so only the user's first client receives the command. ` +
+          'A client with a generated or empty client ID leaves it unconfirmed.',
       this.#replaced.count > 0 && otherIdsText(this.#replaced.first!),
     ].filter(Boolean)
-    const remedies = [identifyByRemedy, 'If it has several, give each a fixed client id.']
+    const remedies = [identifyByRemedy, 'If the user has several devices, give each a fixed client ID.']
     if (this.#replaced.count > 0) remedies.push(resendRemedy)
     if (ids.length > 0) incomplete.push([...ids, ...remedies].join(' '))
     return { incomplete, isMissingDevices: this.#isMissingDevices }
@@ -72,12 +72,12 @@ export class Doubts {
 
 const identifyByRemedy = 'If a user has one device, set devices.identifyBy: user.'
 /** Only for a replaced id. Other recipients get the first command, and would run it twice. */
-const resendRemedy = 'Then send the command again to the devices with other ids.'
+const resendRemedy = 'Then send the command again to the devices with other IDs.'
 
-const otherIds = 'its user connects with other ids'
+const otherIds = 'its user connects with other IDs'
 
 function otherIdsText({ id }: Device): string {
-  return `The command waits for the id ${quotedName(id)}, but ${otherIds} or none.`
+  return `The command is waiting for the client ID ${quotedName(id)}, but ${otherIds} or none.`
 }
 
 /** Adds to the sentences of a command that this recipient `hasOtherIds`, unless they say that of one already. */

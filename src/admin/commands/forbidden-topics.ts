@@ -26,7 +26,7 @@ export class ForbiddenTopics {
     if (this.#forbidden === 0) return []
     const count = `${this.#recipients > maxChecked ? 'at least ' : ''}${this.#forbidden}`
     return [
-      `The rules do not permit ${count} device${this.#forbidden === 1 ? '' : 's'} to receive the command, such as ${this.#example}. Correct the topic, or allow subscribe and receive on it.`,
+      `The ACL rules do not allow ${count} device${this.#forbidden === 1 ? '' : 's'} to receive the command, such as ${this.#example}. Correct the topic, or allow subscribe and receive on it.`,
     ]
   }
 

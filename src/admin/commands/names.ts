@@ -21,7 +21,7 @@ export function commandBy(commands: Commands, idOrName: string, field = ''): Com
 /** @throws AdminProblem unless a new command may have this name */
 export function checkName(commands: Commands, name: string | undefined): void {
   if (name === undefined) return
-  if (isCommandId(name)) throw malformed('name: it has the form of a command ID; choose another name')
+  if (isCommandId(name)) throw malformed('name: looks like a command ID; choose another name')
   const [other] = commandsNamed(commands, name)
   if (other)
     throw new AdminProblem(

@@ -43,7 +43,7 @@ export async function selectDevices(
   assert(continuation !== undefined || !isContinuation(to))
   const { devices, failedIn: _, remainingIn: __, all, ...filter } = to
   if (!all && devices === undefined && !isContinuation(to) && !hasCondition(filter))
-    throw malformed('to: it has no condition; name devices or a group, or set all to true')
+    throw malformed('to: a condition is required; specify devices or a group, or set all to true')
   const { where = '', ...others } = filter
   const skipped = new SkippedValues()
   const meetsWhere = filterTest({ where }, parts.clock.wall(), skipped)
@@ -241,8 +241,8 @@ function quoted(text: string): string {
 }
 
 function nameText({ id, user, tenant }: NamedDevice['name']): string {
-  const ofUser = user === undefined ? '' : ` of the user ${quoted(user)}`
-  return `${quoted(id)}${ofUser}${tenant === undefined ? '' : ` in the tenant ${quoted(tenant)}`}`
+  const ofUser = user === undefined ? '' : ` of user ${quoted(user)}`
+  return `${quoted(id)}${ofUser}${tenant === undefined ? '' : ` in tenant ${quoted(tenant)}`}`
 }
 
 function listText<Item>(items: readonly Item[], textOf: (item: Item) => string): string {

@@ -185,7 +185,7 @@ function draftOf(request: CommandRequest): CommandDraft {
   const { to, topic, expires, answerTopic, devicesPerMinute, idempotencyKey: key } = request
   const payload = payloadOf(request)
   if (payload.length > commandLimits.payloadBytes) {
-    const detail = `payload: it has ${payload.length} bytes, and a command may have ${commandLimits.payloadBytes}`
+    const detail = `payload: ${payload.length} bytes exceeds the command limit of ${commandLimits.payloadBytes}`
     throw new AdminProblem(400, 'too-large', detail)
   }
   const expectsAnswer = request.answer || answerTopic !== undefined

@@ -8,15 +8,15 @@ export function warningsOf(command: CommandDraft, { olderNodes, nodesWithoutStag
   const warnings: string[] = []
   if (stopAfter && !expectsAnswer)
     warnings.push(
-      'The command expects no answer, so its limit of failures holds no device back, and a device that the command breaks counts as a success. Expect an answer that identifies the command.',
+      'The command expects no answer, so its failure limit cannot hold back any device, and a device that the command breaks counts as a success. Require an answer that identifies the command.',
     )
   if (stopAfter && answerTopic !== undefined && answerIf === undefined)
     warnings.push(
-      'Any message on the answer topic counts as the answer, and may hide a failure from the limit. Test a value that only this command has, with --answer-if (answerIf).',
+      'Any message on the answer topic counts as the answer, and may hide a failure from the failure limit. Use --answer-if (answerIf) to test for a value that is unique to this command.',
     )
   if (isPaced(command) && olderNodes.length > 0)
     warnings.push(
-      `More devices can get the command than its rate and its limit of failures permit, until these nodes are upgraded: ${olderNodes.join(', ')}.`,
+      `More devices may receive the command than its rate limit and failure limit allow, until these nodes are upgraded: ${olderNodes.join(', ')}.`,
     )
   else if (isBounded(command) && nodesWithoutStages.length > 0)
     warnings.push(

@@ -99,7 +99,7 @@ export class AllPartitions {
       new AdminProblem(409, code, `nothing was changed: partition ${partition} of ${this.#name} ${why}`)
     if (moving) throw refusal('moving', moving.partition, 'is moving to another node')
     if (absent === undefined) return details
-    const why = absent.node === undefined ? 'has no node yet' : `is on node ${absent.node}, which does not answer`
+    const why = absent.node === undefined ? 'has no node yet' : `is on node ${absent.node}, which is not responding`
     throw refusal('unavailable', absent.partition, why)
   }
 
@@ -191,7 +191,7 @@ export class AllPartitions {
 
 /** @param what has a meaning only within a partition */
 export function needsPartition(what: string): AdminProblem {
-  return malformed(`${what} needs a partition (--partition)`)
+  return malformed(`${what} requires a partition (--partition)`)
 }
 
 /** The position of a group that begins with the oldest message. */

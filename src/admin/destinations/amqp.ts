@@ -79,11 +79,11 @@ export function tableOfJson(json: Readonly<Record<string, unknown>>, field = 'ar
 }
 
 function valueOfJson(json: unknown, field: string, depth: number): FieldValue {
-  if (depth > maxFieldDepth) throw malformed(`${field}: is nested more than ${maxFieldDepth} times`)
+  if (depth > maxFieldDepth) throw malformed(`${field}: is nested more than ${maxFieldDepth} levels deep`)
   if (typeof json !== 'object' || json === null) return json as FieldValue
   if (Array.isArray(json)) return json.map((item) => valueOfJson(item, field, depth + 1))
   if (Object.keys(json).some((name) => Buffer.byteLength(name) > 255))
-    throw malformed(`${field}: a name has more than 255 bytes`)
+    throw malformed(`${field}: a name exceeds 255 bytes`)
   return new Map(Object.entries(json).map(([name, value]) => [name, valueOfJson(value, field, depth + 1)]))
 }
 
@@ -121,7 +121,7 @@ export function changedDefinition(wanted: ClientDefinition, present: Definition 
   const { declared } = present
   if (wanted.partitions !== undefined)
     throw malformed(
-      `${wanted.bindings ? 'filter' : 'partitions'}: what an AMQP client has declared can have neither partitions nor a list of filters`,
+      `${wanted.bindings ? 'filter' : 'partitions'}: a queue or stream declared by an AMQP client cannot have partitions or a filter list`,
     )
   if (isTemporary(present) && wanted.node !== undefined)
     throw malformed('node: a temporary queue stays on the node of its connection')

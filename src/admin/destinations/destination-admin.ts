@@ -68,7 +68,7 @@ export class DestinationAdmin<Kind extends Destination = Destination> {
   nameOf({ path: { name }, query: { partition } }: PartitionRequest): string {
     const count = this.countOf(name)
     if (partition === undefined && count > 1)
-      throw malformed(`the ${this.kind} ${name} has partitions: a request to one node must name one`)
+      throw malformed(`the ${this.kind} ${name} is partitioned: a request to a single node must specify a partition`)
     if (partition !== undefined && partition >= count) throw missing('partition', `${name}:${partition}`)
     return partitionAddress(name, partition ?? 0)
   }
@@ -87,7 +87,7 @@ export class DestinationAdmin<Kind extends Destination = Destination> {
   partitionOfTopic(name: string, topic: string): number {
     const base = this.addressOf(name)
     if (this.services.destinations.partitions.definitionOf(base)!.key.startsWith('property:'))
-      throw malformed('partition: it is needed, because the key of the stream is a property')
+      throw malformed("partition: is required, because the stream's key is a property")
     return this.partitionFor(name, {
       topic: topic.slice(topicPrefixOf(base)?.text.length),
       payload: '',
@@ -137,7 +137,7 @@ export class DestinationAdmin<Kind extends Destination = Destination> {
     if (nodes.length > 0) return nodes
     const problem = missing(this.kind, name)
     if (!this.services.destinations.configured.has(this.addressOf(name))) throw problem
-    const detail = `the ${this.kind} ${name} is configured, but no node has it: godwit status shows why`
+    const detail = `the ${this.kind} ${name} is configured, but no node hosts it; run godwit status to see why`
     throw new AdminProblem(problem.status, problem.code, detail)
   }
 
@@ -220,7 +220,7 @@ export class DestinationAdmin<Kind extends Destination = Destination> {
       (isKafkaTopic(destinations.partitions.definitionOf(address)) &&
         destinations.partitions.originOf(address).origin === 'client')
     const [count, wanted] = [this.countOf(name), definition.partitions ?? 1]
-    if (wanted < count) throw malformed(`partitions: ${name} has ${count}, and the number cannot shrink`)
+    if (wanted < count) throw malformed(`partitions: ${name} has ${count}, and the partition count cannot be reduced`)
     if (this.services.cluster.alone || destinations.hosted.has(address))
       destinations.declare(address, stored, isOfClient ? 'client' : 'api')
     else await new Promise<void>((resolve) => destinations.pending.define(address, stored, resolve))
@@ -233,7 +233,7 @@ export class DestinationAdmin<Kind extends Destination = Destination> {
     this.#refuseConfigured(name)
     const { destinations } = this.services
     if (this.countOf(name) > 1)
-      throw malformed(`the ${this.kind} ${name} has partitions, and cannot be deleted on one node`)
+      throw malformed(`the ${this.kind} ${name} is partitioned, and cannot be deleted on a single node`)
     const count = await this.change(name, ({ address, messages }) => {
       if (this.#hosted(name).life.is('current')) destinations.partitions.delete(address)
       destinations.delete(address)
@@ -291,7 +291,7 @@ export class DestinationAdmin<Kind extends Destination = Destination> {
       throw new AdminProblem(
         409,
         'pending',
-        `the ${this.kind} ${name} waits for a majority of the nodes: try again afterwards`,
+        `the ${this.kind} ${name} is waiting for a majority of the nodes; try again later`,
       )
     if (hosted === undefined) throw missing(this.kind, name)
     return hosted
@@ -320,7 +320,11 @@ export class DestinationAdmin<Kind extends Destination = Destination> {
 
   #refuseMoving(name: string): void {
     if (this.services.destinations.isMoving(this.addressOf(name)))
-      throw new AdminProblem(409, 'moving', `the ${this.kind} ${name} is moving to another node: try again afterwards`)
+      throw new AdminProblem(
+        409,
+        'moving',
+        `the ${this.kind} ${name} is moving to another node; try again after the move`,
+      )
   }
 
   #refuseFullDisk(): void {

@@ -21,7 +21,7 @@ const maxLast = 10_000
 export async function mergedPeek(all: AllPartitions, { last, ...query }: Query, clock: Clock): Promise<Page> {
   const endMs = isSearch(query) ? clock.now() + searchMs : Infinity
   const given = query.cursor?.split('.')
-  if (given?.length === 1) throw malformed('cursor: it is that of one partition')
+  if (given?.length === 1) throw malformed('cursor: belongs to a single-partition listing')
   const pages = await firstPages(all, query, given ?? (last === undefined ? undefined : await cursorsOfLast(all, last)))
   const items: DestinationItem[] = []
   let bytes = 0

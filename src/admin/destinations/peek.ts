@@ -36,7 +36,7 @@ export async function peek(clock: Clock, destination: Destination, query: PeekQu
 /** A stream finds a time without a scan. @param from offset in a stream @throws AdminProblem */
 export function rangeOf({ logs, arrivals }: Destination, query: PeekQuery, from: number): LogRange {
   const { cursor, last, since, until, newest = false } = query
-  if (cursor?.includes('.')) throw malformed('cursor: it is that of all partitions')
+  if (cursor?.includes('.')) throw malformed('cursor: belongs to a listing of all partitions')
   const offsetAt = (time: string | undefined): number | undefined =>
     time === undefined ? undefined : arrivals?.offsetAt(Date.parse(time))
   // New messages move the start that `last` or `latest` gives, so a cursor replaces it.

@@ -21,11 +21,13 @@ export function consumerCheck(destinations: Destinations, subscription: string, 
   if (!matches && definition !== undefined) return undefined
   if (routesByFilter && !isDirect && !topicMatches(filter!, topic)) {
     if (!matches) return undefined
-    const found = `it is stored in ${address}, but does not match the filter in the subscription of this client`
-    return { check: 'subscriptions', result: 'no', found, change: `subscribe with the filter of the ${kind}` }
+    const found = `it is stored in ${address}, but does not match this client's subscription filter`
+    return { check: 'subscriptions', result: 'no', found, change: `subscribe with the ${kind}'s filter` }
   }
   const demand =
-    isDirect || bindings.some(({ conditions }) => !conditions) ? '' : 'if it has the user properties of the filter, '
+    isDirect || bindings.some(({ conditions }) => !conditions)
+      ? ''
+      : 'if it has the user properties that the filter requires, '
   const condition = matches ? demand : `if it matches the filter on node ${node} (see godwit ${kind}s ls), `
   const reader = kind === 'queue' || group !== undefined ? 'this client or another consumer' : 'this client'
   return { check: 'subscriptions', result: 'waits', found: `${condition}it is stored in ${address} for ${reader}` }

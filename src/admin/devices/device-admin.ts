@@ -92,7 +92,7 @@ export class DeviceAdmin {
   async set(choice: DeviceChoice, attributes: AttributeValues): Promise<DeviceItem> {
     const { devices, store } = this.#services
     const device = await this.find(choice)
-    refuseNameless(device, 'set the attributes of its user with an import')
+    refuseNameless(device, "use an import to set its user's attributes")
     refuseStalled(store)
     const fault = devices.setAttributes(device, attributeChanges(attributes))
     if (fault !== undefined) throw malformed(`attributes: ${fault}`)
@@ -109,7 +109,7 @@ export class DeviceAdmin {
       throw new AdminProblem(
         409,
         'never-seen',
-        `${JSON.stringify(device.id)} is a user that has never connected, and is listed as long as it exists: remove the user`,
+        `${JSON.stringify(device.id)} is a user that has never connected; remove the user to remove it from the device registry`,
       )
     refuseNameless(device, 'disconnect it instead')
     refuseStalled(store)
@@ -166,7 +166,7 @@ export class DeviceAdmin {
       },
     })
     return id === undefined
-      ? 'godwit events --type refused lists the attempts of clients that have never logged in'
+      ? 'godwit events --type refused lists connection attempts by clients that have never authenticated'
       : `the user of that name has the device ${JSON.stringify(id)}, and godwit devices ls --user lists all its devices`
   }
 }
@@ -174,7 +174,7 @@ export class DeviceAdmin {
 /** @throws AdminProblem */
 function refuseNameless({ id, naming }: Device, remedy: string): void {
   if (naming !== 'connection') return
-  const detail = `${JSON.stringify(id)} is a nameless client, and is listed only while it is connected: ${remedy}`
+  const detail = `${JSON.stringify(id)} has a generated or empty client ID, and is listed only while it is connected: ${remedy}`
   throw new AdminProblem(409, 'nameless', detail)
 }
 

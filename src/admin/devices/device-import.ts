@@ -45,7 +45,7 @@ export async function importDevices(
       else if (found[0] === undefined) {
         unknownDevices++
         if (!inventory)
-          warnings.push({ line, message: `the row is skipped, as the list has no device ${JSON.stringify(id)}` })
+          warnings.push({ line, message: `the row was skipped: device ${JSON.stringify(id)} is not in the registry` })
       } else {
         const changes = changesOf(services, found[0], row, warnings)
         const { attributes } = found[0]
@@ -53,10 +53,10 @@ export async function importDevices(
         if (changes.size > 0 && found[0].naming === 'connection')
           warnings.push({
             line,
-            message: `the row is skipped, as ${JSON.stringify(id)} is a nameless client, which has only the attributes of its user`,
+            message: `the row was skipped: ${JSON.stringify(id)} has a generated or empty client ID, so it has only its user's attributes`,
           })
         else if (added > 0 && attributes.size + added > attributeLimits.count)
-          faults.push({ line, message: `a device may have ${attributeLimits.count} attributes` })
+          faults.push({ line, message: `a device can have at most ${attributeLimits.count} attributes` })
         else if (changes.size > 0) planned.push([line, found[0], changes])
       }
       yield
@@ -94,7 +94,7 @@ function changesOf(
   for (const [name, value] of Object.entries(attributes)) {
     const old = device.attribute(name)
     if (!value || value === old?.trim()) continue
-    const keep = (why: string): void => void warnings.push({ line, message: `${name} stays ${old}, as ${why}` })
+    const keep = (why: string): void => void warnings.push({ line, message: `${name} remains ${old}, because ${why}` })
     if (old === undefined) changes.set(name, value)
     else if (devices.isReported(name)) keep('the device reports it')
     else if (/^[+\d.]+$/.test(old) && value === String(Number(old)))

@@ -7,8 +7,8 @@ import { deviceTest } from './selection.ts'
 // Says what the list of devices cannot tell, and which setting would settle it.
 
 export const gapRemedy =
-  'give each device a fixed client id, or a user of its own with devices.identifyBy: user; ' +
-  'leave backends out with devices.groups.NAME.listed: false'
+  'give each device a fixed client ID, or its own user with devices.identifyBy: user; ' +
+  'exclude backends with devices.groups.NAME.listed: false'
 
 const maxNameChars = 40
 const maxListed = 3
@@ -18,15 +18,15 @@ export function quotedName(name: string): string {
 }
 
 function tenantText(tenant: string | undefined): string {
-  return tenant === undefined ? '' : ` of the tenant ${quotedName(tenant)}`
+  return tenant === undefined ? '' : ` in tenant ${quotedName(tenant)}`
 }
 
 /** For example `nameless clients share the user "pumps"`. */
 export function gapSubject({ user, tenant, namedDevice }: ListGap): string {
   const ofTenant = tenantText(tenant)
-  if (user === undefined) return `nameless clients${ofTenant} have no user`
+  if (user === undefined) return `clients${ofTenant} have neither a fixed client ID nor a user`
   const beside = namedDevice === undefined ? '' : ` with the device ${quotedName(namedDevice)}`
-  return `nameless clients share the user ${quotedName(user)}${ofTenant}${beside}`
+  return `clients without a fixed client ID share the user ${quotedName(user)}${ofTenant}${beside}`
 }
 
 export function connectedText({ connected, most }: ListGap): string {
@@ -47,12 +47,12 @@ function gapText(gap: ListGap, subject: string): string {
   if (user !== undefined && namedDevice === undefined && connected > 1 && most < 2)
     return (
       `The ${subject} may be incomplete or have duplicates: the user ${quotedName(user)}${tenantText(tenant)} has ${connected} ` +
-      'nameless connections, and godwit cannot tell several devices from one with half-open connections. ' +
-      'For one device, set devices.identifyBy: user. For several, give each a fixed client id.'
+      'connections without a fixed client ID, and godwit cannot tell several devices from one with half-open connections. ' +
+      'For one device, set devices.identifyBy: user. For several, give each a fixed client ID.'
     )
   return (
-    `The ${subject} is incomplete, because ${gapSubject(gap)}: ${connectedText(gap)}, and godwit cannot tell who is ` +
-    'missing. Give each a fixed client id, or a user of its own with devices.identifyBy: user.'
+    `The ${subject} is incomplete, because ${gapSubject(gap)}: ${connectedText(gap)}, and godwit cannot tell which devices are ` +
+    'missing. Give each a fixed client ID, or its own user with devices.identifyBy: user.'
   )
 }
 
@@ -70,6 +70,6 @@ export class GapTexts {
     const shown = this.#first.slice(0, this.#count > maxListed ? maxListed - 1 : maxListed)
     const texts = shown.map((gap) => gapText(gap, subject))
     const others = this.#count - shown.length
-    return others === 0 ? texts : [...texts, `The same applies to ${counted(others, 'further user')}.`]
+    return others === 0 ? texts : [...texts, `The same applies to ${counted(others, 'other user')}.`]
   }
 }

@@ -41,8 +41,8 @@ export class DeviceScans {
   async complete(): Promise<string[]> {
     const silent = await new Promise<readonly string[]>((resolve) => this.#list.fetchConnections(resolve))
     return [
-      ...(silent.length > 0 ? [`${counted(silent.length, 'node')} did not answer, such as ${silent[0]}`] : []),
-      ...(this.#list.isFull ? ['the list of devices is full, so raise memory.limitBytes'] : []),
+      ...(silent.length > 0 ? [`${counted(silent.length, 'node')} did not respond, such as ${silent[0]}`] : []),
+      ...(this.#list.isFull ? ['the device registry is full, so raise memory.limitBytes'] : []),
     ]
   }
 

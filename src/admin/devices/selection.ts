@@ -24,13 +24,13 @@ export class SkippedValues {
 
   get sentences(): string[] {
     const ofTimes = this.hasUnknownTime
-      ? ['Devices that may have sent a later message are skipped, because a node has stopped or does not answer.']
+      ? ['Devices that may have sent a later message are skipped, because a node has stopped or is not responding.']
       : []
     if (this.#example === undefined) return ofTimes
     return [
       ...ofTimes,
-      `Devices with values such as ${this.#example} are skipped, because the comparison cannot read their comma. ` +
-        'Write these values with a decimal point, and without units or separators of thousands.',
+      `Devices with values such as ${this.#example} are skipped, because the comparison cannot interpret the comma. ` +
+        'Write these values with a decimal point, and without units or thousands separators.',
     ]
   }
 }
@@ -111,16 +111,14 @@ const maxConditions = 32
 /** @throws AdminProblem when `where` is invalid */
 export function conditionsIn(where: string): AttributeCondition[] {
   const conditions = conditionTexts(where)
-  if (conditions.length > maxConditions) throw malformed(`where: it has more than ${maxConditions} conditions`)
+  if (conditions.length > maxConditions) throw malformed(`where: at most ${maxConditions} conditions are allowed`)
   return conditions.map(conditionOf)
 }
 
 function conditionOf(text: string): AttributeCondition {
   const condition = parseCondition(text)
   if (condition === undefined)
-    throw malformed(
-      `where: ${JSON.stringify(text)} is neither NAME=VALUE, NAME!=VALUE nor a comparison such as NAME<VALUE`,
-    )
+    throw malformed(`where: ${JSON.stringify(text)} is not NAME=VALUE, NAME!=VALUE or a comparison such as NAME<VALUE`)
   return condition
 }
 
@@ -128,7 +126,7 @@ function attributeTest({ name, operator, value }: AttributeCondition, skipped: S
   if (isComparison(operator)) {
     const holds = comparisonTest(operator, value, (own) => skipped?.add(name, own))
     if (holds === undefined)
-      throw malformed(`where: ${operator} needs a number or a version, not ${JSON.stringify(value)}`)
+      throw malformed(`where: ${operator} requires a number or a version, not ${JSON.stringify(value)}`)
     return (device) => holds(device.attribute(name) ?? '')
   }
   const matches = textTest(value, (device) => device.attribute(name))
@@ -153,5 +151,5 @@ export function choicesText(devices: readonly Device[]): string {
     .map((device) => fields.map((field) => `${field} ${JSON.stringify(device[field] ?? '')}`).join(' with '))
     .sort()
   const listed = `${choices.join(', ')}${devices.length > maxChoices ? ' …' : ''}`
-  return `${devices.length} devices have the id ${JSON.stringify(devices[0]!.id)}: choose one by ${fields.join(' and ')} (${listed})`
+  return `${devices.length} devices have the ID ${JSON.stringify(devices[0]!.id)}: choose one by ${fields.join(' and ')} (${listed})`
 }

@@ -147,7 +147,7 @@ export class ExchangeChanges {
     const model =
       (protocols.get('amqp') as AmqpServer | undefined) ?? (protocols.get('stomp') as StompServer | undefined)?.model
     if (model !== undefined) return model
-    const why = 'exchanges need a listener for AMQP or STOMP: add one such as amqp://127.0.0.1:5672, and restart'
+    const why = 'exchanges require an AMQP or STOMP listener: add one such as amqp://127.0.0.1:5672, and restart'
     throw new AdminProblem(409, 'no-amqp-listener', why)
   }
 }

@@ -34,5 +34,5 @@ export function checkBinding({ exchanges }: Bindings, prefix: string, request: B
   const fault = bindingFault(binding, request.arguments)
   if (fault !== undefined) throw malformed(fault)
   if (parseField('routingKey', () => isReservedForBindings(filterOf(binding), prefix !== '')))
-    throw malformed(`routingKey: this key of ${mqttExchange} names topics that belong to the broker`)
+    throw malformed(`routingKey: this ${mqttExchange} routing key refers to topics reserved for the broker`)
 }

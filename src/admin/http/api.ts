@@ -64,8 +64,8 @@ export class AdminApi {
     try {
       return this.#isAllowedHost(head.header('host')) ? dashboard?.files.answer(head) : undefined
     } catch (err) {
-      log.error({ err }, 'the files of the dashboard cannot be read')
-      return errorAnswer(500, 'failed', 'the files of the dashboard cannot be read; see the log')
+      log.error({ err }, 'cannot read the dashboard files')
+      return errorAnswer(500, 'failed', 'cannot read the dashboard files; see the log')
     }
   }
 
@@ -91,12 +91,12 @@ export class AdminApi {
       this.#isComplete = true
     } catch (err) {
       // Any client can cause an attempt, so only the first failure is logged.
-      if (!this.#hasFailed) log.error({ err }, 'the admin API cannot be loaded')
+      if (!this.#hasFailed) log.error({ err }, 'cannot load the REST API')
       this.#hasFailed = true
       throw new AdminProblem(
         503,
         'not-loaded',
-        'the broker cannot load its admin API; see its log. If godwit was updated or moved, restart the broker',
+        'the broker cannot load its REST API; see its log. If godwit was updated or moved, restart the broker',
       )
     }
   }
@@ -123,7 +123,7 @@ export class AdminApi {
     if (error instanceof RefusedCaller && error.status === 401) this.#countUnauthorized(error)
     if (error instanceof AdminProblem)
       return errorAnswer(error.status, error.code, error.message, error.headers, error.fields)
-    this.#options.log.error({ err: error, method, target }, 'an admin request failed')
+    this.#options.log.error({ err: error, method, target }, 'a REST API request failed')
     return errorAnswer(500, 'failed', 'this is a bug in godwit; see its log')
   }
 
@@ -144,7 +144,7 @@ export class AdminApi {
     audit.sentBy(caller)
     if (includes(caller.scope, needed)) return caller
     const holder = caller.person ? 'user' : 'token'
-    const detail = `this ${holder} has the scope ${caller.scope}, and this request needs ${needed}`
+    const detail = `this ${holder} has the ${caller.scope} scope, but this request requires ${needed}`
     throw new AdminProblem(403, 'scope', detail)
   }
 
@@ -157,8 +157,8 @@ export class AdminApi {
     // Logs the 1st, 2nd, 4th, 8th … request, so that clients cannot fill the log.
     if ((times & (times - 1)) !== 0) return
     const { log } = this.#options
-    if (user === undefined) log.warn({ times }, 'an admin request without a valid token was refused')
-    else log.warn({ times, user, why }, 'the log-in of a user to the admin API was refused')
+    if (user === undefined) log.warn({ times }, 'rejected a REST API request without a valid token')
+    else log.warn({ times, user, why }, 'user authentication failed for the REST API')
   }
 
   /** Reports an unknown path or method only to callers with a scope. */
@@ -272,7 +272,7 @@ export class AdminApi {
       const call = this.#callsFor(head)
       return await audit.run(() => found.route.handle({ ...inputOf(found, body, audit), call, sender: head.sender }))
     } catch (error) {
-      if (!knownProblem(error)) this.#options.log.error({ err: error, method, target }, 'an admin request failed')
+      if (!knownProblem(error)) this.#options.log.error({ err: error, method, target }, 'a REST API request failed')
       throw error
     }
   }
@@ -320,7 +320,7 @@ function inputOf(
   for (const name of query.keys()) {
     if (!Object.hasOwn(route.query?.shape ?? {}, name))
       throw malformed(`this path has no parameter ${JSON.stringify(name)}`)
-    if (new Set(query.getAll(name)).size > 1) throw malformed(`${name}: it is given twice, with different values`)
+    if (new Set(query.getAll(name)).size > 1) throw malformed(`${name}: specified twice, with different values`)
   }
   const sent = route.method === 'GET' ? {} : parseBody(body)
   const input = {

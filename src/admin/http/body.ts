@@ -37,11 +37,12 @@ function checkStructure(body: Bytes): void {
   for (let at = 0; at < body.length; at++) {
     const char = body[at]
     if (char === Char.quote) at = endOfText(body, at + 1)
-    else if (char === Char.colon && ++keys > maxKeys) throw malformed(`the body has more than ${maxKeys} keys`)
+    else if (char === Char.colon && ++keys > maxKeys) throw malformed(`the body exceeds ${maxKeys} keys`)
     else if (char === Char.endList || char === Char.endMap) depth--
     else if (char === Char.comma || char === Char.openList || char === Char.openMap) {
-      if (char !== Char.comma && ++depth > maxDepth) throw malformed(`the body has more than ${maxDepth} levels`)
-      if (++values > maxValues) throw malformed(`the body has more than ${maxValues} values`)
+      if (char !== Char.comma && ++depth > maxDepth)
+        throw malformed(`the body is nested more than ${maxDepth} levels deep`)
+      if (++values > maxValues) throw malformed(`the body exceeds ${maxValues} values`)
     }
   }
 }

@@ -19,23 +19,23 @@ export function isPagePath(target: string): boolean {
 }
 
 export function foreignHostPage(host = ''): HttpAnswer {
-  return page(403, 'This name is not allowed', [
-    `The dashboard of godwit does not answer to the name <code>${escaped(host.slice(0, 300))}</code>, so that other web pages cannot reach it.`,
-    'Use the IP address of the broker, or the link that <code>godwit dashboard</code> prints on its machine. With <code>admin.listen: lan</code>, the name of that machine works too, as in <code>raspberrypi.local</code>.',
+  return page(403, 'Host name not allowed', [
+    `The godwit dashboard does not accept the host name <code>${escaped(host.slice(0, 300))}</code>. This check keeps other websites from reaching it.`,
+    "Use the broker's IP address, or the link that <code>godwit dashboard</code> prints on its machine. With <code>admin.listen: lan</code>, that machine's host name works too, as in <code>raspberrypi.local</code>.",
     'For any other name, and behind a reverse proxy, set <code>admin.publicUrl</code> to the address of this page, and restart the broker.',
   ])
 }
 
 export function outsideLanPage(address: string): HttpAnswer {
-  return page(403, 'Only for the local network', [
-    `The dashboard of godwit is open only to its local network (<code>admin.listen: lan</code>), and your address <code>${escaped(address)}</code> is not a private one.`,
+  return page(403, 'Local network only', [
+    `The godwit dashboard is available only from its local network (<code>admin.listen: lan</code>), and your address <code>${escaped(address)}</code> is not private.`,
     'Connect from that network, or through a VPN or an SSH tunnel. For access from the Internet, put a reverse proxy with HTTPS in front of the broker, and set <code>admin.publicUrl</code>.',
   ])
 }
 
 export function notFoundPage(publicUrl: URL | undefined): HttpAnswer {
   return page(404, 'Page not found', [
-    `This address has no page. <a href="${escaped(publicUrl?.href ?? '/')}">Open the dashboard of godwit</a>.`,
+    `There is no page at this address. <a href="${escaped(publicUrl?.href ?? '/')}">Open the godwit dashboard</a>.`,
   ])
 }
 

@@ -78,7 +78,7 @@ function writeUrl(data: string, url: string, log: Log): boolean {
   } catch (err) {
     log.warn(
       { err, url },
-      'the address of the admin listener could not be written to the data directory: godwit commands need --admin and --token-file',
+      'cannot write the REST API address to the data directory, so godwit commands require --admin and --token-file',
     )
     return false
   }

@@ -7,15 +7,15 @@ import { bind, type Route } from './route.ts'
 const node = {
   name: 'node',
   in: 'query',
-  description: 'Name of the node that answers. Default: see the description.',
+  description: 'Name of the node that handles the request. Default: see the description.',
   schema: { type: 'string' },
 }
 
 const nodesTexts: Record<NonNullable<Route['nodes']>, string> = {
-  this: 'Answered by the node that gets the request.',
-  first: 'Answered by the node that has the item.',
-  pages: 'Combines the items of all nodes.',
-  all: 'Combines the answers of all nodes.',
+  this: 'Handled by the node that receives the request.',
+  first: 'Handled by the node that holds the item.',
+  pages: 'Combines the items from all nodes.',
+  all: 'Combines the responses from all nodes.',
 }
 
 /** The route that describes all routes, itself included. */
@@ -35,7 +35,7 @@ export function openApi(routes: readonly Route[], version: string) {
   }
   return {
     openapi: '3.1.0',
-    info: { title: 'godwit admin API', version, license: { name: 'MIT', identifier: 'MIT' } },
+    info: { title: 'godwit REST API', version, license: { name: 'MIT', identifier: 'MIT' } },
     components: {
       securitySchemes: { token: { type: 'http', scheme: 'bearer' }, password: { type: 'http', scheme: 'basic' } },
     },
@@ -81,10 +81,10 @@ function operation(route: Route) {
 }
 
 function answerSchema(answer: z.ZodType, nodes: NonNullable<Route['nodes']>): object {
-  const version = { schemaVersion: { type: 'integer', description: 'Grows when a field is removed or changes.' } }
+  const version = { schemaVersion: { type: 'integer', description: 'Increases when a field is removed or changes.' } }
   if (nodes === 'pages') return withProperties(jsonSchema(pageSchema(answer), 'output'), version)
   if (nodes !== 'all') return withProperties(jsonSchema(answer, 'output'), version)
-  const unreachable = z.array(z.string()).optional().describe('Nodes that did not answer.')
+  const unreachable = z.array(z.string()).optional().describe('Nodes that did not respond.')
   const each = withProperties(jsonSchema(answer, 'output'), { node: { type: 'string' } })
   return withProperties(jsonSchema(z.object({ unreachable }), 'output'), {
     ...version,

@@ -51,5 +51,5 @@ const titles: Readonly<Record<number, string>> = {
   431: 'Header too large',
   500: 'Internal error',
   503: 'Not available',
-  504: 'No answer from a node',
+  504: 'No response from a node',
 }

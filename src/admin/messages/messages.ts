@@ -53,7 +53,7 @@ export function requestTopic(
   const address = admission.address(origin, named)
   if (address instanceof MqttError) throw malformed(`topic: ${address.message}`)
   if (isReserved(address.topic, false, tenant !== undefined) || (origin === 'admin' && admission.eventDenial(address)))
-    throw malformed(`topic: ${JSON.stringify(topic)} belongs to the broker`)
+    throw malformed(`topic: ${JSON.stringify(topic)} is reserved for the broker`)
   const missing = origin === 'admin' ? admission.missingDestination(address) : undefined
   if (missing) throw malformed(`topic: ${missing.message}`)
   return named
@@ -75,7 +75,7 @@ export function requestMessage(
     throw new AdminProblem(
       400,
       'too-large',
-      `payload: the message has ${bytes} bytes, and the limit is ${limits.packetBytes} (limits.packetBytes)`,
+      `payload: the message is ${bytes} bytes, but the limit is ${limits.packetBytes} (limits.packetBytes)`,
     )
   const leftMs = expiresAt === undefined ? messageExpiryInterval * 1000 : Date.parse(expiresAt) - clock.wall()
   if (leftMs <= 0) return undefined
@@ -90,7 +90,7 @@ export function addedMessage(
   tenant: string | undefined,
   content: MessageContent,
 ): Message {
-  if (isTenantTopic(topic)) throw malformed('topic: it belongs to a tenant')
+  if (isTenantTopic(topic)) throw malformed('topic: belongs to a tenant')
   const message = requestMessage(services, namedTopic(services.topics, topic, tenant), false, content)
   if (message === undefined) throw new AdminProblem(409, 'expired', 'the message has expired')
   message.persistent = services.store.hasDisk
@@ -143,6 +143,6 @@ export function payloadOf({ payload, encoding }: Pick<MessageContent, 'payload' 
   const bytes = Buffer.from(payload, encoding)
   // Node ignores characters that are not base64.
   if (encoding === 'base64' && withoutPadding(bytes.toString('base64')) !== withoutPadding(payload))
-    throw malformed('payload: it is not valid base64')
+    throw malformed('payload: is not valid Base64')
   return bytes
 }

@@ -45,7 +45,7 @@ export function publishMessage(services: PublishServices, message: Message): Lsn
   const { store, retained } = services
   if (store.full) throw storeFull(store)
   const refusal = message.retain && message.payloadLength > 0 ? retained.refusal(message) : undefined
-  if (refusal) throw new AdminProblem(409, 'retained-full', `the limit limits.${refusal.limit} is reached`)
+  if (refusal) throw new AdminProblem(409, 'retained-full', `limits.${refusal.limit} has been reached`)
   const result = services.publishing.submit('admin', message)
   if (!(result instanceof MqttError)) return result
   if (result.reason === Reason.quotaExceeded) throw new AdminProblem(409, 'full', result.message)

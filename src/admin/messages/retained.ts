@@ -65,9 +65,10 @@ export class RetainedAdmin {
    * @throws AdminProblem
    */
   async set(topic: string, tenant: string | undefined, content: MessageContent): Promise<RetainedItem> {
-    if (content.payload === '') throw malformed('payload: an empty one would delete the message; use DELETE for that')
+    if (content.payload === '')
+      throw malformed('payload: an empty payload would delete the message; use DELETE for that')
     const message = requestMessage(this.#services, requestTopic(this.#services, topic, tenant), true, content)
-    if (message === undefined) throw new AdminProblem(400, 'expired', 'expiresAt: this time is over')
+    if (message === undefined) throw new AdminProblem(400, 'expired', 'expiresAt: is in the past')
     const lsn = publishMessage(this.#services, message)
     const item = this.get(topic, tenant, false)
     await untilDurable(this.#services, lsn)
@@ -115,7 +116,7 @@ export class RetainedAdmin {
   #filter(written: string, tenant: string | undefined): TopicFilter {
     return parseField('filter', () => {
       const { filter, group } = parseFilter(written)
-      if (group !== undefined) throw malformed('filter: a shared subscription has no messages')
+      if (group !== undefined) throw malformed('filter: a shared subscription does not receive retained messages')
       return tenant === undefined ? filter : (new TenantTopicPrefix(tenant).filter(filter) as TopicFilter)
     })
   }
@@ -180,7 +181,7 @@ export class RetainedAdmin {
   async #topicOf(cursor: string, filter: TopicFilter, slices: Slices): Promise<string> {
     const text = Buffer.from(cursor, 'base64url').toString()
     if (Buffer.from(text).toString('base64url') !== cursor)
-      throw malformed('cursor: must be `next` of an earlier answer')
+      throw malformed('cursor: must be the `next` value from an earlier response')
     const cut = text.indexOf('\0')
     if (cut < 0) return text
     const prefix = text.slice(0, cut)

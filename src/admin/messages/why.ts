@@ -112,7 +112,7 @@ function* publishChecks(broker: Broker, publisher: Session, message: Message): G
     yield {
       check: 'publish',
       result: 'note',
-      found: 'the host program decides about each message, which cannot be predicted',
+      found: 'the host application authorizes each message, so the outcome cannot be predicted',
     }
   if (address.kind === 'delayed') yield* delayChecks(broker, publisher, message)
   else if (address.kind === 'plain') yield* spaceChecks(broker, publisher, message)
@@ -139,10 +139,10 @@ function tooLarge(part: 'packet' | 'payload', limit: number): Check {
 }
 
 const acknowledged = {
-  replicated: 'the publisher gets its acknowledgement when queued copies are on disk and in the replica',
-  fsync: 'the publisher gets its acknowledgement when queued copies are on disk',
-  os: 'the publisher gets its acknowledgement when queued copies are written, before a sync',
-  memory: 'the publisher gets its acknowledgement at once, and queued copies are lost in a crash',
+  replicated: 'the publish is acknowledged once queued copies are on disk and in the replica',
+  fsync: 'the publish is acknowledged once queued copies are on disk',
+  os: 'the publish is acknowledged once queued copies are written, before they are synced',
+  memory: 'the publish is acknowledged immediately, and queued copies are lost in a crash',
 }
 
 /** A message that cannot be stored for one of its recipients is refused for all. */
@@ -183,7 +183,7 @@ function* delayChecks({ parts }: Broker, { owner }: Session, message: Message): 
 }
 
 const noAddress = '; its address is not known until it connects again'
-const beforeLogIn = 'its permissions are not known before its next log-in'
+const beforeLogIn = 'its permissions are unknown until it next authenticates'
 
 function publishPermission(session: Session, address: Address, retain: boolean): Check {
   const { rights, tenant } = session
@@ -192,7 +192,7 @@ function publishPermission(session: Session, address: Address, retain: boolean):
   const denial = publishDenial(permitted, address, actions)
   const check = 'publish'
   if (rights === undefined)
-    return { check, result: denial ? 'no' : 'ok', found: denial?.message ?? 'there are no rules for it' }
+    return { check, result: denial ? 'no' : 'ok', found: denial?.message ?? 'no ACL rules apply to it' }
   if (!(rights instanceof ClientPermissions)) return { check, result: denial ? 'no' : 'ok', found: beforeLogIn }
   const { decisions } = explainPublishing({ ...permitted, ...rights.basis }, address, actions)
   const { action, why } = decisions.find(({ allowed }) => !allowed) ?? decisions[0]!
@@ -203,7 +203,7 @@ function publishPermission(session: Session, address: Address, retain: boolean):
 function receivePermission(session: Session, { topic }: Message): Check {
   const { rights } = session
   const check = 'receive'
-  if (rights === undefined) return { check, result: 'ok', found: 'there are no rules for it' }
+  if (rights === undefined) return { check, result: 'ok', found: 'no ACL rules apply to it' }
   if (!(rights instanceof ClientPermissions)) return { check, result: 'ok', found: beforeLogIn }
   const isQueuing = rights instanceof QueuingPermissions
   const { policies, subject } = (isQueuing ? rights.anywhere : rights).basis
@@ -293,7 +293,11 @@ function* deliveryChecks(
   const picked = groups.slice(0, maxNamedSubscriptions).map((group) => ({ group, next: nextOf(group) }))
   const own = groups.map(nextOf).find((member) => member?.subscriber === session)
   if (plain !== undefined && delivery === undefined && own === undefined)
-    yield { check: 'subscriptions', result: 'no', found: 'it is its own message, and the subscription has No Local' }
+    yield {
+      check: 'subscriptions',
+      result: 'no',
+      found: 'the client is the publisher, and its subscription sets No Local',
+    }
   yield receivePermission(session, message)
   const isElsewhere = delivery === undefined && own === undefined
   for (const { group, next } of picked) {
@@ -326,7 +330,7 @@ function banChecks(
   const ban = session?.connection ? undefined : bans.of({ client, ...known })
   if (ban === undefined) return []
   const until = ban.expiresMs === undefined ? '' : ` until ${timeText(ban.expiresMs)}`
-  const found = `it cannot connect, because of the ban of ${banTargetText(ban)}${until}${ban.reason && ` (${ban.reason})`}`
+  const found = `it cannot connect, because of the ban on ${banTargetText(ban)}${until}${ban.reason && ` (${ban.reason})`}`
   return [{ check: 'session', result: session ? 'waits' : 'no', found, change: 'remove it with "godwit bans rm"' }]
 }
 
@@ -341,7 +345,7 @@ function sessionCheck(broker: Broker, { connection, endDueMs, expirySeconds, sub
   }
   const seconds = Math.round((endDueMs - broker.parts.now()) / 1000)
   const ends = Number.isFinite(seconds) && !neverExpires(expirySeconds)
-  const end = ends ? `its session and queue end in ${seconds} s` : 'its session does not end'
+  const end = ends ? `its session and queue expire in ${seconds} s` : 'its session never expires'
   return { check: 'session', result: 'note', found: `offline, ${count}; ${end}` }
 }
 
@@ -395,8 +399,8 @@ function sharedCheck(
 /** As in `Session.deliverUnfiltered` and `Outbox`. */
 function sizeChecks({ connection }: Session, message: Message, qos: QoS, subscriptionIds?: readonly number[]): Check[] {
   if (connection === undefined || connection.sender.fits(message, qos, subscriptionIds)) return []
-  const found = `its packet is larger than the maximum packet size of the client (${connection.sender.maximumPacketBytes})`
-  return [{ check: 'size', result: 'no', found, change: 'the client must announce a larger one in CONNECT' }]
+  const found = `the packet exceeds the client's Maximum Packet Size (${connection.sender.maximumPacketBytes})`
+  return [{ check: 'size', result: 'no', found, change: 'the client must set a larger limit in CONNECT' }]
 }
 
 function* transferChecks(
@@ -413,7 +417,7 @@ function* transferChecks(
   if (qos > 0) return yield* queueChecks(broker, session, qos, isStorable(broker, message), isHeld)
   const change = message.qos === 0 ? 'publish with QoS 1' : 'subscribe with QoS 1'
   if (connection === undefined)
-    yield { check: 'queue', result: 'no', found: 'it is offline, and messages with QoS 0 are not queued', change }
+    yield { check: 'queue', result: 'no', found: 'it is offline, and QoS 0 messages are not queued', change }
   else if (connection.sender.congested) {
     const isSent = isHeld || connection.sender.hasBacklogSpace(message, limits.unsentBytes)
     yield { check: 'queue', result: isSent ? 'ok' : 'no', found: unsentText(limits, session), change }
@@ -421,7 +425,7 @@ function* transferChecks(
 }
 
 function unsentText({ unsentBytes }: Limits, { connection }: Session): string {
-  return `${connection?.output.waitingBytes ?? 0} bytes wait for its connection (limits.unsentBytes: ${unsentBytes})`
+  return `${connection?.output.waitingBytes ?? 0} bytes are waiting to be sent to it (limits.unsentBytes: ${unsentBytes})`
 }
 
 /** For QoS 1 and 2. @param isHeld the publisher would be paused instead of losing the message */
@@ -455,11 +459,11 @@ function* queueChecks(
   }
   const limit = outbox.limitReached
   const isShare = (limit === 'queueBytesTotal' || limit === 'queueDiskPercent') && session.owner !== anonymous
-  const share = isShare ? `, and the share of ${ownerText(session.owner)} is used up` : ''
+  const share = isShare ? `, and the fair-share quota of ${ownerText(session.owner)} is used up` : ''
   const full = `its queue is full: limits.${limit} is ${queueLimit(broker, limit)}${share}`
   const change = `raise limits.${limit}, or purge the queue`
   yield limits.overflow === 'drop-oldest'
-    ? { check: 'queue', result: 'waits', found: `${full}, and the oldest message is dropped for it`, change }
+    ? { check: 'queue', result: 'waits', found: `${full}, and the oldest message is dropped to make room`, change }
     : { check: 'queue', result: 'no', found: full, change }
 }
 

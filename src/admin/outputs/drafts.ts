@@ -75,7 +75,7 @@ export class OutputDrafts {
   ): Promise<TableReport & Pick<DraftTable, 'types' | 'untyped'>> {
     const output = this.#compile(request)
     const { setUpTable } = output
-    if (setUpTable === undefined) throw malformed('definition.connector: only PostgreSQL has tables')
+    if (setUpTable === undefined) throw malformed('definition.connector: tables require a PostgreSQL connector')
     if (this.#tableRequests >= maxTableRequests)
       throw new AdminProblem(503, 'busy', 'too many tables are being checked: try again')
     this.#tableRequests++

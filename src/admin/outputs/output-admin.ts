@@ -55,7 +55,11 @@ export class OutputAdmin {
     const [knowing] = outputNodes.nodesOf(instanceName(name, 1))
     if (knowing === undefined || self === '') return undefined
     if (!this.#outputs.configured.has(name))
-      throw new AdminProblem(409, 'not-configured', `this node does not have the output ${name}: ask node ${knowing}`)
+      throw new AdminProblem(
+        409,
+        'not-configured',
+        `this node does not host the output ${name}: send the request to node ${knowing}`,
+      )
     const addresses = partitions.addressesOf(this.#outputs.addressOf(name))
     const runnerOf = (address: string, partition: number): string | undefined =>
       outputNodes.finisherOf(instanceName(name, partition)) ?? directory.nodesOf(address)[0]
@@ -115,7 +119,7 @@ export class OutputAdmin {
       const advice = 'rewind it, or publish the message again'
       throw new AdminProblem(409, 'no-buffer', `the output ${name} reads the stream ${stream}: ${advice}`)
     }
-    if (client.includes('\0')) throw malformed('client: it must not contain U+0000')
+    if (client.includes('\0')) throw malformed('client: must not contain U+0000')
     const message = addedMessage(this.#broker.parts, topic, tenant, added)
     if (arrival === undefined && client === bridgeClientId(name)) return this.#publishIncoming(name, message)
     message.origin = {
@@ -126,7 +130,8 @@ export class OutputAdmin {
       wasRetained: arrival?.retain === true,
     }
     await this.#durably(name, () => {
-      if (!output.add(message)) throw new AdminProblem(409, 'full', `the output ${name} has no room for the message`)
+      if (!output.add(message))
+        throw new AdminProblem(409, 'full', `the buffer of output ${name} has no room for the message`)
     })
   }
 
@@ -211,7 +216,7 @@ export class OutputAdmin {
     // A partition could otherwise pass from a node that has not got the change to one that already has.
     const isCopied = addresses.length > 1 && addresses.some((address) => destinations.directory.isCopied(address))
     if (isCopied || streams.some(({ life }) => !life.allows('serve')))
-      throw new AdminProblem(409, 'moving', `the output ${name} is moving to another node: try again afterwards`)
+      throw new AdminProblem(409, 'moving', `the output ${name} is moving to another node; try again after the move`)
     refuseStalled(this.#broker.parts.store)
     apply()
     for (const stream of streams)
@@ -222,7 +227,7 @@ export class OutputAdmin {
     const output = this.#outputs.hosted.get(name)
     if (output !== undefined) return output
     if (!this.#outputs.configured.has(name)) throw missing('output', name)
-    throw new AdminProblem(404, 'no-such-output', `the output ${name} is configured, but does not run`)
+    throw new AdminProblem(404, 'no-such-output', `the output ${name} is configured, but is not running`)
   }
 
   #configured(name: string): ConfiguredOutput {
@@ -249,7 +254,7 @@ function checkedStart(output: HostedOutput, given: StreamStart): StreamStart {
   const { end } = output
   const to = resolvedStart(given, end)
   if (typeof to === 'object' && 'offset' in to && output.stats().partitions !== undefined)
-    throw malformed('to: each partition has its own offsets; give a time, earliest or latest')
+    throw malformed('to: each partition has its own offsets; specify a time, earliest or latest')
   if (typeof to === 'object' && 'offset' in to && to.offset > end)
     throw malformed(`to: the output ends at offset ${end}; use latest to skip all waiting messages`)
   return to

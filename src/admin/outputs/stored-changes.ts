@@ -70,10 +70,10 @@ export class StoredOutputChanges {
     const { name, definition } = change
     return this.#inTurn(async () => {
       const { output, states } = await this.#check(change, call)
-      if (this.#store.get(name)) throw new AdminProblem(409, 'exists', `the output ${name} exists already`)
+      if (this.#store.get(name)) throw new AdminProblem(409, 'exists', `the output ${name} already exists`)
       if (unsentIn(states) > 0 && !change.resume) {
-        const advice = 'send them with the option resume, or delete them with godwit outputs rm'
-        throw new AdminProblem(409, 'unsent', `a removed output ${name} has left unsent messages: ${advice}`)
+        const advice = 'send them with the resume option, or delete them with godwit outputs rm'
+        throw new AdminProblem(409, 'unsent', `a removed output ${name} still has unsent messages: ${advice}`)
       }
       this.#checkSpace()
       if (change.dryRun)
@@ -112,7 +112,7 @@ export class StoredOutputChanges {
     const former = this.#store.connectors.find(({ name }) => name === connector)
     if (former?.kind !== 'bridge' || former.to === to) return []
     return [
-      `definition.connector: its session stays at ${former.to}; if that is another broker, remove the session there`,
+      `definition.connector: its session remains on ${former.to}; if that is another broker, remove the session there`,
     ]
   }
 
@@ -181,7 +181,7 @@ export class StoredOutputChanges {
     const first = states.find((one) => one.connector !== undefined)
     const other = first && states.find((one) => one.connector !== first.connector)
     if (other) {
-      const fault = other.connector === undefined ? 'is missing on node' : `differs between the nodes ${first.node} and`
+      const fault = other.connector === undefined ? 'is missing on node' : `differs between nodes ${first.node} and`
       throw notPossible(`the connector ${connector} ${fault} ${other.node}: correct the configuration, and reload`)
     }
     const output = this.#store.compile(name, definition)
@@ -201,7 +201,7 @@ export class StoredOutputChanges {
   async #begin(name: string, connector: string | undefined, call: ApiCall): Promise<NodeStates> {
     const decider = this.deciderOf(name)
     if (decider !== this.#node)
-      throw notPossible(`node ${decider} changes this output: try again, without naming a node`)
+      throw notPossible(`node ${decider} handles changes to this output: try again without specifying a node`)
     refuseStalled(this.#broker.parts.store)
     // An output whose buffer is missing can still be changed or removed.
     return this.#agreed(name, connector, this.#store.get(name) === undefined, call)
@@ -239,7 +239,7 @@ export class StoredOutputChanges {
   async #untilKnown(): Promise<void> {
     const { parts, destinations } = this.#broker
     await untilStored(parts, (done) => destinations.whenEffective(undefined, done))
-    if (!(await this.#store.known())) throw notPossible(`another node does not answer node ${this.#node}`)
+    if (!(await this.#store.known())) throw notPossible(`another node is not responding to node ${this.#node}`)
   }
 
   /** False: the time is over. */
@@ -264,10 +264,14 @@ function notPossible(why: string): AdminProblem {
 }
 
 function unreachable(node: string): AdminProblem {
-  return notPossible(`node ${node} is not reachable, and a change of an output needs all nodes: start or evict it`)
+  return notPossible(`node ${node} is unreachable, and changing an output requires all nodes: start or evict it`)
 }
 
 function readOnly(name: string, node: string): AdminProblem {
   const place = node === 'alone' ? '' : ` of node ${node}`
-  return new AdminProblem(409, 'read-only', `the output ${name} is in the configuration${place}: change it there`)
+  return new AdminProblem(
+    409,
+    'read-only',
+    `the output ${name} is defined in the configuration${place}: change it there`,
+  )
 }

@@ -46,15 +46,15 @@ export async function explainOutput(
   const mismatch = filters && whyNoMatch(filters, topic)
   if (mismatch !== undefined) return { answer: 'no', text: whyOtherTenant(output, topic.name) ?? mismatch }
   if (stats === undefined && host === undefined)
-    return { answer: 'no', text: 'no node has its buffer or stream; see godwit status' }
+    return { answer: 'no', text: 'no node hosts its buffer or stream; see godwit status' }
   if (stats?.isFull) {
-    const effect = qos === 0 ? 'is dropped' : 'is refused for all recipients'
+    const effect = qos === 0 ? 'is dropped' : 'is rejected for all recipients'
     return { answer: 'no', text: `its buffer is full, so the message ${effect}; repair the output, or raise maxBytes` }
   }
   if (refusing !== undefined)
     return {
       answer: 'no',
-      text: `the buffer of output ${refusing} is full, so the message is refused for all recipients`,
+      text: `the buffer of output ${refusing} is full, so the message is rejected for all recipients`,
     }
   if (hasPayload) {
     const { result, why } = await new Preview(output, sink, clock).add(record)
@@ -63,7 +63,7 @@ export async function explainOutput(
   }
   const condition = hasPayload || output.when === undefined ? '' : `, if ${output.when.source}`
   if (stats === undefined)
-    return { answer: 'queued', text: `it waits for node ${host}, which has the output${condition}` }
+    return { answer: 'queued', text: `it waits for node ${host}, which hosts the output${condition}` }
   if (stats.state === 'running') return { answer: 'yes', text: `it is sent to ${stats.to}${condition}` }
   if (stats.state === 'degraded')
     return { answer: 'yes', text: `it is sent to ${stats.to}${condition}, but ${stats.problem!}` }

@@ -89,7 +89,7 @@ function testRules(
 ): z.input<typeof ruleVerdict> {
   const { policies, users, tenants, reservations } = access
   const { user, action, client, retain, will } = query
-  if (action === 'sub' && (retain || will)) throw malformed('action: retain and will need pub')
+  if (action === 'sub' && (retain || will)) throw malformed('action: retain and will require pub')
   const known = userIn(access, user)
   const subject = { user, groups: known?.groups ?? [], clientId: client, address: parseAddress(query.address ?? '') }
   const hasTenant = known?.tenant !== undefined

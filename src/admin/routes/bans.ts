@@ -22,7 +22,7 @@ import { refuseStalled, untilStored } from '../full-disk.ts'
 const maxBans = 100_000
 const note =
   'wills, delayed messages and open transactions are withdrawn; sessions, queued messages and retained messages remain'
-const addressNote = `${note}, and so do wills that a release before store format 7 has stored or moved, because they have no address`
+const addressNote = `${note}, and so do wills that a release before store format 7 stored or moved, because they have no address`
 
 /** Each node has all bans, and its own loops. @param node the name of this one */
 export function banRoutes({ bans, parts }: Broker, node: string): readonly Route[] {
@@ -44,14 +44,19 @@ export function banRoutes({ bans, parts }: Broker, node: string): readonly Route
     },
     add: async ({ body: { reason, seconds, expiresAt, literal: _, ...target } }) => {
       const [key, createdMs] = [keyOf(target), clock.wall()]
-      if (seconds !== undefined && expiresAt !== undefined) throw malformed('seconds: give it or expiresAt, not both')
+      if (seconds !== undefined && expiresAt !== undefined)
+        throw malformed('seconds: cannot be combined with expiresAt')
       const expiresMs = expiresAt === undefined ? seconds && createdMs + seconds * 1000 : Date.parse(expiresAt)
       const ban = { ...target, reason, createdMs, expiresMs }
       if (!isActiveBan(ban, createdMs)) throw malformed('expiresAt: must be in the future')
       if (target.fingerprint !== undefined) refuseOlderNodes(bans.nodesWithoutFingerprints)
       if (store.full) throw new AdminProblem(409, 'full', whyFull(store))
       if (index.byKey.size - index.automatic >= maxBans && !index.byKey.has(key))
-        throw new AdminProblem(409, 'too-many-bans', `there are ${maxBans} bans: remove some, or use ranges`)
+        throw new AdminProblem(
+          409,
+          'too-many-bans',
+          `the limit of ${maxBans} bans has been reached: remove some, or use address ranges`,
+        )
       bans.add(ban)
       const item = itemOf(ban)
       host.log.info({ ban: banTargetText(ban), why: reason, until: item.expiresAt }, 'a ban was added')
@@ -64,7 +69,7 @@ export function banRoutes({ bans, parts }: Broker, node: string): readonly Route
       const found = (exact ? [index.byKey.get(key) ?? []].flat() : [...index.byKey.values()]).filter(
         (ban) => given.every((field) => ban[field] === target[field]) && isActiveBan(ban, wallMs),
       )
-      if (found.length === 0) throw new AdminProblem(404, 'no-such-ban', `there is no ban of ${banTargetText(target)}`)
+      if (found.length === 0) throw new AdminProblem(404, 'no-such-ban', `there is no ban on ${banTargetText(target)}`)
       if (dryRun) return { removed: found.length }
       refuseStalled(store)
       for (const ban of found) stored.delete(banKey(ban))
@@ -93,15 +98,15 @@ export function banRoutes({ bans, parts }: Broker, node: string): readonly Route
 /** @throws AdminProblem for a target that names nobody */
 function keyOf(target: BanTarget): string {
   if (!target.client && !target.user && !target.address && !target.fingerprint)
-    throw malformed('give client, user, address or fingerprint')
+    throw malformed('specify client, user, address or fingerprint')
   return banKey(target)
 }
 
 /** @throws AdminProblem */
 function refuseOlderNodes(nodes: readonly string[]): void {
   if (nodes.length === 0) return
-  const why = `no ban was added, because these nodes are not known to have a release that can ban a fingerprint: ${nodes.join(', ')}`
-  throw new AdminProblem(409, 'older-nodes', `${why}. Upgrade and start them, or ban the user meanwhile`)
+  const why = `no ban was added, because these nodes are not known to support fingerprint bans: ${nodes.join(', ')}`
+  throw new AdminProblem(409, 'older-nodes', `${why}. Upgrade and start them, or ban the user in the meantime`)
 }
 
 function idOf(target: BanTarget): string {

@@ -31,7 +31,7 @@ export function logInRoutes(parts: LogInParts): readonly Route[] {
       const { caller } = exchange!
       // Otherwise a log-in could be renewed for ever.
       if (caller.cookie || caller.person)
-        throw new AdminProblem(403, 'scope', 'this request needs a token, not a cookie or a user')
+        throw new AdminProblem(403, 'scope', 'this request requires an API token, not a cookie or a password')
       const { secret, expiresMs } = parts.logIns.createCode(caller)
       return {
         code: secret,
@@ -50,7 +50,7 @@ async function begin(parts: LogInParts, exchange: Exchange, body: Credentials): 
   const { scope, person } = grant
   exchange.audit.sentBy(grant)
   if (!includes(scope, 'read')) {
-    const detail = `this ${person ? 'user' : 'token'} has the scope ${scope}, and the dashboard needs read`
+    const detail = `this ${person ? 'user' : 'token'} has the ${scope} scope, but the dashboard requires read`
     throw new AdminProblem(403, 'scope', detail)
   }
   const { secret, expiresMs } = logIns.create(grant)
@@ -69,7 +69,7 @@ async function grantOf({ people }: LogInParts, { callers, head }: Exchange, body
   return grant
 }
 
-const invalidCode = 'this link was already used or has expired; godwit dashboard prints a new one'
+const invalidCode = 'this link was already used or has expired; run godwit dashboard for a new one'
 
 function end({ logIns, feed, publicUrl }: LogInParts, { caller, head, headers }: Exchange): Record<string, never> {
   if (caller.cookie) logIns.end(caller.cookie.key)

@@ -50,7 +50,7 @@ export function traceRoutes(tracing: Tracing, node: string): readonly Route[] {
     start: ({ body: { seconds, payloads, ...requested } }) => {
       const checked = checkedTarget(requested)
       if (!tracing.start(checked, seconds, payloads))
-        throw new AdminProblem(409, 'too-many-traces', 'ten traces are active: wait for the end of one')
+        throw new AdminProblem(409, 'too-many-traces', 'ten traces are already active: wait for one to finish')
       return { next: tracing.read(checked, Infinity).next }
     },
     read: ({ query: { after, ...requested } }) => {

@@ -57,7 +57,7 @@ const problems = {
     new AdminProblem(
       409,
       'committed',
-      `${nameText(name)} is committed, and ends when the nodes of all its partitions have stored that`,
+      `${nameText(name)} is committed, and will finish once all its partitions have stored the commit`,
     ),
   unavailable: (name: TransactionName): AdminProblem =>
     new AdminProblem(

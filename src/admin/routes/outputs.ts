@@ -50,5 +50,8 @@ export function outputRoutes(admin: OutputAdmin): readonly Route[] {
 
 /** The full error may quote a payload, and the names of new fields are parts of one. */
 function summarized({ newFields: _, ...output }: OutputSummary): OutputSummary {
-  return { ...output, lastError: output.lastError && (output.lastErrorSummary ?? 'the reason needs the scope inspect') }
+  return {
+    ...output,
+    lastError: output.lastError && (output.lastErrorSummary ?? 'the inspect scope is required to see the reason'),
+  }
 }

@@ -50,7 +50,7 @@ export function streamRoutes(admin: DestinationAdmin<MessageStream>, sessions: S
       // Throws if no node has the stream.
       admin.nodesOf(name)
       if (admin.countOf(name) > 1 && typeof since === 'object' && 'offset' in since)
-        throw malformed('since: each partition has its own offsets, so give earliest or a time')
+        throw malformed('since: each partition has its own offsets, so specify earliest or a time')
       const session = sessions.find({ id: client, user })
       return new Promise<ReplayResult>((done) =>
         admin.services.consuming.replay(session, admin.addressOf(name), since, done),
@@ -122,7 +122,8 @@ function earlier(stream: MessageStream, { group, messages = 0, seconds }: z.outp
 function deleteGroup(stream: MessageStream, name: string): GroupSummary {
   const reader = findGroup(stream, name)
   const summary = groupSummaryOf(stream, reader)
-  if (summary.consumers > 0) throw new AdminProblem(409, 'in-use', 'the group has members: stop them first')
+  if (summary.consumers > 0)
+    throw new AdminProblem(409, 'in-use', 'the consumer group has active members: stop them first')
   stream.removeReader(reader)
   return summary
 }

@@ -30,7 +30,7 @@ export function userCsvRoutes(parts: CsvImportParts, services: AdminServices, sc
     },
     async import({ body, call }) {
       if (body.devices === undefined) return importCsvRows(parts, body, call, clock.wall())
-      if (body.users.length > 0) throw malformed('devices: give either users or devices')
+      if (body.users.length > 0) throw malformed('devices: specify either users or devices')
       const { devices: rows, inventory = false, dryRun } = body
       const { deviceLines, ...outcome } = await importDevices(services, scans, rows, { inventory, dryRun })
       if (!inventory) return { users: [], ...outcome }
@@ -43,7 +43,7 @@ export function userCsvRoutes(parts: CsvImportParts, services: AdminServices, sc
 
 function explained(error: unknown): never {
   if (!(error instanceof CsvLimitError)) throw error
-  throw malformed(`${error.message}, which is the limit of an upload to this broker: use godwit users import`)
+  throw malformed(`${error.message}, which is this broker's upload limit: use godwit users import`)
 }
 
 async function read(
@@ -52,7 +52,7 @@ async function read(
   clock: SliceClock,
 ): Promise<z.input<typeof userCsvContract.read.answer>> {
   if (Buffer.byteLength(base64, 'base64') > limits.bytes)
-    throw new CsvLimitError(`the file has more than ${Math.floor(limits.bytes / 1024)} KiB`)
+    throw new CsvLimitError(`the file exceeds ${Math.floor(limits.bytes / 1024)} KiB`)
   const { text, guessedEncoding } = decoded(Buffer.from(base64, 'base64'))
   checkLines(text, limits)
   const { users, devices, attributes, faults, warnings } = await inSlices(

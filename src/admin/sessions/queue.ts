@@ -90,7 +90,11 @@ export class QueueAdmin {
         const named = requestTopic(this.#services, topic, session.tenant?.name)
         // `mayReceive` is only for topics to which the client has subscribed.
         if (session.rights?.receives(named) === false)
-          throw new AdminProblem(409, 'not-allowed', `topic: the client may not receive ${JSON.stringify(topic)}`)
+          throw new AdminProblem(
+            409,
+            'not-allowed',
+            `topic: the client is not authorized to receive ${JSON.stringify(topic)}`,
+          )
         const message = requestMessage(this.#services, named, retain, content)
         return message && { message, subscriptionIds }
       },
@@ -221,6 +225,6 @@ function stateOf(entry: number, maybeSent: boolean): QueueItem['state'] {
 
 function filterOf(written: string): (topic: string) => boolean {
   const { filter, group } = parseField('filter', () => parseFilter(written))
-  if (group !== undefined) throw malformed('filter: name the filter without its group')
+  if (group !== undefined) throw malformed('filter: specify the topic filter without the shared subscription group')
   return (topic) => topicMatches(filter, topic)
 }

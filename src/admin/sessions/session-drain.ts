@@ -59,5 +59,5 @@ export async function drainClients(
 function serversOf(control: Pick<ClusterControl, 'otherServers'>): readonly (string | undefined)[] {
   const servers = control.otherServers()
   if (servers.length > 0) return servers
-  throw new AdminProblem(409, 'not-possible', 'there is no other node that accepts clients')
+  throw new AdminProblem(409, 'not-possible', 'no other node is accepting clients')
 }

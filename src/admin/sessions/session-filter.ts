@@ -39,6 +39,6 @@ function patternTest(given: string): (text: string | undefined) => boolean {
 
 function addressTest(given: string): (remote: string | undefined) => boolean {
   const range = AddressRange.parse(given)
-  if (!range) throw malformed('address: it is an address or a network, such as 10.0.0.0/8')
+  if (!range) throw malformed('address: must be an IP address or a network, such as 10.0.0.0/8')
   return (remote) => remote !== undefined && range.has(remote)
 }

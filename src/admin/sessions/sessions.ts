@@ -246,11 +246,11 @@ export class SessionAdmin {
       const owner = Object.entries({ tenant: session.tenant?.name, user: session.username })
         .flatMap(([kind, name]) => (name === undefined ? [] : [`${kind} ${JSON.stringify(name)}`]))
         .join(' and ')
-      return `${named} of this owner; one belongs to ${owner || 'no user'}`
+      return `${named} for this owner; one belongs to ${owner || 'no user'}`
     }
     const { directory } = this.#services.destinations
     const isQueue = directory.nodesOf(id.startsWith('$queue/') ? id : `$queue/${id}`).length > 0
-    return isQueue ? `${named}, but a named queue: see godwit queues` : named
+    return isQueue ? `${named}, but a queue has that name: see godwit queues` : named
   }
 
   #wallSeconds(seconds: number): number {

@@ -195,7 +195,7 @@ function matches(filter: string, { name }: Topic): boolean {
 
 /** Bypasses the broker's topic table, so that queries do not add topics to it. */
 function topicOf(text: string, tenant: string | undefined): Topic {
-  if (tenant !== undefined && !isTenantName(tenant)) throw malformed(`tenant: a name has ${tenantNameRule}`)
+  if (tenant !== undefined && !isTenantName(tenant)) throw malformed(`tenant: must be ${tenantNameRule}`)
   return parseField('topic', () => {
     const name = parseTopicName(text)
     const full = tenant === undefined ? name : new TenantTopicPrefix(tenant).topic(name)

@@ -213,7 +213,7 @@ export class LetterReplay {
   async send(letter: FullLetter): Promise<boolean> {
     const to = recipientOf(letter, this.#toClient)
     const key = JSON.stringify([letter.tenant, to])
-    let problem: string | undefined = 'an earlier one was refused'
+    let problem: string | undefined = 'an earlier message was rejected'
     try {
       if (!this.#unavailable.has(key)) problem = await resend(this.#call, letter, to)
     } catch (error) {

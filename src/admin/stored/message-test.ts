@@ -105,8 +105,9 @@ function conditionOf(source: string): Expression {
   try {
     const expression = compileExpression(source)
     const { type, usesElement } = expression
-    if (usesElement) throw malformed('where: the variables item and key exist only in an output with each')
-    if (type !== 'bool' && type !== 'dyn') throw malformed(`where: it must be true or false, but is of type ${type}`)
+    if (usesElement) throw malformed('where: the item and key variables are available only in an output that uses each')
+    if (type !== 'bool' && type !== 'dyn')
+      throw malformed(`where: must evaluate to true or false, but has type ${type}`)
     return expression
   } catch (error) {
     throw error instanceof ExpressionError ? malformed(`where: ${error.message}`) : error

@@ -44,8 +44,8 @@ export class AnswerDecoder {
 
   *#decode(format: PayloadFormat, { start, bytes, birthNote }: SeenValue): Steps<DecodedFields> {
     // The beginning of a Protobuf message can be a valid message.
-    if (start?.length !== bytes) return { decodeError: 'the payload is too large to be decoded here' }
-    const noSpace = { decodeError: 'the answer has no room for the decoded payload' }
+    if (start?.length !== bytes) return { decodeError: 'the payload is too large to decode here' }
+    const noSpace = { decodeError: 'the decoded payload does not fit in the response' }
     if (this.isFull) return noSpace
     try {
       const value = yield* format.decode(Buffer.from(start, 'latin1'), birthNote, maxDecodedBytes)
