@@ -8,5 +8,5 @@ export function nodeVersionFault(version: string): string | undefined {
   const [major = 0, minor = 0] = version.split('.').map(Number)
   const [oldestMajor, oldestMinor] = oldestNode.split('.').map(Number) as [number, number]
   if (major > oldestMajor || (major === oldestMajor && minor >= oldestMinor)) return undefined
-  return `godwit needs Node.js ${oldestNode} or newer, and this is ${version}`
+  return `godwit needs Node.js ${oldestNode} or newer, but this is ${version}`
 }

@@ -23,7 +23,7 @@ const groups: Readonly<Record<string, Readonly<Record<string, CommandMaker>>>> =
     simulate: async (io) => (await import('./commands/simulate.ts')).simulateCommand(io),
     conformance: async (io) => (await import('./commands/conformance.ts')).conformanceCommand(io),
   },
-  'Look into a running broker:': {
+  'Inspect a running broker:': {
     status: async (io) => (await import('./commands/status.ts')).statusCommand(io),
     devices: async (io) => (await import('./commands/devices.ts')).devicesCommand(io),
     top: async (io) => (await import('./commands/top.ts')).topCommand(io),
@@ -111,9 +111,9 @@ export async function program(args: readonly string[], io: Io): Promise<Command>
     first === 'completion' ||
     (first !== 'queue' && !Object.values(groups).some((makers) => Object.hasOwn(makers, first)))
   const root = new Command('godwit')
-    .description('An MQTT broker for IoT fleets, with clients and tools for administration.')
-    .helpOption('-h, --help', 'show this help; after a command, its help')
-    .helpCommand('help [command]', 'show the help of a command')
+    .description('An MQTT broker for IoT fleets, with clients and administration tools.')
+    .helpOption('-h, --help', 'show this help, or the help for a command')
+    .helpCommand('help [command]', 'show help for a command')
     .version(version, '-v, --version', 'show the version')
     .enablePositionalOptions()
     .hook('preAction', (_root, command) => convertValues(command))
@@ -158,7 +158,7 @@ function reportFault(error: unknown, print: (text: string) => void): Exit {
   if (error instanceof ConfigError) {
     print(error.message)
     const { length } = error.problems
-    print(`error: ${length === 1 ? 'a mistake' : `${length} mistakes`} in the configuration`)
+    print(`error: ${length === 1 ? 'a problem' : `${length} problems`} in the configuration`)
     return Exit.config
   }
   const known = userFault(error)

@@ -30,12 +30,12 @@ const columns: readonly Column<BindingItem>[] = [
 
 /** `godwit bindings`. */
 export function bindingsCommand(io: Io): Command {
-  return commandGroup('bindings', 'list, create and remove the bindings of exchanges')
+  return commandGroup('bindings', 'list, create and remove exchange bindings')
     .addCommand(
       listFlags(adminCommand('ls', 'list bindings'))
-        .option('--tenant <name>', 'only those of this tenant')
-        .option('--exchange <name>', 'only those from this exchange')
-        .option('--destination <name>', 'only those to this queue, stream or exchange')
+        .option('--tenant <name>', 'only bindings of this tenant')
+        .option('--exchange <name>', 'only bindings from this exchange')
+        .option('--destination <name>', 'only bindings to this queue, stream or exchange')
         .action((flags: SearchFlags) => {
           const { tenant, exchange, destination } = flags
           return showList(api.bindings.list, { tenant, exchange, destination }, columns, flags, io)
@@ -52,7 +52,7 @@ export function bindingsCommand(io: Io): Command {
     )
     .addCommand(
       bindingCommand('rm', 'remove the binding with this routing key and these arguments')
-        .option('--yes', 'do not ask')
+        .option('--yes', 'do not ask for confirmation')
         .action(async (exchange: string, destination: string, flags: BindingFlags) => {
           const binding = bindingOf(exchange, destination, flags)
           await confirm(io, `Remove ${bindingText(binding)}?`, flags.yes)
@@ -64,12 +64,12 @@ export function bindingsCommand(io: Io): Command {
 
 function bindingCommand(name: string, description: string): Command {
   return adminCommand(name, description)
-    .argument('<exchange>', 'where the messages come from')
-    .argument('<destination>', 'the queue or stream that gets them, as AMQP clients name it')
-    .option('--routing-key <key>', 'key, pattern or weight (default: empty)', onlyOnce)
+    .argument('<exchange>', 'source exchange')
+    .argument('<destination>', 'destination queue or stream, by its AMQP name')
+    .option('--routing-key <key>', 'routing key, pattern or weight (default: empty)', onlyOnce)
     .option('--to-exchange', 'the destination is an exchange')
     .option('--argument <name=text>', `such as x-match=any; ${fieldHelp}`, amqpField)
-    .option('--tenant <name>', 'tenant of both (default: none, which is the virtual host /)')
+    .option('--tenant <name>', 'tenant of the exchange and destination (default: none, which is the virtual host /)')
 }
 
 function bindingOf(exchange: string, destination: string, flags: BindingFlags): BindingDefinition {

@@ -4,8 +4,8 @@ import type { Io } from '../support/io.ts'
 /** `godwit completion`: prints a script with which a shell completes commands and options. */
 export function completionCommand(io: Io): Command {
   return new Command('completion')
-    .description('print a script that completes commands and options in a shell')
-    .addArgument(new Argument('<shell>', 'shell that reads the script').choices(['bash', 'zsh', 'fish']))
+    .description('print a shell completion script for commands and options')
+    .addArgument(new Argument('<shell>', 'shell to generate the script for').choices(['bash', 'zsh', 'fish']))
     .action((shell: keyof typeof scripts, _flags: object, command: Command) => {
       io.stdout.write(scripts[shell](contextsOf(command.parent!)))
     })

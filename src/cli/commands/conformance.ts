@@ -11,19 +11,19 @@ export interface ConformanceFlags extends LoginFlags, ShowFlags {
 }
 
 const help = `
-Each check uses random client ids and topics below PREFIX/RANDOM, and removes its sessions and retained messages. Some
-checks send an invalid packet. The user needs all permissions below the prefix. A check is skipped if the broker states
+Each check uses random client IDs and topics under PREFIX/RANDOM, and removes its sessions and retained messages. Some
+checks send an invalid packet. The user needs all permissions under the prefix. A check is skipped if the broker states
 that it lacks the feature. The exit code is 1 if a check fails.`
 
 /** `godwit conformance`: checks any broker against clauses of the MQTT standards. */
 export function conformanceCommand(io: Io): Command {
   const command = new Command('conformance')
-    .description('check a broker against a selection of clauses of MQTT 3.1.1 and 5.0')
-    .argument('<url>', 'address of the broker: mqtt[s]://host[:port] or ws[s]://host[:port][/path]')
+    .description('test a broker against selected clauses of MQTT 3.1.1 and 5.0')
+    .argument('<url>', 'broker URL: mqtt[s]://host[:port] or ws[s]://host[:port][/path]')
     .option('-V, --protocol-version <version>', 'mqttv311 or mqttv5 (default: both)', protocolVersion)
     .option('--only <text>', 'only checks whose clause or description contains the text; may be repeated', repeated)
-    .option('--prefix <text>', 'prefix of the topics', topicPrefix, 'conformance')
-    .option('--timeout <s>', 'time limit for each answer', decimal(0.01, 3600), 10)
+    .option('--prefix <text>', 'topic prefix', topicPrefix, 'conformance')
+    .option('--timeout <s>', 'timeout for each response', decimal(0.01, 3600), 10)
   return loginFlags(showFlags(command))
     .addHelpText('after', help)
     .action(async (url: string, flags: ConformanceFlags) =>

@@ -25,9 +25,9 @@ Examples:
 
 /** `godwit delayed`: shows and cancels messages that were published to `$delayed/SECONDS/TOPIC`. */
 export function delayedCommand(io: Io): Command {
-  return commandGroup('delayed', 'list and cancel messages that are published later')
+  return commandGroup('delayed', 'list and cancel delayed messages')
     .addCommand(
-      listFlags(adminCommand('ls', 'list delayed messages, the next one first'))
+      listFlags(adminCommand('ls', 'list delayed messages, soonest first'))
         .addHelpText('after', listHelp)
         .action((flags: ListFlags) => showList(api.delayed.list, {}, columns, flags, io)),
     )
@@ -44,17 +44,17 @@ interface CancelFlags extends BulkFlags {
 
 function removeCommand(io: Io): Command {
   const command = adminCommand('rm', 'cancel delayed messages, without keeping dead letters')
-    .argument('[id]', 'id of a message, as `delayed ls` shows it', integer(0, Number.MAX_SAFE_INTEGER))
+    .argument('[id]', 'message ID, as shown by `delayed ls`', integer(0, Number.MAX_SAFE_INTEGER))
     .option(
       '-t, --topic <filter>',
-      'only messages that match this topic filter; for those of a tenant, add --tenant',
+      "only messages that match this topic filter; add --tenant for a tenant's messages",
       topicFilter,
     )
-    .option('--client <id>', 'only messages that this client has published')
-    .option('--user <name>', 'only messages that this user has published')
+    .option('--client <id>', 'only messages published by this client')
+    .option('--user <name>', 'only messages published by this user')
     .option('--tenant <name>', 'only messages of this tenant')
-    .option('--due-within <time>', 'only messages that are due in at most this time, such as 1h', duration())
-    .option('--due-after <time>', 'only messages that are due in more than this time', duration())
+    .option('--due-within <time>', 'only messages due within this time, such as 1h', duration())
+    .option('--due-after <time>', 'only messages due later than this time from now', duration())
   return bulkFlags(command).action((id: number | undefined, flags: CancelFlags) => remove(id, flags, io))
 }
 
@@ -66,5 +66,5 @@ async function remove(id: number | undefined, flags: CancelFlags, io: Io): Promi
   const client = await clientForItems(flags, 'godwit delayed ls', io)
   await confirm(io, `Cancel delayed message ${id}?`, flags.yes)
   await client.call(api.delayed.delete, { id, node: flags.node })
-  note(io, `message ${id} is cancelled`)
+  note(io, `message ${id} was cancelled`)
 }

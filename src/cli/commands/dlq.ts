@@ -53,19 +53,20 @@ const detail = shortened<DeadLetterItem>('DETAIL', (letter) => letter.detail)
 const worker = shortened<DeadLetterItem>('WORKER', (letter) => letter.worker)
 
 const listHelp = `
-Those of sessions are kept if the configuration has a section deadLetters. Queues, streams and delayed messages do not need it.
-WORKER and DETAIL are the worker and the error of the last attempt.`
+Dead letters from sessions are kept only if the configuration has a deadLetters section. Queues, streams and delayed
+messages do not need that section.
+WORKER and DETAIL show the worker and the error from the last attempt.`
 
 const replayHelp = `
-A letter is removed when its message is in the queue of the client, or was sent. The letter of a named queue goes back
-into that queue. That of a consumer group is appended to the stream, so all its readers get it again.
-A delayed message (reason withdrawn) is published at once, whatever its publisher may do now.`
+A dead letter is removed once its message has been queued for the client or sent. A dead letter from a named queue returns
+to that queue. One from a consumer group is appended to the stream, so all of the stream's readers receive it again.
+A delayed message (reason withdrawn) is published immediately, regardless of its publisher's current permissions.`
 
 /** `godwit dlq`: messages that did not reach a client. */
 export function dlqCommand(io: Io): Command {
-  return commandGroup('dlq', 'list, replay and remove messages that did not reach a client (dead letters)')
+  return commandGroup('dlq', 'list, replay and remove undeliverable messages (dead letters)')
     .addCommand(
-      listFlags(searchFlags(filterFlags(adminCommand('ls', 'list or search dead letters, the latest first'))))
+      listFlags(searchFlags(filterFlags(adminCommand('ls', 'list or search dead letters, newest first'))))
         .addHelpText('after', listHelp)
         .action((flags: ListFlags & LetterFilterFlags & MessageFilters) => {
           const filters = { ...filtersOf(flags), ...searchFiltersOf(flags) }
@@ -74,8 +75,8 @@ export function dlqCommand(io: Io): Command {
     )
     .addCommand(
       adminCommand('show', 'print a dead letter with its payload')
-        .argument('<id...>', 'ids, as `dlq ls` shows them', letterIds)
-        .option('--node <name>', 'node of the messages; required in a cluster')
+        .argument('<id...>', 'dead letter IDs, as shown by `dlq ls`', letterIds)
+        .option('--node <name>', 'node that holds the messages; required in a cluster')
         .addHelpText('after', '\nExample:\n  godwit dlq show 17')
         .action(async (ids: readonly number[], flags: AdminFlags) => {
           const client = await clientForItems(flags, 'godwit dlq ls', io)
@@ -83,7 +84,7 @@ export function dlqCommand(io: Io): Command {
         }),
     )
     .addCommand(
-      letterCommand('replay', 'send messages again, to the clients that did not get them')
+      letterCommand('replay', 'resend messages to the clients that did not receive them')
         .option('--to-client <client>', 'send them to this client')
         .addHelpText('after', replayHelp)
         .action(async (ids: readonly number[], flags: LetterFlags) => {
@@ -115,28 +116,30 @@ function listColumns({ output }: LetterFilterFlags): readonly Column<DeadLetterI
 
 function letterCommand(name: string, description: string): Command {
   return bulkFlags(
-    filterFlags(adminCommand(name, description).argument('[id...]', 'ids, as `dlq ls` shows them', letterIds)),
+    filterFlags(
+      adminCommand(name, description).argument('[id...]', 'dead letter IDs, as shown by `dlq ls`', letterIds),
+    ),
   )
 }
 
 function filterFlags(command: Command): Command {
   const moment = (text: string): string => parseMoment(text)
   return command
-    .option('--queue <name>', 'only messages of this queue')
-    .option('--stream <name>', 'only messages of the consumer groups of this stream')
-    .option('--output <name>', 'only messages of this output or bridge')
+    .option('--queue <name>', 'only messages from this queue')
+    .option('--stream <name>', "only messages from this stream's consumer groups")
+    .option('--output <name>', 'only messages from this output or bridge')
     .option(
       '-t, --topic <filter>',
-      'only messages that match this topic filter; for those of a tenant, add --tenant',
+      "only messages that match this topic filter; add --tenant for a tenant's messages",
       topicFilter,
     )
     .addOption(new Option('--reason <reason>', 'only messages with this reason').choices(letterReasons))
-    .option('--client <client>', 'only messages for this client, queue or consumer group, as `dlq ls` shows it')
+    .option('--client <client>', 'only messages for this client, queue or consumer group, as shown by `dlq ls`')
     .option('--tenant <name>', 'only messages of this tenant')
-    .option('--since <time>', `only letters from this time on: ${timeRule}`, moment)
-    .option('--until <time>', 'only letters from before this time', moment)
-    .option('--older-than <time>', 'only letters of at least this age, such as 7d', duration())
-    .option('--newer-than <time>', 'only letters of at most this age', duration())
+    .option('--since <time>', `only dead letters since this time: ${timeRule}`, moment)
+    .option('--until <time>', 'only dead letters from before this time', moment)
+    .option('--older-than <time>', 'only dead letters at least this old, such as 7d', duration())
+    .option('--newer-than <time>', 'only dead letters at most this old', duration())
 }
 
 function filtersOf(flags: LetterFilterFlags) {

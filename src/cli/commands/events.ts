@@ -23,17 +23,17 @@ interface EventFlags extends AdminFlags, ShowFlags {
 type ShownEvent = EventRecord & { readonly node: string }
 
 const help = `
-Repetitions of the same refusal or drop within a second are one event with a count.`
+Identical rejections or drops within one second are combined into one event with a count.`
 
 /** `godwit events`: shows recent events, and then new ones. */
 export function eventsCommand(io: Io): Command {
-  return adminCommand('events', 'show connections, refusals, takeovers, dropped messages and reached limits')
+  return adminCommand('events', 'show connections, rejections, session takeovers, dropped messages and limits reached')
     .addOption(new Option('--type <type>', 'only this type').choices(eventTypes))
     .option('--client <id>', 'only this client')
-    .option('--node <name>', 'only this node of the cluster')
-    .option('--last <count>', 'begin with this many recent events of each node', integer(1, 1000), 20)
-    .option('--interval <seconds>', 'time between two requests for new events', decimal(0.1, 3600), 1)
-    .option('--no-follow', 'end after the recent events')
+    .option('--node <name>', 'only this cluster node')
+    .option('--last <count>', 'start with this many recent events from each node', integer(1, 1000), 20)
+    .option('--interval <seconds>', 'polling interval for new events', decimal(0.1, 3600), 1)
+    .option('--no-follow', 'exit after printing the recent events')
     .option('--json', 'print each event as a line of JSON')
     .addOption(csvOption())
     .option('--no-headers', 'print no column names')

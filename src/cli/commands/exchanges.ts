@@ -33,10 +33,10 @@ const columns: readonly Column<ExchangeItem>[] = [
 
 /** `godwit exchanges`. */
 export function exchangesCommand(io: Io): Command {
-  return commandGroup('exchanges', 'list, create and delete the exchanges of AMQP')
+  return commandGroup('exchanges', 'list, create and delete AMQP exchanges')
     .addCommand(
       listFlags(adminCommand('ls', 'list exchanges'))
-        .option('--tenant <name>', 'only those of this tenant')
+        .option('--tenant <name>', 'only exchanges of this tenant')
         .action((flags: ListFlags & ExchangeFlags) =>
           showList(api.exchanges.list, { tenant: flags.tenant }, columns, flags, io),
         ),
@@ -44,23 +44,23 @@ export function exchangesCommand(io: Io): Command {
     .addCommand(
       exchangeCommand('add', 'create an exchange')
         .option('--type <type>', 'direct, fanout, topic, headers, x-consistent-hash or x-delayed-message', 'direct')
-        .option('--no-durable', 'for applications that declare it as not durable')
-        .option('--auto-delete', 'delete it when its last binding has ended')
-        .option('--internal', 'only other exchanges may give it messages')
+        .option('--no-durable', 'for applications that declare the exchange as non-durable')
+        .option('--auto-delete', 'delete the exchange when its last binding is removed')
+        .option('--internal', 'accept messages only from other exchanges')
         .option('--argument <name=text>', `such as alternate-exchange=unrouted; ${fieldHelp}`, amqpField)
         .action((name: string, flags: AddFlags) => addExchange(name, flags, io)),
     )
     .addCommand(
       exchangeCommand('rm', 'delete an exchange and its bindings')
-        .option('--yes', 'do not ask')
+        .option('--yes', 'do not ask for confirmation')
         .action((name: string, flags: ExchangeFlags) => deleteExchange(name, flags, io)),
     )
 }
 
 function exchangeCommand(name: string, description: string): Command {
   return adminCommand(name, description)
-    .argument('<name>', 'name of the exchange')
-    .option('--tenant <name>', 'its tenant (default: none, which is the virtual host /)')
+    .argument('<name>', 'exchange name')
+    .option('--tenant <name>', 'tenant of the exchange (default: none, which is the virtual host /)')
 }
 
 async function addExchange(name: string, flags: AddFlags, io: Io): Promise<void> {
@@ -69,7 +69,7 @@ async function addExchange(name: string, flags: AddFlags, io: Io): Promise<void>
   const exchange = { tenant, name, type, durable, autoDelete, internal, arguments: flags.argument }
   const { created } = await client.call(api.exchanges.add, exchange)
   await warnOfUnknownTenant(client, tenant, io)
-  note(io, `exchange ${escapeControls(name)} ${created ? 'was created' : 'exists already'}`)
+  note(io, `exchange ${escapeControls(name)} ${created ? 'was created' : 'already exists'}`)
 }
 
 async function deleteExchange(name: string, flags: ExchangeFlags, io: Io): Promise<void> {

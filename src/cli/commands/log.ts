@@ -20,16 +20,16 @@ interface LevelFlags extends AdminFlags, ShowFlags {
 }
 
 const help = `
-Without a level, the command shows the current ones. A changed level holds until the node stops, or for the time that
---for gives; configured returns to the level of the configuration at once. All nodes of a cluster are changed, unless
---node names one.`
+Without a level, the command shows the current levels. A change lasts until the node stops, or for the time given with
+--for. The level "configured" restores the configured level immediately. A change applies to all nodes of a cluster,
+unless --node selects one.`
 
 function levelCommand(io: Io): Command {
   return showFlags(adminCommand('level', 'show or change the log level of the nodes, or of one component'))
-    .addArgument(new Argument('[level]', 'least severe messages to log').choices([...logLevels, 'configured']))
-    .addOption(new Option('--component <name>', 'only this part of the broker').choices(logComponents))
-    .option('--for <time>', 'time after which the configured level returns, such as 90s, 10m or 1h', duration(7))
-    .option('--node <name>', 'only this node of the cluster')
+    .addArgument(new Argument('[level]', 'minimum severity to log').choices([...logLevels, 'configured']))
+    .addOption(new Option('--component <name>', 'only this broker component').choices(logComponents))
+    .option('--for <time>', 'restore the configured level after this time, such as 90s, 10m or 1h', duration(7))
+    .option('--node <name>', 'only this cluster node')
     .addHelpText('after', help)
     .action((level: LogLevel | 'configured' | undefined, flags: LevelFlags) => changeLevel(level, flags, io))
 }
@@ -49,7 +49,7 @@ async function changeLevel(level: LogLevel | 'configured' | undefined, flags: Le
   )
   printRows(rows, columns, flags, io)
   const unchanged = level === undefined ? '' : ': its level is unchanged'
-  for (const name of unreachable) note(io, `node ${escapeControls(name)} does not answer${unchanged}`)
+  for (const name of unreachable) note(io, `node ${escapeControls(name)} is not responding${unchanged}`)
 }
 
 const columns: readonly Column<LevelReport & { readonly node: string }>[] = ['node', 'component', 'level', 'until']

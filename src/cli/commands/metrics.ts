@@ -13,15 +13,15 @@ interface MetricsFlags extends AdminFlags, ShowFlags {
 /** `godwit metrics`: the metrics of one node. */
 export function metricsCommand(io: Io): Command {
   return showFlags(adminCommand('metrics', 'print the metrics of one node'))
-    .argument('[text...]', 'only metrics whose name contains one of these texts')
+    .argument('[text...]', 'only metrics whose name contains one of these strings')
     .addOption(
-      new Option('--prometheus', 'print the text format of Prometheus, with descriptions').conflicts(['json', 'csv']),
+      new Option('--prometheus', 'print in the Prometheus text format, with descriptions').conflicts(['json', 'csv']),
     )
     .action(async (texts: readonly string[], flags: MetricsFlags) => {
       const client = await AdminClient.of(flags, io.env)
       const lines = (await client.text(api.metrics.read, {})).split('\n').filter((line) => matches(line, texts))
       if (lines.length === 0)
-        throw new CliError(Exit.notFound, `no metric has ${escapeControls(texts.join(' or '))} in its name`)
+        throw new CliError(Exit.notFound, `no metric name contains ${escapeControls(texts.join(' or '))}`)
       if (flags.prometheus) return void io.stdout.write(escapeControlsInLines(`${lines.join('\n')}\n`))
       const rows = samplesOf(lines.join('\n'))
       printRows(rows, columns, flags, io)

@@ -24,33 +24,28 @@ interface PubFlags extends ClientFlags, PayloadFlags {
 /** `godwit pub`: publishes to any broker, with mosquitto_pub's flags. */
 export function pubCommand(io: Io): Command {
   const command = new ClientCommand('pub')
-    .description('publish messages, with the options of mosquitto_pub')
+    .description('publish messages, using the same options as mosquitto_pub')
     .usage('-t TOPIC {-m TEXT | -f FILE | -l | -s | -n} [options]')
     .optionsGroup('Message:')
     .option('-t, --topic <topic>', 'topic to publish to', topicName)
   payloadFlags(command)
     .option('-q, --qos <qos>', 'QoS: 0, 1 or 2', qos, 0)
-    .option('-r, --retain', 'have the broker retain the message')
+    .option('-r, --retain', 'publish as a retained message')
     // Mosquitto closes the connection of 3.x clients with more QoS 2 messages in flight.
-    .option(
-      '-M, --max-inflight <count>',
-      'unacknowledged messages at the same time (QoS 1 and 2)',
-      integer(1, 65_535),
-      20,
-    )
+    .option('-M, --max-inflight <count>', 'maximum in-flight messages (QoS 1 and 2)', integer(1, 65_535), 20)
     .addOption(
       new Option('--repeat <count>', 'number of times to publish the message')
         .argParser(integer(1, 4_294_967_295))
         .conflicts('stdinLine'),
     )
-    .option('--repeat-delay <seconds>', 'time between repetitions', decimal(0, 86_400))
+    .option('--repeat-delay <seconds>', 'delay between repetitions', decimal(0, 86_400))
   return clientFlags(command)
     .addHelpText('after', help)
     .action((flags: PubFlags) => quietly(flags, io, (ownIo) => publish(flags, ownIo)))
 }
 
 const help = `
-The exit code is 0 when every message was sent (QoS 0) or acknowledged (QoS 1 and 2), and 5 when the broker refused one.
+The exit code is 0 when every message was sent (QoS 0) or acknowledged (QoS 1 and 2), and 5 when the broker rejected one.
 A broker reports a denied topic only with MQTT 5 and QoS 1 or 2.`
 
 async function publish(flags: PubFlags, io: Io): Promise<void> {
@@ -76,7 +71,7 @@ async function publish(flags: PubFlags, io: Io): Promise<void> {
   })
   // Without acknowledgements, only a reset shows that the broker closed the connection.
   if (closeFault && flags.qos === 0) {
-    throw new CliError(Exit.failure, `the broker closed before it had read everything: ${causeOf(closeFault)}`)
+    throw new CliError(Exit.failure, `the broker closed the connection before reading all data: ${causeOf(closeFault)}`)
   }
 }
 

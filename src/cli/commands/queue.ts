@@ -21,10 +21,10 @@ import { ageText, bytesText, plural } from '../support/text.ts'
 
 /** `godwit sessions queue`: shows and changes the messages that wait for a client. */
 export function queueCommand(io: Io): Command {
-  return commandGroup('queue', 'show, export, import, replay and delete the messages that wait for a client')
+  return commandGroup('queue', 'show, export, import, replay and delete the messages queued for a client')
     .addHelpText(
       'after',
-      '\nThis is the queue in the session of one client. For named queues ($queue/NAME), see godwit queues.',
+      "\nThese commands work on one client's session queue. For named queues ($queue/NAME), see godwit queues.",
     )
     .addCommand(peekCommand(io))
     .addCommand(exportCommand(io))
@@ -42,15 +42,15 @@ interface QueueFlags extends AdminFlags {
 
 function sessionCommand(name: string, description: string): Command {
   return adminCommand(name, description)
-    .argument('<client>', 'client id')
-    .option('--tenant <name>', 'tenant of the client')
-    .option('--user <name>', 'user name, if each user has client ids of its own')
+    .argument('<client>', 'client ID')
+    .option('--tenant <name>', "the client's tenant")
+    .option('--user <name>', 'user name, if client IDs are scoped per user')
 }
 
 function selectionFlags(command: Command): Command {
   return command
     .option('-t, --topic <filter>', 'only messages that match this topic filter', topicFilter)
-    .option('--older-than <time>', 'only messages that were stored at least so long ago, such as 12h', duration())
+    .option('--older-than <time>', 'only messages stored at least this long ago, such as 12h', duration())
 }
 
 function nameOf(id: string, { tenant, user }: QueueFlags): SessionName {
@@ -62,7 +62,7 @@ function searchOf(id: string, flags: QueueFlags): SessionName & Omit<QueueSearch
 }
 
 const peekHelp = `
-States: "queued" was not sent yet, "sent" waits for PUBACK or PUBREC, "released" waits for PUBCOMP.`
+States: "queued" has not been sent yet, "sent" is awaiting PUBACK or PUBREC, "released" is awaiting PUBCOMP.`
 
 interface PeekFlags extends QueueFlags, ShowFlags {
   readonly limit: number
@@ -71,7 +71,7 @@ interface PeekFlags extends QueueFlags, ShowFlags {
 
 /** `godwit sessions queue peek`. */
 function peekCommand(io: Io): Command {
-  const command = selectionFlags(sessionCommand('peek', 'list queued and in-flight messages, the oldest first'))
+  const command = selectionFlags(sessionCommand('peek', 'list queued and in-flight messages, oldest first'))
     .option('--limit <count>', 'most messages', integer(1, 1e9), 100)
     .option('--payload', 'also show the payloads')
   return showFlags(command)
@@ -92,7 +92,7 @@ async function peek(id: string, flags: PeekFlags, io: Io): Promise<void> {
   } while (from !== undefined && items.length < limit)
   const shown = payload ? [...columns, payloadColumn] : columns
   printRows(items, shown, flags, io)
-  if (from !== undefined && io.stderr.isTTY) note(io, 'more messages follow; --limit shows more')
+  if (from !== undefined && io.stderr.isTTY) note(io, 'there are more messages; increase --limit to see them')
 }
 
 const columns: readonly Column<QueueItem>[] = [
@@ -108,18 +108,18 @@ const columns: readonly Column<QueueItem>[] = [
 const payloadColumn: Column<QueueItem> = shortened('PAYLOAD', ({ payload }) => payload)
 
 const exportHelp = `
-The messages stay in the queue. Each one is a line of JSON; a payload that is not text is in base64.`
+The messages stay in the queue. Each one is a line of JSON; binary payloads are base64-encoded.`
 
 const importHelp = `
-The file has a message in each line, as "godwit sessions queue export", "godwit sub --json" and "mosquitto_sub -F %j" write it.
-It is checked first: if a line is not valid, nothing is imported.`
+The file contains one message per line, as written by "godwit sessions queue export", "godwit sub --json" or
+"mosquitto_sub -F %j". The file is validated first: if any line is invalid, nothing is imported.`
 
 const replayHelp = `
-The messages come from the queue of the client, where they stay, or from a file.`
+The messages are read from the client's queue, where they remain, or from a file.`
 
 /** `godwit sessions queue export`. */
 function exportCommand(io: Io): Command {
-  return selectionFlags(sessionCommand('export', 'write queued and in-flight messages as NDJSON'))
+  return selectionFlags(sessionCommand('export', 'export queued and in-flight messages as NDJSON'))
     .option('-o, --output <file>', 'write to this file (default: stdout)')
     .addHelpText('after', exportHelp)
     .action(async (id: string, flags: QueueFlags & { readonly output?: string }) => {
@@ -130,8 +130,8 @@ function exportCommand(io: Io): Command {
 
 /** `godwit sessions queue import`. */
 function importCommand(io: Io): Command {
-  return importFlags(sessionCommand('import', 'add the messages of a file to a queue'))
-    .argument('<file>', 'file with a message in each line; - for stdin')
+  return importFlags(sessionCommand('import', 'import messages from a file into a session queue'))
+    .argument('<file>', 'file with one message per line; - for stdin')
     .addHelpText('after', importHelp)
     .action(async (id: string, file: string, flags: QueueFlags & ImportFlags) => {
       const client = await AdminClient.of(flags, io.env)
@@ -147,22 +147,22 @@ interface ReplayFlags extends QueueFlags, ImportFlags {
 
 /** `godwit sessions queue replay`. */
 function replayCommand(io: Io): Command {
-  const command = selectionFlags(sessionCommand('replay', 'send queued or exported messages again'))
+  const command = selectionFlags(sessionCommand('replay', 'resend queued or exported messages'))
   return importFlags(command)
-    .option('--from <file>', 'messages of this file, in place of those in the queue; - for stdin')
+    .option('--from <file>', 'replay messages from this file instead of the queue; - for stdin')
     .option('--to-topic <topic>', 'publish them to this topic', topicName)
-    .option('--to-client <client>', 'add them to the queue of this client (default with --from: the named client)')
+    .option('--to-client <client>', "add them to this client's queue (default with --from: the named client)")
     .addHelpText('after', replayHelp)
     .action((id: string, flags: ReplayFlags) => replay(id, flags, io))
 }
 
 async function replay(id: string, flags: ReplayFlags, io: Io): Promise<void> {
   const { from, toTopic, toClient, topic, olderThan } = flags
-  if (toTopic !== undefined && toClient !== undefined) throw usageError('give --to-topic or --to-client, not both')
+  if (toTopic !== undefined && toClient !== undefined) throw usageError('specify --to-topic or --to-client, not both')
   if (from !== undefined && (topic ?? olderThan) !== undefined)
-    throw usageError('--topic and --older-than select messages of the queue, not of a file')
+    throw usageError('--topic and --older-than apply only to queued messages, not to a file')
   if ((from ?? toTopic ?? toClient) === undefined)
-    throw usageError('say where to: --to-topic TOPIC or --to-client CLIENT')
+    throw usageError('specify a destination: --to-topic TOPIC or --to-client CLIENT')
   const client = await AdminClient.of(flags, io.env)
   const target =
     toTopic === undefined
@@ -193,7 +193,7 @@ async function exportQueue(
     missing += due.length - items.length
     return { ...page, items }
   })
-  if (missing > 0) note(io, `${plural(missing, 'message')} left out: damaged, or not kept after it was sent`)
+  if (missing > 0) note(io, `${plural(missing, 'message')} skipped: corrupt, or not kept after sending`)
 }
 
 function sessionTarget(client: AdminClient, name: SessionName): ImportTarget {
@@ -212,8 +212,8 @@ function topicTarget(client: AdminClient, topic: string, tenant: string | undefi
 }
 
 const purgeHelp = `
-Messages in flight stay, as the client may have received them. --inflight also deletes those of QoS 1, if the client is
-offline. A QoS 2 message that was sent is always completed.`
+In-flight messages are kept, because the client may have received them. If the client is offline, --inflight also deletes
+in-flight QoS 1 messages. A QoS 2 message that has been sent is always completed.`
 
 interface PurgeFlags extends QueueFlags {
   readonly all?: true
@@ -224,7 +224,7 @@ interface PurgeFlags extends QueueFlags {
 function purgeCommand(io: Io): Command {
   return selectionFlags(sessionCommand('purge', 'delete queued messages'))
     .option('--all', 'all messages')
-    .option('--inflight', 'also QoS 1 messages that were sent to an offline client')
+    .option('--inflight', 'also delete in-flight QoS 1 messages if the client is offline')
     .option('--dry-run', 'only count the messages')
     .option('--yes', 'do not ask for confirmation')
     .addHelpText('after', purgeHelp)
@@ -234,7 +234,7 @@ function purgeCommand(io: Io): Command {
 async function purge(id: string, flags: PurgeFlags, io: Io): Promise<void> {
   const isSelected = flags.topic !== undefined || flags.olderThan !== undefined
   if (isSelected === (flags.all === true))
-    throw usageError('select messages with --topic or --older-than, or give --all')
+    throw usageError('select messages with --topic or --older-than, or use --all')
   const client = await AdminClient.of(flags, io.env)
   const run = async (dryRun: boolean): Promise<Purged> => {
     const request = { ...searchOf(id, flags), inflight: flags.inflight, dryRun }

@@ -17,12 +17,12 @@ import {
 import { listCommand, peekCommand, showCommand } from '../support/destinations/show.ts'
 
 const help = `
-These queues have a name, and consumers share their messages by subscribing to $queue/NAME.
-For the messages that wait in the session of one client, see godwit sessions queue.`
+Consumers share the messages in a named queue by subscribing to $queue/NAME.
+For the messages queued in one client's session, see godwit sessions queue.`
 
 /** `godwit queues`. */
 export function queuesCommand(io: Io): Command {
-  return commandGroup('queues', 'create, show and delete named queues, whose messages consumers share')
+  return commandGroup('queues', 'create, show and delete named queues, which distribute messages among consumers')
     .addHelpText('after', help)
     .addCommand(listCommand('queue', io))
     .addCommand(showCommand('queue', io))
@@ -33,14 +33,14 @@ export function queuesCommand(io: Io): Command {
 }
 
 function removeCommand(io: Io): Command {
-  const command = destinationCommand('queue', 'rm', 'delete a queue with its messages', 'jobs --yes')
+  const command = destinationCommand('queue', 'rm', 'delete a queue and its messages', 'jobs --yes')
   return removalFlags(command).action((name: string, flags: AdminFlags) => removeDestination('queue', name, flags, io))
 }
 
 function purgeCommand(io: Io): Command {
-  const command = destinationCommand('queue', 'purge', 'delete all messages, also those in flight', 'jobs --yes')
+  const command = destinationCommand('queue', 'purge', 'delete all messages, including those in flight', 'jobs --yes')
   return removalFlags(partitionFlag(command)).action(async (name: string, flags: PartitionFlags) => {
-    const client = await confirmedClient('queue', name, `Delete all messages of the queue ${name}?`, flags, io)
+    const client = await confirmedClient('queue', name, `Delete all messages in queue ${name}?`, flags, io)
     noteRemoved(await client.call(api.queues.purge, { name, ...partOf(flags) }), io)
   })
 }

@@ -38,11 +38,11 @@ interface SearchFlags extends AdminFlags {
 
 function searchFlags(command: Command): Command {
   return command
-    .option('--tenant <name>', 'messages of this tenant, with topics as its clients see them')
-    .option('--older-than <time>', 'set at least so long ago, such as 12h or 30d', duration())
-    .option('--newer-than <time>', 'set at most so long ago', duration())
-    .option('--larger-than <bytes>', 'with a larger payload', integer(0, 1e9))
-    .option('--smaller-than <bytes>', 'with a smaller payload', integer(0, 1e9))
+    .option('--tenant <name>', "this tenant's messages, with topics as its clients see them")
+    .option('--older-than <time>', 'only messages set at least this long ago, such as 12h or 30d', duration())
+    .option('--newer-than <time>', 'only messages set at most this long ago', duration())
+    .option('--larger-than <bytes>', 'only messages with a payload larger than this', integer(0, 1e9))
+    .option('--smaller-than <bytes>', 'only messages with a payload smaller than this', integer(0, 1e9))
 }
 
 /** The search as the admin API takes it. */
@@ -76,7 +76,8 @@ function listCommand(io: Io): Command {
 async function recordTenants(filter: string, flags: SearchFlags, io: Io): Promise<void> {
   if (filter !== '#' || flags.tenant !== undefined) return
   const { total } = await callAdmin(flags, io, api.retained.list, { ...searchOf('$tenant/#', flags), limit: 1 })
-  if (total) note(io, `not included: ${plural(total, 'message')} of tenants; use --tenant or the filter '$tenant/#'`)
+  if (total)
+    note(io, `not included: ${plural(total, 'message')} belonging to tenants; use --tenant or the filter '$tenant/#'`)
 }
 
 const columns: readonly Column<RetainedItem>[] = [
@@ -91,7 +92,7 @@ const columns: readonly Column<RetainedItem>[] = [
 function getCommand(io: Io): Command {
   return adminCommand('get', 'print the payload of a retained message')
     .argument('<topic>', 'topic name')
-    .option('--tenant <name>', 'topic of this tenant')
+    .option('--tenant <name>', 'tenant that the topic belongs to')
     .option('--json', 'print the whole message as JSON')
     .action(async (topic: string, flags: AdminFlags) => {
       const message = await callAdmin(flags, io, api.retained.get, { topic, tenant: flags.tenant, payload: true })
@@ -103,10 +104,10 @@ function getCommand(io: Io): Command {
 }
 
 const setHelp = `
-The message also reaches the clients that have subscribed to the topic.`
+The message is also delivered to the topic's current subscribers.`
 
 const removeHelp = `
-Clients that have subscribed to a topic get an empty message, as when a client deletes it.`
+Current subscribers receive an empty message, just as when a client deletes a retained message.`
 
 interface SetFlags extends AdminFlags {
   readonly qos: QoS
@@ -119,13 +120,13 @@ function setCommand(io: Io): Command {
   return adminCommand('set', 'publish a retained message')
     .argument('<topic>', 'topic name', topicName)
     .argument('[payload]', 'payload (default: read from stdin)')
-    .option('--tenant <name>', 'topic of this tenant')
+    .option('--tenant <name>', 'tenant that the topic belongs to')
     .option('--qos <qos>', 'QoS: 0, 1 or 2', qos, 0)
-    .option('--expires-in <time>', 'delete it after this time, such as 12h or 30d', duration())
+    .option('--expires-in <time>', 'expire the message after this time, such as 12h or 30d', duration())
     .option('--content-type <type>', 'content type, such as application/json')
     .addHelpText('after', setHelp)
     .action(async (topic: string, text: string | undefined, flags: SetFlags) => {
-      if (text === undefined && io.stdin.isTTY) throw usageError('give the payload behind the topic, or on stdin')
+      if (text === undefined && io.stdin.isTTY) throw usageError('specify the payload after the topic, or on stdin')
       const payload = text === undefined ? await wholeInput(io.stdin) : Buffer.from(text)
       if (payload.length === 0) throw usageError('an empty payload would delete the message; use godwit retained rm')
       const client = await AdminClient.of(flags, io.env)
@@ -173,15 +174,15 @@ async function remove(filter: string, flags: SearchFlags, io: Io): Promise<void>
 }
 
 const exportHelp = `
-Each message is a line of JSON. A payload that is not text is in base64.`
+Each message is a line of JSON. Binary payloads are base64-encoded.`
 
 const importHelp = `
-The file has a message in each line, as "godwit retained export", "godwit sub --json" and "mosquitto_sub -F %j" write
-it. It is checked first: if a line is not valid, nothing is imported.`
+The file contains one message per line, as written by "godwit retained export", "godwit sub --json" or
+"mosquitto_sub -F %j". The file is validated first: if any line is invalid, nothing is imported.`
 
 /** `godwit retained export`. */
 function exportCommand(io: Io): Command {
-  const command = adminCommand('export', 'write retained messages as NDJSON')
+  const command = adminCommand('export', 'export retained messages as NDJSON')
   return searchFlags(command.argument('[filter]', 'topic filter', topicFilter, '#'))
     .option('-o, --output <file>', 'write to this file (default: stdout)')
     .addHelpText('after', exportHelp)
@@ -195,8 +196,8 @@ function exportCommand(io: Io): Command {
 
 /** `godwit retained import`. */
 function importCommand(io: Io): Command {
-  return importFlags(adminCommand('import', 'publish the messages of a file as retained messages'))
-    .argument('<file>', 'file with a message in each line; - for stdin')
+  return importFlags(adminCommand('import', 'publish the messages in a file as retained messages'))
+    .argument('<file>', 'file with one message per line; - for stdin')
     .option('--tenant <name>', 'import them for this tenant')
     .addHelpText('after', importHelp)
     .action(async (file: string, flags: AdminFlags & ImportFlags) => {
@@ -205,7 +206,7 @@ function importCommand(io: Io): Command {
         convert: ({ retain, subscriptionIds: _, ...message }) => {
           // The output of `sub` also contains messages that are not retained.
           if (retain === false) return undefined
-          if (message['payload'] === '') throw new Error('payload: it is empty, which would delete the message')
+          if (message['payload'] === '') throw new Error('payload: is empty, which would delete the retained message')
           return { ...message, retain: true, ...(flags.tenant !== undefined && { tenant: flags.tenant }) }
         },
         send: (messages, options) => client.call(api.messages.publish, { messages, ...options }, Infinity),

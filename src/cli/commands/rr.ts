@@ -23,15 +23,15 @@ interface RrFlags extends ClientFlags, OutputFlags, PayloadFlags {
 /** `godwit rr`: sends a request and prints the answer, with mosquitto_rr's flags. */
 export function rrCommand(io: Io): Command {
   const command = new ClientCommand('rr')
-    .description('send a request and print the answer, with the options of mosquitto_rr')
+    .description('send a request and print the response, using the same options as mosquitto_rr')
     .usage('-t TOPIC -e TOPIC {-m TEXT | -f FILE | -l | -s | -n} [options]')
     .optionsGroup('Request:')
     .option('-t, --topic <topic>', 'topic to publish the request to', topicName)
-    .option('-e, --response-topic <topic>', 'topic on which the answer arrives', topicName)
+    .option('-e, --response-topic <topic>', 'response topic to subscribe to', topicName)
   payloadFlags(command)
-    .option('-q, --qos <qos>', 'QoS of the request and of the answer: 0, 1 or 2', qos, 0)
-    .option('-W, --wait <seconds>', 'end after this time, with exit code 27', decimal(0.001, 2_000_000))
-  outputFlags(command).option('--latency', 'print the time from the request to the answer on stderr')
+    .option('-q, --qos <qos>', 'QoS of the request and response: 0, 1 or 2', qos, 0)
+    .option('-W, --wait <seconds>', 'time out after this long, with exit code 27', decimal(0.001, 2_000_000))
+  outputFlags(command).option('--latency', 'print the round-trip time on stderr')
   // Flags of mosquitto_rr about retained messages, which are never answers here, and about several messages in flight.
   for (const flag of ['-R', '--retain-as-published', '--retain-handling <when>', '-M <count>'])
     command.addOption(new Option(flag).hideHelp())
@@ -41,8 +41,8 @@ export function rrCommand(io: Io): Command {
 }
 
 const help = `
-With mqttv5, the request carries the response topic and correlation data. Answers to other requests are ignored.
-With mqttv311, the other side must know the response topic, and the first message there is the answer.
+With mqttv5, the request carries the response topic and correlation data. Responses to other requests are ignored.
+With mqttv311, the responder must know the response topic, and the first message on it is the response.
 
 Example: godwit rr -t lamp/get -e lamp/answer -m state -W 5
 ${formatHelp}`
@@ -54,7 +54,7 @@ async function request(flags: RrFlags, io: Io): Promise<void> {
   })
   const topic = publishTopic(flags.topic, settings)
   const { responseTopic } = flags
-  if (responseTopic === undefined) throw usageError('name the topic of the answer: -e TOPIC')
+  if (responseTopic === undefined) throw usageError('specify a response topic: -e TOPIC')
   const payload = await singlePayload(flags, io)
   const print = printerFor(flags, io)
 

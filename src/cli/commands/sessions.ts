@@ -26,7 +26,7 @@ import { queueCommand } from './queue.ts'
 
 /** `godwit sessions`: shows and changes the sessions of clients. */
 export function sessionsCommand(io: Io): Command {
-  return commandGroup('sessions', 'list, disconnect and delete the sessions of clients, on all nodes of a cluster')
+  return commandGroup('sessions', 'list, disconnect and delete client sessions, across all cluster nodes')
     .alias('clients')
     .addCommand(listCommand(io))
     .addCommand(showCommand(io))
@@ -49,11 +49,11 @@ interface FilterFlags extends AdminFlags {
 
 function filterFlags(command: Command): Command {
   return command
-    .option('--client <pattern>', "client id; * stands for any characters: 'sensor-*'")
-    .option('--user <pattern>', 'user name; * stands for any characters')
-    .option('--address <network>', 'address or network of connected clients, such as 10.0.0.0/8')
-    .option('--tenant <name>', 'tenant of the clients')
-    .addOption(new Option('--state <state>', 'only connected or only other clients').choices(['online', 'offline']))
+    .option('--client <pattern>', "client ID; * matches any characters: 'sensor-*'")
+    .option('--user <pattern>', 'user name; * matches any characters')
+    .option('--address <network>', 'IP address or network of connected clients, such as 10.0.0.0/8')
+    .option('--tenant <name>', 'only clients of this tenant')
+    .addOption(new Option('--state <state>', 'only connected or only offline clients').choices(['online', 'offline']))
     .option('--offline-for <time>', 'offline for at least this time, such as 12h or 30d', duration())
     .option('--subscriptions-above <count>', 'with more subscriptions than this', integer(0, 1e9))
     .option('--queued-above <count>', 'with more queued messages than this', integer(0, 1e9))
@@ -72,10 +72,10 @@ interface SessionListFlags extends ListFlags, FilterFlags {
 
 /** `godwit sessions ls`. */
 export function listCommand(io: Io): Command {
-  const command = adminCommand('ls', 'list sessions: of connected clients, and those kept for others')
+  const command = adminCommand('ls', 'list the sessions of connected and offline clients')
   return listFlags(filterFlags(command))
     .addOption(
-      new Option('--sort <field>', 'order of the list; bytes sorts by TOTAL').choices(sessionOrders).default('client'),
+      new Option('--sort <field>', 'sort order; bytes sorts by TOTAL').choices(sessionOrders).default('client'),
     )
     .option('--descending', 'highest values first')
     .action((flags: SessionListFlags) => {
@@ -106,9 +106,9 @@ const columns: readonly Column<SessionSummary>[] = [
 /** `godwit sessions show CLIENT`. */
 function showCommand(io: Io): Command {
   return adminCommand('show', 'show one session with its connection, subscriptions, limits and last disconnects')
-    .argument('<client>', 'client id')
-    .option('--tenant <name>', 'tenant of the client')
-    .option('--user <name>', 'user name; needed only when each user has client ids of its own')
+    .argument('<client>', 'client ID')
+    .option('--tenant <name>', "the client's tenant")
+    .option('--user <name>', 'user name; needed only if client IDs are scoped per user')
     .option('--json', 'print JSON')
     .action(async (id: string, flags: AdminFlags & { readonly user?: string }) => {
       const { tenant, user, json } = flags
@@ -167,11 +167,11 @@ export function optionsText(options: Omit<SubscriptionOptions, 'filter'>): strin
 }
 
 const kickHelp = `
-The session is kept if it is persistent, and its client may connect again.`
+A persistent session is kept, and the client may reconnect.`
 
 const removeHelp = `
-Clients that are connected are disconnected. Subscriptions and queued messages are deleted; messages of shared
-subscriptions go to other members.`
+Connected clients are disconnected. Subscriptions and queued messages are deleted; messages from shared subscriptions
+are redistributed to other group members.`
 
 interface KickFlags extends FilterFlags {
   readonly reasonCode?: number
@@ -205,7 +205,7 @@ function kickCommand(io: Io): Command {
 /** `godwit sessions rm`. */
 function removeCommand(io: Io): Command {
   return changeFlags(adminCommand('rm', 'delete a session, or all sessions that match the filters'))
-    .option('--no-will', 'do not publish the wills of the clients')
+    .option('--no-will', "do not publish the clients' last will messages")
     .addHelpText('after', removeHelp)
     .action((id: string | undefined, flags: FilterFlags & { readonly will: boolean }) => {
       return changeSessions({ action: 'delete', options: { will: flags.will } }, id, flags, io)
@@ -213,7 +213,7 @@ function removeCommand(io: Io): Command {
 }
 
 function changeFlags(command: Command): Command {
-  return filterFlags(command.argument('[client]', 'exact client id, in place of filters'))
+  return filterFlags(command.argument('[client]', 'exact client ID, instead of filters'))
     .option('--dry-run', 'only count the sessions')
     .option('--yes', 'do not ask for confirmation')
     .option('--json', 'print JSON')
@@ -222,10 +222,10 @@ function changeFlags(command: Command): Command {
 function changeSessions(change: SessionAction, id: string | undefined, flags: FilterFlags, io: Io): Promise<void> {
   const { tenant, user, ...filter } = filterOf(flags)
   const filters = Object.values(filter).filter((value) => value !== undefined).length
-  if (id !== undefined && filters > 0) throw usageError('give a client id or filters, not both')
+  if (id !== undefined && filters > 0) throw usageError('specify a client ID or filters, not both')
   if (id !== undefined) return changeOne(change, { id, tenant, user }, flags, io)
   if (filters === 0 && tenant === undefined && user === undefined)
-    throw usageError("give a client id, or select sessions with filters; --client '*' selects all")
+    throw usageError("specify a client ID, or select sessions with filters; --client '*' selects all")
   return changeMany(change, { ...filter, tenant, user }, flags, io)
 }
 
@@ -278,11 +278,11 @@ async function changeMany(
 
 /** Fails if a node has not answered, so that a script does not rely on a partial result. @throws CliError */
 function requireAllNodes({ unreachable = [] }: OfNodes<SelectedSessions>): void {
-  const faults = unreachable.map((node) => `node ${escapeControls(node)} did not answer: its sessions are unchanged`)
+  const faults = unreachable.map((node) => `node ${escapeControls(node)} did not respond: its sessions are unchanged`)
   if (faults.length > 0) throw new CliError(Exit.failure, faults.join('; '))
 }
 
-const none = 'no session matches'
+const none = 'no matching sessions'
 
 function selectedText({ nodes }: OfNodes<SelectedSessions>): string {
   const sessions = sum(nodes, (node) => node.sessions)
@@ -296,12 +296,13 @@ function selectedText({ nodes }: OfNodes<SelectedSessions>): string {
 function parseReason(text: string): number {
   const code = disconnectReasons.find((known) => Number(text) === known || reasonName(known) === text)
   if (code !== undefined) return code
-  throw new Error('It is a reason code of DISCONNECT, such as 152, 0x98 or administrativeAction')
+  throw new Error('It must be a DISCONNECT reason code, such as 152, 0x98 or administrativeAction')
 }
 
 const drainHelp = `
-MQTT 5 clients get the address of another node with reason code 0x9C. Others are only disconnected, and may return if no
-load balancer sends them elsewhere. The node stays in the cluster; to empty it completely, use godwit cluster drain.`
+MQTT 5 clients receive reason code 0x9C with the address of another node. Other clients are only disconnected, and may
+return unless a load balancer sends them elsewhere. The node stays in the cluster; to empty it completely, use
+godwit cluster drain.`
 
 interface SessionDrainFlags extends AdminFlags {
   readonly count: number
@@ -314,10 +315,10 @@ const requestSeconds = 2
 
 /** `godwit sessions drain`. */
 function drainCommand(io: Io): Command {
-  return adminCommand('drain', 'send clients of a node to other nodes')
+  return adminCommand('drain', 'move clients from one node to other nodes')
     .requiredOption('--count <clients>', 'number of clients', integer(1, 1e9))
     .option('--rate <clients>', 'clients per second', decimal(0.1, 1_000_000), 100)
-    .option('--node <name>', 'node of the clients (default: the one that --data or --admin selects)')
+    .option('--node <name>', 'node to move clients from (default: the one selected by --data or --admin)')
     .option('--json', 'print JSON')
     .addHelpText('after', drainHelp)
     .action((flags: SessionDrainFlags) => drain(flags, io))

@@ -68,7 +68,7 @@ export function streamsCommand(io: Io): Command {
       peekCommand('stream', io)
         .option('--from <position>', positionRule, position)
         .addOption(
-          new Option('--last <count>', 'only the last so many messages').argParser(integer(1, 1e9)).conflicts('from'),
+          new Option('--last <count>', 'only the last N messages').argParser(integer(1, 1e9)).conflicts('from'),
         ),
     )
     .addCommand(partitionFlag(trimCommand(io)))
@@ -81,7 +81,7 @@ export function streamsCommand(io: Io): Command {
 }
 
 function removeCommand(io: Io): Command {
-  const description = 'delete a stream with its messages, or one of its consumer groups'
+  const description = 'delete a stream and its messages, or one of its consumer groups'
   return removalFlags(destinationCommand('stream', 'rm', description, 'history --yes', 'history --group billing'))
     .option('--group <name>', 'delete only this consumer group')
     .action(async (name: string, { group, ...flags }: PartitionFlags & { readonly group?: string }) => {
@@ -97,7 +97,7 @@ function trimCommand(io: Io): Command {
   return removalFlags(destinationCommand('stream', 'trim', 'delete the messages before a position', ...examples))
     .requiredOption('--before <position>', positionRule, position)
     .action(async (name: string, { before, ...flags }: PartitionFlags & { readonly before: string }) => {
-      const question = `Delete the messages of the stream ${name} before ${before}?`
+      const question = `Delete the messages in stream ${name} before ${before}?`
       const client = await confirmedClient('stream', name, question, flags, io)
       noteRemoved(await client.call(api.streams.trim, { name, ...partOf(flags), before }), io)
     })
@@ -111,7 +111,7 @@ function offsetsCommand(io: Io): Command {
     'history',
   )
   const help = `
-A partition without figures is unavailable, or the group has not begun to read it. The total does not count its messages.`
+A partition with no figures is unavailable, or the group has not started reading it. Its messages are not in the total.`
   return listFlags(command)
     .addHelpText('after', help)
     .action((name: string, flags: ListFlags & PartitionFlags) =>
@@ -137,9 +137,11 @@ function resetCommand(io: Io): Command {
 
 function rewindCommand(io: Io): Command {
   const examples = ['history billing --by 10m', 'history billing --by 500']
-  return partFlag(destinationCommand('stream', 'rewind', 'move a consumer group back from its offset', ...examples))
+  return partFlag(
+    destinationCommand('stream', 'rewind', 'rewind a consumer group from its current offset', ...examples),
+  )
     .argument('<group>', 'consumer group')
-    .requiredOption('--by <distance>', 'a number of messages, or a time like 10m', distance)
+    .requiredOption('--by <distance>', 'a number of messages, or a duration such as 10m', distance)
     .action((name: string, group: string, flags: AdminFlags & { readonly by: ReturnType<typeof distance> }) =>
       moveGroup(api.streams.rewindGroup, { name, group, ...flags.by }, flags, io),
     )
@@ -149,7 +151,7 @@ function distance(text: string): { messages: number } | { seconds: number } {
   if (/^[1-9][0-9]{0,14}$/.test(text)) return { messages: Number(text) }
   const seconds = parseDuration(text)
   if (seconds >= 1) return { seconds }
-  throw new InvalidArgumentError('It is a number of messages, or a time like 90s, 10m, 1h or 7d.')
+  throw new InvalidArgumentError('It must be a number of messages, or a duration such as 90s, 10m, 1h or 7d.')
 }
 
 async function moveGroup<Input extends object>(
@@ -160,15 +162,15 @@ async function moveGroup<Input extends object>(
 ): Promise<void> {
   const { group, offset, lag, partitions = [] } = await callAdmin(flags, io, route, { ...input, ...partOf(flags) })
   const place = partitions.length > 1 ? `in ${partitions.length} partitions` : `at offset ${offset}`
-  note(io, `group ${escapeControls(group)} continues ${place}, with a lag of ${plural(lag, 'message')}`)
+  note(io, `group ${escapeControls(group)} resumes ${place}, with a lag of ${plural(lag, 'message')}`)
 }
 
 function replayCommand(io: Io): Command {
-  const description = 'send a client the messages again that match its subscriptions'
+  const description = 'resend to a client the messages that match its subscriptions'
   return destinationCommand('stream', 'replay', description, 'history lamp-7 --since 14:00')
-    .argument('<client>', 'client id')
+    .argument('<client>', 'client ID')
     .requiredOption('--since <position>', positionRule, position)
-    .option('--user <name>', 'user name, if each user has client ids of its own')
+    .option('--user <name>', 'user name, if client IDs are scoped per user')
     .action(
       async (name: string, id: string, flags: AdminFlags & { readonly since: string; readonly user?: string }) => {
         const client = await AdminClient.of(flags, io.env)
@@ -176,7 +178,7 @@ function replayCommand(io: Io): Command {
         const { messages, problem } = await client.call(api.streams.replay, request, Infinity)
         note(io, `${plural(messages, 'message was', 'messages were')} replayed to ${escapeControls(id)}`)
         if (problem !== undefined)
-          throw new CliError(Exit.failure, `the replay is not complete: ${escapeControls(problem)}`)
+          throw new CliError(Exit.failure, `the replay is incomplete: ${escapeControls(problem)}`)
       },
     )
 }

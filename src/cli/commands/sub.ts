@@ -39,11 +39,11 @@ const retainHandling = { always: 0, new: 1, never: 2 } as const
 export function subCommand(io: Io): Command {
   const filters = repeatedly(topicFilter)
   const command = new ClientCommand('sub')
-    .description('show messages, with the options of mosquitto_sub')
+    .description('subscribe and print messages, using the same options as mosquitto_sub')
     .usage('-t FILTER [options]')
     .optionsGroup('Messages:')
     .option('-t, --topic <filter>', 'topic filter to subscribe to; may be repeated', filters)
-    .option('-T, --filter-out <filter>', 'topic filter of messages to leave out; may be repeated', filters)
+    .option('-T, --filter-out <filter>', 'topic filter for messages to hide; may be repeated', filters)
     .option(
       '-U, --unsubscribe <filter>',
       'topic filter to unsubscribe from, in a session kept with -c; may be repeated',
@@ -51,15 +51,20 @@ export function subCommand(io: Io): Command {
     )
     .option('-q, --qos <qos>', 'QoS: 0, 1 or 2 (default: 0; queues and consumer groups: 1)', qos)
     .option('-R, --no-stale', 'do not show retained messages')
-    .option('--retained-only', 'show only retained messages; end at the marker, or else at any other one')
-    .option('--remove-retained', 'delete each retained message that arrives from the broker')
+    .option(
+      '--retained-only',
+      'show only retained messages; exit at the end-of-retained marker, or else at the first non-retained message',
+    )
+    .option('--remove-retained', 'delete each retained message received from the broker')
     .option('--retain-as-published', 'show the retain flag as the publisher set it (mqttv5)')
     .addOption(
-      new Option('--retain-handling <when>', 'get retained messages (mqttv5)').choices(Object.keys(retainHandling)),
+      new Option('--retain-handling <when>', 'when the broker sends retained messages (mqttv5)').choices(
+        Object.keys(retainHandling),
+      ),
     )
     .option(
       '-M, --max-inflight <count>',
-      'unacknowledged messages that the broker may send (mqttv5)',
+      'maximum in-flight messages from the broker (Receive Maximum; mqttv5)',
       integer(1, 65_535),
     )
     .option('--random-filter <percent>', 'show only this percentage of the messages, chosen at random', decimal(0, 100))
@@ -68,10 +73,10 @@ export function subCommand(io: Io): Command {
       new Option('--decode <format>', 'show binary payloads as JSON').choices(['sparkplug', 'protobuf', 'cbor']),
     )
     .option('--schema <file>', 'the .proto file, for --decode protobuf')
-    .option('--type <name>', 'the message in that file, with its package')
-    .option('-w, --watch', 'on a terminal, keep the last message of each topic on a line of its own')
+    .option('--type <name>', 'message type in that file, including its package')
+    .option('-w, --watch', 'on a terminal, show the latest message for each topic on its own line')
     .addOption(
-      new Option('--message-rate', 'print the number of messages of each second in place of the messages').conflicts([
+      new Option('--message-rate', 'print the message count per second instead of the messages').conflicts([
         'format',
         'json',
         'verbose',
@@ -79,9 +84,9 @@ export function subCommand(io: Io): Command {
       ]),
     )
     .optionsGroup('End:')
-    .option('-C, --count <count>', 'end after this number of messages', integer(1, 4_294_967_295))
-    .option('-W, --wait <seconds>', 'end after this time, with exit code 27', decimal(0.001, 2_000_000))
-    .option('-E, --exit-after-subscribe', 'end as soon as the broker has answered')
+    .option('-C, --count <count>', 'exit after this many messages', integer(1, 4_294_967_295))
+    .option('-W, --wait <seconds>', 'time out after this long, with exit code 27', decimal(0.001, 2_000_000))
+    .option('-E, --exit-after-subscribe', 'exit as soon as the broker acknowledges the subscriptions')
   return clientFlags(command)
     .addHelpText('after', formatHelp)
     .action((flags: SubFlags) => quietly(flags, io, (ownIo) => subscribe(flags, ownIo)))
@@ -97,7 +102,7 @@ async function subscribe(flags: SubFlags, io: Io): Promise<void> {
   })
   const { endpoint } = settings.route
   const filters = [...new Set([...(flags.topic ?? []), ...(endpoint.topic === undefined ? [] : [endpoint.topic])])]
-  if (filters.length === 0 && !flags.unsubscribe) throw usageError('name a topic filter: -t FILTER')
+  if (filters.length === 0 && !flags.unsubscribe) throw usageError('specify a topic filter: -t FILTER')
 
   let count = 0
   const counted: Printer = () => {
@@ -169,9 +174,9 @@ function subscriptionsOf(
   return filters.map((filter) => {
     if (!consumes(filter)) return { filter, qos: qos ?? 0 }
     if (filterOut !== undefined || randomFilter !== undefined)
-      note(io, `messages of "${filter}" that are not shown are consumed too`)
+      note(io, `messages from "${filter}" are consumed even if they are not shown`)
     if (qos !== 2 || count === undefined) return { filter, qos: qos ?? 1 }
-    note(io, `"${filter}" uses QoS 1, because QoS 2 would also acknowledge messages after the last one of -C`)
+    note(io, `"${filter}" uses QoS 1, because QoS 2 would also acknowledge messages beyond the -C count`)
     return { filter, qos: 1 }
   })
 }

@@ -9,8 +9,8 @@ import type { Io } from '../support/io.ts'
 import { optionsText } from './sessions.ts'
 
 const matchHelp = `
-Each member of a shared group has a line. NEXT is the one that gets the next message that is published on its node. A node
-without a member gives the message to another node.`
+Each member of a shared subscription is listed on its own line. NEXT marks the member that receives the next message
+published on its node. A node with no members forwards the message to another node.`
 
 interface SubsFlags extends ListFlags {
   readonly filter?: string
@@ -20,17 +20,17 @@ interface SubsFlags extends ListFlags {
 
 /** `godwit subs`: shows subscriptions. */
 export function subsCommand(io: Io): Command {
-  return commandGroup('subs', 'list subscriptions, and find those that match a topic, on all nodes of a cluster')
+  return commandGroup('subs', 'list subscriptions, and find those that match a topic, across all cluster nodes')
     .addCommand(listCommand(io))
     .addCommand(matchCommand(io))
 }
 
 function listCommand(io: Io): Command {
   const command = adminCommand('ls', 'list subscriptions by client')
-    .option('--filter <text>', 'begin of the topic filter')
-    .option('--client <pattern>', "client id; * stands for any characters: 'sensor-*'")
-    .option('--group <name>', 'only this shared group')
-    .option('--tenant <name>', 'tenant of the clients')
+    .option('--filter <text>', 'topic filter prefix')
+    .option('--client <pattern>', "client ID; * matches any characters: 'sensor-*'")
+    .option('--group <name>', 'only this shared subscription group')
+    .option('--tenant <name>', 'only clients of this tenant')
   return listFlags(command).action((flags: SubsFlags) => {
     const { filter, client, group, tenant } = flags
     return showList(api.subscriptions.list, { filter, client, group, tenant }, subscriptionColumns, flags, io)
@@ -38,9 +38,9 @@ function listCommand(io: Io): Command {
 }
 
 function matchCommand(io: Io): Command {
-  const command = adminCommand('match', 'show which sessions a message on a topic is for')
+  const command = adminCommand('match', 'show which sessions would receive a message on a topic')
     .argument('<topic>', 'topic name')
-    .option('--tenant <name>', 'tenant of the topic')
+    .option('--tenant <name>', 'tenant that the topic belongs to')
   return listFlags(command)
     .addHelpText('after', matchHelp)
     .action((topic: string, flags: SubsFlags) =>

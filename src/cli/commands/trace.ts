@@ -22,11 +22,11 @@ Each node keeps the last 2,000 steps. Payloads are shown only with --payload, an
 
 /** `godwit trace`: follows the packets of a client, topic or address. */
 export function traceCommand(io: Io): Command {
-  return adminCommand('trace', 'follow the packets of a client, topic or address, and what happens to them')
-    .addArgument(new Argument('<what>', 'what to follow').choices(['client', 'topic', 'ip']))
-    .argument('<value>', 'a client id, a topic filter or an address')
-    .option('--for <time>', 'end after this time, such as 90s or 10m', duration(1), 600)
-    .option('--interval <seconds>', 'time between two requests for new steps', decimal(0.1, 10), 0.5)
+  return adminCommand('trace', 'trace the packets of a client, topic or address, and how the broker handles them')
+    .addArgument(new Argument('<what>', 'what to trace').choices(['client', 'topic', 'ip']))
+    .argument('<value>', 'a client ID, topic filter or IP address')
+    .option('--for <time>', 'stop after this time, such as 90s or 10m', duration(1), 600)
+    .option('--interval <seconds>', 'polling interval for new steps', decimal(0.1, 10), 0.5)
     .option('--payload', 'show payloads')
     .option('--json', 'print each step as a line of JSON')
     .addHelpText('after', help)
@@ -42,7 +42,7 @@ async function trace(target: TraceTarget, flags: TraceFlags, io: Io): Promise<vo
     reader.begin(await client.call(api.traces.start, { ...target, seconds, payloads: flags.payload === true }))
   }
   await start()
-  note(io, `following ${target.kind} ${escapeControls(target.value)} for ${flags.for} s; Ctrl-C ends it`)
+  note(io, `tracing ${target.kind} ${escapeControls(target.value)} for ${flags.for} s; press Ctrl-C to stop`)
   await follow(io, flags.interval * 1000, async () => {
     const answer = await client.call(api.traces.read, { ...target, after: reader.after })
     const steps = reader.read(answer, (part) => part.steps)

@@ -33,8 +33,8 @@ const linesPerHeader = 20
 /** `godwit watch`: a line of rates for each interval. */
 export function watchCommand(io: Io): Command {
   return showFlags(adminCommand('watch', 'print a line of message rates for each interval, summed over all nodes'))
-    .option('--interval <seconds>', 'time between two lines', decimal(0.1, 3600), 1)
-    .option('-C, --count <n>', 'end after this number of lines (default: at Ctrl-C)', integer(1, 1_000_000_000))
+    .option('--interval <seconds>', 'interval between lines', decimal(0.1, 3600), 1)
+    .option('-C, --count <n>', 'exit after this many lines (default: run until Ctrl-C)', integer(1, 1_000_000_000))
     .action((flags: WatchFlags) => watch(flags, io))
 }
 
@@ -45,7 +45,7 @@ async function watch(flags: WatchFlags, io: Io): Promise<void> {
   await follow(io, flags.interval * 1000, async () => {
     const now = { ...(await client.call(api.diagnostics.status, {})), atMs: performance.now() }
     for (const node of now.unreachable ?? [])
-      if (!before?.unreachable?.includes(node)) note(io, `node ${escapeControls(node)} does not answer`)
+      if (!before?.unreachable?.includes(node)) note(io, `node ${escapeControls(node)} is not responding`)
     if (before) print(statsBetween(before.nodes, now.nodes, (now.atMs - before.atMs) / 1000), lines++, flags, io)
     before = now
     return lines === flags.count

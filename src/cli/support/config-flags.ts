@@ -9,27 +9,27 @@ export function configFlags(command: Command): Command {
   return command
     .option(
       '--listen <url>',
-      'address for clients: tcp://, tls://, ws://, wss://, kafka(s)://, amqp(s):// or stomp(s)://host:port; may be repeated; replaces the addresses of configured listeners',
+      'client listener address: tcp://, tls://, ws://, wss://, kafka(s)://, amqp(s):// or stomp(s)://host:port; may be repeated; replaces the addresses of configured listeners',
       repeated,
     )
-    .option('--data <directory>', 'directory for everything that must survive a restart')
+    .option('--data <directory>', 'data directory, for everything that must survive a restart')
     .option(
       '--durability <class>',
-      'what an acknowledgement waits for, unless configured otherwise: replicated, fsync, os, memory',
+      'default durability class (what an acknowledgement waits for): replicated, fsync, os, memory',
     )
     .addOption(new ConfigOption('configuration file: YAML, or a mosquitto.conf', otherData))
-    .option('--cluster <directory>', 'directory of the cluster, made by godwit cluster init')
-    .option('--node <name>', 'name of this node in the cluster: unique, and the same at each start')
-    .option('--cluster-listen <host:port>', 'address for links of other nodes')
+    .option('--cluster <directory>', 'cluster directory, created by godwit cluster init')
+    .option('--node <name>', "this node's name in the cluster; must be unique and stay the same across restarts")
+    .option('--cluster-listen <host:port>', 'address to listen on for connections from other nodes')
     .option(
       '--cluster-advertise <host:port>',
       'address at which other nodes reach this one (default: --cluster-listen)',
     )
-    .option('--join <host:port>', 'address of another node of the cluster; may be repeated', repeated)
+    .option('--join <host:port>', 'address of another cluster node; may be repeated', repeated)
     .option('--join-token <token>', 'token from godwit cluster token, for a machine without the cluster directory')
-    .option('--admin <host:port>', 'address of the admin listener, lan for the local network, or off')
-    .option('--log-level <level>', `least severe messages to log: ${logLevels.join(', ')}`)
-    .option('--allow-public', 'let other machines connect although clients need no log-in')
+    .option('--admin <host:port>', 'REST API address, lan for the local network, or off')
+    .option('--log-level <level>', `minimum severity to log: ${logLevels.join(', ')}`)
+    .option('--allow-public', 'allow connections from other machines even though authentication is off')
 }
 
 /** Only another data directory leaves out the local file, so that its data is never served without its log-ins and rules. */

@@ -58,7 +58,7 @@ export class ConfigOption extends Option {
 
 /** `-c` of a command that needs only a directory or the admin listener of a node. */
 export function locatingOption(alternative: Alternative = anyOf('--data', 'GODWIT_DATA')): ConfigOption {
-  return new ConfigOption('configuration file of the node', alternative, true)
+  return new ConfigOption("the node's configuration file", alternative, true)
 }
 
 /** @param names of long options and of variables */
@@ -87,7 +87,7 @@ export async function chooseConfig(command: Command, io: Io): Promise<void> {
     const cause = alternative ?? (flags.config === undefined ? 'GODWIT_CONFIG' : '--config')
     const advice = named === undefined ? `; to use it, add --config ${basename(localFile)}` : ''
     const onlyLocates = option.locates || option.locatesWith(flags)
-    if (!onlyLocates) note(io, `warning: ${localFile} is not used, because ${cause} is given${advice}`)
+    if (!onlyLocates) note(io, `warning: ${localFile} is not used, because ${cause} is set${advice}`)
     // A flag shows which broker is meant, but a variable or a context is easily forgotten.
     else if (!cause.startsWith('--')) note(io, `warning: ${cause} selects the broker, not ${localFile}${advice}`)
   }

@@ -7,7 +7,7 @@ import { CliError, Exit, interruptible, usageError, type Io } from './io.ts'
 export async function confirm(io: Io, question: string, yes = false): Promise<void> {
   if (yes) return
   const { stdin, stderr } = io
-  if (!canAsk(io)) throw usageError(`${question} This is not a terminal: confirm with --yes`)
+  if (!canAsk(io)) throw usageError(`${question} There is no terminal to prompt on: confirm with --yes`)
   stderr.write(`${question} [y/N] `)
   const answer = await interruptible(io, line(stdin))
   if (!/^y(es)?$/i.test(answer.trim())) throw new CliError(Exit.refused, 'cancelled, nothing was changed')

@@ -11,7 +11,7 @@ export function integer(min: number, max: number): (text: string) => number {
   return (text) => {
     const value = Number(text)
     if (/^[0-9]+$/.test(text) && value >= min && value <= max) return value
-    throw new InvalidArgumentError(`It is a whole number from ${min} to ${max}.`)
+    throw new InvalidArgumentError(`It must be a whole number from ${min} to ${max}.`)
   }
 }
 
@@ -20,7 +20,7 @@ export function decimal(min: number, max: number): (text: string) => number {
   return (text) => {
     const value = Number(text)
     if (/^[0-9.]+$/.test(text) && value >= min && value <= max) return value
-    throw new InvalidArgumentError(`It is a number from ${min} to ${max}.`)
+    throw new InvalidArgumentError(`It must be a number from ${min} to ${max}.`)
   }
 }
 
@@ -31,14 +31,14 @@ export function duration(maxDays = 36_500): (text: string) => number {
   return (text) => {
     const seconds = parseDuration(text)
     if (seconds >= 1 && seconds <= maxDays * 86_400) return seconds
-    throw new InvalidArgumentError(`It is a time like 90s, 10m, 1h or 7d, up to ${maxDays}d.`)
+    throw new InvalidArgumentError(`It must be a duration such as 90s, 10m, 1h or 7d, up to ${maxDays}d.`)
   }
 }
 
 /** A size such as 500M or 2GiB, in bytes. */
 export function byteSize(text: string): number {
   const bytes = parseSize(text)
-  if (Number.isNaN(bytes)) throw new InvalidArgumentError('It is a size like 500M or 2G.')
+  if (Number.isNaN(bytes)) throw new InvalidArgumentError('It must be a size such as 500M or 2G.')
   return bytes
 }
 
@@ -93,12 +93,12 @@ export function checkUsage<T>(prefix: string, parse: () => T): T {
 export function protocolVersion(text: string): 4 | 5 {
   if (text === '5' || text === 'mqttv5') return 5
   if (text === '4' || text === '311' || text === 'mqttv311') return 4
-  throw new InvalidArgumentError('It is mqttv311 or mqttv5.')
+  throw new InvalidArgumentError('It must be mqttv311 or mqttv5.')
 }
 
-export const dataHelp = 'data directory of the node (default: GODWIT_DATA, that of the configuration, or ./godwit-data)'
+export const dataHelp = 'data directory of the node (default: GODWIT_DATA, the configured directory, or ./godwit-data)'
 
-export const applyHelp = 'data directory of the broker that gets the change (default: that of the configuration)'
+export const applyHelp = 'data directory of the broker to apply the change to (default: the configured directory)'
 
 /** @param flag the value of --data */
 export function dataDirectory(flag: string | undefined, env: Io['env']): string {

@@ -63,7 +63,7 @@ export class LiveReader {
     for (const { node, next, missed } of nodes) {
       this.#next.set(node, next)
       if (missed)
-        note(this.#io, `node ${escapeControls(node)}: some ${this.#itemsName} came too fast and are missing here`)
+        note(this.#io, `node ${escapeControls(node)}: some ${this.#itemsName} arrived too fast and were skipped`)
     }
     const items = nodes.flatMap((part) => itemsOf(part).map((item) => ({ node: part.node, ...item })))
     return items.sort((a, b) => (a.at < b.at ? -1 : a.at > b.at ? 1 : a.number - b.number))
@@ -72,7 +72,8 @@ export class LiveReader {
   #recordUnreachable(now: readonly string[]): void {
     const before = this.#unreachable
     this.#unreachable = now
-    for (const node of now) if (!before.includes(node)) note(this.#io, `node ${escapeControls(node)} does not answer`)
-    for (const node of before) if (!now.includes(node)) note(this.#io, `node ${escapeControls(node)} answers again`)
+    for (const node of now) if (!before.includes(node)) note(this.#io, `node ${escapeControls(node)} is not responding`)
+    for (const node of before)
+      if (!now.includes(node)) note(this.#io, `node ${escapeControls(node)} is responding again`)
   }
 }

@@ -40,5 +40,5 @@ export function wholeInput(input: Readable): Promise<Buffer> {
 }
 
 function tooLong(what: string): CliError {
-  return new CliError(Exit.failure, `${what} is longer than an MQTT message can be (${maxPayloadBytes} bytes)`)
+  return new CliError(Exit.failure, `${what} exceeds the maximum MQTT message size (${maxPayloadBytes} bytes)`)
 }

@@ -43,10 +43,10 @@ export const exitMeanings: Record<Exit, string> = {
   0: 'success',
   1: 'failure',
   2: 'wrong arguments',
-  3: 'a mistake in the configuration, or an unusable data directory or token file',
+  3: 'invalid configuration, or an unusable data directory or token file',
   4: 'not found',
-  5: 'refused by the broker, or not allowed',
-  27: 'time limit reached',
+  5: 'rejected by the broker, or not authorized',
+  27: 'timed out',
   130: 'interrupted',
 }
 

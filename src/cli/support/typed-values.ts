@@ -30,9 +30,9 @@ function splitHost(text: string, command: Command): void {
   const address = url ?? parseHostPort(text)
   if (typeof address === 'string') return
   if (command.getOptionValueSource('port') === 'cli')
-    throw usageError('--host has a complete address, so leave out --port')
+    throw usageError('--host already contains a complete address, so omit --port')
   if (url && command.options.some(({ long }) => long === '--url'))
     return void command.setOptionValue('host', undefined).setOptionValue('url', url)
-  if (url && url.protocol !== 'mqtt') throw usageError('--host: this command connects only by mqtt:// or tcp://')
+  if (url && url.protocol !== 'mqtt') throw usageError('--host: this command connects only over mqtt:// or tcp://')
   command.setOptionValue('host', address.host).setOptionValue('port', address.port)
 }

@@ -35,7 +35,7 @@ export class AedesIncoming {
   store(clientId: string, packet: AedesPacket): Lsn {
     const { messageId = 0 } = packet
     if (!Number.isInteger(messageId) || messageId < 1 || messageId > 0xffff)
-      throw new RangeError(`${messageId} is not a packet id`)
+      throw new RangeError(`${messageId} is not a packet ID`)
     const message = messageOf({ ...queuedPacket(packet), messageId }, false, this.#topics)
     const session = this.#sessions.getOrCreateInFlight(clientId)
     this.#readIds(session)

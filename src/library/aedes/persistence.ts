@@ -63,7 +63,7 @@ export class AedesPersistence {
 
   /** Opens the store. Aedes calls this. @throws errors of opening the store */
   async setup(broker: AedesBroker): Promise<void> {
-    if (this.#isSetUp) throw new NotOpenError('a persistence is set up once')
+    if (this.#isSetUp) throw new NotOpenError('a persistence instance can be set up only once')
     this.#isSetUp = true
     this.#broker = broker
     const topics = new TopicTable()
@@ -86,7 +86,7 @@ export class AedesPersistence {
     try {
       await opened.store.close().finally(() => opened.close())
     } finally {
-      opened.durable.end(new NotOpenError('the persistence is destroyed'))
+      opened.durable.end(new NotOpenError('the persistence has been destroyed'))
     }
   }
 

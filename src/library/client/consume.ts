@@ -136,7 +136,7 @@ class JobRunner {
     this.#dueTicks.clear()
     // `client.end()` would wait for the answer to an extension.
     withdraw(this.#client, this.#extended)
-    for (const job of this.#running) job.abort(new Error('the connection has ended, so the job returns to the broker'))
+    for (const job of this.#running) job.abort(new Error('the connection has closed, so the job returns to the broker'))
   }
 
   #proceed(): void {
@@ -175,7 +175,7 @@ class JobRunner {
     let timer: ReturnType<typeof setTimeout> | undefined
     const timeout = new Promise((_, reject) => {
       timer = setTimeout(() => {
-        const error = new Error(`the job has taken more than ${timeoutSeconds} seconds`)
+        const error = new Error(`the job took longer than ${timeoutSeconds} seconds`)
         reject(error)
         controller.abort(error)
       }, timeoutSeconds * 1000)
@@ -191,7 +191,7 @@ class JobRunner {
     try {
       this.#options.onError(error, job)
     } catch (cause) {
-      this.#error ??= cause instanceof Error ? cause : new Error('onError has thrown', { cause })
+      this.#error ??= cause instanceof Error ? cause : new Error('onError threw an error', { cause })
       this.subscription.stop()
     }
   }
@@ -214,11 +214,13 @@ function sourceFilter(source: string | GroupOfStream, creates: string | undefine
   if (typeof source === 'string') return filterOf('queue', source, creates)
   const { stream, group } = source
   if (typeof group !== 'string' || !/^(?!\$)[^/+#\p{Cc}]+$/u.test(group))
-    throw new TypeError(`the name of a group is one topic level that does not begin with "$": ${JSON.stringify(group)}`)
+    throw new TypeError(
+      `a group name must be a single topic level that does not begin with "$": ${JSON.stringify(group)}`,
+    )
   return `$share/${group}/${filterOf('stream', stream, creates)}`
 }
 
 function printFailure(error: unknown, { topic, attempt }: QueueJob): void {
   // oxlint-disable-next-line no-console -- a user's program has no log of the broker, and a failure must not be silent
-  console.error('attempt %d of a job on %s has failed:', attempt, topic, error)
+  console.error('attempt %d of a job on %s failed:', attempt, topic, error)
 }

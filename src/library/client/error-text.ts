@@ -29,7 +29,7 @@ function errorText(thrown: unknown): string {
     const cause = thrown instanceof Error && thrown.cause !== undefined ? textOf(thrown.cause) : ''
     return text.includes(cause) ? text : `${text}: ${cause}`
   } catch {
-    return 'the job has thrown a value that has no text'
+    return 'the job threw a value that cannot be converted to text'
   }
 }
 

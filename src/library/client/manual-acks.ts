@@ -46,7 +46,7 @@ export class ManualAcks {
 
   private constructor(client: MqttClient) {
     if (!('_sendPacket' in client && '_resubscribeTopics' in client))
-      throw new TypeError('godwit/client needs a client of mqtt.js 5')
+      throw new TypeError('godwit/client needs an mqtt.js 5 client')
     this.#client = client
     this.#internals = client as unknown as MqttInternals
     ManualAcks.#intercept(client.options)

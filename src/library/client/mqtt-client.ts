@@ -22,7 +22,7 @@ export class RefusedError extends Error {
     why: string,
     options?: ErrorOptions,
   ) {
-    super(`${topic} is refused with 0x${code.toString(16)}: ${why}`, options)
+    super(`${topic} was rejected with 0x${code.toString(16)}: ${why}`, options)
   }
 
   /** A node is not reachable or something is full, so the same request may succeed later. */
@@ -44,7 +44,7 @@ export function usable(given: AnyMqttClient): MqttClient {
   // Earlier versions do not pass on SUBACK.
   const { VERSION = '' } = client.constructor as { VERSION?: string }
   if (VERSION.localeCompare('5.10.1', 'en', { numeric: true }) < 0)
-    throw new TypeError('godwit/client needs a client of mqtt.js 5.10.1 or later')
+    throw new TypeError('godwit/client needs an mqtt.js client, version 5.10.1 or later')
   if (client.options.protocolVersion !== 5)
     throw new TypeError('godwit/client needs MQTT 5: connect with { protocolVersion: 5 }')
   if (client.disconnecting || client.disconnected || isLost(client)) throw clientEnded()
@@ -65,7 +65,7 @@ function reconnects(client: MqttClient): boolean {
 /** JavaScript would ignore a misspelt key. */
 export function checkKeys(what: string, given: object, known: readonly string[]): void {
   const unknown = Object.keys(given).find((key) => !known.includes(key))
-  if (unknown !== undefined) throw new TypeError(`${what} cannot have "${unknown}", only ${known.join(', ')}`)
+  if (unknown !== undefined) throw new TypeError(`${what} cannot include "${unknown}"; allowed: ${known.join(', ')}`)
 }
 
 /** Keeps mqtt.js from repeating the unanswered messages with this callback, which gets an error. */
@@ -75,7 +75,7 @@ export function withdraw(client: MqttClient, callback: unknown): void {
 }
 
 export function clientEnded(): Error {
-  return new Error('the client has ended')
+  return new Error('the client has been closed')
 }
 
 interface ClientWatcher {
@@ -102,7 +102,7 @@ function denialOf(cause: RefusedError): RefusedError | undefined {
   const why =
     code === banned
       ? 'this client, its user or its address is banned'
-      : 'the log-in is denied; the user may be deleted or disabled, or its credentials are no longer valid'
+      : 'authentication failed; the user may have been deleted or disabled, or its credentials are no longer valid'
   return new RefusedError('the connection', code, why, { cause })
 }
 
@@ -141,7 +141,7 @@ function listen(client: MqttClient): Set<ClientWatcher> {
     if (denied !== undefined && isFinal(denied)) return endUnlessReopened(denied)
     if (reconnects(client)) return
     const option = client.options.reconnectPeriod ? 'reconnectOnConnackError' : 'reconnectPeriod'
-    const what = cause?.message ?? 'the connection is lost'
+    const what = cause?.message ?? 'the connection was lost'
     endUnlessReopened(new Error(`${what}, and the client does not reconnect without ${option}`, { cause }))
   })
   return watchers

@@ -133,12 +133,14 @@ export class RenewedSubscription {
 /** With another name, the broker would grant an ordinary subscription that gets nothing. */
 export function filterOf(kind: 'queue' | 'stream', name: string, creates: string | undefined): string {
   if (typeof name !== 'string' || !/^[\w.-]{1,249}$/.test(name))
-    throw new TypeError(`the name of a ${kind} has 1 to 249 letters, digits, ".", "_" and "-": ${JSON.stringify(name)}`)
+    throw new TypeError(
+      `a ${kind} name must consist of 1 to 249 letters, digits, ".", "_" and "-": ${JSON.stringify(name)}`,
+    )
   if (creates === undefined) return `$${kind}/${name}`
   const isLevel = (level: string, at: number, all: string[]): boolean =>
     level === '+' || (level === '#' && at === all.length - 1) || !/[+#\p{Cc}]/u.test(level)
   if (creates === '' || !creates.split('/').every(isLevel))
-    throw new TypeError(`${JSON.stringify(creates)} is no topic filter`)
+    throw new TypeError(`${JSON.stringify(creates)} is not a valid topic filter`)
   return `$${kind}/${name}/${creates}`
 }
 

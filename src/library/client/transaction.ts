@@ -114,7 +114,7 @@ class TransactionSender {
 
   #closed(cause: RefusedError | undefined): void {
     for (const [answered, qos] of this.#unanswered) {
-      answered(new ConnectionLost(cause?.message ?? 'the connection is lost', { cause }))
+      answered(new ConnectionLost(cause?.message ?? 'the connection was lost', { cause }))
       if (!this.#outlivesConnection(qos) || badPacketCodes.has(cause?.code ?? 0)) withdraw(this.#client, answered)
     }
   }
@@ -123,7 +123,7 @@ class TransactionSender {
     if (this.#endError) return this.#endError
     const { maximumPacketSize = Infinity } = this.#client.serverProperties ?? {}
     if (payload.length >= maximumPacketSize)
-      return new RefusedError(topic, packetTooLarge, `a packet may have ${maximumPacketSize} bytes`)
+      return new RefusedError(topic, packetTooLarge, `the maximum packet size is ${maximumPacketSize} bytes`)
     return new Promise((resolve) => {
       const answered: PacketCallback = (error, packet) => {
         this.#unanswered.delete(answered)

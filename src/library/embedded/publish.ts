@@ -49,12 +49,12 @@ const propertyTypes = new Map<string, readonly [fits: (value: unknown) => boolea
   ['payloadFormatIndicator', [(value) => typeof value === 'boolean', 'true or false']],
   [
     'messageExpiryInterval',
-    [(value) => typeof value === 'number' && value >>> 0 === value, 'a whole number from 0 on'],
+    [(value) => typeof value === 'number' && value >>> 0 === value, 'a non-negative whole number'],
   ],
   ['contentType', [isText, 'a string']],
   ['responseTopic', [isText, 'a string']],
   ['correlationData', [(value) => value instanceof Uint8Array, 'a Uint8Array']],
-  ['userProperties', [isMapOfTexts, 'an object with strings, or lists of strings']],
+  ['userProperties', [isMapOfTexts, 'an object whose values are strings or arrays of strings']],
 ])
 
 /** A packet from mqtt.js can have these. They belong to its connection, and not to the message. */
@@ -70,7 +70,10 @@ function checkProperties(properties: MessageProperties): void {
   for (const [name, value] of Object.entries(properties)) {
     if (value === undefined || ofConnections.includes(name)) continue
     const type = propertyTypes.get(name)
-    if (!type) throw new TypeError(`properties.${name}: unknown; a message has ${[...propertyTypes.keys()].join(', ')}`)
+    if (!type)
+      throw new TypeError(
+        `properties.${name}: unknown property; valid properties are ${[...propertyTypes.keys()].join(', ')}`,
+      )
     if (!type[0](value)) throw new TypeError(`properties.${name}: must be ${type[1]}`)
   }
 }

@@ -145,7 +145,9 @@ export class Subscription {
       return this.#schedule()
     }
     if (this.#connection.isEnded)
-      this.#refused(new MqttError(Reason.serverUnavailable, 'godwit', 'the broker takes no subscription at the moment'))
+      this.#refused(
+        new MqttError(Reason.serverUnavailable, 'godwit', 'the broker is not accepting subscriptions at the moment'),
+      )
   }
 
   #refused(refusal: MqttError): void {

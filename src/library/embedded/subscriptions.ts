@@ -63,8 +63,7 @@ export class ProgramSubscriptions {
           }
         },
         interrupted: () => this.#write('warn', { filter }, 'a subscription was disconnected, and will be renewed'),
-        failed: (err, topic) =>
-          this.#write('error', { filter, topic, err }, 'the listener of a subscription has failed'),
+        failed: (err, topic) => this.#write('error', { filter, topic, err }, 'a subscription listener failed'),
         ended: () => {
           if (!wasOpen) reject(closedError())
           this.#all.delete(subscription)

@@ -9,6 +9,6 @@ export function millisecondsOf(duration: Duration, name: string): number {
   const ms = typeof duration === 'number' ? duration : Number(count) * unitMs[unit as keyof typeof unitMs]
   if (ms >= 0 && ms < Infinity) return ms
   throw new TypeError(
-    `${name}: must be milliseconds or a text such as "30s", "5m" or "2h", not ${JSON.stringify(duration)}`,
+    `${name}: must be milliseconds or a string such as "30s", "5m" or "2h", not ${JSON.stringify(duration)}`,
   )
 }

@@ -18,7 +18,7 @@ interface Refusal {
 }
 
 const reasons = { connect: connectReasons, subscribe: subscribeReasons, publish: publishReasons }
-const why = 'refused by the test'
+const why = 'rejected by the test'
 
 /** The faults that a test has requested. They persist across restarts of the broker. */
 export class Faults implements Delays {
@@ -42,7 +42,7 @@ export class Faults implements Delays {
     const known = (reasons[packet] as readonly number[] | undefined)?.filter((code) => code >= 0x80)
     if (known === undefined) throw new TypeError(`refuseNext: "${packet}" is not connect, subscribe or publish`)
     if (!known.includes(reason))
-      throw new TypeError(`refuseNext: the answer to ${packet.toUpperCase()} cannot have the reason code ${reason}`)
+      throw new TypeError(`refuseNext: the response to ${packet.toUpperCase()} cannot have the reason code ${reason}`)
     this.#refusals.push(refusal)
   }
 

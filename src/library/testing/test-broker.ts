@@ -129,7 +129,7 @@ export class TestBroker {
     if (connection === undefined) throw new Error(`disconnect: ${JSON.stringify(client)} is not connected`)
     if (reason === undefined) {
       connection.destroy()
-      return connection.closed(new Error('the test has closed the connection'))
+      return connection.closed(new Error('the test closed the connection'))
     }
     if (!disconnectReasons.includes(reason))
       throw new TypeError(`disconnect: DISCONNECT cannot have the reason code ${reason}`)
@@ -178,7 +178,7 @@ export class TestBroker {
 
   /** Starts a stopped broker again, on the same ports. */
   async start({ keepData = true }: StartOptions = {}): Promise<void> {
-    if (this.#running !== undefined) throw new Error('start: the broker is running')
+    if (this.#running !== undefined) throw new Error('start: the broker is already running')
     if (!keepData) this.#disk = this.#emptyDisk()
     const { log = silentLog } = this.#options
     const limits = givenLimits(this.#options.limits)
@@ -217,7 +217,7 @@ export class TestBroker {
     const found = sessions.find(({ clientId }) => clientIdOf(clientId) === client)
     if (found !== undefined) return found
     const known = sessions.map(({ clientId }) => JSON.stringify(clientIdOf(clientId))).join(', ')
-    throw new Error(`there is no session of ${JSON.stringify(client)}; there are: ${known || 'none'}`)
+    throw new Error(`there is no session for ${JSON.stringify(client)}; existing sessions: ${known || 'none'}`)
   }
 
   readonly #observer: Observer = {

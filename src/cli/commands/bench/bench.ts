@@ -80,12 +80,12 @@ export class Bench {
   outcome(ending: RunEnd, stats: BenchOutcome['stats']): BenchOutcome {
     this.fleet.end()
     const { refused, dropped, reasons } = this.fleet
-    this.addProblem(refused, 'clients were refused')
+    this.addProblem(refused, 'clients were rejected')
     this.addProblem(dropped, 'clients lost their connection')
     const ok = this.problems.length === 0 && reasons.size === 0
     for (const [why, times] of reasons) this.problems.push(times > 1 ? `${why} (${times} clients)` : why)
-    if (ending === 'timeout') this.problems.push('time is up: --timeout allows more')
-    if (ending === 'stalled') this.problems.push('no message arrived any more: --settle waits longer')
+    if (ending === 'timeout') this.problems.push('timed out: increase --timeout')
+    if (ending === 'stalled') this.problems.push('messages stopped arriving: increase --settle to wait longer')
     return { ending, ok: ok && ending === 'done', stats, problems: this.problems }
   }
 }

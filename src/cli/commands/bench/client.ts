@@ -159,14 +159,15 @@ export class BenchClient {
     reader.on('packet', (packet) => {
       if (packet.cmd === 'connack') {
         const code = (this.#version === 5 ? packet.reasonCode : packet.returnCode) ?? 0
-        if (code !== 0) return this.#fail(`it refused the connection with code ${code}`)
+        if (code !== 0) return this.#fail(`it rejected the connection with code ${code}`)
         this.receiveMaximum = packet.properties?.receiveMaximum ?? 65_535
         if (!this.role.subscribe || (this.role.resumes && packet.sessionPresent)) return this.#ready()
         this.phase = 'subscribing'
         this.socket.write(this.role.subscribe)
       } else if (packet.cmd === 'suback') {
         const code = packet.granted[0]
-        if (typeof code === 'number' && code >= 0x80) return this.#fail(`it refused the subscription with code ${code}`)
+        if (typeof code === 'number' && code >= 0x80)
+          return this.#fail(`it rejected the subscription with code ${code}`)
         this.#ready()
       } else if (packet.cmd === 'disconnect') this.#fail(`it disconnected with reason ${packet.reasonCode ?? 0}`)
     })

@@ -35,9 +35,9 @@ export function benchCommand(io: Io): Command {
 function pubCommand(io: Io): Command {
   return publishFlags(subcommand('pub', 'publish as fast as possible, and count the messages that arrive'))
     .option('-C, --count <n>', 'number of messages', integer(1, maxMessages), 1_000_000)
-    .option('--warmup <n>', 'number of messages before the measurement', integer(0, maxMessages), 0)
-    .option('--window <n>', 'messages of one publisher that are in transit at the same time', integer(1, 65_535), 1000)
-    .option('-q, --qos <qos>', 'QoS of the messages', qos, 0)
+    .option('--warmup <n>', 'number of warm-up messages before the measurement', integer(0, maxMessages), 0)
+    .option('--window <n>', 'maximum in-flight messages per publisher', integer(1, 65_535), 1000)
+    .option('-q, --qos <qos>', 'message QoS', qos, 0)
     .action((flags: PublishFlags) => publish('pub', io, flags))
 }
 
@@ -45,16 +45,11 @@ function latencyCommand(io: Io): Command {
   return publishFlags(
     subcommand('latency', 'publish at a constant rate, and measure the latency of messages and acknowledgements'),
   )
-    .option('--rate <n>', 'messages per second of all publishers together', integer(1, 10_000_000), 1000)
+    .option('--rate <n>', 'total messages per second across all publishers', integer(1, 10_000_000), 1000)
     .option('--seconds <s>', 'duration of the measurement', decimal(0.001, maxSeconds), 10)
-    .option('--warmup-seconds <s>', 'time before the measurement', decimal(0, maxSeconds), 1)
-    .option(
-      '--window <n>',
-      'messages of one publisher that are in transit at the same time',
-      integer(1, 65_535),
-      65_535,
-    )
-    .option('-q, --qos <qos>', 'QoS of the messages', qos, 1)
+    .option('--warmup-seconds <s>', 'warm-up time before the measurement', decimal(0, maxSeconds), 1)
+    .option('--window <n>', 'maximum in-flight messages per publisher', integer(1, 65_535), 65_535)
+    .option('-q, --qos <qos>', 'message QoS', qos, 1)
     .action((flags: LatencyFlags) => {
       const { rate, seconds, warmupSeconds } = flags
       const count = Math.max(flags.publishers, Math.round(rate * seconds))
@@ -68,8 +63,8 @@ function subCommand(io: Io): Command {
     .option('-t, --filter <filter>', 'topic filter', '#')
     .option('-S, --subscribers <n>', 'number of clients', integer(1, maxClients), 1)
     .option('--seconds <s>', 'duration of the measurement', decimal(0.001, maxSeconds), 10)
-    .option('-C, --count <n>', 'end after this number of messages instead', integer(1, maxMessages))
-    .option('-q, --qos <qos>', 'QoS of the subscription', qos, 0)
+    .option('-C, --count <n>', 'stop after this many messages instead', integer(1, maxMessages))
+    .option('-q, --qos <qos>', 'subscription QoS', qos, 0)
     .option(
       '--persistent',
       'resume the sessions of an earlier bench pub --persistent, with their queues; needs the same --prefix',
@@ -82,7 +77,7 @@ function subCommand(io: Io): Command {
 function connCommand(io: Io): Command {
   return subcommand('conn', 'open idle connections, and count those that are lost')
     .option('-n, --connections <n>', 'number of clients', integer(1, maxClients), 1000)
-    .option('--hold <s>', 'time for which the connections are held', decimal(0, maxSeconds), 5)
+    .option('--hold <s>', 'how long to hold the connections open', decimal(0, maxSeconds), 5)
     .action((options: ConnectOptions) =>
       runAndReport('conn', io, options, async (host) => (await import('./run.ts')).runConnect(options, host)),
     )
@@ -95,23 +90,23 @@ function subcommand(name: string, description: string): Command {
     .default(4 satisfies BenchVersion, 'mqttv311')
   return new Command(name)
     .description(description)
-    .option('-h, --host <host>', 'host name or address of the broker', '127.0.0.1')
-    .option('-p, --port <port>', 'port of the broker', integer(1, 65_535), 1883)
+    .option('-h, --host <host>', 'broker host name or address', '127.0.0.1')
+    .option('-p, --port <port>', 'broker port', integer(1, 65_535), 1883)
     .addOption(version)
     .option('-u, --username <name>', 'user name')
-    .option('-P, --pw <password>', 'password; other users of this machine can see it')
-    .option('--prefix <text>', 'prefix of client ids and topics', defaultPrefix)
-    .option('--at-once <n>', 'number of clients that connect at the same time', integer(1, 10_000), 200)
+    .option('-P, --pw <password>', 'password; visible to other users of this machine')
+    .option('--prefix <text>', 'prefix for client IDs and topics', defaultPrefix)
+    .option('--at-once <n>', 'number of concurrent connection attempts', integer(1, 10_000), 200)
     .option('--timeout <s>', 'time limit, in addition to --seconds and --hold', decimal(0.001, maxSeconds), 60)
     .option('--json', 'print the result as a line of JSON')
     .addOption(csvOption())
-    .option('--quiet', 'print no notes on stderr')
-    .option('--no-headers', 'print no column names in a pipe')
+    .option('--quiet', 'suppress notes on stderr')
+    .option('--no-headers', 'omit column headers in piped output')
 }
 
 function publishFlags(command: Command): Command {
   const subscribers =
-    'number of subscribing clients (default: 1, with pairs one for each publisher; pairs accepts any multiple of that)'
+    'number of subscribers (default: 1; in pairs mode, one per publisher, and any multiple of that is allowed)'
   return command
     .addOption(new Option('--mode <mode>', 'which subscribers receive which messages').choices(modes).default('pairs'))
     .option('-n, --publishers <n>', 'number of publishing clients', integer(1, maxClients), 1)
@@ -121,20 +116,15 @@ function publishFlags(command: Command): Command {
       'port for the subscribers, to connect them to another node of a cluster',
       integer(1, 65_535),
     )
-    .option('--sub-qos <qos>', 'QoS of the subscriptions (default: that of --qos)', qos)
-    .option('--size <bytes>', 'size of the payload', integer(0, 100_000_000), 64)
+    .option('--sub-qos <qos>', 'subscription QoS (default: same as --qos)', qos)
+    .option('--size <bytes>', 'payload size', integer(0, 100_000_000), 64)
     .option('--persistent', 'use persistent sessions for the subscribers')
     .option(
       '--offline',
       'like --persistent, but disconnect the subscribers before publishing, to measure queued messages',
     )
     .option('--order', 'number the messages, and check their order')
-    .option(
-      '--settle <s>',
-      'time without any message after which missing ones count as lost',
-      decimal(0.001, maxSeconds),
-      3,
-    )
+    .option('--settle <s>', 'idle time after which missing messages count as lost', decimal(0.001, maxSeconds), 3)
 }
 
 /** Some defaults depend on other options. */

@@ -57,7 +57,7 @@ export class Fleet implements ClientContext {
     this.#dialNext = () => {}
     if (ending !== 'done') {
       this.ending = ending
-      this.#count('no answer to CONNECT or SUBSCRIBE in time', count - settled())
+      this.#count('timed out waiting for a response to CONNECT or SUBSCRIBE', count - settled())
     }
     return clients
   }

@@ -76,10 +76,11 @@ export function deliveriesOf(mode: Mode, subscribers: number, publishers: number
 export function faultOf(options: BenchPublishOptions): string | undefined {
   const { mode, publishers, subscribers, count, order, size, rate, offline } = options
   if (mode === 'pairs' && subscribers % publishers !== 0)
-    return `--mode pairs needs as many subscribers as publishers, or a multiple, and not ${subscribers} for ${publishers}`
+    return `--mode pairs needs as many subscribers as publishers, or a multiple; got ${subscribers} for ${publishers}`
   if (offline && subscribers === 0) return '--offline needs subscribers: without a session nothing is kept'
-  if (count < publishers) return `--count ${count} is less than one message for each of ${publishers} publishers`
+  if (count < publishers)
+    return `--count ${count} is too low: it must allow one message for each of ${publishers} publishers`
   if (order && size < 16) return `--order needs a --size of 16 or more: the payload carries the sequence number`
-  if (rate !== undefined && size < 8) return `latency needs a --size of 8 or more: the payload carries the time`
+  if (rate !== undefined && size < 8) return `latency needs a --size of 8 or more: the payload carries a timestamp`
   return undefined
 }

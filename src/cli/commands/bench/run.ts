@@ -138,9 +138,9 @@ export class PublishRun {
     if (qos > 0) bench.addProblem(sent - acked - rejected, 'messages were not acknowledged')
     if (!allowsDuplicates) bench.addProblem(-missing, 'messages were delivered twice')
     bench.addProblem(rejected, 'messages were acknowledged with an error')
-    bench.addProblem(strayAcks, 'acknowledgements were for no message in flight')
-    bench.addProblem(outOfOrder, 'messages came out of order')
-    bench.addProblem(gaps, 'messages were missing when a later one came')
+    bench.addProblem(strayAcks, 'acknowledgements matched no in-flight message')
+    bench.addProblem(outOfOrder, 'messages arrived out of order')
+    bench.addProblem(gaps, 'messages were missing when a later one arrived')
   }
 
   #stats({ messages, seconds, cpuShare }: Phase, connectSeconds: number): BenchStats {

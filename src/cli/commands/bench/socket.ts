@@ -65,9 +65,9 @@ function copyRest(bytes: Buffer, from: number, to: number): Buffer | undefined {
 function explain(error: NodeJS.ErrnoException, { host, port }: HostPort): string {
   switch (error.code) {
     case 'ECONNREFUSED':
-      return `nothing listens at ${host}:${port}`
+      return `nothing is listening on ${host}:${port}`
     case 'EMFILE':
-      return 'this process may not open more files: raise `ulimit -n`'
+      return 'this process has reached its open file limit: raise `ulimit -n`'
     default:
       return error.message
   }

@@ -33,7 +33,7 @@ export class CheckClient {
     let bytes = 0
     stream.on('data', (chunk: Buffer) => {
       try {
-        if ((bytes += chunk.length) > maxReceivedBytes) throw new Error('the broker sends too much data')
+        if ((bytes += chunk.length) > maxReceivedBytes) throw new Error('the broker sent too much data')
         parser.parse(chunk)
       } catch (error) {
         stream.destroy(error as Error)
@@ -84,7 +84,8 @@ export class CheckClient {
   /** Publishes with QoS 1 by default, and waits for PUBACK or PUBREC. @returns the packet id in that answer */
   async publish(topic: string, payload: string, options: Partial<IPublishPacket> = {}): Promise<number | undefined> {
     const { qos = 1 } = options
-    if (qos > (this.connack?.properties?.maximumQoS ?? 2)) throw new UnsupportedFeature(`the broker has no QoS ${qos}`)
+    if (qos > (this.connack?.properties?.maximumQoS ?? 2))
+      throw new UnsupportedFeature(`the broker does not support QoS ${qos}`)
     this.send({ cmd: 'publish', topic, payload, qos, dup: false, retain: false, messageId: ++this.#lastId, ...options })
     if (qos === 0) return undefined
     const { reasonCode = 0, messageId } = await this.next(qos === 1 ? 'puback' : 'pubrec')
@@ -114,7 +115,7 @@ export class CheckClient {
   }
 
   #accepted(request: string, code: number): void {
-    if (code >= 0x80) throw new Error(`${request} was refused: ${reasonWords(code, this.#version)}`)
+    if (code >= 0x80) throw new Error(`${request} was rejected: ${reasonWords(code, this.#version)}`)
   }
 
   /** Also ends when the connection is closed or the time is over. */

@@ -27,7 +27,7 @@ type VersionSupport = BrokerFeatures | UnsupportedFeature
 /** `godwit conformance`. */
 export async function conformance(settings: ClientSettings, flags: ConformanceFlags, io: Io): Promise<void> {
   const plan = planOf(flags)
-  if (plan.length === 0) throw usageError('--only matches no check')
+  if (plan.length === 0) throw usageError('--only does not match any check')
   const hasToolIds = plan.some(({ version }) => version === 4) && (await acceptsToolIds(settings, flags))
   const scopeOf = (version: 4 | 5): CheckScope => new CheckScope(settings, version, flags, version === 4 && hasToolIds)
   const support = new Map<number, VersionSupport>()

@@ -87,8 +87,8 @@ export class CheckScope {
     const connack = await client.next('connack')
     const code = connack.reasonCode ?? connack.returnCode ?? 0
     if (code === 1 || code === 0x84) throw new UnsupportedFeature('the broker does not accept this version of MQTT')
-    if (code === 0x85 && options.clientId === '') throw new UnsupportedFeature('the broker assigns no client ids')
-    if (code !== 0) throw new CliError(Exit.refused, `CONNECT was refused: ${reasonWords(code, version)}`)
+    if (code === 0x85 && options.clientId === '') throw new UnsupportedFeature('the broker does not assign client IDs')
+    if (code !== 0) throw new CliError(Exit.refused, `CONNECT was rejected: ${reasonWords(code, version)}`)
     client.connack = connack
     return client
   }

@@ -125,7 +125,10 @@ export class SimulatedDevice {
 
   async #wait(answer: Promise<unknown>): Promise<void> {
     const { timeout } = this.#context.flags
-    const timer = setTimeout(() => this.#fail(new CliError(Exit.timeout, `no answer in ${timeout} s`)), timeout * 1000)
+    const timer = setTimeout(
+      () => this.#fail(new CliError(Exit.timeout, `no response within ${timeout} s`)),
+      timeout * 1000,
+    )
     try {
       await new Promise((resolve, reject) => void answer.then(resolve, (this.#fail = reject)))
     } catch (error) {

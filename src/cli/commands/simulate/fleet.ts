@@ -18,7 +18,10 @@ export async function simulate(settings: ClientSettings, flags: SimulateFlags, i
   const fleet = new SimulatedFleet({ settings, flags, counts, io, users })
   // A second signal ends the process without waiting for the clean-up.
   const stopListening = onInterrupt(io, (error) => fleet.stop(error))
-  const late = new CliError(Exit.timeout, 'the devices fell behind: use fewer, or a longer --interval or --timeout')
+  const late = new CliError(
+    Exit.timeout,
+    'the devices fell behind: use fewer devices, or a longer --interval or --timeout',
+  )
   const timer = setTimeout(() => fleet.stop(late), (flags.seconds + flags.timeout) * 1000)
   const progress = new Progress(io)
   progress.poll(() => `${counts.readings} readings, ${counts.drops} drops, ${counts.failures} failures`)

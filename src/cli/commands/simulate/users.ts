@@ -22,10 +22,10 @@ export class SimulatedUsers {
     if (unused !== undefined)
       throw new CliError(
         Exit.refused,
-        '--faults needs a broker at which stored users can log in. For a trial, run godwit init and godwit start in an ' +
+        '--faults needs a broker that authenticates with the built-in database. To try it, run godwit init and godwit start in an ' +
           'empty directory; or add to the configuration: auth: { stored: true }',
       )
-    note(io, `adding ${flags.devices} users of the group ${group} at ${admin.origin}, until the simulation ends`)
+    note(io, `adding ${flags.devices} users to group ${group} at ${admin.origin}, until the simulation ends`)
     const silentAfter = await silentAfterAt(admin)
     if (silentAfter !== undefined && parseDuration(silentAfter) >= flags.seconds)
       note(
@@ -43,8 +43,8 @@ export class SimulatedUsers {
       this.#passwords.set(name, password!)
     } catch (error) {
       if (!(error instanceof AdminRefusal) || !['exists', 'read-only'].includes(error.error)) throw error
-      const remedy = 'use another --prefix; users that a killed simulation has left can be removed with godwit users rm'
-      throw new CliError(Exit.refused, `the user ${JSON.stringify(name)} exists already: ${remedy}`)
+      const remedy = 'use another --prefix; to remove users left by a killed simulation, run godwit users rm'
+      throw new CliError(Exit.refused, `the user ${JSON.stringify(name)} already exists: ${remedy}`)
     }
   }
 

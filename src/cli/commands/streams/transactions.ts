@@ -30,23 +30,23 @@ function partitionsText(addresses: readonly string[]): string {
 }
 
 const listHelp = `
-A transaction that stays in the state committing or aborting waits for the node of one of its partitions.
+A transaction that stays in the state committing or aborting is waiting for a node that hosts one of its partitions.
 
 Examples:
   godwit streams transactions
   godwit streams transactions --user billing --json`
 
 const abortHelp = `
-Readers skip the records of the transaction, and its offsets are dropped. Its producer gets an error, as after a time-out.
+Readers skip the transaction's records, and its offsets are discarded. The producer receives an error, as after a timeout.
 
 Examples:
   godwit streams abort invoices-1 --user billing`
 
 /** `godwit streams transactions`. */
 export function transactionsCommand(io: Io): Command {
-  return listFlags(adminCommand('transactions', 'list the open transactions of Kafka producers, the oldest first'))
-    .option('--user <name>', 'only those of this user')
-    .option('--tenant <name>', 'only those of this tenant')
+  return listFlags(adminCommand('transactions', 'list open Kafka producer transactions, oldest first'))
+    .option('--user <name>', 'only transactions of this user')
+    .option('--tenant <name>', 'only transactions of this tenant')
     .addHelpText('after', listHelp)
     .action((flags: ListFlags & OwnerFlags) =>
       showList(api.kafkaTransactions.list, { user: flags.user, tenant: flags.tenant }, columns, flags, io),
@@ -56,15 +56,15 @@ export function transactionsCommand(io: Io): Command {
 /** `godwit streams abort`. */
 export function abortCommand(io: Io): Command {
   return adminCommand('abort', 'abort the open transaction of a Kafka producer')
-    .argument('<id>', 'transactional id, as `streams transactions` shows it')
-    .option('--user <name>', 'user of the producer, if it has one')
+    .argument('<id>', 'transactional ID, as shown by `streams transactions`')
+    .option('--user <name>', "the producer's user name, if any")
     .option('--tenant <name>', 'tenant of that user')
-    .option('-y, --yes', 'do not ask')
+    .option('-y, --yes', 'do not ask for confirmation')
     .addHelpText('after', abortHelp)
     .action(async (id: string, flags: AdminFlags & OwnerFlags & { readonly yes?: boolean }) => {
       const client = await AdminClient.of(flags, io.env)
       await confirm(io, `Abort the transaction ${escapeControls(id)}, and discard its records?`, flags.yes)
       await client.call(api.kafkaTransactions.abort, { id, user: flags.user, tenant: flags.tenant })
-      note(io, `transaction ${escapeControls(id)} is aborted`)
+      note(io, `transaction ${escapeControls(id)} was aborted`)
     })
 }

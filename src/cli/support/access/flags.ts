@@ -10,13 +10,15 @@ export interface StoreFlags extends AdminFlags {
 export function storeFlags(command: Command): Command {
   const option = (flags: string, text: string): Option => new Option(flags, text).conflicts(['file', 'aclFile'])
   return command
-    .addOption(option('--stored', 'use the store of the running broker and its cluster (default without a file)'))
-    .addOption(option('--admin <host:port>', 'admin listener of the broker; implies --stored'))
-    .addOption(option('--context <name>', 'broker as named by godwit context add; implies --stored'))
-    .option('--token-file <file>', 'file with the admin token (default: that in the data directory)')
+    .addOption(
+      option('--stored', 'use the built-in database of the running broker and its cluster (default without a file)'),
+    )
+    .addOption(option('--admin <host:port>', "the broker's REST API address; implies --stored"))
+    .addOption(option('--context <name>', 'broker context saved with godwit context add; implies --stored'))
+    .option('--token-file <file>', 'API token file (default: the one in the data directory)')
 }
 
-export const storeDataHelp = 'data directory of the running broker (default: that of the configuration)'
+export const storeDataHelp = 'data directory of the running broker (default: the configured directory)'
 
 export function namesStore({ stored, admin, context }: StoreFlags): boolean {
   return (stored ?? admin ?? context) !== undefined

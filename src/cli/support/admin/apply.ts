@@ -48,7 +48,7 @@ export async function applyChanges(
     if (node.admin === undefined && (await readAdminUrl(node.data)) === undefined)
       return void note(
         io,
-        `not applied yet: no broker with an admin listener runs on ${escapeControls(node.data)}. It takes effect at the next start, or after ${advice}`,
+        `not applied yet: no broker with a REST API is running on ${escapeControls(node.data)}. It takes effect at the next start, or after ${advice}`,
       )
     const client = await AdminClient.of(node, io.env)
     const { disconnected, subscriptions, inCluster, warnings } = await client.call(
@@ -68,7 +68,7 @@ export async function applyChanges(
   } catch (error) {
     if (!(error instanceof CliError || error instanceof ConfigError || 'code' in Object(error))) throw error
     note(io, `warning: saved, but not applied: ${escapeControls((error as Error).message)}`)
-    note(io, `a broker that uses the file reads all of it after ${advice}`)
+    note(io, `a broker that uses the file rereads the whole file after ${advice}`)
     return undefined
   }
 }

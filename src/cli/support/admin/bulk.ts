@@ -16,8 +16,8 @@ export interface BulkFlags extends AdminFlags {
 export function bulkFlags(command: Command): Command {
   return command
     .option('--all', 'all messages')
-    .option('--node <name>', 'only the messages of this node; required for ids in a cluster')
-    .option('--dry-run', 'only count the messages that filters or --all select')
+    .option('--node <name>', 'only messages on this node; required with IDs in a cluster')
+    .option('--dry-run', 'only count the messages selected by filters or --all')
     .option('--yes', 'do not ask for confirmation')
 }
 
@@ -25,8 +25,8 @@ export function bulkFlags(command: Command): Command {
 export function checkSelection(hasIds: boolean, filters: object, flags: BulkFlags): void {
   const hasFilters = Object.values(filters).some((value) => value !== undefined)
   if ([hasIds, hasFilters, flags.all].filter(Boolean).length !== 1)
-    throw usageError('select messages in one way: by id, with filters such as --topic, or with --all')
-  if (hasIds && flags.dryRun) throw usageError('--dry-run is for filters and --all, not for ids')
+    throw usageError('select messages in exactly one way: by ID, with filters such as --topic, or with --all')
+  if (hasIds && flags.dryRun) throw usageError('--dry-run works with filters and --all, not with IDs')
 }
 
 /**
@@ -51,8 +51,9 @@ export async function changeSelected<Input extends object>(
   }
   const { messages, unreachable = [], remaining = 0, problem = '' } = result
   note(io, `${plural(messages, 'message')} ${flags.dryRun ? 'would be' : messages === 1 ? 'was' : 'were'} ${done}`)
-  const errors = unreachable.map((node) => `node ${node} did not answer: its messages are not included`)
-  if (remaining > 0) errors.push(`${plural(remaining, 'message stays', 'messages stay')}, the first because ${problem}`)
+  const errors = unreachable.map((node) => `node ${node} did not respond: its messages are not included`)
+  if (remaining > 0)
+    errors.push(`${plural(remaining, 'message remains', 'messages remain')}, the first because ${problem}`)
   if (errors.length > 0)
     throw new CliError(unreachable.length > 0 ? Exit.failure : Exit.refused, escapeControls(errors.join('; ')))
 }

@@ -30,12 +30,12 @@ export function adminCommand(name: string, description: string, hasOwnC = false,
     .description(description)
     .addOption(hasOwnC ? config.withoutShort() : config)
     .option('--data <directory>', dataHelp)
-    .option('--admin <host:port>', 'admin listener of the node, if its data directory is not on this machine')
+    .option('--admin <host:port>', "the node's REST API address, if its data directory is not on this machine")
     .option(
       '--token-file <file>',
-      'file with the admin token (default: GODWIT_ADMIN_TOKEN_FILE, or else admin-token in the data directory)',
+      'API token file (default: GODWIT_ADMIN_TOKEN_FILE, or else admin-token in the data directory)',
     )
-    .option('--context <name>', 'node as named by godwit context add (default: GODWIT_CONTEXT)')
+    .option('--context <name>', 'node context saved with godwit context add (default: GODWIT_CONTEXT)')
 }
 
 export function otherNode(flags: Readonly<Record<string, unknown>>, env: Io['env']): string | undefined {
@@ -111,12 +111,12 @@ export class AdminClient {
   #parse<T>(status: number, text: string): T {
     const value = parseJson(text)
     if (value === undefined)
-      throw new CliError(Exit.failure, `the server at ${this.#url.origin} is not an admin listener of godwit`)
+      throw new CliError(Exit.failure, `the server at ${this.#url.origin} is not a godwit REST API`)
     const answer = Object(value) as { readonly error?: unknown; readonly reason?: unknown }
     if (status === 200) return answer as T
     const { error, reason } = answer
     const code = typeof error === 'string' ? error : String(status)
-    const why = typeof reason === 'string' ? reason : `it answered ${status}`
+    const why = typeof reason === 'string' ? reason : `it responded with ${status}`
     throw new AdminRefusal(exitOf(status), code, escapeControls(why))
   }
 
@@ -135,10 +135,10 @@ export class AdminClient {
       const response = await new Promise<IncomingMessage>((resolve, reject) =>
         request(options, resolve).on('error', reject).end(json),
       )
-      const bytes = await readWhole(response, maxAnswerBytes, () => new Error('its answer is too long'))
+      const bytes = await readWhole(response, maxAnswerBytes, () => new Error('its response is too large'))
       return { status: response.statusCode ?? 0, text: bytes.toString() }
     } catch (error) {
-      if (signal?.aborted) throw new CliError(Exit.timeout, `no answer from ${origin} in time`)
+      if (signal?.aborted) throw new CliError(Exit.timeout, `timed out waiting for a response from ${origin}`)
       throw new CliError(Exit.failure, failureText(origin, error as Error))
     }
   }
@@ -155,8 +155,8 @@ export async function callAdmin<Input extends object, Answer>(
 }
 
 function failureText(origin: string, { code, message }: Error & { code?: string }): string {
-  if (code === 'ECONNREFUSED') return `nothing answers at ${origin}: is the node running?`
-  if (code === 'ECONNRESET') return `${origin} closed the connection without an answer: the node may have ended`
+  if (code === 'ECONNREFUSED') return `nothing is listening at ${origin}: is the node running?`
+  if (code === 'ECONNRESET') return `${origin} closed the connection without responding: the node may have stopped`
   return `${origin}: ${message}`
 }
 
@@ -166,12 +166,12 @@ async function urlOfDataDirectory(data: string, hasConfig: boolean): Promise<URL
   })
   const url = text?.startsWith('http://') && URL.canParse(text) ? new URL(text) : undefined
   const advice = hasConfig
-    ? 'if it was started with --data or GODWIT_DATA, name that directory with --data, or as data in the configuration'
-    : 'name its configuration with --config, its directory with --data, or its address with --admin'
+    ? 'if it was started with --data or GODWIT_DATA, specify that directory with --data, or as data in the configuration'
+    : 'specify its configuration with --config, its directory with --data, or its address with --admin'
   if (!url)
     throw new CliError(
       Exit.failure,
-      `no node with an admin listener runs on ${data}: ${advice}; one that was started with --admin off has none`,
+      `no node with a REST API is running on ${data}: ${advice}; a node started with --admin off has no REST API`,
     )
   // A listener on all addresses also accepts connections on loopback.
   if (url.hostname === '0.0.0.0') url.hostname = '127.0.0.1'

@@ -26,8 +26,12 @@ const shownOnTerminal = 100
 
 export function listFlags(command: Command): Command {
   return command
-    .option('--limit <count>', `most lines (default: ${shownOnTerminal} on a terminal, else all)`, integer(1, 1e9))
-    .option('--node <name>', 'only this node of the cluster')
+    .option(
+      '--limit <count>',
+      `maximum number of lines (default: ${shownOnTerminal} on a terminal, otherwise all)`,
+      integer(1, 1e9),
+    )
+    .option('--node <name>', 'only this cluster node')
     .option('--json', 'print each item as a line of JSON')
     .addOption(csvOption())
     .option('--no-headers', 'print no column names')
@@ -94,16 +98,17 @@ export async function showList<Input extends object, Row extends object>(
   if (printsAtEnd)
     io.stdout.write(linesOf(flags.reversed ? tableRows.toReversed().slice(0, flags.limit) : tableRows, flags))
   const offersMore = cursor !== undefined && io.stdout.isTTY && flags.reversed === undefined
-  if (isPartial && offersMore) note(io, `the first ${countText(shown)}; --limit shows more`)
-  else if (shown < total && offersMore) note(io, `${countText(shown)} of ${countText(total)}; --limit shows more`)
-  for (const node of missing) note(io, `node ${node} did not answer: its items are missing`)
+  if (isPartial && offersMore) note(io, `showing the first ${countText(shown)}; increase --limit to see more`)
+  else if (shown < total && offersMore)
+    note(io, `${countText(shown)} of ${countText(total)}; increase --limit to see more`)
+  for (const node of missing) note(io, `node ${node} did not respond: its items are missing`)
   for (const sentence of [...incomplete, ...untestedNotes(searches)]) note(io, sentence)
   afterTable?.(tableRows)
 }
 
 /** The only node that was asked did not answer. */
 export function noAnswer(node: string): CliError {
-  return new CliError(Exit.failure, `node ${escapeControls(node)} did not answer`)
+  return new CliError(Exit.failure, `node ${escapeControls(node)} did not respond`)
 }
 
 function drained({ stdout }: Io): Promise<void> {
@@ -119,6 +124,6 @@ export async function clientForItems(flags: AdminFlags, list: string, io: Io): P
   const client = await AdminClient.of(flags, io.env)
   const { nodes } = await client.call(api.cluster.status, {})
   if (flags.node === undefined && nodes.length > 1)
-    throw usageError(`give --node, as each node has its own ids: ${list} shows both`)
+    throw usageError(`specify --node, because IDs are per node: ${list} shows both the node and the ID`)
   return client
 }

@@ -7,11 +7,11 @@ import { plural } from '../text.ts'
 /** The filters that queues, streams and dead letters have in common. */
 export function searchFlags(command: Command): Command {
   return command
-    .option('--publisher <client>', 'only messages that this client id has published')
-    .option('--user <name>', 'only messages that this user has published')
+    .option('--publisher <client>', 'only messages published by this client ID')
+    .option('--user <name>', 'only messages published by this user')
     .option('--key <key>', 'only messages with this key')
     .option('--message-id <id>', 'only messages with this user property or AMQP property message-id')
-    .option('--where <expression>', "only messages for which this is true, such as 'payload.order == 17'")
+    .option('--where <expression>', "only messages that match this expression, such as 'payload.order == 17'")
 }
 
 export function searchFiltersOf({ publisher, user, key, messageId, where }: MessageFilters): MessageFilters {
@@ -28,6 +28,6 @@ export function untestedNotes(reports: readonly SearchReport[]): string[] {
     notes.push(
       `the publisher of at least ${plural(unknown, 'message')} is not known: search by --topic to include them`,
     )
-  if (unreadable > 0) notes.push(`at least ${plural(unreadable, 'message')} could not be tested: ${problem}`)
+  if (unreadable > 0) notes.push(`at least ${plural(unreadable, 'message')} could not be evaluated: ${problem}`)
   return notes
 }

@@ -13,6 +13,6 @@ export async function warnOfUnknownTenant(client: AdminClient, name: string | un
   const answer = await client.call(api.stats.tenants, {}).catch(() => undefined)
   if (answer?.acceptsAll) return
   if (answer?.configured === undefined || answer.configured.some((one) => one === name || one === '*')) return
-  const fault = `tenant "${name}" is not in the configuration, so its clients cannot log in`
+  const fault = `tenant "${name}" is not in the configuration, so its clients cannot authenticate`
   note(io, escapeControls(`warning: ${fault}; correct the name, or add tenants: { ${name}: {} }, and reload`))
 }

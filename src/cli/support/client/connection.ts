@@ -94,11 +94,11 @@ export async function subscribeTo(
   let refusals = 0
   for (const { filter, qos, code, why } of answers.flat()) {
     if (code < 0x80) {
-      if (code < qos) note(io, `"${filter}" was granted with QoS ${code} at most`)
+      if (code < qos) note(io, `"${filter}" was granted with a maximum QoS of ${code}`)
       continue
     }
     refusals++
-    const message = `the broker refused "${filter}": ${reasonWords(code, version, why)}`
+    const message = `the broker rejected "${filter}": ${reasonWords(code, version, why)}`
     if (refusals === wanted.length) throw new CliError(Exit.refused, message)
     note(io, message)
   }

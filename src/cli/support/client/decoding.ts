@@ -42,7 +42,7 @@ export class Decoding {
     return (name, packet, client) => {
       if (client.stream !== this.#stream)
         for (const edge of this.#edges.all.values())
-          this.#edges.endBirths(edge, 'the connection was lost, so a newer birth may be missed')
+          this.#edges.endBirths(edge, 'the connection was lost, so a newer birth message may have been missed')
       this.#stream = client.stream
       const topic = this.#format === sparkplugFormat ? parseSparkplugTopic(name) : undefined
       if (topic && packet.retain) this.#edges.miss(topic, 'was retained')

@@ -39,7 +39,7 @@ const shape = /^([a-z0-9]+):\/\/(?:([^@/]*)@)?(\[[0-9a-f:.%]+\]|[^:/?#@[\]\s]+)(
 export function parseEndpoint(text: string): Endpoint {
   const [, scheme = '', credentials, bracketed, portText, path = ''] = shape.exec(text) ?? []
   const protocol = protocols.get(scheme.toLowerCase())
-  if (!protocol || !bracketed) throw new Error('Write it like mqtt://127.0.0.1:1883/topic, with mqtt, mqtts, ws or wss')
+  if (!protocol || !bracketed) throw new Error('Use the form mqtt://127.0.0.1:1883/topic, with mqtt, mqtts, ws or wss')
   const overWeb = protocol === 'ws' || protocol === 'wss'
   return {
     protocol,
@@ -55,7 +55,7 @@ export function parseEndpoint(text: string): Endpoint {
 export function parseProxy(text: string): Proxy {
   const [, scheme = '', credentials, bracketed, portText, path] = shape.exec(text) ?? []
   if (scheme.toLowerCase() !== 'socks5h' || !bracketed || (path !== undefined && path !== '/'))
-    throw new Error('Write it like socks5h://127.0.0.1:1080 or socks5h://user:password@host:1080')
+    throw new Error('Use the form socks5h://127.0.0.1:1080 or socks5h://user:password@host:1080')
   return { host: withoutBrackets(bracketed), port: portOf(portText, 1080), ...login(credentials) }
 }
 
@@ -64,7 +64,7 @@ export const webSocketPath = '/mqtt'
 
 function portOf(text: string | undefined, otherwise: number): number {
   const port = text === undefined ? otherwise : Number(text)
-  if (port < 1 || port > 65_535) throw new Error(`Port ${port} is not from 1 to 65535`)
+  if (port < 1 || port > 65_535) throw new Error(`Port ${port} is not between 1 and 65535`)
   return port
 }
 
@@ -78,7 +78,7 @@ function login(credentials: string | undefined): Pick<Proxy, 'username' | 'passw
 
 function decoded(text: string): string {
   const plain = attempt(() => decodeURIComponent(text))
-  if (plain === undefined) throw new Error('A % in it is not followed by two hexadecimal digits')
+  if (plain === undefined) throw new Error('It contains a % that is not followed by two hexadecimal digits')
   return plain
 }
 

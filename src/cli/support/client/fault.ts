@@ -10,31 +10,40 @@ const causes = new Map([
   ['ECONNRESET', 'the connection was reset'],
   ['EPIPE', 'the connection was reset'],
   ['ENOTFOUND', 'no such host'],
-  ['EAI_AGAIN', 'the name server does not answer'],
-  ['ETIMEDOUT', 'no answer'],
+  ['EAI_AGAIN', 'the DNS server is not responding'],
+  ['ETIMEDOUT', 'no response'],
   ['EHOSTUNREACH', 'no route to the host'],
   ['ENETUNREACH', 'no route to the host'],
   ['ENOENT', 'there is no such socket'],
   ['EACCES', 'permission denied'],
-  ['EADDRNOTAVAIL', 'this machine does not have the address of -A'],
+  ['EADDRNOTAVAIL', 'the address given with -A does not belong to this machine'],
   ['EPROTO', 'the TLS handshake failed: does this port speak TLS?'],
   ['DEPTH_ZERO_SELF_SIGNED_CERT', 'its certificate is self-signed: trust it with --cafile'],
-  ['SELF_SIGNED_CERT_IN_CHAIN', 'its certificate comes from an unknown authority: trust that with --cafile'],
-  ['UNABLE_TO_VERIFY_LEAF_SIGNATURE', 'its certificate comes from an unknown authority: trust that with --cafile'],
-  ['UNABLE_TO_GET_ISSUER_CERT_LOCALLY', 'its certificate comes from an unknown authority: trust that with --cafile'],
+  [
+    'SELF_SIGNED_CERT_IN_CHAIN',
+    'its certificate is signed by an unknown certificate authority (CA): trust the CA with --cafile',
+  ],
+  [
+    'UNABLE_TO_VERIFY_LEAF_SIGNATURE',
+    'its certificate is signed by an unknown certificate authority (CA): trust the CA with --cafile',
+  ],
+  [
+    'UNABLE_TO_GET_ISSUER_CERT_LOCALLY',
+    'its certificate is signed by an unknown certificate authority (CA): trust the CA with --cafile',
+  ],
   ['CERT_HAS_EXPIRED', 'its certificate has expired'],
-  ['ERR_TLS_CERT_ALTNAME_INVALID', 'its certificate is for another host name'],
-  ['ERR_SSL_TLSV13_ALERT_CERTIFICATE_REQUIRED', 'it asks for a certificate: --cert FILE --key FILE'],
-  ['ERR_SSL_TLSV1_ALERT_UNKNOWN_CA', 'it does not know the authority of our certificate (--cert)'],
-  ['ERR_SSL_SSLV3_ALERT_CERTIFICATE_EXPIRED', 'our certificate (--cert) has expired'],
-  ['ERR_SSL_SSLV3_ALERT_CERTIFICATE_REVOKED', 'our certificate (--cert) has been revoked'],
+  ['ERR_TLS_CERT_ALTNAME_INVALID', 'its certificate does not match the host name'],
+  ['ERR_SSL_TLSV13_ALERT_CERTIFICATE_REQUIRED', 'it requires a client certificate: --cert FILE --key FILE'],
+  ['ERR_SSL_TLSV1_ALERT_UNKNOWN_CA', 'it does not trust the CA that signed the client certificate (--cert)'],
+  ['ERR_SSL_SSLV3_ALERT_CERTIFICATE_EXPIRED', 'the client certificate (--cert) has expired'],
+  ['ERR_SSL_SSLV3_ALERT_CERTIFICATE_REVOKED', 'the client certificate (--cert) has been revoked'],
 ])
 
 // Alerts of a TLS server, in OpenSSL's words. Their errors can have the code EPROTO.
 const alerts = [
   ['alert protocol version', 'it does not accept this TLS version (--tls-version)'],
-  ['alert handshake failure', 'it may need a certificate (--cert), or another TLS version or cipher'],
-  ['alert no application protocol', 'it does not have the protocol of --tls-alpn'],
+  ['alert handshake failure', 'it may need a client certificate (--cert), or another TLS version or cipher'],
+  ['alert no application protocol', 'it does not support the protocol given with --tls-alpn'],
 ] as const
 
 // CONNACK return codes of MQTT 3.1 and 3.1.1 (table 3.1), and SUBACK's only failure (3.9.3).
@@ -68,7 +77,7 @@ export function causeOf(error: Error | undefined): string {
   const code = (error as { code?: unknown }).code
   const known = typeof code === 'string' ? causes.get(code) : undefined
   if (known !== undefined) return known
-  if (error.message === 'connack timeout') return 'no answer'
+  if (error.message === 'connack timeout') return 'no response'
   if (isNotMqtt(error)) return `this is not MQTT: ${escapeControls(error.message)}`
   return escapeControls(tlsErrorText(error))
 }
@@ -93,7 +102,7 @@ export function connectFault(
 ): CliError {
   const code = codeOf(error)
   const url = endpointUrl(endpoint)
-  const advice = error ? '' : '; it may be unavailable for a while, and its log may have the reason'
+  const advice = error ? '' : '; it may be temporarily unavailable; check its log for the reason'
   if (code === undefined) return new CliError(Exit.failure, `cannot connect to ${url}: ${causeOf(error)}${advice}`)
-  return new CliError(Exit.refused, `${url} refused the connection: ${reasonWords(code, version, text)}`)
+  return new CliError(Exit.refused, `${url} rejected the connection: ${reasonWords(code, version, text)}`)
 }

@@ -39,11 +39,9 @@ export interface ClientFlags extends TlsFlags {
 export function clientFlags(command: Command): Command {
   command
     .optionsGroup('Broker:')
+    .addOption(new Option('-h, --host <host>', 'broker host name or address (default: 127.0.0.1)').conflicts('url'))
     .addOption(
-      new Option('-h, --host <host>', 'host name or address of the broker (default: 127.0.0.1)').conflicts('url'),
-    )
-    .addOption(
-      new Option('-p, --port <port>', 'port of the broker (default: 1883, with TLS 8883, with --ws 8083 and 8084)')
+      new Option('-p, --port <port>', 'broker port (default: 1883, or 8883 with TLS; with --ws, 8083 or 8084)')
         .argParser(integer(1, 65_535))
         .conflicts('url'),
     )
@@ -52,7 +50,7 @@ export function clientFlags(command: Command): Command {
       'mqtt[s]://[user[:password]@]host[:port][/topic] or ws[s]://…[/path]',
       flagParser(parseEndpoint),
     )
-    .addOption(new Option('--ws', 'connect by WebSocket, with the path /mqtt').conflicts('url'))
+    .addOption(new Option('--ws', 'connect over WebSocket, using the path /mqtt').conflicts('url'))
     .addOption(
       new Option('--unix <path>', 'connect to a Unix domain socket, such as /run/mosquitto.sock').conflicts([
         'host',
@@ -68,37 +66,37 @@ export function clientFlags(command: Command): Command {
       'connect through a SOCKS5 proxy: socks5h://[user[:password]@]host[:port]',
       flagParser(parseProxy),
     )
-    .option('-A, --bind-address <address>', 'address of this machine to connect from', address)
-    .option('--nodelay', "send small messages at once (turns Nagle's algorithm off)")
+    .option('-A, --bind-address <address>', 'local address to connect from', address)
+    .option('--nodelay', "send small messages immediately (disables Nagle's algorithm)")
   tlsFlags(command)
     .optionsGroup('Client:')
-    .addOption(new Option('-i, --id <id>', 'client id (default: random)').conflicts('idPrefix'))
-    .option('-I, --id-prefix <prefix>', 'prefix of the client id; the process id follows it')
+    .addOption(new Option('-i, --id <id>', 'client ID (default: random)').conflicts('idPrefix'))
+    .option('-I, --id-prefix <prefix>', 'client ID prefix; the process ID is appended')
     .option('-u, --username <name>', 'user name')
     .addOption(
-      new Option('-P, --pw <password>', 'password; other users of this machine can see it').conflicts('pwFile'),
+      new Option('-P, --pw <password>', 'password; visible to other users of this machine').conflicts('pwFile'),
     )
-    .option('--pw-file <file>', 'file whose first line is the password')
+    .option('--pw-file <file>', 'read the password from the first line of this file')
     .option(
       '-V, --protocol-version <version>',
       'mqttv31, mqttv311 or mqttv5 (default: mqttv5, then mqttv311)',
       flagParser(protocolVersion),
     )
-    .option('-k, --keepalive <seconds>', 'keep alive; 0 turns it off', integer(0, 65_535), 60)
-    .option('-c, --disable-clean-session', 'keep the session of this client id after the end; needs -i')
-    .option('-x, --session-expiry-interval <seconds>', 'time for which the session is kept (mqttv5)', sessionExpiry)
+    .option('-k, --keepalive <seconds>', 'keep-alive interval; 0 disables it', integer(0, 65_535), 60)
+    .option('-c, --disable-clean-session', 'use a persistent session, which is kept after disconnecting; requires -i')
+    .option('-x, --session-expiry-interval <seconds>', 'session expiry interval (mqttv5)', sessionExpiry)
     .option(
       '-D, --property <command name value...>',
       'MQTT 5 property, such as: -D publish content-type text/plain',
       repeated,
     )
-    .option('--will-topic <topic>', 'topic of the will', topicName)
-    .option('--will-payload <text>', 'payload of the will')
-    .option('--will-qos <qos>', 'QoS of the will', qos)
-    .option('--will-retain', 'have the broker retain the will')
-    .option('-o, --options-file <file>', 'file with more options, one a line, such as: -h broker.example')
+    .option('--will-topic <topic>', 'last will topic', topicName)
+    .option('--will-payload <text>', 'last will payload')
+    .option('--will-qos <qos>', 'last will QoS', qos)
+    .option('--will-retain', 'retain the last will')
+    .option('-o, --options-file <file>', 'file with additional options, one per line, such as: -h broker.example')
     .option('-d, --debug', 'print each packet on stderr')
-    .option('--quiet', 'print no notes and no errors; the exit code shows the result')
+    .option('--quiet', 'suppress notes and errors; the exit code shows the result')
   return explainUnsupported(command)
 }
 
@@ -107,7 +105,7 @@ export const forever = 4_294_967_295
 
 function protocolVersion(text: string): 3 | 4 | 5 {
   const version = versions.get(text.toLowerCase().replace(/^mqttv/, ''))
-  if (version === undefined) throw new Error('It is mqttv31, mqttv311 or mqttv5')
+  if (version === undefined) throw new Error('It must be mqttv31, mqttv311 or mqttv5')
   return version
 }
 const versions = new Map<string, 3 | 4 | 5>([
@@ -124,7 +122,7 @@ function sessionExpiry(text: string): number {
 }
 
 function address(text: string): string {
-  if (isIP(text) === 0) throw new InvalidArgumentError('It is an IP address of this machine.')
+  if (isIP(text) === 0) throw new InvalidArgumentError('It must be an IP address of this machine.')
   return text
 }
 
@@ -137,8 +135,8 @@ const flags: Record<string, string> = {
   '--tls-engine <engine>': engine,
   '--tls-engine-kpass-sha1 <hash>': engine,
   '--keyform <form>': engine,
-  '-S': 'SRV lookups are not supported: name the broker with -h HOST -p PORT',
-  '--mptcp': 'Multipath TCP is not supported: leave this out to use TCP',
+  '-S': 'SRV lookups are not supported: specify the broker with -h HOST -p PORT',
+  '--mptcp': 'Multipath TCP is not supported: omit this option to use TCP',
   '--version': 'this is not supported after a command: use "godwit version"',
 }
 

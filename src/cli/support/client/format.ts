@@ -25,8 +25,8 @@ export interface Format {
 /** What the payload must be for a field, whose part is undefined otherwise. */
 export const payloadNeeds: Record<string, string> = {
   J: 'valid JSON',
-  f: 'a floating point number of 4 bytes',
-  d: 'a floating point number of 8 bytes',
+  f: 'a 4-byte floating-point number',
+  d: 'an 8-byte floating-point number',
 }
 
 const property =

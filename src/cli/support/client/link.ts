@@ -157,7 +157,7 @@ export class ClientLink {
       let isReconnecting = false
       client.on('connect', () => {
         isReconnecting = false
-        note(io, `connected to ${url} again`)
+        note(io, `reconnected to ${url}`)
       })
       client.on('close', () => {
         if (this.#closing) return
@@ -166,7 +166,7 @@ export class ClientLink {
         // Without -V both versions behave alike, and MQTT 3 has no codes for the end of a connection or for a limit.
         const isAsInVersion3 = fallback && (this.#disconnectCode !== undefined || connackCodes.get(code ?? 0) === 3)
         if (reconnect && (code === undefined || temporaryReasons.has(code) || isAsInVersion3)) {
-          if (!isReconnecting) note(io, `lost the connection to ${url}: ${why}; trying again every second`)
+          if (!isReconnecting) note(io, `lost the connection to ${url}: ${why}; retrying every second`)
           isReconnecting = true
           this.#fault = this.#disconnectCode = this.#reasonString = undefined
           return

@@ -13,7 +13,7 @@ export function loginFlags(command: Command): Command {
   return tlsFlags(
     command
       .option('-u, --username <name>', 'user name')
-      .option('--pw-file <file>', 'file whose first line is the password'),
+      .option('--pw-file <file>', 'read the password from the first line of this file'),
   )
 }
 
@@ -28,6 +28,6 @@ export function loginSettings(url: string, flags: LoginFlags, { env }: Io): Clie
 
 /** Parses the value of --prefix. */
 export function topicPrefix(text: string): string {
-  if (text.length > 200) throw new InvalidArgumentError('It has at most 200 characters.')
+  if (text.length > 200) throw new InvalidArgumentError('It must be at most 200 characters long.')
   return topicName(text.replace(/\/$/, ''))
 }

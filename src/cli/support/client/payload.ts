@@ -18,7 +18,7 @@ export interface PayloadFlags {
 export function payloadFlags(command: Command, hasLines = true): Command {
   const sources = [
     new Option('-m, --message <text>', 'send this text'),
-    new Option('-f, --file <file>', 'send the content of a file'),
+    new Option('-f, --file <file>', 'send the contents of a file'),
     ...(hasLines ? [new Option('-l, --stdin-line', 'send each line of stdin as a message')] : []),
     new Option('-s, --stdin-file', 'send all of stdin as one message'),
     new Option('-n, --null-message', 'send an empty message'),
@@ -34,7 +34,7 @@ export function payloadFlags(command: Command, hasLines = true): Command {
 export async function singlePayload(flags: PayloadFlags, io: Io): Promise<Buffer | undefined> {
   const payload = await wholePayload(flags, io)
   if (payload === undefined && !flags.stdinLine)
-    throw usageError('name a message: -m TEXT, -f FILE, -l (lines of stdin), -s (all of stdin) or -n (nothing)')
+    throw usageError('specify a message: -m TEXT, -f FILE, -l (lines of stdin), -s (all of stdin) or -n (empty)')
   return payload
 }
 
@@ -55,6 +55,6 @@ export function stdinLines(io: Io, ended: AbortSignal): AsyncGenerator<readonly 
 function readPayload(file: string): Buffer {
   // Checked before reading, because Node cannot read files of 2 GiB.
   const { size } = statSync(file)
-  if (size > maxPacketBytes) throw new Error(`it has ${size} bytes, and an MQTT packet ${maxPacketBytes} at most`)
+  if (size > maxPacketBytes) throw new Error(`it is ${size} bytes, but an MQTT packet is limited to ${maxPacketBytes}`)
   return readFileSync(file)
 }

@@ -76,7 +76,7 @@ function propertyValue(kind: Exclude<ClientPropertyType, 'pair'>, text: string, 
   const [min, max] = ranges[kind]
   const value = Number(text)
   if (!/^[0-9]+$/.test(text) || value < min || value > max) {
-    throw new Error(`${what} is a whole number from ${min} to ${max}, not "${text}"`)
+    throw new Error(`${what} must be a whole number from ${min} to ${max}, not "${text}"`)
   }
   return kind === 'flag' ? value === 1 : value
 }

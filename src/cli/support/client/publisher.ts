@@ -46,7 +46,7 @@ export class Publisher {
     const packetBytes = server?.maximumPacketSize ?? maxPacketBytes
     this.#maxPayloadBytes = packetBytes - Buffer.byteLength(publication.topic) - headerBytes
     this.#limitSource = server?.maximumPacketSize === undefined ? 'MQTT' : 'this broker'
-    if (qos > (server?.maximumQoS ?? 2)) throw refused(`this broker accepts QoS ${server?.maximumQoS} at most`)
+    if (qos > (server?.maximumQoS ?? 2)) throw refused(`this broker supports a maximum QoS of ${server?.maximumQoS}`)
     if (retain && server?.retainAvailable === false) throw refused('this broker does not support retained messages')
   }
 
@@ -55,7 +55,7 @@ export class Publisher {
     if (this.#refusal) return Promise.reject(this.#refusal)
     if (payload.length > this.#maxPayloadBytes) {
       const key = this.#limitSource === 'MQTT' ? '' : ` (${limitKey})`
-      const limit = `${this.#limitSource} accepts ${this.#maxPayloadBytes} at most${key}`
+      const limit = `${this.#limitSource} accepts at most ${this.#maxPayloadBytes}${key}`
       return Promise.reject(refused(`a message of ${payload.length} bytes: ${limit}`))
     }
     this.#largestSentBytes = Math.max(this.#largestSentBytes, payload.length)
@@ -78,7 +78,7 @@ export class Publisher {
   /** A hint that a message may have been too long, which brokers do not report before MQTT 5. */
   get sizeHint(): string {
     if (this.#largestSentBytes < largeBytes || this.#limitSource !== 'MQTT') return ''
-    return `; a message of ${this.#largestSentBytes} bytes may be over its limit (${limitKey})`
+    return `; a message of ${this.#largestSentBytes} bytes may exceed its limit (${limitKey})`
   }
 
   #ping(): Promise<void> {
@@ -111,7 +111,7 @@ export class Publisher {
     const code = codeOf(error)
     if (code === undefined) return new CliError(Exit.failure, `cannot publish: ${causeOf(error)}`)
     const text = packet?.cmd === 'puback' || packet?.cmd === 'pubrec' ? packet.properties?.reasonString : undefined
-    return refused(`the broker refused the message: ${reasonWords(code, this.#version, text)}`)
+    return refused(`the broker rejected the message: ${reasonWords(code, this.#version, text)}`)
   }
 }
 

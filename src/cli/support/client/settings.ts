@@ -56,7 +56,7 @@ export function clientSettings(flags: ClientFlags, env: Io['env'], kind: ClientK
   const properties = checkUsage('-D: ', () => parseProperties(flags.property ?? [], kind.properties))
   const needsVersion5 =
     (flags.property && '-D') ?? (flags.sessionExpiryInterval === undefined ? kind.needsVersion5 : '-x')
-  if (flags.disableCleanSession && !flags.id) throw usageError('-c needs -i: a session is found by its client id')
+  if (flags.disableCleanSession && !flags.id) throw usageError('-c needs -i: a session is identified by its client ID')
   const route = routeOf(flags, env)
   const username = flags.username ?? route.endpoint.username
   const password = flags.pw ?? (flags.pwFile === undefined ? route.endpoint.password : firstLine(flags.pwFile))
@@ -119,9 +119,9 @@ function routeOf(flags: ClientFlags, env: Io['env']): ConnectionRoute {
   const secure = endpoint.protocol === 'mqtts' || endpoint.protocol === 'wss'
   const tlsFlag = tlsFlagOf(flags)
   if (!secure && tlsFlag && flags.tls) {
-    if (flags.url) throw usageError(`${endpoint.protocol}:// does not use TLS: make it ${endpoint.protocol}s://`)
+    if (flags.url) throw usageError(`${endpoint.protocol}:// does not use TLS: use ${endpoint.protocol}s://`)
     if (flags.unix) throw usageError(`${tlsFlag} cannot be used with --unix, which does not use TLS`)
-    throw usageError(`${tlsFlag} needs TLS: turn it on with --cafile, --capath, --tls-use-os-certs or -L mqtts://HOST`)
+    throw usageError(`${tlsFlag} needs TLS: enable it with --cafile, --capath, --tls-use-os-certs or -L mqtts://HOST`)
   }
   return {
     endpoint,
@@ -147,7 +147,7 @@ function will(flags: ClientFlags, properties: PropertySets): Pick<IClientOptions
   const { willTopic: topic, willPayload: payload = '', willQos = 0, willRetain: retain = false } = flags
   if (topic !== undefined) return { will: { topic, payload, qos: willQos, retain, properties: properties.will ?? {} } }
   if (flags.willPayload !== undefined || flags.willQos || retain || properties.will)
-    throw usageError('a will needs --will-topic')
+    throw usageError('a last will needs --will-topic')
   return {}
 }
 
@@ -159,6 +159,6 @@ function firstLine(file: string): string {
 export function publishTopic(flag: string | undefined, { route }: ClientSettings): string {
   const fromUrl = route.endpoint.topic
   if (flag !== undefined) return flag
-  if (fromUrl === undefined) throw usageError('name a topic: -t TOPIC')
+  if (fromUrl === undefined) throw usageError('specify a topic: -t TOPIC')
   return checkUsage('-L: ', () => topicName(fromUrl))
 }

@@ -29,17 +29,17 @@ export interface TlsFlags {
 export function tlsFlags(command: Command): Command {
   return command
     .optionsGroup('TLS:')
-    .option('--cafile <file>', 'certificates of trusted authorities (PEM); turns TLS on')
-    .option('--capath <folder>', 'folder with certificates of trusted authorities (PEM); turns TLS on')
-    .option('--tls-use-os-certs', 'trust the authorities that this system trusts; turns TLS on')
-    .option('--cert <file>', 'client certificate (PEM); turns TLS on')
+    .option('--cafile <file>', 'file of trusted certificate authority (CA) certificates (PEM); enables TLS')
+    .option('--capath <directory>', 'directory of trusted CA certificates (PEM); enables TLS')
+    .option('--tls-use-os-certs', "trust the system's CA certificates; enables TLS")
+    .option('--cert <file>', 'client certificate for mutual TLS (PEM); enables TLS')
     .option('--key <file>', 'private key of the client certificate (PEM)')
-    .option('--insecure', 'do not check that the certificate is for this host')
-    .option('--tls-version <version>', 'oldest TLS version to accept: tlsv1.3, tlsv1.2 or tlsv1.1', tlsVersion)
-    .option('--ciphers <list>', 'ciphers to offer, as OpenSSL writes them')
-    .option('--tls-alpn <protocol>', 'protocol to ask for, of a port with several (ALPN)')
-    .option('--tls-keylog <file>', 'add the session keys to this file, with which Wireshark decrypts the traffic')
-    .option('--no-tls', 'do not use TLS, also with port 8883 or a URL with mqtts')
+    .option('--insecure', 'do not verify that the server certificate matches the host name')
+    .option('--tls-version <version>', 'minimum TLS version to accept: tlsv1.3, tlsv1.2 or tlsv1.1', tlsVersion)
+    .option('--ciphers <list>', 'ciphers to offer, in OpenSSL format')
+    .option('--tls-alpn <protocol>', 'ALPN protocol to request, for a port that serves several protocols')
+    .option('--tls-keylog <file>', 'append TLS session keys to this file, so that Wireshark can decrypt the traffic')
+    .option('--no-tls', 'do not use TLS, even with port 8883 or an mqtts URL')
 }
 
 /** Whether the flags ask for TLS without a URL that does. */
@@ -60,7 +60,7 @@ const names = [
 /** Reads the files that the flags name. @throws CliError when they cannot be used */
 export function tlsOptions(flags: TlsFlags, env: Io['env']): tls.ConnectionOptions {
   const { cafile, capath, tlsUseOsCerts, cert, key, insecure, ciphers, tlsAlpn, tlsKeylog } = flags
-  if ((cert === undefined) !== (key === undefined)) throw usageError('--cert and --key go together')
+  if ((cert === undefined) !== (key === undefined)) throw usageError('--cert and --key must be used together')
   if (ciphers !== undefined) checkCiphers(ciphers)
   if (tlsKeylog !== undefined) checkWritable(tlsKeylog)
   const authorities = [
@@ -91,7 +91,7 @@ export function tlsOptions(flags: TlsFlags, env: Io['env']): tls.ConnectionOptio
 
 function tlsVersion(text: string): tls.SecureVersion {
   const version = (['TLSv1.3', 'TLSv1.2', 'TLSv1.1'] as const).find((one) => one.toLowerCase() === text.toLowerCase())
-  if (!version) throw new InvalidArgumentError('It is tlsv1.3, tlsv1.2 or tlsv1.1.')
+  if (!version) throw new InvalidArgumentError('It must be tlsv1.3, tlsv1.2 or tlsv1.1.')
   return version
 }
 
@@ -122,13 +122,13 @@ function readKey(file: string): string {
 function certificatesIn(folder: string): readonly string[] {
   readWith(folder, (path) => readdirSync(path))
   const found = new CertificateFiles().inFolder(folder)
-  if (found.length === 0) throw new CliError(Exit.failure, `there are no certificates in PEM format in ${folder}`)
+  if (found.length === 0) throw new CliError(Exit.failure, `no PEM certificates found in ${folder}`)
   return found
 }
 
 function systemCertificates(env: Io['env']): readonly string[] {
   const found = systemAuthorities(env)
   if (found.length === 0)
-    throw new CliError(Exit.failure, 'cannot find the certificates of this system: name them with --cafile or --capath')
+    throw new CliError(Exit.failure, "cannot find the system's CA certificates: specify them with --cafile or --capath")
   return found
 }

@@ -36,7 +36,7 @@ export function addCommand(kind: DestinationKind, io: Io): Command {
   const shape: Readonly<Record<string, z.ZodType>> = settingShapes[kind]
   for (const [key, field] of Object.entries(shape))
     for (const option of optionsOf(key, field)) command.addOption(option)
-  const unset = new Option('--unset <setting...>', 'return settings to their defaults')
+  const unset = new Option('--unset <setting...>', 'reset settings to their defaults')
   return command
     .addOption(unset.choices(Object.keys(shape).map(flagName)))
     .action((name: string, flags: AddDestinationFlags) => add(kind, name, flags, io))
@@ -59,15 +59,15 @@ async function add(kind: DestinationKind, name: string, flags: AddDestinationFla
   const [ownName, tenant] = stored.split('@')
   await warnOfUnknownTenant(client, tenant, io)
   if (state === 'pending')
-    return note(io, `${kind} ${name} waits for a majority of the nodes; until then its messages are kept`)
+    return note(io, `${kind} ${name} is waiting for a majority of the nodes; its messages are kept in the meantime`)
   note(io, `${kind} ${name} was ${before ? 'changed' : 'created'}; consumers subscribe to $${kind}/${ownName}`)
   // A queue that a client has created has this policy, although no operator has chosen it.
   if (kind === 'queue' && !before?.amqp && flags.overflow === undefined && settings.overflow === 'drop-oldest')
-    note(io, 'it still drops its oldest messages when it is full; --unset overflow max-bytes gives it the defaults')
+    note(io, 'it still drops its oldest messages when it is full; --unset overflow max-bytes restores the defaults')
   if (before && !partitions && before.node !== node)
     note(io, `new messages go to node ${escapeControls(node)}; the earlier ones stay on ${escapeControls(before.node)}`)
   else if (typeof settings.node === 'string' && settings.node !== node)
-    note(io, `it moves with its messages from node ${escapeControls(node)} to ${escapeControls(settings.node)}`)
+    note(io, `it is moving with its messages from node ${escapeControls(node)} to ${escapeControls(settings.node)}`)
 }
 
 /** Without defaults for commander, because a flag that is left out keeps the current value. */
@@ -76,7 +76,7 @@ function optionsOf(key: string, field: z.ZodType): readonly Option[] {
     return [
       new Option(
         '--filter <filter>',
-        'adds the messages that match it; repeat it for several, or give {"topic":…,"match":{…}}',
+        'collect messages that match this filter; may be repeated, or given as {"topic":…,"match":{…}}',
       ).argParser(withFilter),
     ]
   const { type, description = '', default: preset, enum: choices } = z.toJSONSchema(field, { io: 'input' })

@@ -21,11 +21,11 @@ export function destinationCommand(
     const given = text.startsWith(`$${kind}/`) ? text.slice(kind.length + 2) : text
     // AMQP clients can use any name.
     const name = verb === 'add' || isDestinationName(given) ? given : encodeName(given)
-    if (!isDestinationName(name)) throw new Error(`A name has ${destinationNameRule}`)
+    if (!isDestinationName(name)) throw new Error(`A name must have ${destinationNameRule}`)
     return name
   }
   return adminCommand(verb, description)
-    .argument('<name>', `name of the ${kind}`, flagParser(nameOf))
+    .argument('<name>', `${kind} name`, flagParser(nameOf))
     .addHelpText('after', `\nExamples:${examples.map((line) => `\n  godwit ${kind}s ${verb} ${line}`).join('')}`)
 }
 
@@ -36,7 +36,7 @@ export interface PartitionFlags extends AdminFlags {
 }
 
 export function partitionFlag(command: Command): Command {
-  return command.option('--partition <number>', 'only this partition, from 0', integer(0, 99_999))
+  return command.option('--partition <number>', 'only this partition, numbered from 0', integer(0, 99_999))
 }
 
 /** The fields of a request that select a part of a queue or stream. */
@@ -76,7 +76,7 @@ export async function removeDestination(
   io: Io,
 ): Promise<void> {
   if (flags.partition !== undefined) throw usageError('--partition needs --group: a partition cannot be deleted')
-  const client = await confirmedClient(kind, name, `Delete the ${kind} ${name} with all its messages?`, flags, io)
+  const client = await confirmedClient(kind, name, `Delete the ${kind} ${name} and all its messages?`, flags, io)
   const { messages } = await client.call(api[`${kind}s`].delete, { name, node: flags.node })
   note(io, `${kind} ${name} was deleted with ${plural(messages, 'message')}`)
 }

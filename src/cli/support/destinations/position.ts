@@ -5,7 +5,7 @@ import { isInYearRange, parseTime } from '../../../base/platform/text/parse-time
 import type { TimeZone } from '../../../base/platform/text/time-zone.ts'
 
 export const positionRule =
-  'earliest, latest, an offset, an age like 10m, a Unix time, a local time like 14:00 or "2030-01-31 14:00", or ISO 8601 with a zone'
+  'earliest, latest, an offset, an age such as 10m, a Unix time, a local time such as 14:00 or "2030-01-31 14:00", or ISO 8601 with a time zone'
 
 const localZone: TimeZone = { offsetMs: (unixMs) => Math.round(-60_000 * new Date(unixMs).getTimezoneOffset()) }
 
@@ -13,18 +13,18 @@ const localZone: TimeZone = { offsetMs: (unixMs) => Math.round(-60_000 * new Dat
 export function parsePosition(text: string, now: Date = new Date()): string {
   const time = recentTime(text, now)
   const start = parseStart(time === undefined ? text : (time.toJSON() ?? ''), localZone)
-  if (start === undefined) throw new InvalidArgumentError(`It is ${positionRule}.`)
+  if (start === undefined) throw new InvalidArgumentError(`It must be ${positionRule}.`)
   return typeof start === 'object' && 'atMs' in start ? new Date(start.atMs).toISOString() : text
 }
 
 export const timeRule =
-  'an age like 10m, a Unix time, a local time like 14:00 or "2030-01-31 14:00", or ISO 8601 with a zone'
+  'an age such as 10m, a Unix time, a local time such as 14:00 or "2030-01-31 14:00", or ISO 8601 with a time zone'
 
 /** Converts a time to the form that the admin API takes. */
 export function parseMoment(text: string, now: Date = new Date()): string {
   const ms = recentTime(text, now)?.getTime() ?? parseTime(text, localZone)?.ms
   // A small number is more likely an age without its unit than a time in 1970.
-  if (ms === undefined || !(ms >= 1e11) || !isInYearRange(ms)) throw new InvalidArgumentError(`It is ${timeRule}.`)
+  if (ms === undefined || !(ms >= 1e11) || !isInYearRange(ms)) throw new InvalidArgumentError(`It must be ${timeRule}.`)
   return new Date(ms).toISOString()
 }
 

@@ -97,9 +97,9 @@ const deliveryColumns: readonly Column<DestinationItem>[] = [
 const amqpProperties = shortened<DestinationItem>('AMQP', ({ amqp }) => tableText(amqp?.properties))
 
 export function listCommand(kind: DestinationKind, io: Io): Command {
-  return listFlags(adminCommand('ls', `list the ${kind}s of all nodes`))
+  return listFlags(adminCommand('ls', `list the ${kind}s on all nodes`))
     .addHelpText('after', `\nExample:\n  godwit ${kind}s ls`)
-    .option('--partitions', 'a line for each partition, with its node and lag')
+    .option('--partitions', 'print one line per partition, with its node and lag')
     .action((flags: ListFlags & { readonly partitions?: true }) => {
       const text = (all: readonly SourceSummary[], how: ShowFlags): string => {
         const rows = all.flatMap((one) =>
@@ -140,7 +140,7 @@ export function showCommand(kind: DestinationKind, io: Io): Command {
       io.stdout.write(detailsText(details, io))
       for (const part of details.earlierParts ?? []) note(io, `not included: ${earlierPartText(part)}`)
       if (isForScreen(flags, io))
-        note(io, `acknowledged and redelivered count since the ${kind} was moved or its node has started`)
+        note(io, `the acknowledged and redelivered counts restart when the ${kind} moves or its node restarts`)
     })
 }
 
@@ -164,9 +164,9 @@ export function peekCommand(kind: DestinationKind, io: Io): Command {
   const moment = (text: string): string => parseMoment(text)
   return searchFlags(listFlags(partitionFlag(command)))
     .option('-t, --topic <filter>', 'only messages that match this topic filter', topicFilter)
-    .option('--since <time>', `only messages from this time on: ${timeRule}`, moment)
+    .option('--since <time>', `only messages since this time: ${timeRule}`, moment)
     .option('--until <time>', 'only messages from before this time', moment)
-    .addOption(new Option('--newest', 'the newest first').conflicts(['from', 'last']))
+    .addOption(new Option('--newest', 'newest first').conflicts(['from', 'last']))
     .option('--payload', 'also show the payloads')
     .action((name: string, flags: PeekMessageFlags) => {
       const { payload, from, last, newest, limit = last } = flags
@@ -222,7 +222,7 @@ function partitionRows(summary: SourceSummary, isOfAllNodes: boolean): Partition
 
 function earlierPartText({ partition, node, messages }: EarlierPart): string {
   const part = `an earlier part${partition === undefined ? '' : ` of partition ${partition}`} on node ${escapeControls(node)}`
-  return messages === undefined ? `${part}, which does not answer` : `${plural(messages, 'message')} in ${part}`
+  return messages === undefined ? `${part}, which is not responding` : `${plural(messages, 'message')} in ${part}`
 }
 
 function tableText(table: object = {}): string | undefined {

@@ -35,8 +35,8 @@ const batchCharacters = 1024 * 1024
 
 export function importFlags(command: Command): Command {
   return command
-    .option('--skip-invalid', 'import the valid lines also when others are not valid')
-    .option('--dry-run', 'only check the file')
+    .option('--skip-invalid', 'import the valid lines even if others are invalid')
+    .option('--dry-run', 'only validate the file')
 }
 
 /**
@@ -147,14 +147,14 @@ function report(file: LineFile, totals: ImportTotals, done: string, progress: Pr
     note(io, `${plural(faultCount, 'line')} left out`)
   }
   if (expired > 0) note(io, `${plural(expired, 'expired message')} left out`)
-  if (skipped > 0) note(io, `${plural(skipped, 'message')} without the retain flag left out`)
+  if (skipped > 0) note(io, `${plural(skipped, 'message')} without the retain flag skipped`)
   note(io, `${plural(accepted, 'message')} ${done}`)
   if (noRecipient > 0) note(io, `${plural(noRecipient, 'message')} had no recipient: nothing subscribes to the topic`)
 }
 
 function invalid(file: LineFile, faults: readonly LineError[], count: number): CliError {
   const text = problems(file, faults, count).join('\n')
-  return new CliError(Exit.failure, `nothing was imported, as ${plural(count, 'line')} cannot be used:\n${text}`)
+  return new CliError(Exit.failure, `nothing was imported, because ${plural(count, 'line')} cannot be used:\n${text}`)
 }
 
 function problems(file: LineFile, faults: readonly LineError[], count: number): readonly string[] {

@@ -51,7 +51,7 @@ function fromMosquitto({ tst, topic, qos, retain, payload, payloadlen, propertie
   const text = payloadlen === 0 ? '' : isJson ? JSON.stringify(payload) : (payload as string)
   // mosquitto_sub removes white space from JSON, so only the length of a text payload can be checked.
   if (!isJson && Buffer.byteLength(text) !== payloadlen)
-    throw new Error('payload: mosquitto_sub has not written all of it, as it is not text; use godwit sub --json')
+    throw new Error('payload: mosquitto_sub truncated it because it is not text; use godwit sub --json')
   return {
     time: tst,
     topic,
