@@ -128,12 +128,12 @@ export function explainUnusable(policies: readonly Policy[], subject: Subject): 
   const notes = policies.flatMap((policy) =>
     [...unusable(policy, subject)].map(([statement, pattern]) => {
       const used = [
-        ...(pattern.text.includes('%c') ? ['client id'] : []),
+        ...(pattern.text.includes('%c') ? ['client ID'] : []),
         ...(pattern.text.includes('%u') ? ['user name'] : []),
       ]
       const invalidField =
-        used.length === 1 ? used[0]! : isUsable(pattern, { ...subject, clientId: 'x' }) ? 'client id' : 'user name'
-      const value = invalidField === 'client id' ? subject.clientId : (subject.user ?? '')
+        used.length === 1 ? used[0]! : isUsable(pattern, { ...subject, clientId: 'x' }) ? 'client ID' : 'user name'
+      const value = invalidField === 'client ID' ? subject.clientId : (subject.user ?? '')
       const what =
         value === '' ? `there is no ${invalidField}` : `the ${invalidField} ${JSON.stringify(value)} cannot be used`
       return `${placeText(statement.place)}${what} in ${pattern.text}, so that this topic ${statement.allows ? 'allows' : 'denies'} nothing`
