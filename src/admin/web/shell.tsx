@@ -9,6 +9,7 @@ import { Empty, Problem } from './components/display.tsx'
 import { Icon } from './components/icon.tsx'
 import { onDemand } from './components/on-demand.tsx'
 import { many, visible } from './format.ts'
+import { useHasCluster, useHasExchanges } from './in-use.ts'
 import { useLive } from './live.tsx'
 import { useLogin, useScope } from './login.tsx'
 import { Bans } from './pages/bans.tsx'
@@ -160,6 +161,9 @@ function Sidebar({ current }: { current: string }): VNode {
   const [isOpen, setOpen] = useState(false)
   const { user, scope, expiresAt } = useLogin()
   const toggle = useRef<HTMLButtonElement>(null)
+  // The cluster page also shows the replica of a single node.
+  const hasReplica = useLive().sample?.nodes.some(({ replica }) => replica !== undefined) ?? false
+  const inUse: Record<string, boolean> = { exchanges: useHasExchanges(), cluster: useHasCluster() || hasReplica }
   // In a narrow window, the focused entry disappears with the menu. In a wide one, the button is hidden.
   const close = (): void => {
     setOpen(false)
@@ -181,7 +185,7 @@ function Sidebar({ current }: { current: string }): VNode {
           <div role={heading === undefined ? undefined : 'group'} aria-label={heading}>
             {heading && <p aria-hidden="true">{heading}</p>}
             {pages
-              .filter(({ parent }) => parent === undefined)
+              .filter(({ path, parent }) => parent === undefined && (inUse[path] !== false || path === current))
               .map(({ path, title }) => (
                 <a href={linkTo(path)} aria-current={path === current ? 'page' : undefined}>
                   <Icon page={path} />

@@ -4,6 +4,7 @@ import type { SourceDetails } from '../../api/destinations.ts'
 import { api } from '../../api/index.ts'
 import { call } from '../api.ts'
 import { many, withLocalZone, words } from '../format.ts'
+import { useHasCluster } from '../in-use.ts'
 import { goTo, linkTo } from '../router.ts'
 import { Action } from './action.tsx'
 import { Field, Select, singleFilter, TextArea, type Values } from './form.tsx'
@@ -48,7 +49,9 @@ const visibleSettings = 5
 const optionLabels: Values = { '': 'default', true: 'yes', false: 'no' }
 
 function SettingFields({ kind, current = {} }: { kind: DestinationKind; current?: SourceDetails['settings'] }): VNode {
+  const hasCluster = useHasCluster()
   const fields = Object.entries(settings)
+    .filter(([name]) => name !== 'node' || hasCluster || current.node !== undefined)
     .filter(([, { only = kind }]) => only === kind)
     .map(([name, { label, example, isNumber, options }]) => {
       const value = current[name] ?? ''

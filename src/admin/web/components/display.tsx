@@ -36,7 +36,7 @@ export function Facts({ of, large }: { of: Readonly<Record<string, ComponentChil
   return (
     <dl class={large ? 'figures' : 'facts'}>
       {Object.entries(of)
-        .filter(([name, value]) => !isOnlyNode(name, value))
+        .filter(([name, value]) => !isOnlyNode(name, value) && !(name === 'Tenant' && value === undefined))
         .map(([name, value]) => (
           <div key={name}>
             <dt>{name}</dt>

@@ -5,6 +5,7 @@ import { deviceStates } from '../components/device-counts.tsx'
 import { Select, type Values } from '../components/form.tsx'
 import { type Column, Table } from '../components/table.tsx'
 import { many, number, visible, words } from '../format.ts'
+import { useHasTenants } from '../in-use.ts'
 import { goTo, linkTo } from '../router.ts'
 
 type Row = NonNullable<DeviceSummary['by']>[number]
@@ -19,7 +20,8 @@ interface BreakdownProps {
 /** The device counts for each value of an attribute, like `godwit devices summary --by`. */
 export function Breakdown({ query, attributes, summary: { by: rows, otherValues } }: BreakdownProps): VNode {
   const { by = '' } = query
-  const options = [...new Set(['', ...attributes, 'group', 'tenant', by])]
+  const hasTenants = useHasTenants()
+  const options = [...new Set(['', ...attributes, 'group', ...(hasTenants ? ['tenant'] : []), by])]
   const link = (row: Row, text: string, state?: string): ComponentChildren => {
     const narrowed = filterFor(by, row.value, query.where)
     return narrowed ? <a href={linkTo('devices', { ...query, ...narrowed, state })}>{text}</a> : text

@@ -6,6 +6,7 @@ import { Action } from '../components/action.tsx'
 import { Card, ClientLink } from '../components/display.tsx'
 import { Field, Select, type Values } from '../components/form.tsx'
 import { type Column, PagedTable } from '../components/table.tsx'
+import { TenantField } from '../components/tenant-field.tsx'
 import { time, visible } from '../format.ts'
 import { useAnswer } from '../polling.ts'
 import { linkTo } from '../router.ts'
@@ -62,7 +63,7 @@ export function Bans(): VNode {
       <Field label="User" name="user" />
       <Field label="Address or range" name="address" placeholder="192.0.2.0/24" />
       <Field label="Certificate fingerprint (SHA-256)" name="fingerprint" />
-      <Field label="Tenant" name="tenant" placeholder="all" />
+      <TenantField placeholder="all" />
       <Terms />
     </Action>
   )

@@ -13,6 +13,7 @@ import { many, number, time, visible, words } from '../format.ts'
 import { useAnswer } from '../polling.ts'
 import { goTo, linkTo, type PageProps } from '../router.ts'
 import { isOfDelayed, replayOne } from '../../api/resend.ts'
+import { TenantField } from '../components/tenant-field.tsx'
 
 const letterColumns: Column<DeadLetterItem>[] = [
   { head: 'Time', cell: (row) => row.at && time(row.at) },
@@ -126,7 +127,7 @@ function FilterFields({ query, sources }: PageProps & Pick<LetterTotals, 'source
       <Select label="Queue or output" name="source" options={options} labels={labels} defaultValue={chosen} />
       {field('Recipient', 'client')}
       {field('Topic filter', 'filter')}
-      {field('Tenant', 'tenant')}
+      <TenantField value={query.tenant} />
       <Select
         label="Reason"
         name="reason"

@@ -5,11 +5,12 @@ import { Card, Code } from '../components/display.tsx'
 import { Field, Form } from '../components/form.tsx'
 import { type Column, PagedTable } from '../components/table.tsx'
 import { visible } from '../format.ts'
+import { useHasTenants } from '../in-use.ts'
 import { goTo, linkTo, type PageProps } from '../router.ts'
 
 const exchangeColumns: Column<ExchangeItem>[] = [
   { head: 'Name', cell: (row) => <ExchangeLink name={row.name} tenant={row.tenant} /> },
-  { head: 'Tenant', cell: (row) => row.tenant },
+  { head: 'Tenant', cell: (row) => row.tenant, isOptional: true },
   { head: 'Type', cell: (row) => row.type },
   { head: 'Features', cell: featuresOf, wide: true },
   { head: 'Arguments', cell: argumentsOf, wide: true },
@@ -37,11 +38,14 @@ const reachedColumns: Column<ReachedQueue>[] = [
 ]
 
 export function Exchanges({ query: { tenant } }: PageProps): VNode {
+  const hasTenants = useHasTenants()
   return (
     <Card title="Exchanges of AMQP">
-      <Form submit="Search" run={(values) => goTo(linkTo('exchanges', values))}>
-        <Field label="Tenant" name="tenant" defaultValue={tenant} />
-      </Form>
+      {(hasTenants || tenant !== undefined) && (
+        <Form submit="Search" run={(values) => goTo(linkTo('exchanges', values))}>
+          <Field label="Tenant" name="tenant" defaultValue={tenant} />
+        </Form>
+      )}
       <PagedTable route={api.exchanges.list} query={{ tenant }} columns={exchangeColumns}>
         No exchanges.
       </PagedTable>

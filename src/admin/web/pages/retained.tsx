@@ -4,6 +4,7 @@ import type { RetainedItem } from '../../api/retained.ts'
 import { Card, ClientLink, TopicLink } from '../components/display.tsx'
 import { Field, Form } from '../components/form.tsx'
 import { type Column, PagedTable } from '../components/table.tsx'
+import { TenantField } from '../components/tenant-field.tsx'
 import { DeleteRetained } from '../explorer/actions.tsx'
 import { Preview } from '../explorer/value-view.tsx'
 import { bytes, duration } from '../format.ts'
@@ -34,7 +35,7 @@ export function Retained({ query }: PageProps): VNode {
     <Card title="Messages" actions={actions}>
       <Form submit="Search" run={(values) => goTo(linkTo('retained', values))}>
         <Field label="Topic filter" name="filter" placeholder="e.g. plant/+/valve" defaultValue={query.filter} />
-        <Field label="Tenant" name="tenant" defaultValue={tenant} />
+        <TenantField value={tenant} />
       </Form>
       <div class="retained">
         <PagedTable

@@ -4,12 +4,13 @@ import type { SubscriptionSummary } from '../../api/subscriptions.ts'
 import { Card, ClientLink, Code } from '../components/display.tsx'
 import { Field, Form, patternOf } from '../components/form.tsx'
 import { type Column, PagedTable } from '../components/table.tsx'
+import { TenantField } from '../components/tenant-field.tsx'
 import { goTo, linkTo, type PageProps } from '../router.ts'
 
 const columns: Column<SubscriptionSummary>[] = [
   { head: 'Client', cell: (row) => <ClientLink {...row} /> },
   { head: 'Filter', cell: (row) => <Code text={row.filter} /> },
-  { head: 'Tenant', cell: (row) => row.tenant },
+  { head: 'Tenant', cell: (row) => row.tenant, isOptional: true },
   { head: 'Node', cell: (row) => row.node, wide: true },
   { head: 'QoS', cell: (row) => row.qos, right: true },
 ]
@@ -22,7 +23,7 @@ export function Subscriptions({ query: { filter, client, group, tenant } }: Page
         <Field label="Start of the filter" name="filter" placeholder="e.g. plant/" defaultValue={filter} />
         <Field label="Client id" name="client" placeholder="Part of an id, or sensor-*" defaultValue={client} />
         <Field label="Shared group" name="group" defaultValue={group} />
-        <Field label="Tenant" name="tenant" defaultValue={tenant} />
+        <TenantField value={tenant} />
       </Form>
       <PagedTable
         route={api.subscriptions.list}

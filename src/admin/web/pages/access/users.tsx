@@ -8,6 +8,7 @@ import { Action } from '../../components/action.tsx'
 import { Card } from '../../components/display.tsx'
 import { Field, Form, type Values } from '../../components/form.tsx'
 import { type Column, PagedTable } from '../../components/table.tsx'
+import { TenantField } from '../../components/tenant-field.tsx'
 import { many, visible } from '../../format.ts'
 import { linkTo } from '../../router.ts'
 import { untilText } from '../devices.tsx'
@@ -26,7 +27,7 @@ const columns: Column<User>[] = [
     ),
   },
   { head: 'Groups', cell: (row) => row.groups.join(', '), wide: true },
-  { head: 'Tenant', cell: (row) => row.tenant ?? '', wide: true },
+  { head: 'Tenant', cell: (row) => row.tenant ?? undefined, wide: true, isOptional: true },
   {
     head: 'Log-in',
     cell: (row) =>
@@ -146,7 +147,7 @@ function Affiliation({ user }: { user?: User }): VNode {
   return (
     <>
       <Field label="Groups" name="groups" defaultValue={user?.groups.join(', ') ?? ''} hint="Separated by commas." />
-      <Field label="Tenant" name="tenant" defaultValue={user?.tenant ?? ''} />
+      <TenantField value={user?.tenant ?? ''} />
     </>
   )
 }
