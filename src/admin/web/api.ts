@@ -16,7 +16,7 @@ export async function call<Input extends object, Answer>(
   const { target, body } = httpRequestOf(route, input)
   const content = body && { headers: { 'content-type': 'application/json' }, body: JSON.stringify(body) }
   const response = await fetch(belowPage(target), { method: route.method, ...content }).catch(() => {
-    throw new Error('The broker does not answer.')
+    throw new Error('The broker is not responding.')
   })
   if (response.ok) return (await response.json()) as Answer
   if (response.status === 401) dispatchEvent(new Event(loggedOut))

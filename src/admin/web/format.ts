@@ -62,7 +62,7 @@ export function visible(text: string, most = 500): string {
 
 /** Only where the broker puts identifiers, as the rest of a reason may be the text of a client. */
 const identifier =
-  /(?<=^|(?:left|away|disconnected|refused|the message): |packet id \d+, )[a-z]+(?:[A-Z][a-z]*|-[a-z]+)+(?=: |$)/g
+  /(?<=^|(?:left|away|disconnected|refused|rejected|the message): |packet (?:id|ID) \d+, )[a-z]+(?:[A-Z][a-z]*|-[a-z]+)+(?=: |$)/g
 
 /** Writes identifiers such as `administrativeAction` and `queue-full` as words, also within a reason. */
 export function words(text: string): string {

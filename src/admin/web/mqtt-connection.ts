@@ -49,7 +49,7 @@ export function useMqtt(): Connection {
     client.on(
       'disconnect',
       ({ reasonCode, properties }) =>
-        (reason = `The broker has closed the connection: ${properties?.reasonString ?? `reason code ${reasonCode}`}.`),
+        (reason = `The broker closed the connection: ${properties?.reasonString ?? `reason code ${reasonCode}`}.`),
     )
     client.once('close', () => setState(client.disconnecting ? {} : { error: reason }))
     setState({ client })

@@ -148,7 +148,7 @@ export function Shell(): VNode {
           {isAllowed ? (
             <View key={hash} query={query} />
           ) : (
-            <Empty>This page needs a log-in with the scope {scope}.</Empty>
+            <Empty>To open this page, log in with the {scope} scope.</Empty>
           )}
         </Actions>
       </main>

@@ -39,7 +39,7 @@ export function Action(action: ActionProps): VNode {
     <button
       class={primary ? 'primary' : danger ? 'danger' : undefined}
       disabled={!isAllowed}
-      title={isAllowed ? undefined : `Needs the scope ${scope}`}
+      title={isAllowed ? undefined : `Requires the ${scope} scope`}
       onClick={() => confirm(action)}
     >
       {label}
@@ -51,7 +51,11 @@ export function Action(action: ActionProps): VNode {
 export function AdminLink({ label, to }: { label: string; to: string }): VNode {
   const isAllowed = useScope('admin')
   return (
-    <button disabled={!isAllowed} title={isAllowed ? undefined : 'Needs the scope admin'} onClick={() => void goTo(to)}>
+    <button
+      disabled={!isAllowed}
+      title={isAllowed ? undefined : 'Requires the admin scope'}
+      onClick={() => void goTo(to)}
+    >
       {label}
     </button>
   )
@@ -111,7 +115,7 @@ function Dialog({ action, onClose }: { action: ActionProps; onClose: () => void 
         close()
         toast(outcome)
       } else if (dialog.current?.open) setProgress({ result: outcome })
-      else toast(`${label} has succeeded. Its result is not shown, as the dialog was closed.`, 'warn')
+      else toast(`${label} succeeded. The result is not shown because the dialog was closed.`, 'warn')
     } catch (fault) {
       const kept = needsPreview && turn === latest.current ? preview : undefined
       if (dialog.current?.open) setProgress({ error: (fault as Error).message, preview: kept })

@@ -27,7 +27,7 @@ export function Bulk({ done, change, ...action }: BulkProps): VNode {
   const run = async (values: Values, dryRun: boolean): Promise<string> => {
     const { items, problem, unreachable = [] } = await change(values, dryRun)
     const text = dryRun ? `${items} would be ${done}.` : `${items} ${done}.`
-    if (unreachable.length > 0) throw new Error(`${text} No answer from node ${unreachable.join(', ')}.`)
+    if (unreachable.length > 0) throw new Error(`${text} No response from node ${unreachable.join(', ')}.`)
     if (problem !== undefined) throw new Error(`${text} ${problem}`)
     return text
   }

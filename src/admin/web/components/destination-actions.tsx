@@ -23,27 +23,27 @@ const flag = ['true', 'false']
 const settings: Readonly<Record<string, Setting>> = {
   filter: { label: 'Topic filter', example: 'jobs/#' },
   node: { label: 'Node' },
-  maxMessages: { label: 'Most messages', isNumber: true },
-  maxBytes: { label: 'Largest size', example: '500M' },
+  maxMessages: { label: 'Max messages', isNumber: true },
+  maxBytes: { label: 'Max size', example: '500M' },
   maxAge: { label: 'Keep messages for', only: 'stream', example: '7d' },
   overflow: { label: 'When full', only: 'queue', options: ['reject', 'drop-oldest', 'dead-letter'] },
   strategy: {
-    label: 'Choice of consumer',
+    label: 'Dispatch strategy',
     only: 'queue',
     options: ['least-in-flight', 'round-robin', 'key', 'single-active'],
   },
   partitions: { label: 'Partitions', isNumber: true },
   key: { label: 'Message key', example: 'levels[1]' },
   priorities: { label: 'Priorities', only: 'queue', options: flag },
-  lastValue: { label: 'Only the last value of a key', only: 'queue', options: flag },
-  compact: { label: 'Only the last value of a key', only: 'stream', options: flag },
+  lastValue: { label: 'Keep only the last value per key', only: 'queue', options: flag },
+  compact: { label: 'Keep only the last value per key', only: 'stream', options: flag },
   compactAfterSeconds: { label: 'Compact after, seconds', only: 'stream', isNumber: true },
   compress: { label: 'Compress on disk', options: flag },
   prefetch: { label: 'Prefetch, messages', isNumber: true },
-  ackSeconds: { label: 'Time to acknowledge, seconds', isNumber: true },
-  maxDeliveries: { label: 'Most deliveries', isNumber: true },
+  ackSeconds: { label: 'Acknowledgement timeout, seconds', isNumber: true },
+  maxDeliveries: { label: 'Max deliveries', isNumber: true },
   retrySeconds: { label: 'First retry after, seconds', isNumber: true },
-  maxRetrySeconds: { label: 'Longest retry delay, seconds', isNumber: true },
+  maxRetrySeconds: { label: 'Max retry delay, seconds', isNumber: true },
 }
 const visibleSettings = 5
 const optionLabels: Values = { '': 'default', true: 'yes', false: 'no' }
@@ -97,7 +97,7 @@ export async function createDestination(kind: DestinationKind, name: string, val
   const existing = await call(api[`${kind}s`].show, { name }).catch((error: Error) => {
     if (error.cause !== 404) throw error
   })
-  if (existing) throw new Error(`The ${kind} ${name} exists already.`)
+  if (existing) throw new Error(`The ${kind} ${name} already exists.`)
   await save(kind, name, values)
 }
 
@@ -107,7 +107,7 @@ export function Create({ kind }: { kind: DestinationKind }): VNode {
     await goTo(linkTo(kind, { name }))
     return `The ${kind} ${name} was created.`
   }
-  const question = `It takes the messages that are published to $${kind}/NAME or match its filter. Only the name is required.`
+  const question = `The ${kind} receives messages that are published to $${kind}/NAME or match its filter. Only the name is required.`
   return (
     <Action label={`Create ${kind}`} primary question={question} run={run}>
       <Field label="Name" name="name" required />
@@ -123,7 +123,11 @@ export function AddMessage({ kind, name }: { kind: DestinationKind | 'output'; n
     return `The message was added to ${name}.`
   }
   return (
-    <Action label="Add message" question={`Only ${name} gets the message: it is not published.`} run={run}>
+    <Action
+      label="Add message"
+      question={`The message is added directly to ${name}, without being published.`}
+      run={run}
+    >
       <Field label="Topic" name="topic" required />
       <TextArea label="Payload" name="payload" />
     </Action>
@@ -164,7 +168,7 @@ export function DestinationActions({ kind, of }: { kind: DestinationKind; of: So
         <Action
           label="Purge"
           danger
-          question={`Delete all messages of ${name}, also those in flight? It has ${messages}. This cannot be undone.`}
+          question={`Delete all messages in ${name}, including those in flight? It holds ${messages}. This cannot be undone.`}
           run={() => call(api.queues.purge, { name }).then(deleted)}
         />
       ) : (

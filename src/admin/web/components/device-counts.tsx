@@ -14,7 +14,7 @@ type DeviceState = DeviceItem['state']
 const meanings: Readonly<Record<DeviceState, string>> = {
   active: 'reported in time',
   silent: 'stopped reporting',
-  refused: 'last attempt refused',
+  refused: 'last attempt rejected',
   'never-seen': 'user never connected',
 }
 
@@ -45,7 +45,7 @@ export function DeviceCounts({ title, filter, current, children }: CountsProps):
           {(counts) => <StateBar meanings={meanings} counts={counts} linkOf={linkOf} current={current} />}
         </Loaded>
       ) : (
-        <Empty>The devices cannot be counted. {visible(error)}</Empty>
+        <Empty>Device counts are unavailable. {visible(error)}</Empty>
       )}
       {data && children?.(data)}
       <Incomplete sentences={data?.incomplete ?? []} />

@@ -93,8 +93,7 @@ export function Problem({ text }: { text: string | undefined }): VNode | null {
 export function Unreachable({ nodes = [] }: { nodes?: readonly string[] }): VNode | null {
   return nodes.length === 0 ? null : (
     <p class="notice warn">
-      Not included, as {nodes.length === 1 ? 'it does not answer: node' : 'they do not answer: nodes'}{' '}
-      {nodes.join(', ')}.
+      Results are incomplete. No response from {nodes.length === 1 ? 'node' : 'nodes'} {nodes.join(', ')}.
     </p>
   )
 }

@@ -45,7 +45,7 @@ export function Events({
           .slice(0, limit)
         return (
           <Table columns={columns} rows={rows}>
-            No events. Connections, refusals, takeovers and dropped messages appear here.
+            No events. Connections, rejections, takeovers and dropped messages appear here.
           </Table>
         )
       }}

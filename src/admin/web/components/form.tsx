@@ -19,10 +19,12 @@ export function valuesOf(form: HTMLFormElement): Values {
 /** @throws Error for `a, b`, which is a valid filter that matches neither topic */
 export function singleFilter(text: string, remedy: string): string {
   if (/(^|\/)\*+(\/|$)/.test(text.trim()))
-    throw new Error('* is no wildcard in MQTT: use + or #. If the topic has this character, use the command line.')
+    throw new Error(
+      '* is not an MQTT wildcard: use + or #. If the topic contains this character, use the command line.',
+    )
   if (!/[,;]/.test(text)) return text.trim()
   throw new Error(
-    `"${text}" would be one topic filter. ${remedy} If the topic has a comma or semicolon, use the command line.`,
+    `"${text}" would be treated as a single topic filter. ${remedy} If the topic contains a comma or semicolon, use the command line.`,
   )
 }
 

@@ -80,12 +80,12 @@ const consumers: Panel = ['Connected consumers', { consumers: 'consumers' }]
 const size: Panel = ['Stored size', { messages: 'bytes' }, bytes]
 const sourcePanels = {
   queue: [flow, ['Backlog', { messages: 'messages', 'in flight': 'inFlight' }], consumers, size],
-  stream: [flow, ['Backlog', { messages: 'messages', 'largest lag of a group': 'lag' }], consumers, size],
+  stream: [flow, ['Backlog', { messages: 'messages', 'max consumer group lag': 'lag' }], consumers, size],
   output: [
     ['Messages / s', { received: 'received', sent: 'sent' }],
     ['Backlog', { messages: 'lagMessages' }],
     ['Failures / s', { retries: 'retries', 'dead letters': 'deadLetters', 'dropped or expired': 'dropped' }],
-    ['Age of the oldest message, s', { age: 'lagSeconds' }],
+    ['Oldest message age, s', { age: 'lagSeconds' }],
   ],
 } satisfies Record<string, readonly Panel[]>
 

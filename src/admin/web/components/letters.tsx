@@ -41,7 +41,7 @@ export function LetterPayload({ letter: { id, node, bytes: size } }: { letter: D
   }, [isWanted, id, node])
   if (size === undefined) return <>–</>
   if (size === 0) return <span class="muted">empty</span>
-  if (!isAllowed) return <span class="muted">{bytes(size)}, needs the scope inspect</span>
+  if (!isAllowed) return <span class="muted">{bytes(size)}, requires the inspect scope</span>
   if (error !== undefined) return <span class="muted">{visible(error)}</span>
   if (!isWanted) return <button onClick={() => setShowsAll(true)}>Show {bytes(size)}</button>
   if (data === undefined) return <span aria-busy="true">Loading…</span>

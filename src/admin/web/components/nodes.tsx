@@ -73,7 +73,7 @@ export function Nodes({ sample, more, action, marked }: NodesProps): VNode {
         rowKey={(row) => row.node}
         rowClass={({ live }) => (live && live.standInOn === undefined ? undefined : 'bad')}
       >
-        No node answers.
+        No node is responding.
       </Table>
     </Card>
   )

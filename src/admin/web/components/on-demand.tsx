@@ -5,7 +5,7 @@ import type { PageView } from '../router.ts'
 import { Loaded } from './display.tsx'
 
 // The names of the files change with each release, and a browser does not repeat a failed import.
-const failure = 'This page cannot be loaded, because the broker does not answer or was updated. Reload the page.'
+const failure = 'This page cannot be loaded, because the broker is not responding or was upgraded. Reload the page.'
 
 /** A page whose code the browser loads when it is first opened. */
 export function onDemand(load: () => Promise<PageView>): PageView {

@@ -47,7 +47,7 @@ export function SendCommand({ to, whom, earlier, label = 'Send command' }: SendP
   const preview = async (values: Values): Promise<VNode> => {
     const { total, connected, example, incomplete, warnings } = await call(api.commands.preview, requestOf(values))
     if (total === 0) throw new Error('No device is selected.')
-    if (example === null) throw new Error('Topic: no selected device has a name that can stand for %d, %u or %c.')
+    if (example === null) throw new Error('Topic: no selected device has a value for %d, %u or %c.')
     return (
       <>
         <p class="notice warn">
@@ -64,7 +64,7 @@ export function SendCommand({ to, whom, earlier, label = 'Send command' }: SendP
       idempotencyKey: values.idempotencyKey,
     }).catch((error: Error) => {
       if (!error.message.startsWith('idempotencyKey: another')) throw error
-      throw new Error('The command was already sent with your earlier input. You find it under Commands.')
+      throw new Error('The command was already sent with your earlier input. You can find it under Commands.')
     })
     await goTo(linkTo('command', { id, name }))
     return [`The command for ${many(total, 'device')} was accepted.`, ...warnings].join(' ')
@@ -134,7 +134,7 @@ function Fields({ earlier }: Pick<SendProps, 'earlier'>): VNode {
         name="topic"
         defaultValue={earlier?.topic}
         placeholder="e.g. devices/%d/set"
-        hint="%d stands for the device, %u for its user, and %c for its client id."
+        hint="%d stands for the device, %u for its user, and %c for its client ID."
         required
       />
       {!earlier && <PayloadFields />}
@@ -194,14 +194,14 @@ function Fields({ earlier }: Pick<SendProps, 'earlier'>): VNode {
             name="failsIf"
             defaultValue={earlier?.failsIf}
             placeholder="e.g. has(payload.error)"
-            hint="Other answers are then progress reports."
+            hint="Other answers then count as progress reports."
           />
           <Field
             label="Answer within"
             name="answerWithin"
             defaultValue={earlier?.answerWithin === undefined ? undefined : formatDuration(earlier.answerWithin)}
             placeholder="e.g. 10m"
-            hint="A device that is silent for longer has failed."
+            hint="A device that does not answer in time counts as failed."
           />
         </div>
       </details>

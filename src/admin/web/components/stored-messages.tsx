@@ -63,7 +63,7 @@ function SearchFields({ mayInspect }: { mayInspect: boolean }): VNode {
   return (
     <>
       <Field label="Topic filter" name="filter" placeholder="e.g. meters/+/power" />
-      <Field label="Publisher" name="publisher" placeholder="Client id" />
+      <Field label="Publisher" name="publisher" placeholder="Client ID" />
       <Field label="User" name="user" />
       <Field label="Since" name="since" type="datetime-local" />
       <Field label="Until" name="until" type="datetime-local" />
@@ -71,7 +71,7 @@ function SearchFields({ mayInspect }: { mayInspect: boolean }): VNode {
         <>
           <Field label="Condition" name="where" placeholder="e.g. payload.order == 17" />
           <Field label="Key" name="key" />
-          <Field label="Message id" name="messageId" />
+          <Field label="Message ID" name="messageId" />
         </>
       )}
     </>

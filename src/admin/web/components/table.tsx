@@ -132,7 +132,7 @@ export function PagedTable<Input extends object, Row>({ route, query, pace, ...t
       <Loaded from={page}>
         {({ items }) =>
           isPartial && items.length === 0 && next !== undefined ? (
-            <Empty>No match so far. Next continues the search.</Empty>
+            <Empty>No matches so far. Choose Next to continue the search.</Empty>
           ) : (
             <Table {...table} rows={items} />
           )
@@ -164,11 +164,11 @@ function Untested({ unknownPublisher, unreadable, problem = '' }: SearchReport):
   return (
     <>
       {unknownPublisher > 0 && (
-        <p class="notice warn">Left out: {many(unknownPublisher, 'message')} whose publisher is not known.</p>
+        <p class="notice warn">Omitted: {many(unknownPublisher, 'message')} with an unknown publisher.</p>
       )}
       {unreadable > 0 && (
         <p class="notice warn">
-          Left out: {many(unreadable, 'message')} that could not be tested: {visible(problem)}
+          Omitted: {many(unreadable, 'message')} that could not be evaluated: {visible(problem)}
         </p>
       )}
     </>

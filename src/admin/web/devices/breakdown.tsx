@@ -52,7 +52,7 @@ export function Breakdown({ query, attributes, summary: { by: rows, otherValues 
           No device matches.
         </Table>
       )}
-      {otherValues ? <p class="hint">Not shown: {many(otherValues, 'rarer value')}.</p> : null}
+      {otherValues ? <p class="hint">Not shown: {many(otherValues, 'less common value')}.</p> : null}
     </div>
   )
 }

@@ -70,8 +70,8 @@ export function LastMessages({ device }: { device: DeviceItem }): VNode {
             <Incomplete sentences={gapsOf(result)} />
             <Table columns={columns} rows={result.messages}>
               {result.hasStreams
-                ? 'No message of this device was found. A stream has only those that have arrived since it was created, within its limits.'
-                : 'No stream keeps the messages of this device. Create one to see them here from now on.'}
+                ? 'No messages from this device were found. A stream holds only messages that arrived after it was created, within its limits.'
+                : 'No stream stores messages from this device. Create one to see them here from now on.'}
             </Table>
           </>
         )}
@@ -119,8 +119,8 @@ function mayLackStream({ topics }: DeviceItem, { hasStreams, messages }: Result)
 
 function gapsOf({ pending, lacksPublishers, problems }: MessageSearch): string[] {
   const gaps = [...problems]
-  if (pending.length > 0) gaps.push('Only a part of the streams has been searched so far.')
-  if (lacksPublishers) gaps.push('Some messages have no stored publisher, and are left out.')
+  if (pending.length > 0) gaps.push('The streams have been only partly searched so far.')
+  if (lacksPublishers) gaps.push('Messages without a recorded publisher are omitted.')
   return gaps
 }
 
@@ -147,7 +147,7 @@ function OfferStream({
       .join('/'),
   )
   const question =
-    'The stream keeps the messages that match its filter from now on. At either limit, it deletes the oldest ones.'
+    'The stream stores new messages that match its filter. When it reaches either limit, it deletes the oldest ones.'
   return (
     <Action label="Create stream" question={question} run={run}>
       <Field label="Name" name="name" defaultValue={freeName} required />
@@ -159,7 +159,7 @@ function OfferStream({
         required
       />
       <div class="pairs">
-        <Field label="Largest size" name="maxBytes" defaultValue="100M" required />
+        <Field label="Max size" name="maxBytes" defaultValue="100M" required />
         <Field label="Keep messages for" name="maxAge" defaultValue="30d" />
       </div>
     </Action>

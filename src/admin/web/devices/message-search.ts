@@ -57,7 +57,7 @@ export async function continueSearch(
       const { items, next, search: report, unreachable = [] } = await peek(query)
       messages = newestOf([...messages, ...items.map((item) => ({ ...item, stream }))])
       lacksPublishers ||= (report?.unknownPublisher ?? 0) > 0
-      for (const node of unreachable) problems.add(`Stream ${stream}: node ${node} does not answer.`)
+      for (const node of unreachable) problems.add(`Stream ${stream}: node ${node} is not responding.`)
       const limit = Number(query.limit) - items.length
       if (next !== undefined && limit > 0) pending.push({ ...query, cursor: next, limit })
     } catch (error) {

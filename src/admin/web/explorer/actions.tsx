@@ -45,10 +45,10 @@ export function DeleteRetained({ label, filter, tenant }: { label: string; filte
       count += page.deleted
     return `Deleted ${many(count, 'retained message')}.`
   }
-  const question = `Delete what is retained for ${filter}${ofTenant(tenant)}? Subscribers get an empty message for each topic.`
+  const question = `Delete the retained messages that match ${filter}${ofTenant(tenant)}? Subscribers receive an empty message for each topic.`
   return <Action label={label} question={question} danger preview={preview} run={run} />
 }
 
 function ofTenant(tenant: string | undefined): string {
-  return tenant === undefined ? '' : ` of the tenant ${tenant}`
+  return tenant === undefined ? '' : ` in tenant ${tenant}`
 }

@@ -39,7 +39,8 @@ interface Charting {
 /** Formatted JSON with a button for each number, or text, or a hex dump. */
 export function Formatted({ value, ...charting }: Charting & { value: Sized }): VNode {
   const { payload, encoding, truncated } = readable(value)
-  if (payload === undefined) return <p class="notice warn">The payload was left out, as the node had no room for it.</p>
+  if (payload === undefined)
+    return <p class="notice warn">The payload was omitted because the node had no room for it.</p>
   const json = jsonLines(value)
   const text = encoding === 'base64' ? hexDump(payload) : payload.split(/\r?\n/, mostLines)
   const lines =

@@ -37,12 +37,12 @@ const filters = (key: Setting['key'], label: string): Setting => ({
   key,
   label,
   shape: 'lines',
-  hint: 'One in each line. + is any level, and # all further ones.',
+  hint: 'One per line. + matches one level, and # matches all remaining levels.',
 })
 const source: readonly Setting[] = [
   filters('filter', 'Topic filters'),
   { key: 'when', label: 'Only when', hint: 'Optional, such as payload.temp > 30' },
-  { key: 'each', label: 'For each', hint: 'Optional: a list, whose elements become item.' },
+  { key: 'each', label: 'For each', hint: 'Optional: a list. Each element is available as item.' },
 ]
 const settingsByKind: Readonly<Record<OutputKindName, readonly Setting[]>> = {
   postgres: [
@@ -52,7 +52,7 @@ const settingsByKind: Readonly<Record<OutputKindName, readonly Setting[]>> = {
       key: 'columns',
       label: 'Column',
       shape: 'map',
-      hint: 'Without columns, a row has the time, the topic and the whole payload.',
+      hint: 'Without columns, a row contains the time, the topic and the whole payload.',
     },
   ],
   influxdb: [
@@ -60,7 +60,7 @@ const settingsByKind: Readonly<Record<OutputKindName, readonly Setting[]>> = {
     ...source,
     { key: 'timestamp', label: 'Timestamp', hint: 'An expression. Default: the arrival time.' },
     { key: 'tags', label: 'Tag', shape: 'map', hint: 'Without tags, a point has the tag topic.' },
-    { key: 'fields', label: 'Field', shape: 'map', hint: 'Without fields, a point has those of the payload.' },
+    { key: 'fields', label: 'Field', shape: 'map', hint: 'Without fields, a point uses the payload fields.' },
   ],
   webhook: [{ key: 'body', label: 'Body', hint: 'An expression. Default: the message as JSON.' }, ...source],
   kafka: [
@@ -74,7 +74,7 @@ const settingsByKind: Readonly<Record<OutputKindName, readonly Setting[]>> = {
     { key: 'payload', label: 'New payload', hint: 'An expression. Default: as published.' },
   ],
   bridge: [
-    { key: 'remotePrefix', label: 'Remote prefix', hint: 'Optional text before each topic on the other broker.' },
+    { key: 'remotePrefix', label: 'Remote prefix', hint: 'Optional prefix for each topic on the remote broker.' },
     filters('out', 'Filters to send'),
     filters('in', 'Filters to receive'),
     filters('both', 'Filters for both directions'),

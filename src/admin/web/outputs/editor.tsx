@@ -120,7 +120,7 @@ export function Editor({ draft, onChange, sampled, stored, removed }: EditorProp
   const addLabel = missingColumns.length === 1 ? 'Add column and save' : 'Add columns and save'
 
   const save = async ({ unchecked, resume }: Values): Promise<void> => {
-    if (definition === undefined) throw new Error(mistake ?? 'Give a topic filter.')
+    if (definition === undefined) throw new Error(mistake ?? 'Enter a topic filter.')
     const send = (dryRun: boolean): Promise<StoredOutput> =>
       stored
         ? call(api.storedOutputs.update, { name, definition, revision: stored.revision, dryRun })
@@ -166,7 +166,7 @@ export function Editor({ draft, onChange, sampled, stored, removed }: EditorProp
       <Card title="Preview" actions={sampled.renew && <button onClick={sampled.renew}>Use newer messages</button>}>
         <div aria-busy={preview.isPending}>
           {definition === undefined && error === undefined ? (
-            <Empty>Give a topic filter.</Empty>
+            <Empty>Enter a topic filter.</Empty>
           ) : (
             <Loaded from={{ data: preview.data, error: error?.replace(/^definition\./, '') ?? sampled.error }}>
               {({ messages }) =>
@@ -191,12 +191,12 @@ export function Editor({ draft, onChange, sampled, stored, removed }: EditorProp
             <p class="hint">
               {isMissing
                 ? 'The table does not exist yet.'
-                : `The table lacks ${many(missingColumns.length, 'column')}.`}{' '}
+                : `The table is missing ${many(missingColumns.length, 'column')}.`}{' '}
               Saving runs this statement:
               <code class="lines">{visible(table.data.statement, 20_000)}</code>
               {isMissing &&
                 table.data.statement.includes(`"${extraColumn}" jsonb`) &&
-                `The column ${extraColumn} gets the fields that no other column takes.`}
+                `The column ${extraColumn} stores the fields that are not mapped to another column.`}
             </p>
           )}
           {untyped.length > 0 && (
@@ -239,7 +239,7 @@ export function checked(
     const definition = definitionOf(draft)
     const known = stored ? filtersOf(stored.definition) : []
     for (const filter of filtersOf(definition))
-      if (typeof filter === 'string' && !known.includes(filter)) singleFilter(filter, 'Write one in each line.')
+      if (typeof filter === 'string' && !known.includes(filter)) singleFilter(filter, 'Enter one per line.')
     return filtersOf(definition).length === 0 ? {} : { definition }
   } catch (error) {
     return { mistake: (error as Error).message }

@@ -95,7 +95,8 @@ export function Expressions({
 function misfitNote(name: string, type: string, results: readonly PreviewRow[]): string | undefined {
   for (const cell of results.flatMap((row) => row.get(name) ?? [])) {
     const misfit = misfitOf(cell, type)
-    if (misfit) return `The type ${type} ${misfit} the value ${visible(cell, 40) || '""'}.`
+    if (misfit)
+      return `The type ${type} ${misfit === 'refuses' ? 'rejects' : misfit} the value ${visible(cell, 40) || '""'}.`
   }
   return undefined
 }

@@ -109,7 +109,7 @@ async function addColumn(name: string, field: NewField): Promise<string> {
   const request = { name, definition, types: { [field.column]: field.type } }
   const planned = await call(checkTable, request)
   if (planned.statement !== undefined && planned.statement !== columnStatement(field))
-    throw new Error('The table needs other changes too. Choose Change on the page of the output to see them.')
+    throw new Error('The table needs other changes too. Choose Change on the output page to see them.')
   const { problem, columns } =
     planned.statement === undefined ? planned : await call(createTable, { ...request, addColumns: true })
   if (problem !== undefined) throw new Error(problem)

@@ -88,7 +88,7 @@ export function DraftRows({ kind, columns, messages: converted }: DraftRowsProps
         {many(total, kind === 'postgres' ? 'row' : 'result')} from {many(messages.length, 'recent message')} of{' '}
         {topics > 1 ? many(topics, 'topic') : <code>{visible(messages[0]!.topic)}</code>}
         {total > mostRows && `; ${mostRows} are shown`}.
-        {kind !== 'bridge' && ' The output gets only messages that arrive after it was created.'}
+        {kind !== 'bridge' && ' The output receives only messages that arrive after it is created.'}
       </p>
       {[...reasons].slice(0, mostReasons).map(([reason, count]) => (
         <p class="notice warn">
@@ -140,7 +140,7 @@ export function LatestRows({ output, follows }: { output: OutputSummary; follows
         </p>
       )}
       {deadLetters > 0 && texts.length > 0 && (
-        <p class="notice warn">Some of these may have been refused: see the dead letters.</p>
+        <p class="notice warn">Some of these may have been rejected: see the dead letters.</p>
       )}
       <Problem text={error} />
       <Rows kind={kind} texts={texts} />

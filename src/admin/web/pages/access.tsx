@@ -29,10 +29,10 @@ export function Access({ query }: PageProps): VNode {
       <Users name={query.user} />
       <Rules />
       <Groups isCheap={(lists[0]?.total ?? Infinity) <= 20_000} />
-      <Card title="Rule test">
+      <Card title="Test ACL rules">
         <Form submit="Test" run={testRules}>
           <Field label="User" name="user" placeholder="anonymous" />
-          <Field label="Client id" name="client" />
+          <Field label="Client ID" name="client" />
           <Select label="Action" name="action" options={['publish', 'subscribe']} />
           <Field label="Topic or filter" name="topic" required />
           <Field label="Retain" name="retain" type="checkbox" />

@@ -20,7 +20,7 @@ function targetText({ client, user, address, tenant, fingerprint }: BanTarget): 
 }
 
 const banEffects =
-  'Their wills, delayed messages and open transactions are withdrawn. Their sessions and retained messages remain.'
+  'Their last wills, delayed messages and open transactions are withdrawn. Their sessions and retained messages remain.'
 
 const durations = new Map([
   ['1 hour', 3600],
@@ -43,7 +43,7 @@ const loopColumns: Column<LoopItem>[] = [
   { head: 'User', cell: (row) => row.user, wide: true },
   { head: 'Address', cell: (row) => row.remote, wide: true },
   { head: 'Node', cell: (row) => row.node, wide: true },
-  { head: 'Last end', cell: (row) => `${time(row.lastAt)}: ${row.reason}`, wide: true },
+  { head: 'Last disconnect', cell: (row) => `${time(row.lastAt)}: ${row.reason}`, wide: true },
   { head: 'Connections', cell: (row) => row.connections, right: true },
   { head: 'Action', cell: (row) => (row.banned ? 'banned' : <BanClient {...row} address={row.remote} />), right: true },
 ]
@@ -52,14 +52,14 @@ export function Bans(): VNode {
   const add = (
     <Action
       label="Add ban"
-      question={`Clients that match all filled fields are disconnected and refused on all nodes. ${banEffects}`}
+      question={`Clients that match all completed fields are disconnected and rejected on all nodes. ${banEffects}`}
       primary
       danger
       run={({ client, user, address, tenant, fingerprint, ...terms }) =>
         ban({ client, user, address, tenant, fingerprint }, terms)
       }
     >
-      <Field label="Client id" name="client" />
+      <Field label="Client ID" name="client" />
       <Field label="User" name="user" />
       <Field label="Address or range" name="address" placeholder="192.0.2.0/24" />
       <Field label="Certificate fingerprint (SHA-256)" name="fingerprint" />
@@ -71,7 +71,7 @@ export function Bans(): VNode {
     <>
       <Card title="Active bans" actions={add}>
         <PagedTable route={api.bans.list} columns={banColumns} rowKey={targetText}>
-          Nobody is banned.
+          No active bans.
         </PagedTable>
       </Card>
       <Card title="Reconnect loops">
@@ -91,7 +91,7 @@ export function BanClient({ client, user, address, tenant, fingerprint }: BanTar
   return (
     <Action
       label="Ban"
-      question={`Matching clients are disconnected and refused on all nodes. ${banEffects}`}
+      question={`Matching clients are disconnected and rejected on all nodes. ${banEffects}`}
       danger
       run={(values) => ban({ ...targets[Number(values.target)]!, literal: true }, values)}
     >
@@ -132,6 +132,6 @@ function Remove({ client, user, address, tenant, fingerprint }: BanItem): VNode 
   const target = { client, user, address, tenant, fingerprint }
   const name = targetText(target)
   const run = (): Promise<string> =>
-    call(api.bans.delete, { ...target, exact: true }).then(() => `Removed the ban of ${name}.`)
-  return <Action label="Remove" question={`Remove the ban of ${name}?`} run={run} />
+    call(api.bans.delete, { ...target, exact: true }).then(() => `Removed the ban on ${name}.`)
+  return <Action label="Remove" question={`Remove the ban on ${name}?`} run={run} />
 }

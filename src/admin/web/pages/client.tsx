@@ -80,7 +80,7 @@ export function Session(props: SessionProps): VNode {
       <div class="columns">
         <Card title="Subscriptions">
           <Table columns={filterColumns} rows={session.filters}>
-            The client gets no messages until it subscribes.
+            The client receives no messages until it subscribes.
           </Table>
           {session.omitted && (
             <p>
@@ -91,13 +91,13 @@ export function Session(props: SessionProps): VNode {
         </Card>
         <Card title="Last disconnects">
           <Table columns={disconnectColumns} rows={session.disconnects}>
-            None is known.
+            None recorded.
           </Table>
         </Card>
       </div>
       <Card title="In-flight and queued messages" actions={<Purge {...session} />}>
         <PagedTable route={api.sessionQueue.show} query={{ id, tenant, user, payload }} columns={messageColumns}>
-          No messages wait for this client.
+          No messages are queued for this client.
         </PagedTable>
       </Card>
     </>
@@ -191,13 +191,13 @@ function Why({ client, tenant }: SessionSummary): VNode {
           No checks apply.
         </Table>
         <Table columns={recentColumns} rows={recent}>
-          No message on this topic waits for the client, or was lost recently.
+          No message on this topic is queued for the client or was lost recently.
         </Table>
       </>
     )
   }
   return (
-    <Card title="Would it get a message?">
+    <Card title="Would it receive a message?">
       <Form submit="Explain" run={explain}>
         <Field label="Topic" name="topic" required />
         <Select label="QoS" name="qos" options={['1', '0', '2']} />

@@ -43,7 +43,7 @@ export function Clients(): VNode {
   return (
     <Card title="Sessions" actions={<ManySessions />}>
       <Form submit="Search" run={setSearch}>
-        <Field label="Client id" name="client" placeholder="Part of an id, or sensor-*" />
+        <Field label="Client ID" name="client" placeholder="Part of an ID, or sensor-*" />
         <Field label="User" name="user" />
         <Field label="Address" name="address" placeholder="10.0.0.0/8" />
         <Select label="State" name="state" options={['', 'online', 'offline']} />
@@ -85,7 +85,7 @@ export function DeleteSession({ client, tenant, user, state, stays }: SessionSum
     return `The session of ${client} was deleted with ${many(queued + inflight, 'message')}.`
   }
   const effect = state === 'online' ? 'The client is disconnected. ' : ''
-  const question = `Delete the session of ${client} with its subscriptions and messages? ${effect}This cannot be undone.`
+  const question = `Delete the session of ${client}, including its subscriptions and messages? ${effect}This cannot be undone.`
   return <Action label="Delete" danger question={question} run={run} />
 }
 
@@ -113,7 +113,7 @@ function ManySessions(): VNode {
   }
   const fields = (
     <>
-      <Field label="Client id" name="client" hint="The whole id; * stands for any characters." />
+      <Field label="Client ID" name="client" hint="The full ID; * matches any characters." />
       <Field label="User" name="user" />
     </>
   )

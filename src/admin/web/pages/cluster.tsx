@@ -36,7 +36,7 @@ const replicaColumns: Column<ReplicaReport & { node: string }>[] = [
   { head: 'Node', cell: (row) => row.node },
   { head: 'State', cell: (row) => <Badge state={row.state} /> },
   { head: 'Stands in for', cell: (row) => row.standIns.join(', ') },
-  { head: 'Last fault', cell: (row) => row.lastFault },
+  { head: 'Last error', cell: (row) => row.lastFault },
   { head: 'Commits', cell: (row) => row.commits, right: true },
   { head: 'Lag', cell: (row) => bytes(row.missingBytes), right: true },
   { head: 'Action', cell: ({ node }) => <Rebuild node={node} />, right: true },
@@ -95,8 +95,8 @@ function Unbalanced(): VNode {
     <>
       {unbalanced.map(({ node, partitions }) => (
         <div key={node} class="notice warn">
-          Node {node} has {many(partitions, 'partition')} less than its share. Run <code>godwit cluster rebalance</code>
-          .
+          Node {node} has {many(partitions, 'partition')} fewer than its fair share. Run{' '}
+          <code>godwit cluster rebalance</code>.
         </div>
       ))}
     </>
@@ -106,15 +106,15 @@ function Unbalanced(): VNode {
 function Evict({ node }: { node: string }): VNode {
   const run = async (): Promise<string> => {
     const { lost, kept = 0 } = await call(api.cluster.evict, { node })
-    return `Node ${node} was evicted, and what it stored is given up. This node has kept ${many(kept, 'message')} for its subscribers, and dropped ${many(lost.messages, 'message')}; the alarm "dropped" also counts the losses of the other nodes.`
+    return `Node ${node} was evicted, and its data was abandoned. This node kept ${many(kept, 'message')} for its subscribers, and dropped ${many(lost.messages, 'message')}; the alarm "dropped" also counts the losses of the other nodes.`
   }
-  const question = `Remove node ${node} from the cluster for good? Messages that wait for it on other nodes are kept until their recipients return, or become dead letters.`
+  const question = `Permanently remove node ${node} from the cluster? Messages queued for it on other nodes are kept until their recipients return, or become dead letters.`
   const preview = async (): Promise<VNode> => {
     const items = (await call(api.cluster.inventory, { of: node })).items.filter((item) => item.node === node)
     const copy = (await call(api.cluster.status, {})).copies?.find((one) => one.node === node)
     return (
       <div class="notice warn">
-        {items.length === 0 ? 'Nothing is known to be stored on it.' : 'This gives up:'}
+        {items.length === 0 ? 'Nothing is known to be stored on it.' : 'This abandons:'}
         <ul>
           {items.map(({ text }) => (
             <li key={text}>{visible(text)}</li>
@@ -129,8 +129,8 @@ function Evict({ node }: { node: string }): VNode {
 
 function Rebuild({ node }: { node: string }): VNode {
   const run = (): Promise<string> =>
-    call(api.replica.rebuild, { node }).then(() => `Node ${node} has begun to copy its store.`)
-  const question = `Copy the whole store of node ${node} to the database again?`
+    call(api.replica.rebuild, { node }).then(() => `Node ${node} started copying its data to the replica.`)
+  const question = `Copy all data from node ${node} to the PostgreSQL replica again?`
   return <Action label="Rebuild" scope="admin" question={question} run={run} />
 }
 
@@ -146,7 +146,7 @@ function Drain({ node }: { node: string }): VNode {
     const messages = sum(waiting, (queue) => queue.messages)
     if (remaining + messages + unmoved.length === 0) return `Node ${node} was drained: ${many(moved, 'session')} moved.`
     const rest = [many(remaining, 'session'), `${many(messages, 'message')} for other nodes`, ...unmoved]
-    throw new Error(`Node ${node} has not left the cluster. It still has ${rest.join(', ')}.`)
+    throw new Error(`Node ${node} has not left the cluster. It still holds ${rest.join(', ')}.`)
   }
   return (
     <Action

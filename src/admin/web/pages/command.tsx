@@ -20,7 +20,7 @@ const recipientColumns: Column<RecipientItem>[] = [
   { head: 'Device', cell: deviceLink, nowrap: true },
   { head: 'Status', cell: (row) => <Badge state={row.status} /> },
   { head: 'Since', cell: (row) => time(row.since) },
-  { head: 'Why', cell: (row) => row.problem ?? row.detail },
+  { head: 'Reason', cell: (row) => row.problem ?? row.detail },
 ]
 
 /** `id` in the address can also be the name of the command. */
@@ -89,7 +89,7 @@ function Summary({ command }: { command: CommandItem }): VNode {
       )}
       {command.statuses['not-sent'] > 0 && (
         <SendCommand
-          label="Send to the remaining"
+          label="Send to remaining devices"
           to={{ remainingIn: id }}
           whom="the devices to which this command was never sent"
           earlier={command}
@@ -99,7 +99,7 @@ function Summary({ command }: { command: CommandItem }): VNode {
         <SendCommand
           label="Send again"
           to={{ failedIn: id }}
-          whom="the devices for which this command has failed, and any to which it was not sent. Those with the reason 'no answer' or 'no acknowledgement' may have carried it out already"
+          whom="the devices on which this command failed, and any to which it was not sent. Those with the reason 'no answer' or 'no acknowledgement' may have executed it already"
           earlier={command}
         />
       )}
@@ -108,16 +108,16 @@ function Summary({ command }: { command: CommandItem }): VNode {
           label="End rollout"
           scope="command"
           danger
-          question="End this rollout and its alarm? It cannot be resumed afterwards."
+          question="End this rollout and clear its alarm? It cannot be resumed afterwards."
           run={() => call(api.commands.cancel, { id }).then(() => 'The rollout was ended.')}
         />
       )}
       {hasAlarm && !isOpen && !resumable && (
         <Action
-          label="End the alarm"
+          label="Clear alarm"
           scope="command"
-          question="End the alarm of this rollout? You can still send to the remaining devices."
-          run={() => call(api.commands.cancel, { id }).then(() => 'The alarm was ended.')}
+          question="Clear the alarm for this rollout? You can still send to the remaining devices."
+          run={() => call(api.commands.cancel, { id }).then(() => 'The alarm was cleared.')}
         />
       )}
       {isOpen && (
@@ -126,7 +126,7 @@ function Summary({ command }: { command: CommandItem }): VNode {
           submit="Stop sending"
           scope="command"
           danger
-          question={`Cancel the command for ${many(results.open, 'open recipient')}? A device that already has it can still carry it out.`}
+          question={`Cancel the command for ${many(results.open, 'open recipient')}? A device that already has it can still execute it.`}
           run={() => call(api.commands.cancel, { id }).then(() => 'The command was cancelled.')}
         />
       )}
@@ -159,7 +159,7 @@ function Summary({ command }: { command: CommandItem }): VNode {
     <Card title="Command" actions={actions}>
       {stopped && (
         <p class="notice bad">
-          The rollout has stopped itself, because it reached its failure limit.
+          The rollout stopped automatically because it reached its failure limit.
           {resumable && ' Check the failed devices before you resume it.'}
         </p>
       )}

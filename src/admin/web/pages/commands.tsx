@@ -14,11 +14,11 @@ type Status = RecipientItem['status']
 export const meanings: Readonly<Record<Status, string>> = {
   succeeded: 'confirmed by the device',
   failed: 'error or no response',
-  unconfirmed: 'outcome not known',
+  unconfirmed: 'outcome unknown',
   delivered: 'answer outstanding',
   sent: 'receipt not confirmed',
   waiting: 'still to be sent',
-  'not-sent': 'never got the command',
+  'not-sent': 'never received the command',
 }
 
 export const statuses = Object.keys(meanings) as readonly Status[]
@@ -47,7 +47,7 @@ const deviceColumns: Column<DeviceCommand>[] = [
   { head: 'Sender', cell: (row) => row.command.sender },
   { head: 'Created', cell: (row) => time(row.command.created) },
   { head: 'Status', cell: (row) => <Badge state={row.status} /> },
-  { head: 'Why', cell: (row) => row.problem ?? row.detail },
+  { head: 'Reason', cell: (row) => row.problem ?? row.detail },
   ...answerColumns,
 ]
 

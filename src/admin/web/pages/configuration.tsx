@@ -36,7 +36,7 @@ export function Configuration({ query }: PageProps): VNode {
   const matches = ({ key, source, description }: Setting): boolean =>
     `${key} ${description ?? ''}`.toLowerCase().includes(search.toLowerCase()) &&
     !(hidesDefaults && source === 'default')
-  const question = 'Read the configuration of this node again? Clients that may no longer log in are disconnected.'
+  const question = 'Reload the configuration on this node? Clients that can no longer authenticate are disconnected.'
   return (
     <>
       <Card title="Changes" actions={<Action label="Reload" scope="admin" question={question} run={reload} />}>
@@ -122,6 +122,6 @@ async function preview(): Promise<VNode> {
 async function reload(): Promise<string> {
   const { changes, restart, disconnected, deleted, warnings = [] } = await call(api.config.reload, {})
   const users = deleted ? `, ${many(deleted.users, 'user')} removed` : ''
-  const rest = restart.length > 0 ? ` A restart is needed for ${restart.map(({ key }) => key).join(', ')}.` : ''
+  const rest = restart.length > 0 ? ` A restart is required for ${restart.map(({ key }) => key).join(', ')}.` : ''
   return `Reloaded: ${many(changes.length, 'setting')} changed${users}, ${many(disconnected, 'client')} disconnected.${rest}${warnings.map((one) => ` Warning: ${one}.`).join('')}`
 }

@@ -109,7 +109,7 @@ function queryOf({ source = '', ...others }: Values): Values {
 }
 
 function waitingText({ waiting, sources }: LetterTotals, query: Values): string {
-  const total = `${many(waiting, 'dead letter')} ${waiting === 1 ? 'waits' : 'wait'}`
+  const total = `${many(waiting, 'dead letter')} ${waiting === 1 ? 'is' : 'are'} waiting`
   const chosen = sources.find(({ source }) => source === sourceOf(query))
   return chosen ? `${total} in total, ${number(chosen.waiting)} of them for ${chosen.source}.` : `${total} in total.`
 }
@@ -161,7 +161,7 @@ function ManyLetters({ filterFields }: { filterFields: VNode }): VNode {
     return {
       items: many(messages, 'dead letter'),
       unreachable,
-      problem: remaining > 0 ? `${remaining} could not be sent, and stay: ${problem}` : undefined,
+      problem: remaining > 0 ? `${remaining} could not be sent and were kept: ${problem}` : undefined,
     }
   }
   const removeAll = async (values: Values, dryRun: boolean) => {

@@ -23,7 +23,7 @@ const columns: Column<DelayedItem>[] = [
       <Action
         label="Delete"
         danger
-        question={`Delete the message that is due at ${time(dueAt)}? It is then never published.`}
+        question={`Delete the message that is due at ${time(dueAt)}? It will not be published.`}
         run={() => call(api.delayed.delete, { id, node }).then(() => 'The delayed message was deleted.')}
       />
     ),
@@ -40,7 +40,7 @@ export function Delayed(): VNode {
         change={removeAll}
       >
         <Field label="Topic filter" name="filter" />
-        <Field label="Client id of the publisher" name="client" />
+        <Field label="Publisher client ID" name="client" />
       </Bulk>
       <Action
         label="Schedule message"

@@ -129,8 +129,9 @@ function Summary({ kind, amqp, ...destination }: SourceSummary & { kind: Destina
 function Replay({ name }: { name: string }): VNode {
   const run = async ({ client = '', since = '' }: Values): Promise<string> => {
     const { messages, problem } = await call(api.streams.replay, { name, client, since: withLocalZone(since) })
-    if (problem !== undefined) throw new Error(`The replay ended after ${many(messages, 'message')}: ${problem}`)
-    if (messages === 0) return `Nothing was replayed: no message from there on matches a subscription of ${client}.`
+    if (problem !== undefined) throw new Error(`The replay stopped after ${many(messages, 'message')}: ${problem}`)
+    if (messages === 0)
+      return `Nothing was replayed: no message from that position onward matches a subscription of ${client}.`
     return `Replayed ${many(messages, 'message')} to ${client}.`
   }
   return (
@@ -139,7 +140,7 @@ function Replay({ name }: { name: string }): VNode {
       question={`Sends a client the messages that match its subscriptions. ${positions}`}
       run={run}
     >
-      <Field label="Client id" name="client" required />
+      <Field label="Client ID" name="client" required />
       <Field label="Position" name="since" defaultValue="earliest" required />
     </Action>
   )
@@ -148,7 +149,7 @@ function Replay({ name }: { name: string }): VNode {
 function Groups({ name, address }: { name: string; address: string }): VNode {
   const reset = async (group: string, { to = '' }: Values): Promise<string> => {
     const { offset, partitions } = await call(api.streams.resetGroup, { name, group, to: withLocalZone(to) })
-    return partitions ? `${group} was moved in all partitions.` : `${group} continues at offset ${offset}.`
+    return partitions ? `${group} was moved in all partitions.` : `${group} resumes at offset ${offset}.`
   }
   const columns: Column<GroupSummary>[] = [
     { head: 'Group', cell: (row) => row.group },
@@ -162,7 +163,7 @@ function Groups({ name, address }: { name: string; address: string }): VNode {
         <>
           <Action
             label="Set offset"
-            question={`Where should ${group} continue? ${positions}`}
+            question={`Where should ${group} resume? ${positions}`}
             run={(values) => reset(group, values)}
           >
             <Field label="Position" name="to" required />
@@ -180,7 +181,7 @@ function Groups({ name, address }: { name: string; address: string }): VNode {
   const add = (
     <Action
       label="Add group"
-      question={`An existing group of this name moves to the position. ${positions}`}
+      question={`If the group already exists, it moves to this position. ${positions}`}
       run={({ group = '', to }) => reset(group, { to })}
     >
       <Field label="Group" name="group" required />

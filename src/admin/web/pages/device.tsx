@@ -39,8 +39,8 @@ function Finding({ query }: PageProps): VNode {
       {() =>
         link === undefined && (
           <Empty>
-            {visible(query.client ?? query.user ?? '')} is not in the <a href={linkTo('devices')}>list of devices</a>.
-            It may be a bridge or a client of another protocol, or <code>devices.groups</code> leaves out its group.
+            {visible(query.client ?? query.user ?? '')} is not in the <a href={linkTo('devices')}>device registry</a>.
+            It may be a bridge or a client of another protocol, or <code>devices.groups</code> excludes its group.
           </Empty>
         )
       }
@@ -104,10 +104,8 @@ function State({ device }: OfDevice): VNode {
     ...(device.certificateFingerprint !== undefined && { 'Certificate fingerprint': device.certificateFingerprint }),
   }
   const endings = [
-    ...(lastRefusal ? [{ event: 'Last refusal', ...lastRefusal }] : []),
-    ...(lastDisconnect
-      ? [{ event: gateway ? 'Last disconnect of the gateway' : 'Last disconnect', ...lastDisconnect }]
-      : []),
+    ...(lastRefusal ? [{ event: 'Last rejection', ...lastRefusal }] : []),
+    ...(lastDisconnect ? [{ event: gateway ? 'Last gateway disconnect' : 'Last disconnect', ...lastDisconnect }] : []),
   ]
   // The notice has the remedy of a device that is still refused.
   const reasonOf = (row: { reason: string; remedy?: string }): string =>
@@ -158,7 +156,7 @@ function connectionFacts(device: DeviceItem): Record<string, ComponentChildren> 
   return {
     Gateway: gatewayLink(gateway, device),
     'Gateway connected': gateway.connected,
-    'Address of the gateway': device.address ?? undefined,
+    'Gateway address': device.address ?? undefined,
     Topics: <Code text={filtersText(topics)} />,
   }
 }
@@ -181,7 +179,7 @@ function RevokedNotice({ fingerprint }: { fingerprint: string }): VNode | null {
   if (!isRevoked) return null
   return (
     <p class="notice warn">
-      The last certificate of this device is revoked. <a href={linkTo('bans')}>Show the bans</a>
+      The certificate that this device last used is revoked. <a href={linkTo('bans')}>Show the bans</a>
     </p>
   )
 }
@@ -215,7 +213,7 @@ function Forget({ device: { id, user = '', tenant = '', gateway } }: OfDevice): 
     await goTo(linkTo('devices'))
     return `${id} was forgotten.`
   }
-  const question = `Forget ${id} with its times and attributes? Its session and user stay, and it is listed again when it ${gateway ? 'reports' : 'is connected'}.`
+  const question = `Forget ${id} with its timestamps and attributes? Its session and user are kept, and it is listed again when it ${gateway ? 'reports' : 'is connected'}.`
   return <Action label="Forget" danger question={question} run={run} />
 }
 
@@ -223,7 +221,9 @@ function Attributes({ device: { id, user = '', tenant = '', attributes } }: OfDe
   const set = async (name: string, value: string | null): Promise<string> => {
     const changed = await call(api.devices.set, { id, user, tenant, attributes: { [name]: value } })
     if (value !== null) return `Set ${name}.`
-    return Object.hasOwn(changed.attributes, name) ? `${name} stays, with the value of the user.` : `Removed ${name}.`
+    return Object.hasOwn(changed.attributes, name)
+      ? `${name} now has the value inherited from the user.`
+      : `Removed ${name}.`
   }
   const valueField = (value: string): VNode => <Field label="Value" name="value" defaultValue={value} required />
   const actionsOf = ([name, old]: [string, string]): VNode => (
@@ -247,7 +247,7 @@ function Attributes({ device: { id, user = '', tenant = '', attributes } }: OfDe
   const add = (
     <Action
       label="Add attribute"
-      question="You can filter the list of devices by attributes."
+      question="You can filter the device registry by attributes."
       run={({ name = '', value = '' }) => set(name, value)}
     >
       <Field label="Name" name="name" placeholder="e.g. site" required />

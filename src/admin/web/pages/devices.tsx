@@ -27,7 +27,7 @@ const columns: Column<DeviceItem>[] = [
       </>
     ),
   },
-  { head: 'Why', cell: whyOf, isOptional: true },
+  { head: 'Reason', cell: whyOf, isOptional: true },
   {
     head: 'Connected',
     cell: ({ connected, gateway }) => (gateway?.connected ? `through ${visible(gateway.client, 60)}` : connected),
@@ -179,13 +179,13 @@ export function untilText(until: string): string {
 export function whyOf(device: DeviceItem): string | undefined {
   const { state, connected, gateway, lastMessage, lastDisconnect, lastRefusal } = device
   const refusal = refusalAfterGateway(device)
-  if (refusal !== undefined) return `Since its gateway has left, ${refusal}`
+  if (refusal !== undefined) return `Since its gateway disconnected, ${refusal}`
   if (gateway?.connected === false) return `Its gateway ${gateway.client} is offline`
   if (state === 'active') return undefined
   if (gateway) return 'Its gateway is connected, but does not report it'
   if (state === 'never-seen') return 'This user has never connected'
-  if (state === 'refused' && lastRefusal) return `Refused at ${time(lastRefusal.at)}: ${words(lastRefusal.reason)}`
+  if (state === 'refused' && lastRefusal) return `Rejected at ${time(lastRefusal.at)}: ${words(lastRefusal.reason)}`
   // A connected client that has never tried to publish is active.
-  if (connected) return `Connected, but ${lastMessage === null ? 'its messages are refused' : 'publishes nothing'}`
+  if (connected) return `Connected, but ${lastMessage === null ? 'its messages are rejected' : 'publishes nothing'}`
   return lastDisconnect ? `Offline since ${time(lastDisconnect.at)}: ${words(lastDisconnect.reason)}` : 'Not connected'
 }

@@ -66,7 +66,7 @@ export function Diagnostics({ query }: PageProps): VNode {
             ]}
             labels={{ 'taken-over': 'taken over', 'session-removed': 'session removed' }}
           />
-          <Field label="Client id" name="client" />
+          <Field label="Client ID" name="client" />
         </Form>
         <Events query={search} />
       </Card>
@@ -78,14 +78,14 @@ function LogLevel(): VNode {
   const run = async ({ level, period }: Values): Promise<string> => {
     const input = { level, seconds: secondsOf('For', period) } as InputOf<typeof api.logLevel.set>
     const { unreachable } = await call(api.logLevel.set, input)
-    if (unreachable) throw new Error(`The level was set, except on node ${unreachable.join(', ')}: no answer.`)
+    if (unreachable) throw new Error(`The level was set, except on node ${unreachable.join(', ')}: no response.`)
     return level === 'configured' ? 'The configured log level applies again.' : `The log level is ${level}.`
   }
   return (
     <Action
       label="Set log level"
       scope="admin"
-      question="It applies to all nodes, at most until their restart."
+      question="The level applies to all nodes, and is reset when a node restarts."
       run={run}
     >
       <Select label="Level" name="level" options={['debug', 'info', 'warn', 'error', 'configured']} />
@@ -105,7 +105,7 @@ function Trace({ client }: { client: string | undefined }): VNode {
       <p class="hint">Records what happens to each packet, for up to 10 minutes while this page is visible.</p>
       <Form submit="Start trace" run={start}>
         <Select label="Kind" name="kind" options={['client', 'topic', 'ip']} labels={{ ip: 'address' }} />
-        <Field label="Client id, topic filter or address" name="value" defaultValue={client} required />
+        <Field label="Client ID, topic filter or address" name="value" defaultValue={client} required />
         <Field label="Payloads" name="payloads" type="checkbox" />
       </Form>
     </Card>

@@ -34,13 +34,13 @@ const bindingColumns: Column<BindingItem>[] = [
 
 const reachedColumns: Column<ReachedQueue>[] = [
   { head: 'Queue or stream', cell: (row) => <QueueLink {...row} /> },
-  { head: 'Through the alternate exchange', cell: (row) => row.alternate },
+  { head: 'Via alternate exchange', cell: (row) => row.alternate },
 ]
 
 export function Exchanges({ query: { tenant } }: PageProps): VNode {
   const hasTenants = useHasTenants()
   return (
-    <Card title="Exchanges of AMQP">
+    <Card title="AMQP exchanges">
       {(hasTenants || tenant !== undefined) && (
         <Form submit="Search" run={(values) => goTo(linkTo('exchanges', values))}>
           <Field label="Tenant" name="tenant" defaultValue={tenant} />
@@ -66,7 +66,7 @@ export function Exchange({ query: { name: exchange = '', tenant } }: PageProps):
                 query={{ tenant, exchange, routingKey, headers }}
                 columns={reachedColumns}
               >
-                No queue or stream would get this message.
+                No queue or stream would receive this message.
               </PagedTable>,
             )
           }
@@ -75,9 +75,9 @@ export function Exchange({ query: { name: exchange = '', tenant } }: PageProps):
           <Field label="Headers as JSON" name="headers" placeholder='e.g. {"format": "pdf"}' />
         </Form>
       </Card>
-      <Card title={tenant ? `Bindings in the tenant ${tenant}` : 'Bindings'}>
+      <Card title={tenant ? `Bindings in tenant ${tenant}` : 'Bindings'}>
         <PagedTable route={api.bindings.list} query={{ tenant: tenant ?? '', exchange }} columns={bindingColumns}>
-          No bindings. Applications declare them, and so does <code>godwit bindings add</code>.
+          No bindings. Declare them in an application, or with <code>godwit bindings add</code>.
         </PagedTable>
       </Card>
     </>

@@ -53,7 +53,7 @@ function NoConnector({ onTopic }: { onTopic: () => void }): VNode {
     <Card title="Add a connector first" actions={<button onClick={onTopic}>Send to another topic instead</button>}>
       <p class="hint">
         Addresses and passwords stay in files. Add these lines to the configuration of every node, write the password
-        into the file, and run <code>godwit config reload</code>. This page then continues.
+        into the file, and run <code>godwit config reload</code>. This page then continues automatically.
         <code class="lines">{connectorLines}</code>
       </p>
       <p class="hint">

@@ -41,7 +41,7 @@ export function Outputs(): VNode {
   return (
     <Card title="Outputs and bridges" actions={<AdminLink label="New output" to={linkTo('new-output')} />}>
       <PagedTable route={api.outputs.list} query={{ natural: true }} columns={columns}>
-        They send messages to databases, webhooks and other brokers. Add one to <code>outputs</code> or{' '}
+        Outputs and bridges send messages to databases, webhooks and other brokers. Add one to <code>outputs</code> or{' '}
         <code>bridges</code> in the configuration, or choose Store on the page of a topic.
       </PagedTable>
     </Card>
@@ -90,14 +90,15 @@ function factsOf(output: OutputSummary) {
     Target: <Code text={output.to} />,
     Source:
       stream === undefined ? <Code text={filtersText(output.filters)} /> : <ClientLink client={`$stream/${stream}`} />,
-    'Defined in': output.state === 'removed' ? undefined : output.isStored ? 'the store' : 'a file (read-only)',
+    'Defined in':
+      output.state === 'removed' ? undefined : output.isStored ? 'the built-in database' : 'a file (read-only)',
     Offset: String(output.offset),
     Lag: many(output.lagMessages, 'message'),
     Size: bytes(output.lagBytes) + (maxBytes === undefined ? '' : ` of ${bytes(maxBytes)}`),
     Oldest: oldest(output),
     Sent: output.sent,
     Skipped: output.skipped,
-    'Skipped by an error': output.undecided,
+    'Skipped due to errors': output.undecided,
     Retries: output.retries,
     'Dead letters': <LettersLink kind="output" of={output} />,
     'Rejected since start': output.deadLetters,
@@ -123,19 +124,21 @@ async function refuseSkipping(name: string, from: string): Promise<void> {
   const [next] = (await call(api.outputs.preview, { name, from, limit: 1 })).messages
   const { offset, lagMessages } = await call(api.outputs.show, { name })
   if (lagMessages > 0 && (next?.offset ?? Infinity) > offset)
-    throw new Error(`Earlier messages are not sent yet. To skip them, give the position ${next?.offset ?? 'latest'}.`)
+    throw new Error(
+      `Earlier messages have not been sent yet. To skip them, enter the position ${next?.offset ?? 'latest'}.`,
+    )
 }
 
 function Controls({ name, state, stream, isStored }: OutputSummary): VNode {
   const resume = async (): Promise<string> => {
     const { lastError } = await call(api.outputs.resume, { name })
-    return lastError === undefined ? `${name} was resumed.` : `${name} tries again. Its last error: ${words(lastError)}`
+    return lastError === undefined ? `${name} was resumed.` : `${name} is retrying. Last error: ${words(lastError)}`
   }
   const rewind = async ({ to = '' }: Values): Promise<string> => {
     const position = withLocalZone(to)
     if (!/^(earliest|latest|\d+)$/i.test(to.trim())) await refuseSkipping(name, position)
     const { offset, skippedUnsent } = await call(api.outputs.rewind, { name, to: position })
-    return `${name} continues at offset ${offset}.${skippedUnsent ? ` It has skipped ${many(skippedUnsent, 'unsent message')}.` : ''}`
+    return `${name} resumes at offset ${offset}.${skippedUnsent ? ` It has skipped ${many(skippedUnsent, 'unsent message')}.` : ''}`
   }
   return (
     <>
@@ -154,7 +157,7 @@ function Controls({ name, state, stream, isStored }: OutputSummary): VNode {
       <Action
         label="Rewind"
         danger
-        question={`Where should ${name} continue? Earlier messages are sent again, and skipped ones never. ${positions}`}
+        question={`Where should ${name} resume? Moving back sends messages again. Skipped messages are never sent. ${positions}`}
         run={rewind}
       >
         <RewindPosition name={name} />
@@ -183,7 +186,7 @@ function RemoveStored({ name }: { name: string }): VNode {
     const kept = unsent > 0 ? ` It keeps ${many(unsent, 'unsent message')} until you delete it.` : ''
     return `${name} was removed.${kept}${warning === undefined ? '' : ` Warning: ${warning}`}`
   }
-  const question = `Remove ${name}? It gets no more messages. What it has sent stays at the target.`
+  const question = `Remove ${name}? It stops receiving messages. Data that it already sent remains at the target.`
   return <Action label="Remove" scope="admin" danger question={question} run={remove} />
 }
 

@@ -17,7 +17,7 @@ type Outcome = readonly [name: string, count: number]
 
 const panels: readonly Panel[] = [
   ['Messages / s', { in: 'messagesIn', out: 'messagesOut' }],
-  ['Drops / s', { 'dropped copies': 'dropped', 'refused messages': 'refused' }],
+  ['Drops / s', { 'dropped copies': 'dropped', 'rejected messages': 'refused' }],
   ['Connections', { clients: 'clients', sessions: 'sessions' }],
   ['Traffic / s', { in: 'bytesIn', out: 'bytesOut' }, bytes],
   ['Queued for clients', { messages: 'queued' }],
@@ -113,7 +113,7 @@ function Accounting({ nodes }: OfNodes): VNode {
         rows={[
           ['With a subscriber', total('matched')],
           ['Without a subscriber', total('unmatched') - unread],
-          ['Refused', total('refused')],
+          ['Rejected', total('refused')],
         ]}
       />
       <Outcomes

@@ -20,8 +20,8 @@ export function Subscriptions({ query: { filter, client, group, tenant } }: Page
   return (
     <Card title="Subscriptions of all sessions">
       <Form submit="Search" run={(values) => goTo(linkTo('subscriptions', values))}>
-        <Field label="Start of the filter" name="filter" placeholder="e.g. plant/" defaultValue={filter} />
-        <Field label="Client id" name="client" placeholder="Part of an id, or sensor-*" defaultValue={client} />
+        <Field label="Filter prefix" name="filter" placeholder="e.g. plant/" defaultValue={filter} />
+        <Field label="Client ID" name="client" placeholder="Part of an ID, or sensor-*" defaultValue={client} />
         <Field label="Shared group" name="group" defaultValue={group} />
         <TenantField value={tenant} />
       </Form>

@@ -52,7 +52,7 @@ export function TestClient(): VNode {
             run={({ url, ...options }) => connect(url!, { ...options, ...declarationOf(options) })}
           >
             <Select label="Listener" name="url" options={webSockets} />
-            <Field label="Client id" name="clientId" defaultValue={clientId} required />
+            <Field label="Client ID" name="clientId" defaultValue={clientId} required />
             <Field label="User" name="username" />
             <Field label="Password" name="password" type="password" autocomplete="new-password" />
           </Form>

@@ -85,7 +85,7 @@ function Explored({ name, query }: PageProps & { name: string }): VNode {
                   <>
                     <Facts of={factsOf(value, tenant)} />
                     {payload && <Formatted value={value} charted={charted} onChart={onChart} />}
-                    {!payload && <p class="hint">Payloads need the scope inspect.</p>}
+                    {!payload && <p class="hint">Viewing payloads requires the inspect scope.</p>}
                   </>
                 )
               }
@@ -124,7 +124,7 @@ function Explored({ name, query }: PageProps & { name: string }): VNode {
             )}
             <Problem text={stored.error} />
             {recent.data?.hasGaps && (
-              <p class="notice warn">Some values are left out: more arrived than the page has read.</p>
+              <p class="notice warn">Some values are omitted: they arrived faster than the page could read them.</p>
             )}
             <RecentTable values={values} select={select} />
           </Card>

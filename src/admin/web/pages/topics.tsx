@@ -80,14 +80,12 @@ export function Topics({ query }: PageProps): VNode {
           <div class="tree">
             {incomplete && (
               <p class="notice warn">
-                Some topics and their values are left out, as they are too many or too long. They count in their
+                Some topics and their values are omitted because they are too many or too long. They count toward their
                 parents.
               </p>
             )}
             {valuesLeftOut && (
-              <p class="notice warn">
-                Some values are left out to limit memory. The page of a topic shows its next ones.
-              </p>
+              <p class="notice warn">Some values are omitted to limit memory. Open a topic to see its next values.</p>
             )}
             <Table
               isStacked={false}

@@ -9,7 +9,7 @@ export function ImportCsv(): VNode {
     <Action
       label="Import CSV"
       submit="Import"
-      question="Stores a user for each row. The first row names the columns: name, and optionally password, groups and tenant. Further columns become attributes."
+      question="Adds one user per row to the built-in database. The header row names the columns: name, and optionally password, groups and tenant. Other columns become attributes."
       scope="admin"
       needsPreview
       preview={async (values) => (await load()).preview(values)}

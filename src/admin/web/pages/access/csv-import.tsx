@@ -49,13 +49,13 @@ export async function preview({ file, replace, generate, keepOld }: Values): Pro
     const tried = await importDeviceRows(call, read.devices, true)
     refuse(tried.faults)
     if (tried.unknownDevices === read.devices.length)
-      throw new Error('The file is an export of a list of devices, but this list has none of them.')
+      throw new Error('The file is a device registry export, but none of its devices are in this registry.')
     if (turn === previews) previewed = { rows: [], devices: read.devices }
     const text = `Changes the attributes of ${many(tried.changedDevices.length, 'device')}.`
     return (
       <>
         {warnings(tried.warnings)}
-        <Notices kind="good" texts={['The file is an export of the list of devices, so no user is changed.', text]} />
+        <Notices kind="good" texts={['The file is a device registry export, so no user is changed.', text]} />
       </>
     )
   }
@@ -126,10 +126,10 @@ export async function run({ replace, keepOld }: Values): Promise<string | VNode>
   }).catch(({ message }: Error) => {
     const remedy = passwords.length > 0 ? ', or later import passwords.csv and then your file' : ''
     throw new Error(
-      `The import has stopped after ${many(done, 'user')}: ${message.replace(/\.$/, '')}. Choose Import to continue${remedy}.`,
+      `The import stopped after ${many(done, 'user')}: ${message.replace(/\.$/, '')}. Choose Import to continue${remedy}.`,
     )
   })
-  const advice = ' If each user is one device without a fixed client id, set devices.identifyBy: user.'
+  const advice = ' If each user is one device without a fixed client ID, set devices.identifyBy: user.'
   const text = `${behindGateways.length > 0 ? `${ofDevices} ` : ''}Imported ${many(rows.length, 'user')}.${rows.some(({ change }) => change === 'new') ? advice : ''}`
   if (passwords.length === 0) return text
   return (
@@ -181,7 +181,7 @@ function linesText(problems: readonly LineProblem[]): string[] {
 function refuse(faults: readonly LineProblem[]): void {
   const lines = many(new Set(faults.map(({ line }) => line)).size, 'line')
   if (faults.length > 0)
-    throw new Error([`Nothing was imported, as ${lines} cannot be used.`, ...linesText(faults)].join(' '))
+    throw new Error([`Nothing was imported because ${lines} cannot be used.`, ...linesText(faults)].join(' '))
 }
 
 function progressBar(): HTMLProgressElement {
@@ -200,7 +200,7 @@ async function inBatches<Row>(rows: readonly Row[], bar: HTMLProgressElement, se
 }
 
 async function base64Of(file: File): Promise<string> {
-  if (file.size > maxFileBytes) throw new Error('The file has more than 4 MiB. Import it with godwit users import.')
+  if (file.size > maxFileBytes) throw new Error('The file is larger than 4 MiB. Import it with godwit users import.')
   const bytes = await file.arrayBuffer().catch(() => {
     throw new Error('The file cannot be read. If you have changed it, choose it again.')
   })

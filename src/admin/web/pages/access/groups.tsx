@@ -38,7 +38,7 @@ export function Groups({ isCheap }: { isCheap: boolean }): VNode {
     <Change
       label="Change members"
       submit="Save"
-      question="A group exists while it has users. Separate names by commas."
+      question="A group exists as long as it has members. Separate names with commas."
       send={({ name = '', add, remove }, dryRun) =>
         call(api.access.updateGroup, { name, add: namesOf(add), remove: namesOf(remove), dryRun })
       }

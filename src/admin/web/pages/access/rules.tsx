@@ -14,7 +14,7 @@ const actions = ['publish', 'subscribe', 'receive', 'retain', 'will', 'shared'] 
 const lists = [
   ['users', 'Users'],
   ['groups', 'Groups'],
-  ['clientIds', 'Client ids'],
+  ['clientIds', 'Client IDs'],
 ] as const
 
 const columns: Column<Rule>[] = [
@@ -39,7 +39,7 @@ export function Rules(): VNode {
         <Field label="User, group or topic" name="search" />
       </Form>
       <PagedTable route={api.access.rules} query={search} columns={columns} rowKey={(row) => JSON.stringify(row)}>
-        No rules found. Unless a database or tokens supply rules, everything is allowed.
+        No ACL rules found. Unless a database or tokens supply rules, everything is allowed.
       </PagedTable>
     </Card>
   )
@@ -67,9 +67,7 @@ function RuleActions({ rule }: { rule: Rule }): VNode {
 /** @param before the filters that the rule has, which stay as they are */
 function filtersOf(text = '', before: readonly string[] = []): string[] {
   const lines = text.split(/\r?\n/)
-  return lines
-    .map((line) => (before.includes(line) ? line : singleFilter(line, 'Write one on each line.')))
-    .filter(Boolean)
+  return lines.map((line) => (before.includes(line) ? line : singleFilter(line, 'Enter one per line.'))).filter(Boolean)
 }
 
 /** Adds a rule, or replaces the given one. */
@@ -95,16 +93,16 @@ function SaveRule({ rule }: { rule?: Rule }): VNode {
       label={rule ? 'Edit' : 'Add rule'}
       submit={rule ? 'Save' : 'Add rule'}
       primary={!rule}
-      question="A rule that denies wins. A subscriber needs subscribe and receive. Separate names by commas."
+      question="Deny rules take precedence. A subscriber needs both subscribe and receive. Separate names with commas."
       send={send}
-      done={({ changed }) => (changed === 0 ? 'This rule exists already.' : 'Saved the rule.')}
+      done={({ changed }) => (changed === 0 ? 'This rule already exists.' : 'Saved the rule.')}
     >
       <Select label="Effect" name="effect" options={['allow', 'deny']} defaultValue={rule?.effect ?? 'allow'} />
       {lists.map(([key, label]) => (
         <Field label={label} name={key} defaultValue={who[key]?.join(', ') ?? ''} />
       ))}
       <fieldset class="choices">
-        <legend>Further clients</legend>
+        <legend>Other clients</legend>
         <Field label="Anonymous clients" name="anonymous" type="checkbox" defaultChecked={who.anonymous === true} />
         <Field label="Everybody" name="everybody" type="checkbox" defaultChecked={who.everybody === true} />
       </fieldset>
@@ -118,7 +116,7 @@ function SaveRule({ rule }: { rule?: Rule }): VNode {
         label="Topic filters"
         name="topics"
         required
-        placeholder="One on each line. %u is the user name, %c the client id."
+        placeholder="One per line. %u is the user name, %c the client ID."
         defaultValue={rule?.topics.join('\n') ?? ''}
       />
     </Change>

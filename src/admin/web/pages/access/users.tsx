@@ -54,9 +54,15 @@ export function Users({ name }: { name: string | undefined }): VNode {
     <div class="buttons-of-entry">
       <ImportCsv />
       <Import />
-      <Action label="Add user" question="It can log in on all nodes at once." scope="admin" primary run={addUser}>
+      <Action
+        label="Add user"
+        question="The user can authenticate on all nodes immediately."
+        scope="admin"
+        primary
+        run={addUser}
+      >
         <Field label="Name" name="name" required />
-        <Password hint="Empty: one is generated." />
+        <Password hint="Leave empty to generate one." />
         <Affiliation />
       </Action>
     </div>
@@ -105,13 +111,13 @@ function UserActions({ user }: { user: User }): VNode {
       <Change
         label="Edit"
         submit="Save"
-        question={`A new tenant disconnects the clients of ${name}. So does a new password, unless you keep the old one.`}
+        question={`Changing the tenant disconnects the clients of ${name}. So does changing the password, unless you keep the old one.`}
         send={update}
         notice={({ password, generate }) => ((password ?? generate) ? proofNotice('password', [name]) : undefined)}
         done={({ password }) => withPassword(`Changed the user ${name}.`, password)}
       >
         <Affiliation user={user} />
-        <Password hint="Empty: it stays the same." />
+        <Password hint="Leave empty to keep the current password." />
         <Field label="Generate a new password" name="generate" type="checkbox" />
         <Field
           label="Keep the old one for"
@@ -121,7 +127,7 @@ function UserActions({ user }: { user: User }): VNode {
         />
         {user.oldPassword?.valid && (
           <Field
-            label={`End the one that is kept ${untilText(user.oldPassword.until)}`}
+            label={`Revoke the old password, valid ${untilText(user.oldPassword.until)}`}
             name="endOld"
             type="checkbox"
           />
@@ -130,7 +136,7 @@ function UserActions({ user }: { user: User }): VNode {
       <Change
         label="Remove"
         danger
-        question={`Remove the user ${name}? Its sessions, wills and open transactions are deleted, and its delayed messages become dead letters. Rules that name it are kept.`}
+        question={`Remove the user ${name}? Its sessions, last wills and open transactions are deleted, and its delayed messages become dead letters. ACL rules that name it are kept.`}
         send={(_, dryRun) => call(api.access.deleteUser, { name, dryRun })}
         notice={() => proofNotice('removed', [name])}
         done={() => `Removed the user ${name}.`}
@@ -146,7 +152,7 @@ function Password({ hint }: { hint: string }): VNode {
 function Affiliation({ user }: { user?: User }): VNode {
   return (
     <>
-      <Field label="Groups" name="groups" defaultValue={user?.groups.join(', ') ?? ''} hint="Separated by commas." />
+      <Field label="Groups" name="groups" defaultValue={user?.groups.join(', ') ?? ''} hint="Comma-separated." />
       <TenantField value={user?.tenant ?? ''} />
     </>
   )
@@ -169,7 +175,7 @@ function Import(): VNode {
     <Change
       label="Import password_file"
       submit="Import"
-      question="Adds the users of a password_file of Mosquitto. All lines are checked first."
+      question="Imports users from a Mosquitto password_file. All lines are checked first."
       send={importFile}
       notice={(_, { changed }) => proofNotice('listed', changed)}
       done={({ changed }) => `Imported ${many(changed, 'user')}.`}
@@ -195,6 +201,6 @@ function textOf(bytes: Uint8Array): string {
   try {
     return new TextDecoder(encoding, { fatal: true }).decode(bytes).replace(/\r\n?/g, '\n')
   } catch {
-    throw new Error('The file is not text in UTF-8 or UTF-16. Save it as UTF-8.')
+    throw new Error('The file is not UTF-8 or UTF-16 text. Save it as UTF-8.')
   }
 }
