@@ -91,7 +91,7 @@ function sectionText(name, rows) {
   const rowsFrom = (origin) => rows.filter((row) => origins.find((one) => repeatsKey(row, one)) === origin)
   const repeated = origins.map((origin) => {
     const names = rowsFrom(origin).map(({ key }) => code(key))
-    return `These keys have the same meanings, values and defaults as in [${origin}](#${origin}): ${names.join(', ')}.`
+    return `These keys have the same meaning, values and defaults as in [${origin}](#${origin}): ${names.join(', ')}.`
   })
   return [`## ${name}`, keysTable(rowsFrom(undefined)), ...repeated].join('\n\n')
 }
@@ -101,7 +101,7 @@ function repeatsKey(row, section) {
   if (!original) return false
   const factsOf = ({ key, schema, required }) => [valueText(schema, key), defaultText(schema, key), required].join()
   const { description } = row.schema
-  const hasSameMeaning = description === original.schema.description || /^As for an? \w+\.$/.test(description)
+  const hasSameMeaning = description === original.schema.description || /^Same as for an? \w+\.$/.test(description)
   return hasSameMeaning && factsOf(row) === factsOf(original)
 }
 
@@ -199,7 +199,7 @@ function commandsPage() {
 
 ## Shared options
 
-A command names those of the following options that it accepts, and links to each set that it accepts as a whole.
+Each command lists which of these options it accepts, and links to any set that it accepts in full.
 
 ${optionsTable(commonOptions)}
 
@@ -288,7 +288,7 @@ function commandText(command, sets, described, firstUses) {
   const name = nameOf(command)
   const head = `${command.parent === root ? '##' : '###'} ${name}\n\n${sentence(command.description())}`
   const aliases = command.aliases().filter((alias) => alias !== 'list')
-  const otherNames = aliases.length > 0 ? ` Its other name is ${aliases.map(code).join(' or ')}.` : ''
+  const otherNames = aliases.length > 0 ? ` Alias: ${aliases.map(code).join(' or ')}.` : ''
   if (command.commands.length > 0) return head + otherNames
   const args = command.usage().replace('[options]', '').trim()
   const { used, own } = optionsOf(command, sets)

@@ -180,7 +180,7 @@ export class NodeAccess {
     } catch (error) {
       log.error(
         { err: (error as Error).message },
-        'the audit log cannot be opened again; writing continues in the old file',
+        'the audit log cannot be reopened; writing continues in the old file',
       )
     }
   }
@@ -189,7 +189,10 @@ export class NodeAccess {
     const { auth, listenerAuth, file } = config
     const filters = filterWarnings(file?.written).map(([path, message]) => ({ source: path.join('.'), message }))
     if (filters.length > 0)
-      this.#host.log.warn({ warnings: firstProblems(filters) }, 'topic filters are valid, but probably not meant')
+      this.#host.log.warn(
+        { warnings: firstProblems(filters) },
+        'some topic filters are valid, but probably not what was intended',
+      )
     const auths = [auth, ...(listenerAuth?.values() ?? [])]
     const warnings = [
       ...auths.flatMap((one) => one?.warnings ?? []),
@@ -199,7 +202,7 @@ export class NodeAccess {
     if (warnings.length > 0)
       this.#host.log.warn(
         { count: warnings.length, warnings: firstProblems(warnings) },
-        'the files of users and rules can be used, but have mistakes',
+        'the user and ACL files are usable, but contain errors',
       )
     const sql = this.#sqlOf(config)
     const open = (own: AuthConfig): LogIns =>
@@ -275,7 +278,7 @@ function openAuditFile({ file, inData }: AuditConfig, data: string | undefined, 
       throw new AuditError(`cannot write the audit log ${file}: ${message}`, { cause: error })
     log.warn(
       { file, instead, why: message },
-      'the audit log is written to the data directory: its own cannot be written',
+      'the configured audit log is not writable; writing to the data directory instead',
     )
     return openAuditFile({ file: instead }, data, log)
   }

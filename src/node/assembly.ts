@@ -239,7 +239,7 @@ export class NodeAssembly<L extends Listeners = Listeners> {
       yield (done) =>
         sync.whenCaughtUp((isComplete) => {
           if (!isComplete)
-            log.warn({}, 'a node does not send its users, rules and bans; clients are accepted without them')
+            log.warn({}, 'a node is not sending its users, ACL rules and bans; accepting clients without them')
           done()
         })
     this.stored.configure(this.#config)

@@ -121,7 +121,7 @@ export class FileUsers {
     for (const users of [this.#known, ...this.#files])
       for (const user of users.keys()) {
         if (user.startsWith(mark) || has(files, user) || this.#missing.has(user)) continue
-        const message = `seems to be cut off: it ends within a line, and user ${JSON.stringify(user)} is missing. To remove the missing users, end the file with a line feed`
+        const message = `appears to be truncated: it ends in the middle of a line, and user ${JSON.stringify(user)} is missing. To remove the missing users, end the file with a newline`
         throw new ConfigError([{ source, message }])
       }
   }

@@ -21,7 +21,10 @@ export async function addFirstUser(
   const { name, password } = firstUser
   const users = collections.of<StoredUser>('stored-users')
   if (users.has(name) || users.wasDeleted(name) || isInFile(auth, name) || collections.of('removed-users').has(name))
-    return log.info({ user: name }, 'the first user exists or was removed, so its variables are not applied')
+    return log.info(
+      { user: name },
+      'the first user already exists or was removed, so its environment variables are ignored',
+    )
   const refusal = (message: string): ConfigError => new ConfigError([{ source: firstUserVariables.name, message }])
   const unused = stored.unused('users')
   if (unused !== undefined) throw refusal(unused)

@@ -20,10 +20,13 @@ export function denialOf(
 ): ByteStream['denial'] {
   const isLocal = address !== undefined && isLoopbackAddress(address)
   if (!isLocal && !acceptsOtherMachines)
-    return { why: 'clients of other machines, or without a known address, need a log-in', remedy: remedies.givenStream }
+    return {
+      why: 'clients from other machines, or without a known address, must authenticate',
+      remedy: remedies.givenStream,
+    }
   const origin = headers?.['origin']?.toString()
   if (origin === undefined) return undefined
   const allowsOn = (host: string): boolean => isOriginAllowed({ origins, host }, origin, headers!['host']?.toString())
   if ((isLocal && allowsOn('localhost')) || (acceptsOtherMachines && allowsOn('0.0.0.0'))) return undefined
-  return { why: `pages of ${origin} may not connect: origins does not list it`, remedy: remedies.givenOrigin }
+  return { why: `pages from ${origin} may not connect: origins does not list it`, remedy: remedies.givenOrigin }
 }

@@ -32,7 +32,7 @@ export async function loadHooks(config: Config, given: Hooks = {}): Promise<Hook
 function exportFault(name: string, value: unknown, given: Hooks): string | undefined {
   const hook = hookNames.find((known) => known === name)
   if (hook === undefined)
-    return `exports "${name}", which is no hook${didYouMean(name, hookNames) || `; the hooks are ${hookNames.join(', ')}`}`
+    return `exports "${name}", which is not a hook${didYouMean(name, hookNames) || `; the hooks are ${hookNames.join(', ')}`}`
   if (!isHook(value)) return `exports "${name}", which ${hookShape}`
   return given[hook] && `exports "${name}", which is also an option of createBroker`
 }

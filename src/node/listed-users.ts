@@ -169,7 +169,7 @@ export class ListedUsers {
       ? this.wasListed(user) && !has(filesOf(scope), user)
       : this.wasListed(user) || this.isLostFromFiles(user)
     if (isRemoved && sectionsOf(scope).some(listsUsers))
-      return { denied: 'its user was removed; list the user again to let it in', verifiedUser: user }
+      return { denied: 'its user was removed; add the user again to restore access', verifiedUser: user }
     return { identity: { ...identity, listedIn: 'nowhere' } }
   }
 }

@@ -40,10 +40,10 @@ export function listenerReview(
     const { proxy, psk, handshake } = transport
     if (hasNewProxies && proxies.has(proxy ?? hostOf(transport.remote)) !== (proxy !== undefined))
       return { why: `its address is ${proxy ? 'no longer' : 'now'} that of a trusted proxy`, remedy: remedies.proxy }
-    if (psk && tls?.revokes(transport)) return { why: 'the pre-shared key is revoked', remedy: remedies.psk }
+    if (psk && tls?.revokes(transport)) return { why: 'the pre-shared key has been revoked', remedy: remedies.psk }
     const certificate = readsCertificates ? transport.certificate : undefined
     if (certificate) {
-      if (tls?.revokes(transport)) return { why: 'the certificate is revoked', remedy: remedies.revoked }
+      if (tls?.revokes(transport)) return { why: 'the certificate has been revoked', remedy: remedies.revoked }
       const isAskedFor = certificate.isProxied ? proxies.passCertificates : requestCert !== false
       if (!isAskedFor && (needsCertificate || requestCert === true))
         return { why: 'the listener no longer accepts its certificate', remedy: remedies.logInAgain }
@@ -73,7 +73,7 @@ export function* disconnectRejected(
       const rejection = client.state === 'closed' ? undefined : rejectionOf(client)
       if (!rejection) return
       const { why, remedy, keepsWill } = rejection
-      log.warn({ client: client.clientId, remote: client.remote }, `a client is disconnected: ${why}`)
+      log.warn({ client: client.clientId, remote: client.remote }, `disconnected a client: ${why}`)
       if (client.session && !keepsWill) client.session.will = undefined
       client.close(Reason.notAuthorized, why, { remedy })
     })

@@ -260,9 +260,13 @@ export class ClientListeners {
       return destroyed(stream)
     if (stream.certificateFault !== undefined) this.#logIgnoredCertificate(stream.remote, stream.certificateFault)
     if (this.#shares.countOf(rules) >= (maxConnections ?? Infinity))
-      return this.#refuse(stream, 'listeners.maxConnections', `${url} may have ${maxConnections} connections`)
+      return this.#refuse(stream, 'listeners.maxConnections', `${url} allows at most ${maxConnections} connections`)
     if (this.#shares.count >= this.#limits.maxConnections)
-      return this.#refuse(stream, 'maxConnections', `the broker may have ${this.#limits.maxConnections} connections`)
+      return this.#refuse(
+        stream,
+        'maxConnections',
+        `the broker allows at most ${this.#limits.maxConnections} connections`,
+      )
     this.#limits.maxSockets = maxSockets() - extraStoreFiles()
     const client = protocol.accept(stream, { name, scheme, rules, durability })
     this.#streams.set(stream, this.#arriving.add({ stream, client, sinceMs: client.lastSeenMs }))
@@ -272,7 +276,7 @@ export class ClientListeners {
   #logIgnoredCertificate(remote: string, fault: string): void {
     const fields = { remote, remedy: handshakeRemedy(fault) }
     this.#throttle.log(fault, (more) =>
-      this.#options.host.log.warn({ ...fields, ...more }, `a client certificate is ignored: ${fault}`),
+      this.#options.host.log.warn({ ...fields, ...more }, `ignored a client certificate: ${fault}`),
     )
   }
 
@@ -410,10 +414,10 @@ export class ClientListeners {
       renewed: (tls) => {
         repaired()
         this.#change(open, { ...settings, tls })
-        log.info({ url, expires: timeText(tls.expiresMs) }, 'the changed TLS files are in use')
+        log.info({ url, expires: timeText(tls.expiresMs) }, 'reloaded the TLS files')
         for (const warning of tls.warnings) log.error({ url }, warning)
       },
-      failed: (why) => log.warn({ url, why }, 'the TLS files cannot be loaded again; the previous ones remain in use'),
+      failed: (why) => log.warn({ url, why }, 'cannot reload the TLS files; the previous ones remain in use'),
     })
   }
 

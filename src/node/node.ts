@@ -99,7 +99,7 @@ function recordConfigPath({ data, file }: Config, log: Log): void {
   try {
     writeConfigPath(data, file?.name)
   } catch (err) {
-    log.warn({ err }, 'the path of the configuration cannot be stored; give it to godwit backup create with --config')
+    log.warn({ err }, "cannot save the configuration file's path; pass it to godwit backup create with --config")
   }
 }
 

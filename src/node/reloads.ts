@@ -122,7 +122,7 @@ export class Reloads implements ConfigurationControl {
       const { disconnected, subscriptions } = await this.#node.effectsOf(next, false)
       this.#node.redefine(next)
       this.#current = next
-      this.#log.info({ files: changes.map(({ file }) => file) }, 'a change of users or definitions was applied')
+      this.#log.info({ files: changes.map(({ file }) => file) }, 'applied a change to users or definitions')
       const warnings = [...firstProblems(tenantWarnings(next))]
       return {
         disconnected,
@@ -157,10 +157,10 @@ export class Reloads implements ConfigurationControl {
       if (deleted)
         log.warn(
           deleted,
-          'users that the files no longer have are disabled, and are deleted after a week or when replaced',
+          'users that were removed from the files are disabled, and will be deleted after a week or when replaced',
         )
       const settings = this.#source.restartKeys(this.#first, next)
-      if (settings.length > 0) log.warn({ settings }, 'settings have changed; that takes effect at the next start')
+      if (settings.length > 0) log.warn({ settings }, 'some changed settings take effect only after a restart')
       this.#audit?.write({
         ...event,
         target: { file, sections: changedSections(this.#current, next) },
@@ -220,13 +220,14 @@ export class Reloads implements ConfigurationControl {
     for (const [address, { partitions = 1 }] of next.destinations ?? []) {
       const count = this.#node.broker.destinations.partitions.countOf(address)
       const source = `${keyOf(address)}.partitions`
-      if (partitions < count) problems.unshift({ source, message: `the number cannot shrink, and stays ${count}` })
+      if (partitions < count)
+        problems.unshift({ source, message: `the number cannot be reduced, and remains ${count}` })
     }
     for (const [address, { kind }] of this.#current.destinations ?? [])
       if (!next.destinations?.has(address))
         problems.unshift({ source: keyOf(address), message: keptUntilDeleted(kind) })
     if (next.hooks && this.#first.hooks && next.hooks.digest !== this.#first.hooks.digest)
-      problems.unshift({ source: 'hooks', message: 'the module has changed; that takes effect at the next start' })
+      problems.unshift({ source: 'hooks', message: 'the module has changed; the change takes effect after a restart' })
     const enabled = enabledUsersWarning(this.#current, next)
     if (enabled !== undefined) problems.unshift({ source: 'auth.users', message: enabled })
     return [...this.#outputs.problemsWith(next), ...firstProblems(problems)]

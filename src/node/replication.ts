@@ -272,7 +272,7 @@ export class Replication {
       await node.close()
       if (error instanceof DivergedError) {
         const directory = keepStandInFolder(this.#config.data, standIn.node)
-        log.error({ node: standIn.node, directory }, 'a stand-in has ended with messages that the replica lacks')
+        log.error({ node: standIn.node, directory }, 'a stand-in stopped with messages that are not in the replica')
       }
       return error?.message ?? 'it was stopped'
     } finally {

@@ -9,7 +9,8 @@ import { listedUserOf, provesNames, scopeOf } from './listed-users.ts'
 const maxExamples = 20
 
 const remedy =
-  'to let the clients fetch their messages first, take the tenant from their users until they have connected; otherwise let the sessions expire, or delete each with godwit sessions rm CLIENT'
+  'to let the clients fetch their messages first, remove the tenant from their users until they have ' +
+  'connected; otherwise let the sessions expire, or delete each with godwit sessions rm CLIENT'
 
 /**
  * Up to 0.7.0, a certificate gave no tenant. The sessions of that time are not moved into the tenant, because their subscriptions
@@ -38,11 +39,13 @@ export async function warnOfSessionsWithoutTenant(
   if (clients.length > 0)
     host.log.warn(
       { sessions: clients.length, clients: clients.slice(0, maxExamples), remedy },
-      'sessions have no tenant, but their users have one: with a certificate, their clients get new sessions in that tenant',
+      'some sessions have no tenant although their users do: clients that authenticate with a certificate ' +
+        'get new sessions in that tenant',
     )
   if (unchecked > 0)
     host.log.warn(
       { sessions: unchecked },
-      'auth.sql does not say whether the users of sessions without a tenant have one; the next start asks again',
+      'auth.sql did not report whether the users of sessions without a tenant have one; the check is ' +
+        'repeated at the next start',
     )
 }

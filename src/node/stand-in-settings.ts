@@ -69,7 +69,8 @@ export class StandInSettings {
       if (differs && !hasWarned)
         broker.parts.host.log.warn(
           { missingListeners },
-          'this node has other users, rules or listeners than a failed one: the stand-in keeps its data for its return',
+          "this node's users, ACL rules or listeners differ from those of a failed node: the stand-in keeps " +
+            "that node's data until it returns",
         )
       hasWarned = differs
       if (differs === permissions.areOfOtherNode) return

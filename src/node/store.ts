@@ -45,7 +45,7 @@ export async function openStore(
   const { data, store: settings, durability } = config
   if (settings === undefined) {
     if (config.mosquittoDb !== undefined)
-      host.log.warn({ file: config.mosquittoDb }, 'mosquitto.db is not imported, because the durability is memory')
+      host.log.warn({ file: config.mosquittoDb }, 'mosquitto.db was not imported, because the durability is memory')
     const store = new MemoryStore()
     const recovered = { sessions: [], retained: [] }
     const failed = new Promise<DiskError>(() => {})
@@ -55,7 +55,7 @@ export async function openStore(
   if (folder.olderFormat !== undefined)
     host.log.warn(
       { data, from: folder.olderFormat },
-      'the store is converted to a new format, which older releases cannot open',
+      'the data directory is being converted to a new format, which older releases cannot open',
     )
   let replication: Replication | undefined
   let undoImport: (() => void) | undefined

@@ -91,7 +91,8 @@ export class NodeStoredAccess implements StoredAccess {
     this.#config = config
     const { log } = this.#host
     const why = this.users.size > 0 ? this.unused('users') : undefined
-    if (why !== undefined) log.warn({ users: this.users.size, why }, 'stored users have no effect on this node')
+    if (why !== undefined)
+      log.warn({ users: this.users.size, why }, 'users in the built-in database have no effect on this node')
     if (this.rules.size > 0 && !configuresRules(config))
       log.warn(
         { rules: this.rules.size },
@@ -109,18 +110,24 @@ export class NodeStoredAccess implements StoredAccess {
     if (kind === 'rules')
       return this.view.hasHadRules || configuresRules(this.#config)
         ? undefined
-        : 'the configuration has no rules, so every client may do everything: add "permissions" with a rule for the clients that you have now'
+        : 'the configuration has no rules, so every client may do everything: add "permissions" with a rule ' +
+            'for your existing clients'
     if (!auth)
-      return 'clients need no log-in: set "auth: { stored: true }" in the configuration. Then every client must log in'
-    if (!auth.stored) return 'stored users cannot log in: set "auth.stored: true" in the configuration'
+      return (
+        'authentication is disabled: set "auth: { stored: true }" in the configuration. Every client must ' +
+        'then authenticate'
+      )
+    if (!auth.stored)
+      return 'users in the built-in database cannot authenticate: set "auth.stored: true" in the configuration'
     return listeners.length > 0 && listeners.every(({ authName }) => authName !== undefined)
-      ? 'each listener has its own "auth", and stored users can log in only on listeners without one'
+      ? 'each listener has its own "auth", and users in the built-in database can authenticate only on ' +
+          'listeners without one'
       : undefined
   }
 
   userFault(name: string, user: StoredUser | undefined): string | undefined {
     if (!isName(name)) return `name: must be ${nameRule}`
-    if (this.#isReadOnly(name, user)) return `name: "${name}" is a user of a file, and can be changed only there`
+    if (this.#isReadOnly(name, user)) return `name: "${name}" is defined in a file, and can be changed only there`
     if (!user) return undefined
     const { password, scram, tenant, groups } = user
     if (password === undefined && scram === undefined) return 'password: is missing'
@@ -135,7 +142,9 @@ export class NodeStoredAccess implements StoredAccess {
     if (tenant === undefined) return undefined
     if (!isTenantName(tenant)) return `tenant: must be ${tenantNameRule}`
     const { named, others } = this.#config.tenants
-    return named.has(tenant) || others ? undefined : `tenant: "${tenant}" is not in "tenants" of the configuration`
+    return named.has(tenant) || others
+      ? undefined
+      : `tenant: "${tenant}" is not listed under "tenants" in the configuration`
   }
 
   async secretsOf(password: string, isGenerated = false): Promise<Pick<StoredUser, 'password' | 'scram'>> {
@@ -153,7 +162,7 @@ export class NodeStoredAccess implements StoredAccess {
     await this.#check(changes, slices)
     const { store, memory, accounts } = this.#node.broker.parts
     if (store.stalled || ((store.full || memory.refusesNew) && [...users, ...rules].some(([, value]) => value)))
-      throw new AccessChangeError('full', store.full ? whyFull(store) : 'the memory limit is reached')
+      throw new AccessChangeError('full', store.full ? whyFull(store) : 'the memory limit has been reached')
     await write(this.users, users, userRows, slices, (name) =>
       isInFile(this.#config.auth, name) ? accounts.moveToFile(name) : this.users.delete(name),
     )
@@ -250,10 +259,11 @@ function ruleFault(rule: StoredRule): string | undefined {
   const { data, error } = permissionsSchema.element.safeParse(rule)
   if (error) return `${error.issues[0]!.path.join('.')}: ${error.issues[0]!.message}`
   const { who, actions, topics, priority, filters } = data
-  if ((priority ?? filters) !== undefined) return 'priority and filters are only for the rules of a configuration file'
+  if ((priority ?? filters) !== undefined)
+    return 'priority and filters are only allowed in rules in a configuration file'
   // A node of 0.8.0 would ignore the conditions, and apply the rule to more clients.
   const condition = conditionKeys.find((key) => who[key] !== undefined)
-  if (condition) return `who.${condition} is only for the rules of a configuration file`
+  if (condition) return `who.${condition} is only allowed in rules in a configuration file`
   const lists = [
     ['who.users', who.users, maxNameChars],
     ['who.groups', who.groups, maxNameChars],

@@ -31,7 +31,8 @@ interface LoadedRow {
 const appliedKey = 'applied'
 
 const hiddenProblem =
-  'the configuration and the store both have this output, and the stored one is not used: remove one'
+  'this output is defined in both the configuration file and the built-in database, and the stored one ' +
+  'is ignored: remove one of them'
 
 /** Gives the outputs of the configuration and of the store to `Outputs`. */
 export class NodeStoredOutputs implements OutputStore {
@@ -258,7 +259,7 @@ export class NodeStoredOutputs implements OutputStore {
       if (typeof output === 'string') return blocked(output)
       return { madeFrom, output: (await loadOutputs([{ ...output, lineage }]))[0]! }
     } catch (error) {
-      return blocked(`${(error as Error).message}; a reload tries again`)
+      return blocked(`${(error as Error).message}; reload to retry`)
     }
   }
 
@@ -269,7 +270,7 @@ export class NodeStoredOutputs implements OutputStore {
   ): OutputDefinition | string {
     const connector = connectors?.get(definition.connector ?? '')
     return connector && connector.kind !== kind
-      ? `the connector ${connector.name} is of the kind ${connector.kind}, not ${kind}`
+      ? `the connector ${connector.name} is of kind ${connector.kind}, not ${kind}`
       : this.compile(name, definition, connectors)
   }
 

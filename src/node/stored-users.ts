@@ -63,7 +63,7 @@ export function storedAuthenticator(
       if (result === 'not-mine' || 'denied' in result || version === users.version) return result
       const reviewed = reviewStored(auth, users, result.identity)
       const identity = oldPasswords ? oldPasswords.watch(reviewed) : reviewed
-      return identity ? { identity } : { denied: 'the user was changed during the log-in', busy: true }
+      return identity ? { identity } : { denied: 'the user was changed during authentication', busy: true }
     },
   }
 }

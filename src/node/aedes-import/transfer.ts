@@ -148,7 +148,8 @@ export class AedesTransfer {
     if (isTenantTopic(parseTopicName(topic))) throw new ImportRefusal(`"${topic}" is reserved for tenants`)
     // `aedes.publish` also takes a string, and stores it as it is.
     const bytes = typeof payload === 'string' ? Buffer.from(payload) : payload
-    if (!(bytes instanceof Uint8Array)) throw new ImportRefusal(`the payload on "${topic}" is neither text nor bytes`)
+    if (!(bytes instanceof Uint8Array))
+      throw new ImportRefusal(`the payload on "${topic}" is neither a string nor bytes`)
     if (Object.keys(properties ?? {}).length > 0) this.remarks.properties++
     const name = Buffer.from(topic)
     // A stored queue has no messages with QoS 0.

@@ -53,13 +53,13 @@ export function adminListener(given: AdminInput, problems: Problem[]): AdminConf
     problems.push({
       ...place,
       message:
-        'the admin listener keeps its token in the data directory, and with durability memory there is none. ' +
-        'Name a file for the token with GODWIT_ADMIN_TOKEN_FILE or admin.tokenFile, or choose durability os or fsync',
+        'the REST API keeps its API token in the data directory, but there is none with durability memory. ' +
+        'Set a token file with GODWIT_ADMIN_TOKEN_FILE or admin.tokenFile, or choose durability os or fsync',
     })
   if (!allowPublic && !address.lan && !isLoopback(address.host))
     problems.push({
       ...place,
-      message: `${hostPortText(address)} is open to other machines, and the token would cross the network unencrypted. To open it only to your local network, write ${lanText(address)} instead. To open it to all: --allow-public, GODWIT_ALLOW_PUBLIC=true or allowPublic: true`,
+      message: `${hostPortText(address)} is open to other machines, and the API token would cross the network unencrypted. To open it only to your local network, use ${lanText(address)} instead. To open it to everyone: --allow-public, GODWIT_ALLOW_PUBLIC=true or allowPublic: true`,
     })
   return { ...address, chosen: true, tokenFile, ...more }
 }

@@ -15,7 +15,7 @@ export type AuthStep = (typeof authOrder)[number]
 const sameClientIds = ['refuse', 'separate', 'takeover'] as const
 export type SameClientId = (typeof sameClientIds)[number]
 
-const claim = z.string('must be the name of a claim').refine(isName, 'must be the name of a claim')
+const claim = z.string('must be a claim name').refine(isName, 'must be a claim name')
 
 const mosquitto = object(
   {
@@ -41,7 +41,7 @@ const claims = object(
       .optional()
       .describe('Which of `tenant`, `groups` and `permissions` every token must contain. Other tokens are rejected.'),
   },
-  'a map with names of claims',
+  'a map with claim names',
 )
 
 const jwt = object(
@@ -74,7 +74,7 @@ const certificate = object(
           'or the whole subject (RFC 2253).',
       ),
   },
-  'a map with user: the field with the user name',
+  'a map with user: the certificate field that contains the user name',
 )
 
 const psk = flag.optional().meta({
@@ -244,21 +244,21 @@ export const listenerAuthSchema = object(
 
 /** Why keys must not be fetched from `url`; undefined if they may. The message does not contain the URL. */
 export function jwksUrlFault(url: string): string | undefined {
-  if (!URL.canParse(url)) return 'is not a URL: write it like https://id.example/jwks.json'
+  if (!URL.canParse(url)) return 'is not a URL: use the form https://id.example/jwks.json'
   const { protocol, hostname, username, password } = new URL(url)
   if (username || password) return 'must not contain a password'
   if (protocol === 'https:' || (protocol === 'http:' && isLoopback(withoutBrackets(hostname)))) return undefined
-  return 'must be https://, or http:// on this machine: others could replace the keys on their way'
+  return 'must be https://, or http:// on this machine: otherwise the keys could be replaced in transit'
 }
 
 /** Why passwords must not be sent to `url`; undefined if they may. The message does not contain the URL. */
 export function urlFault(url: string, allowPlaintext: boolean): string | undefined {
-  if (!URL.canParse(url)) return 'is not a URL: write it like https://auth.example/mqtt'
+  if (!URL.canParse(url)) return 'is not a URL: use the form https://auth.example/mqtt'
   const { protocol, hostname, username, password } = new URL(url)
   if (protocol !== 'https:' && protocol !== 'http:') return 'must be https:// or http://'
   // The configuration file may be readable by others.
-  if (username || password) return 'must not contain a password: name a file with tokenFile'
+  if (username || password) return 'must not contain a password: use tokenFile instead'
   if (url.includes('${')) return 'cannot contain placeholders: send the values in auth.http.body'
   if (protocol === 'https:' || allowPlaintext || isLoopback(withoutBrackets(hostname))) return undefined
-  return 'passwords would cross the network unencrypted: make it https://, or set allowPlaintext: true'
+  return 'passwords would cross the network unencrypted: use https://, or set allowPlaintext: true'
 }

@@ -40,9 +40,9 @@ export function sqlOf(sql: NonNullable<FileAuth['sql']>, reader: SqlReader): Sql
     dialect,
     url,
     readPassword,
-    query: queryOf(['query'], sql.query, 'the client id'),
+    query: queryOf(['query'], sql.query, 'the client ID'),
     hash,
-    rulesQuery: optional(['rulesQuery'], rulesQuery, 'the client id'),
+    rulesQuery: optional(['rulesQuery'], rulesQuery, 'the client ID'),
     goAuth: goAuth && {
       aclQuery: optional(['goAuth', 'aclQuery'], goAuth.aclQuery, 'the access number'),
       superuserQuery: optional(['goAuth', 'superuserQuery'], goAuth.superuserQuery),

@@ -99,7 +99,7 @@ export function* authOf(
   const auth = hasFirstUser ? { ...written, stored: written.stored ?? true } : written
   const reader = new SecretReader(file, ['auth'], readFile, readPieces, problems)
   if (Object.keys(auth).every((key) => key === 'order' || key === 'sameClientId' || (key === 'stored' && !auth.stored)))
-    reader.wrong([], 'must configure how clients log in, or be left out')
+    reader.wrong([], 'must configure an authentication method, or be omitted')
   if (auth.psk && !file.values.listeners?.some(({ tls }) => tls?.psk)) reader.wrong(['psk'], noKeys)
   return yield* openAuth(auth, asksForCertificates, reader)
 }
@@ -117,7 +117,9 @@ export function* listenerAuthOf(
     const name = authNameOf(listener)
     if (name === undefined) {
       // Its user names would be unverified in a broker that gives sessions and quotas to users.
-      const message = 'needs auth, as another listener has it. For no log-in, add: auth: {}, allowAnonymous: true'
+      const message =
+        'needs auth, because another listener has it. To allow clients without authentication, add: auth: ' +
+        '{}, allowAnonymous: true'
       if (!file.values.auth) problems.push({ ...where(), message })
       continue
     }
@@ -142,9 +144,12 @@ function* openAuth(auth: FileAuth, asksForCertificates: boolean, reader: SecretR
   if (mosquitto && mosquitto.password_file === undefined && mosquitto.acl_file === undefined)
     reader.wrong(['mosquitto'], 'must name a password_file or an acl_file')
   if (certificate && !asksForCertificates)
-    reader.wrong(['certificate'], 'no listener asks for certificates: tls: { …, ca: FILE, requestCert: true }')
+    reader.wrong(
+      ['certificate'],
+      'no listener requests client certificates: add tls: { …, ca: FILE, requestCert: true }',
+    )
   if (scram && users === undefined && !auth.stored)
-    reader.wrong(['scram'], 'its verifiers are in a users file: name one with users')
+    reader.wrong(['scram'], 'SCRAM verifiers are kept in a users file: set one with users')
   return {
     order: orderOf(auth, reader),
     users: users === undefined ? undefined : yield* reader.users(users),
@@ -187,7 +192,7 @@ function orderOf(auth: FileAuth, reader: SecretReader): readonly AuthStep[] {
     if (order.indexOf(step) < at) reader.wrong(['order', at], `${step} is listed twice`)
   }
   const missing = configured.filter((step) => !order.includes(step))
-  if (missing.length > 0) reader.wrong(['order'], `must name ${missing.join(' and ')}, too`)
+  if (missing.length > 0) reader.wrong(['order'], `must also list ${missing.join(' and ')}`)
   return order
 }
 
@@ -195,7 +200,7 @@ function jwtOf(jwt: NonNullable<FileAuth['jwt']>, reader: SecretReader): JwtSett
   const { issuer, audience, claims, leewaySeconds } = jwt
   const names = { user: claims.user, ...definedOnly(claims) }
   for (const key of claims.required ?? [])
-    if (!claims[key]) reader.wrong(['jwt', 'claims', 'required'], `needs the name of a claim in ${key}`)
+    if (!claims[key]) reader.wrong(['jwt', 'claims', 'required'], `needs a claim name in ${key}`)
   const source = jwksSourceOf(jwt, reader)
   return { keys: keysOf(jwt, reader), ...(source && { source }), issuer, audience, claims: names, leewaySeconds }
 }
@@ -216,12 +221,12 @@ function jwksSourceOf(
 
 function keysOf({ key, jwks, secretFile }: NonNullable<FileAuth['jwt']>, reader: SecretReader): readonly JwtKey[] {
   if ([key, jwks, secretFile].filter((file) => file !== undefined).length !== 1) {
-    reader.wrong(['jwt'], 'must name one of key (PEM), jwks and secretFile')
+    reader.wrong(['jwt'], 'must set exactly one of key (PEM), jwks and secretFile')
     return []
   }
   if (key !== undefined)
     return reader.keys(['jwt', 'key'], key, false, (text) => [
-      jwtKey(publicJwk(text)) ?? 'is for an algorithm that is not supported',
+      jwtKey(publicJwk(text)) ?? 'uses an unsupported algorithm',
     ])
   if (isUrl(jwks)) return []
   if (jwks !== undefined) return reader.keys(['jwt', 'jwks'], jwks, false, parseJwks)

@@ -28,7 +28,7 @@ const bridgeModules = lazyModule(() =>
 
 const urlRule = 'must be a URL like mqtt://host:1883, mqtts://host, ws://host/mqtt or wss://host/mqtt'
 const qos = z.literal([0, 1, 2], 'must be 0, 1 or 2')
-const mqttText = z.string('must be a text').max(10_000, 'is too long')
+const mqttText = z.string('must be a string').max(10_000, 'is too long')
 const listOf = (given: unknown): unknown => (Array.isArray(given) ? given : [given])
 
 const topicsShape = {
@@ -112,7 +112,7 @@ export const bridgeShape = {
     .describe('Maximum packet size of the remote broker, if it does not announce one.'),
   messagesPerSecond: z
     .number('must be a number')
-    .positive('must be above 0')
+    .positive('must be greater than 0')
     .optional()
     .describe('Maximum outgoing message rate.'),
   state: z
@@ -142,15 +142,16 @@ export function bridgeOf(name: string, values: BridgeValues, sources: EntrySourc
   const both = rules('both')
   const out = [...rules('out'), ...both]
   const incoming = [...rules('in'), ...both].map(reversed)
-  if ([values.out, values.in, values.both].every((list) => !list?.length)) entry.wrong([], 'give out, in or both')
+  if ([values.out, values.in, values.both].every((list) => !list?.length)) entry.wrong([], 'set out, in or both')
   if (passwordFile !== undefined && username === undefined) entry.wrong('passwordFile', 'needs username')
   if (values.password !== undefined && (username === undefined || passwordFile !== undefined))
-    entry.wrong('password', 'needs username, and no passwordFile')
+    entry.wrong('password', 'requires username, and cannot be combined with passwordFile')
   if (stateTopic !== undefined) checked(entry, 'stateTopic', () => parseTopicName(localText(stateTopic)))
   for (const key of ['clientId', 'username'] as const) checked(entry, key, () => validText(values[key] ?? ''))
-  if (values.tls && !urls.some((url) => /^(mqtts|wss):/.test(url))) entry.wrong('tls', 'needs a URL with mqtts or wss')
+  if (values.tls && !urls.some((url) => /^(mqtts|wss):/.test(url)))
+    entry.wrong('tls', 'requires an mqtts:// or wss:// URL')
   const password = passwordFile ? entry.secret('passwordFile', passwordFile) : values.password
-  if (Buffer.byteLength(password ?? '') > 65_535) entry.wrong('passwordFile', 'has more than 65,535 bytes')
+  if (Buffer.byteLength(password ?? '') > 65_535) entry.wrong('passwordFile', 'is longer than 65,535 bytes')
   const tls = tlsOf(values.tls, entry, sources)
   const stateOf = (id: string): string => stateTopic ?? `$SYS/broker/connection/${id}/state`
   const settings: BridgeSettings = {
@@ -225,7 +226,7 @@ function rulesOf(key: 'out' | 'in' | 'both', values: BridgeValues, tenantPrefix:
         ? parseFilter(given.filter)
         : { ...given, group: undefined }
       if (group !== undefined && key !== 'in') throw new Error('only `in` can have a shared subscription')
-      if (/[+#]/.test(localPrefix + remotePrefix)) throw new Error('a prefix cannot have wildcards')
+      if (/[+#]/.test(localPrefix + remotePrefix)) throw new Error('a prefix cannot contain wildcards')
       const [local, remote] = [localText(localPrefix + filter), validText(remotePrefix + filter)]
       if (parseFilter(local).group ?? parseFilter(remote).group) throw new Error('a prefix cannot begin with $share')
       if (key !== 'out' && /^\$(delayed|tx)(\/|$)/.test(local))
@@ -242,8 +243,8 @@ function validText(text: string): string {
 }
 
 function localText(text: string): string {
-  if (isTenantTopic(text)) throw new Error('must not name topics of tenants; use the key tenant')
-  if (text.startsWith(partitionPrefix)) throw new Error(`topics below ${partitionPrefix} belong to the broker`)
+  if (isTenantTopic(text)) throw new Error("must not refer to a tenant's topics; use the tenant key instead")
+  if (text.startsWith(partitionPrefix)) throw new Error(`topics below ${partitionPrefix} are reserved for the broker`)
   return validText(text)
 }
 
@@ -261,7 +262,8 @@ function tlsOf(values: BridgeValues['tls'], entry: Entry, { file }: EntrySources
   const read = (key: string, name: string | undefined): string | undefined =>
     name && entry.file(['tls', key], name, false)
   const [cert, key] = [read('cert', values?.cert), read('key', values?.key)]
-  if ((values?.cert === undefined) !== (values?.key === undefined)) entry.wrong('tls', 'cert and key go together')
+  if ((values?.cert === undefined) !== (values?.key === undefined))
+    entry.wrong('tls', 'cert and key must be set together')
   const fault = cert !== undefined && key !== undefined ? keyPairFault(cert, key) : undefined
   if (fault !== undefined) entry.wrong('tls', `cert and key cannot be used: ${fault}`)
   if (trusted === undefined) return { ca: undefined, cert, key, serverName, alpn, verifyHost }
@@ -271,6 +273,6 @@ function tlsOf(values: BridgeValues['tls'], entry: Entry, { file }: EntrySources
   const texts = names.map((name) => read('ca', name))
   const ca = [...new Set(texts)].filter((text) => text?.includes('CERTIFICATE-----')) as string[]
   if (ca.length === 0 && !systemCa && !texts.includes(undefined))
-    entry.wrong(['tls', 'ca'], 'has no certificate in PEM format')
+    entry.wrong(['tls', 'ca'], 'contains no certificate in PEM format')
   return { ca, ...(systemCa && { systemCa }), cert, key, serverName, alpn, verifyHost }
 }

@@ -49,16 +49,20 @@ export function clusterOf(
   if (listen === undefined)
     needs(
       'listen',
-      'this node needs an address for the others: --cluster-listen HOST:PORT, GODWIT_CLUSTER_LISTEN or cluster.listen',
+      'this node needs an address for connections from other nodes: --cluster-listen HOST:PORT, ' +
+        'GODWIT_CLUSTER_LISTEN or cluster.listen',
     )
   if (joinToken !== undefined && directory !== undefined)
-    wrong('joinToken', "a token is for a machine without the cluster's directory: leave one of them out")
+    wrong('joinToken', 'a join token is only for a machine without the cluster directory: remove one of the two')
   if (joinToken !== undefined && join.length === 0)
-    wrong('joinToken', 'the token needs a node of the cluster: --join HOST:PORT, GODWIT_CLUSTER_JOIN or cluster.join')
+    wrong(
+      'joinToken',
+      'the join token needs the address of a cluster node: --join HOST:PORT, GODWIT_CLUSTER_JOIN or cluster.join',
+    )
   if (listen && advertise === undefined && (listen.host === '0.0.0.0' || listen.host === '::'))
     wrong(
       'listen',
-      `other nodes cannot connect to ${hostPortText(listen)}: name the address at which they reach this node: --cluster-advertise HOST:PORT, GODWIT_CLUSTER_ADVERTISE or cluster.advertise`,
+      `other nodes cannot connect to ${hostPortText(listen)}: set the address at which they reach this node: --cluster-advertise HOST:PORT, GODWIT_CLUSTER_ADVERTISE or cluster.advertise`,
     )
   if (node === undefined || listen === undefined) return undefined
   const beside = file && directory !== undefined && (flags.directory ?? env.directory) === undefined

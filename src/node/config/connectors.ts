@@ -103,10 +103,10 @@ export function storedOutputOf(
   const connector = named === undefined ? undefined : connectors?.get(named)
   if (named !== undefined && connector === undefined) {
     const known = [...(connectors?.keys() ?? [])].join(', ')
-    return `definition.connector: ${named} is not in the section connectors${known && `, which has ${known}`}`
+    return `definition.connector: ${named} is not defined in the connectors section${known && `, which defines ${known}`}`
   }
   if (connector?.kind === 'bridge' && own.filter !== undefined)
-    return 'definition.filter: for a broker, give out, in or both instead'
+    return 'definition.filter: for a broker, set out, in or both instead'
   if (connector?.kind !== 'bridge' && own.filter === undefined) return 'definition.filter: is missing'
   const { table = name } = own
   if (connector?.kind === 'postgres' && typeof table === 'string' && /(^|\.)"?(godwit|pg)_/i.test(table))
@@ -141,7 +141,7 @@ function definitionOf(name: string, entry: object, place: EntryPlace): OutputDef
   const { data, error } = schema.safeParse(written)
   for (const issue of error?.issues ?? []) {
     const unknown = issue.code === 'unrecognized_keys' ? issue.keys.slice(0, 1) : []
-    const message = unknown.length > 0 ? 'is no setting for this kind of target' : issue.message
+    const message = unknown.length > 0 ? 'is not a setting for this kind of target' : issue.message
     problems.push({ ...place.where([...issue.path.slice(1), ...unknown]), message })
   }
   if (data === undefined) return undefined

@@ -6,7 +6,7 @@ import { object } from './schema-parts.ts'
 const shape = {
   filters: z
     .array<z.ZodType<string>>(plainFilter, 'must be a list of topic filters')
-    .min(1, 'must list a topic filter, or be left out')
+    .min(1, 'must list a topic filter, or be omitted')
     .default([...defaults.filters])
     .describe('Topic filters that select which undelivered messages are kept.'),
   messages: wholeNumber(1, 1_000_000_000)

@@ -61,10 +61,13 @@ const topicPattern = z.string('must be a topic like zigbee2mqtt/%d').superRefine
 function placeholderFault(pattern: string): string | undefined {
   const levels = pattern.split('/')
   if (pattern.split(nameLevel).length !== 2 || !(levels.includes(nameLevel) || levels.includes(nameLevels)))
-    return 'must have %d once, as the whole level that names the device, as in zigbee2mqtt/%d, or %d+ for several levels'
+    return (
+      'must contain %d exactly once, as the whole level that names the device, as in zigbee2mqtt/%d, or ' +
+      '%d+ for several levels'
+    )
   if (levels.includes(nameLevels) && levels.includes('#'))
-    return 'cannot have # after %d+, because the end of the name would not be known'
-  return levels.includes('%c') || levels.includes('%u') ? 'cannot have %c or %u; use + for such a level' : undefined
+    return 'cannot have # after %d+, because the end of the name would be ambiguous'
+  return levels.includes('%c') || levels.includes('%u') ? 'cannot contain %c or %u; use + for such a level' : undefined
 }
 
 const excludedRule = 'must be one topic level such as set, or a first level such as bridge/#'
@@ -154,7 +157,7 @@ export function devicesOf(
       void problems.push({ ...file.where(['devices', 'attributes', name, 'value']), message })
     if (compiled.usesElement || compiled.usesTime) wrong('cannot use time, item or key')
     else if (/^(list|map|bytes)/.test(compiled.type))
-      wrong(`must give a text, number or boolean, not a value of type ${compiled.type}`)
+      wrong(`must return a string, number or boolean, not a value of type ${compiled.type}`)
     return { name, filter, source: value, valueOf: attributeReader(compiled, formats) }
   })
   const groups = Object.entries(values.groups ?? {}).map(([name, group]) => [name, settingsOf(group)] as const)

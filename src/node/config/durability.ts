@@ -26,7 +26,7 @@ interface Durabilities {
 export function durabilitiesOf(requested: RequestedClasses, problems: Problem[]): Durabilities {
   const { override, file, listeners, configuresReplica, usesReplica } = requested
   const message = configuresReplica
-    ? 'replicated needs a replica, and this broker was started without one: restart it'
+    ? 'replicated needs a replica, and this broker was started without one: restart the broker'
     : 'replicated needs a replica: set replica or GODWIT_REPLICA, or choose fsync'
   const resolve = (name: Durability, where: () => ProblemPlace): Durability => {
     if (name === 'replicated' && !(configuresReplica && usesReplica)) problems.push({ ...where(), message })

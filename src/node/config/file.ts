@@ -148,7 +148,10 @@ export function withoutPastedSecret(problem: Problem, file: ParsedFile | undefin
   if (!(isSecretName(key) ? !isPath(name) : mayBeSecret(name))) return problem
   // The file exists, so its name is no mistake.
   if (!/: (no such file$|E[A-Z]+: |The argument )/.test(message)) return problem
-  return { ...problem, message: 'cannot read the file: it does not exist. Give the name of a file, not its content' }
+  return {
+    ...problem,
+    message: "cannot read the file: it does not exist. Specify a file name, not the file's contents",
+  }
 }
 
 /** Cached pairs by key for each map. */

@@ -13,7 +13,7 @@ export type ReadFile = (path: string, secret?: boolean) => string
  */
 export type ReadPieces = (path: string, secret: boolean, guessed: () => void) => Iterable<string>
 
-export const guessedText = 'is not in UTF-8 and was read as Windows-1252; save it as UTF-8 if that is wrong'
+export const guessedText = 'is not valid UTF-8 and was read as Windows-1252; save it as UTF-8 if that is wrong'
 
 /** Resolves a path in a configuration file relative to that file, not to the working directory. `~/` is the home directory. */
 export function besideFile(file: string, path: string): string {

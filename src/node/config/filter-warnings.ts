@@ -28,7 +28,8 @@ const prefixKeys = ['localPrefix', 'remotePrefix'].flatMap((key) => [
 
 /** @param remedy how to give several filters */
 export function filterWarning(filter: string, remedy = 'write each as its own list item'): string | undefined {
-  if (/(^|\/)\*+(\/|$)/.test(filter)) return '* is no wildcard in MQTT; use + for one level, or # for all that follow'
+  if (/(^|\/)\*+(\/|$)/.test(filter))
+    return '* is not an MQTT wildcard; use + for one level, or # for all remaining levels'
   if (!/[,;]/.test(filter)) return undefined
   return `this is one topic filter that contains a ${filter.includes(',') ? 'comma' : 'semicolon'}; for several, ${remedy}`
 }
@@ -70,7 +71,7 @@ function attributeWarnings(written: unknown): [KeyPath, string][] {
       if (patterns.some((pattern) => filtersOverlap(new DeviceTopic(pattern).filter, filter))) return []
       const [missing] = patterns.flatMap((pattern) => siblingPattern(pattern, filter) ?? [])
       if (missing === undefined) return []
-      const effect = 'no entry of devices.topics matches it, so the client that publishes gets the attribute'
+      const effect = 'no entry of devices.topics matches it, so the attribute is assigned to the publishing client'
       return [[path, `${effect}; if that is a gateway, add ${JSON.stringify(missing)} to devices.topics`]]
     },
   )
@@ -93,7 +94,7 @@ function keyWarnings(written: unknown): [KeyPath, string][] {
       if (!plain.startsWith('level:')) return []
       const filters = [...textsAt(filter, [], []), ...textsAt(filter, ['topic'], [])].map(([, text]) => text)
       const warning = levelWarning(Number(plain.slice('level:'.length)), filters)
-      const counting = plain === key ? 'levels count from 1' : 'the first level is levels[0]'
+      const counting = plain === key ? 'levels are numbered from 1' : 'the first level is levels[0]'
       return warning === undefined ? [] : [[[section, name, 'key'], `${warning}; ${counting}`]]
     }),
   )

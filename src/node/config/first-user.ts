@@ -58,6 +58,6 @@ function passwordIn(text: string, source: string, problems: Problem[]): string {
   if (password === '') problems.push({ source, message: 'the password is empty' })
   else if (/[\r\n]/.test(password)) problems.push({ source, message: 'the password must be one line' })
   else if (Buffer.byteLength(password) > maxPasswordBytes)
-    problems.push({ source, message: `a password has at most ${maxPasswordBytes} bytes` })
+    problems.push({ source, message: `the password must be at most ${maxPasswordBytes} bytes` })
   return password
 }

@@ -48,10 +48,13 @@ export function formatsOf(
       if ((entry[key] === undefined) === (format === 'protobuf'))
         return wrong(
           key,
-          format === 'protobuf' ? `the format protobuf needs a ${key}` : `only the format protobuf has a ${key}`,
+          format === 'protobuf'
+            ? `the protobuf format requires a ${key}`
+            : `${key} is only valid with the protobuf format`,
         )
     if (format === 'sparkplug') return { filter, format: sparkplugFormat, requestsRebirth: requestRebirth }
-    if (requestRebirth !== undefined) return wrong('requestRebirth', 'only the format sparkplug has requestRebirth')
+    if (requestRebirth !== undefined)
+      return wrong('requestRebirth', 'requestRebirth is only valid with the sparkplug format')
     if (format === 'cbor') return { filter, format: cborFormat() }
     let schema: ProtobufSchema | undefined
     try {

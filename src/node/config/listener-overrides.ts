@@ -78,9 +78,9 @@ function refusalOf(
   const urls = replaced.map((one) => addressUrl(one.address)).join(' or ')
   const advice = 'use the scheme and port of a listener in the file, or change the address there'
   if (!file.isComplete && !replaced.some((one) => isSamePort(one.address, address)))
-    return `could replace a listener that is left out, without its restrictions: ${advice}`
+    return `could replace a listener that is omitted, without its restrictions: ${advice}`
   if (!agree(replaced, restrictionsOf))
-    return `could replace ${urls}, which differ in their log-ins, ACL or client certificates: ${advice}`
+    return `could replace ${urls}, which differ in their authentication, ACL or client certificates: ${advice}`
   const [first] = replaced
   if (first?.tls?.requestCert && !isSecure(address))
     return `would replace ${urls} without its client certificates: use tls:// or wss://`
@@ -88,7 +88,7 @@ function refusalOf(
     return `would replace ${urls} without its pre-shared keys: use tls:// or wss://`
   // The listener's own log-ins may be none, so it cannot just stop accepting anonymous clients.
   if (first?.auth && replaced.some((one) => one.allowAnonymous && isWidened(one, address, file)))
-    return `would open ${urls} to more clients without a log-in: change the address in the file`
+    return `would open ${urls} to more unauthenticated clients: change the address in the file`
   return undefined
 }
 

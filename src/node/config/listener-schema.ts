@@ -53,7 +53,7 @@ const sni = object(
   'a map with hosts, cert and key',
 )
 
-const hintRule = 'must have at most 128 bytes'
+const hintRule = 'must be at most 128 bytes'
 const psk = object(
   {
     file: fileName.describe(
@@ -101,7 +101,7 @@ const tls = object(
       ),
     crl: z
       .array(fileName, 'must be a list')
-      .min(1, 'must list a file, or be left out')
+      .min(1, 'must list a file, or be omitted')
       .optional()
       .describe('Certificate revocation lists (PEM), one for each CA in the chain. Requires `requestCert`.'),
     crlScope: z
@@ -125,7 +125,7 @@ const tls = object(
 })
 
 const peer = z.string(networkShape).refine((text) => isNetwork(text), networkShape)
-export const proxyAddresses = z.array(peer, 'must be a list').min(1, 'must list a peer, or be left out')
+export const proxyAddresses = z.array(peer, 'must be a list').min(1, 'must list a peer, or be omitted')
 const origin = z.string(originShape).refine((text) => isOrigin(text), originShape)
 
 const advertised = parsedText('must be an address like broker.example.com:9092', (text) => {
@@ -176,7 +176,7 @@ export const listenerSchema = object(
       .optional()
       .describe('Authentication and `acl_file` for this listener, replacing the top-level `auth`.'),
     name: nonEmptyText
-      .max(256, 'must have at most 256 characters')
+      .max(256, 'must be at most 256 characters')
       .optional()
       .describe('Name that identifies this listener in sessions, if it has its own `auth`. Default: its `url`.'),
     userNameAsClientId: flag

@@ -88,9 +88,9 @@ const maxSocketPathBytes = 107
 
 function parseSocketPath(text: string): ListenAddress | string {
   const path = /^unix:\/\/(\/[^\0]*[^/\0])$/i.exec(text)?.[1]
-  if (path === undefined) return 'a Unix socket needs an absolute path: write it like unix:///run/godwit/mqtt.sock'
+  if (path === undefined) return 'a Unix socket needs an absolute path: use the form unix:///run/godwit/mqtt.sock'
   if (Buffer.byteLength(path) > maxSocketPathBytes)
-    return `the path of a Unix socket can have at most ${maxSocketPathBytes} bytes`
+    return `a Unix socket path must be at most ${maxSocketPathBytes} bytes`
   return { transport: 'unix', host: 'localhost', port: 0, path }
 }
 
@@ -109,12 +109,12 @@ export function isLoopback(host: string): boolean {
 }
 
 function addressFault(text: string): string {
-  const example = 'write it like tcp://127.0.0.1:1883'
-  if (!text.includes('://')) return `no tcp://, tls://, ws:// or wss:// in front: ${example}`
+  const example = 'use the form tcp://127.0.0.1:1883'
+  if (!text.includes('://')) return `the address must start with tcp://, tls://, ws:// or wss://: ${example}`
   const schemes = allSchemes().map(({ scheme }) => `${scheme}:`)
   if (!schemes.some((scheme) => text.toLowerCase().startsWith(scheme)))
-    return `listeners are ${schemes.slice(0, -1).join('//, ')}// or ${schemes.at(-1)}//: ${example}`
+    return `the scheme must be ${schemes.slice(0, -1).join('//, ')}// or ${schemes.at(-1)}//: ${example}`
   if (/^[a-z]+:\/\/[0-9a-f]*:[0-9a-f]*:[0-9a-f:]*$/i.test(text))
-    return 'an IPv6 address goes in brackets: tcp://[::1]:1883'
-  return `no listener address: ${example}`
+    return 'an IPv6 address must be in brackets: tcp://[::1]:1883'
+  return `not a listener address: ${example}`
 }

@@ -99,14 +99,17 @@ export function openListener(
   if (keys.includes('advertise') && anyHost.test((advertise ?? address).host))
     wrong(
       'url',
-      `${url} must tell ${title} clients an address that they can reach: set advertise: HOST:PORT in the file`,
+      `${url} must advertise an address that ${title} clients can reach: set advertise: HOST:PORT in the file`,
     )
   const secure = address.transport === 'tls' || address.transport === 'wss'
   if (tls && secure) return { ...listener, tls: { ...openTls(tls, wanted, readFile, problems), ...(psk && { psk }) } }
   const secureScheme = schemeOf({ ...address, transport: address.transport === 'tcp' ? 'tls' : 'wss' })
-  if (tls) wrong('tls', `${url} does not use TLS: make its url ${secureScheme}://`)
+  if (tls) wrong('tls', `${url} does not use TLS: change its url to ${secureScheme}://`)
   if (secure)
-    wrong('url', `${url} needs a certificate, which only a configuration file can name: tls: { cert: FILE, key: FILE }`)
+    wrong(
+      'url',
+      `${url} needs a certificate, which can only be set in a configuration file: tls: { cert: FILE, key: FILE }`,
+    )
   return listener
 }
 
@@ -128,7 +131,7 @@ function openTls(
 ): TlsSettings {
   const { requestCert, ca, crl, crlScope, sni, minVersion, ciphers } = tls
   if (requestCert && ca === undefined)
-    problems.push({ ...where('tls', 'requestCert'), message: 'needs a ca, to check the certificates of clients' })
+    problems.push({ ...where('tls', 'requestCert'), message: 'requires ca to verify client certificates' })
   if (crl && !requestCert)
     problems.push({ ...where('tls', 'crl'), message: 'has no effect without requestCert: true or optional' })
   if (crlScope && !crl) problems.push({ ...where('tls', 'crlScope'), message: 'has no effect without crl' })
@@ -151,7 +154,7 @@ function openTls(
       if (isEncrypted(key))
         problems.push({
           ...where('tls', ...at, 'key'),
-          message: `${key.file} is encrypted: name a file that holds its passphrase with passphraseFile: FILE`,
+          message: `${key.file} is encrypted: provide its passphrase with passphraseFile: FILE`,
         })
       return { cert, key }
     }
@@ -220,7 +223,9 @@ export function checkTogether(
     const place = where('url')
     // The library reads no variables.
     const settings = place.source.startsWith(optionPrefix) ? 'auth' : 'auth, or GODWIT_FIRST_USER'
-    const why = auth ? 'accepts anonymous clients (allowAnonymous)' : `clients need no log-in (${settings})`
+    const why = auth
+      ? 'accepts anonymous clients (allowAnonymous)'
+      : `clients do not have to authenticate (${settings})`
     withoutLogIn.push({ ...place, message: `${url} is open to other machines, and ${why}. ${howToOpen(place)}` })
   }
   return withoutLogIn

@@ -86,7 +86,7 @@ function checkLimits(option: string, limits: LimitOptions | null, problems: Prob
     const withUnit = unit === undefined ? '' : ` or a ${unit === 'bytes' ? 'size like 20M' : 'time like 30s'}`
     if (!limitNames.includes(name)) problems.push({ source, message: `unknown limit${didYouMean(name, limitNames)}` })
     else if (value !== undefined && !(typeof amount === 'number' && amount >= 0))
-      problems.push({ source, message: `must be a number from 0 on${withUnit}, not ${shown(value)}` })
+      problems.push({ source, message: `must be a non-negative number${withUnit}, not ${shown(value)}` })
   }
 }
 

@@ -28,7 +28,7 @@ const commonShape = {
   filter: z
     .preprocess(
       (given) => (typeof given === 'string' ? [given] : given),
-      z.array(outputFilter, 'must be a topic filter, or a list of them').min(1, 'must have a topic filter'),
+      z.array(outputFilter, 'must be a topic filter, or a list of them').min(1, 'must list a topic filter'),
     )
     .optional()
     .meta({ type: ['string', 'array'], description: 'Topic filter for the messages to send, or a list of filters.' }),
@@ -90,10 +90,9 @@ const outputSchema = object({ ...commonShape, ...keysOfKinds }, 'a map with filt
     const kind = kindOf(values.to)
     if (kind === undefined) return (wrong('to', toRule), z.NEVER)
     for (const key of Object.keys(values))
-      if (!(key in commonShape || key in kind.shape)) wrong(key, `is no setting of an output of the kind ${kind.name}`)
-    if (values.filter === undefined && values.stream === undefined) wrong('filter', 'give filter or stream')
-    if (values.filter !== undefined && values.stream !== undefined)
-      wrong('stream', 'is not possible together with filter')
+      if (!(key in commonShape || key in kind.shape)) wrong(key, `is not a setting for ${kind.name} outputs`)
+    if (values.filter === undefined && values.stream === undefined) wrong('filter', 'set filter or stream')
+    if (values.filter !== undefined && values.stream !== undefined) wrong('stream', 'cannot be combined with filter')
     const own = z.object(kind.shape).safeParse(values)
     for (const issue of own.error?.issues ?? []) context.addIssue({ ...issue })
     return { ...values, kind, own: { ...own.data, to: values.to, batch: values.batch } }
@@ -127,11 +126,12 @@ export function outputWarnings(config: Config): [string[], string][] {
   return outputs.flatMap(({ name, kind, stream, tenant, to, filters, warning }) => {
     const path = [kind === 'bridge' ? 'bridges' : 'outputs', name]
     const warnings: [string[], string][] = []
-    if (store === undefined) warnings.push([path, 'nothing is stored on disk, so a restart loses its waiting messages'])
+    if (store === undefined)
+      warnings.push([path, 'nothing is stored on disk, so a restart loses its buffered messages'])
     if (stream !== undefined && !destinations?.has(`$stream/${stream}`))
-      warnings.push([[...path, 'stream'], 'it is not in the section streams; the output waits until it exists'])
+      warnings.push([[...path, 'stream'], 'it is not defined in the streams section; the output waits until it exists'])
     if (whyTenantIsClosed(config, tenant) !== undefined)
-      warnings.push([[...path, 'tenant'], 'it is not in the section tenants'])
+      warnings.push([[...path, 'tenant'], 'it is not defined in the tenants section'])
     if (kind === 'bridge' && leadsToListener(to, listeners))
       warnings.push([[...path, 'url'], 'it is a listener of this broker; check the host and port'])
     const missed = missedStream(filters)
@@ -144,7 +144,8 @@ export function outputWarnings(config: Config): [string[], string][] {
 /** Why a filter that names a stream does not give its messages. @param filters with the prefix of the tenant */
 export function missedStream(filters: readonly string[]): string | undefined {
   return filters.some((filter) => /^(\$tenant\/[^/]+\/)?\$stream\//.test(filter))
-    ? 'a filter with $stream/ does not read the stream, so it misses the records of Kafka producers: use an output of the configuration with the key stream'
+    ? 'a filter with $stream/ does not read the stream, so it misses the records from Kafka producers: ' +
+        'define an output with the stream key in the configuration file'
     : undefined
 }
 
@@ -159,7 +160,7 @@ function outputOf(
   if (stream !== undefined) {
     const written = (sources.file.written as { outputs: Record<string, object> }).outputs[name]!
     for (const key of ['maxBytes', 'overflow', 'keep', 'node'])
-      if (key in written) entry.wrong(key, 'is not possible together with stream, whose own settings apply')
+      if (key in written) entry.wrong(key, 'cannot be combined with stream, whose own settings apply')
   }
   const target = kind.target(own, entry)
   return (

@@ -15,7 +15,7 @@ export interface PeopleConfig {
 
 export const scopeSchema = z.enum(tokenScopes, `must be ${tokenScopes.join(', ')}`)
 
-const headerShape = 'must be the name of an HTTP header'
+const headerShape = 'must be an HTTP header name'
 const header = z.string(headerShape).refine((name) => isHeader(name, ''), headerShape)
 
 export const peopleKeys = {

@@ -26,9 +26,9 @@ const whoIs =
   'everybody, anonymous, or a map with users, groups, clientIds, anonymous, address, userPattern or clientIdPattern'
 
 /** A list of names, compared exactly. */
-const names = z.array(nonEmptyText, 'must be a list').min(1, 'must name one, or be left out').optional()
+const names = z.array(nonEmptyText, 'must be a list').min(1, 'must list at least one entry, or be omitted').optional()
 
-const yes = z.literal(true, 'must be true, or be left out').optional()
+const yes = z.literal(true, 'must be true, or be omitted').optional()
 
 const range = parsedText('must be an address or a CIDR range', (text) => {
   if (parseNetwork(text) && !text.includes('%')) return text
@@ -51,7 +51,9 @@ const who = object(
     address: z
       .preprocess(
         (given) => (typeof given === 'string' ? [given] : given),
-        z.array(range, 'must be an address, a CIDR range or a list of them').min(1, 'must name one, or be left out'),
+        z
+          .array(range, 'must be an address, a CIDR range or a list of them')
+          .min(1, 'must list at least one entry, or be omitted'),
       )
       .optional()
       .describe(
@@ -70,7 +72,7 @@ const who = object(
 
 const action = parsedText('must be an action', (text): Action => {
   if ((actions as readonly string[]).includes(text)) return text as Action
-  throw new Error(`is none of ${actions.join(', ')}${didYouMean(text, actions)}`)
+  throw new Error(`is not one of ${actions.join(', ')}${didYouMean(text, actions)}`)
 })
 
 const topic = parsedText('must be a topic filter', checkTopic)
@@ -111,7 +113,7 @@ const rule = object(
 )
   .refine(({ filters, actions }) => !filters || actions.every((one) => one === 'subscribe' || one === 'shared'), {
     path: ['filters'],
-    error: 'is only for the actions subscribe and shared',
+    error: 'applies only to the subscribe and shared actions',
     when: ({ issues }) => issues.length === 0,
   })
   .refine(({ filters, topics }) => filters !== 'exact' || !topics.some(hasPlaceholder), {
@@ -123,7 +125,7 @@ const rule = object(
 /**
  * Permission rules. An empty list is refused, because it is ambiguous: everything or nothing could be allowed.
  */
-export const permissionsSchema = z.array(rule, 'must be a list of rules').min(1, 'must list a rule, or be left out')
+export const permissionsSchema = z.array(rule, 'must be a list of rules').min(1, 'must list a rule, or be omitted')
 
 /** The rules of a file with their places; undefined without rules. */
 export function permissionsOf(file: ParsedFile | undefined): readonly Rule[] | undefined {

@@ -49,7 +49,7 @@ export function shown(value: unknown, isSecret = false): string {
     return Array.isArray(value) ? 'a list' : 'a map'
   if (typeof value === 'number' && isSecret) return 'a number'
   if (typeof value === 'string' && value.length >= minSecretLength && (isSecret || mayBeSecret(value)))
-    return 'a text that may be secret'
+    return 'a string that may be secret'
   // Functions, symbols and big integers have no JSON.
   const text =
     value === undefined ? 'nothing' : (attempt(() => JSON.stringify(value)) ?? `a value of type ${typeof value}`)

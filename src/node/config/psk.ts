@@ -66,13 +66,13 @@ function* readKeys(source: string, readPieces: ReadPieces, problems: Problem[]):
 
 /** The message quotes nothing, because the key may be in any part of a wrong line. */
 function faultOf(identity: string, key: string, earlier: string | undefined): string | undefined {
-  if (identity === '') return 'no identity and ":" before the key: write the line as IDENTITY:KEY'
+  if (identity === '') return 'the identity and ":" are missing before the key: write the line as IDENTITY:KEY'
   if (!isName(identity) || Buffer.byteLength(identity) > maxIdentityBytes)
-    return `the identity must have at most ${maxIdentityBytes} bytes, and no control characters`
-  if (/:[0-9a-f]{2}$/i.test(identity) && key.length === 2) return 'the key must have no ":" between its bytes'
+    return `the identity must be at most ${maxIdentityBytes} bytes, without control characters`
+  if (/:[0-9a-f]{2}$/i.test(identity) && key.length === 2) return 'the key must not contain ":" between its bytes'
   if (!/^[0-9a-f]+$/.test(key))
     return 'the key after ":" must be hexadecimal digits, without 0x, spaces, quotes or a comment'
-  if (key.length % 2 > 0) return 'the key has an odd number of digits: complete it, or put a 0 in front'
-  if (key.length > 2 * maxKeyBytes) return `the key must have at most ${maxKeyBytes} bytes`
-  return earlier === undefined || earlier === key ? undefined : 'an earlier line has another key for this identity'
+  if (key.length % 2 > 0) return 'the key has an odd number of digits: complete it, or add a leading 0'
+  if (key.length > 2 * maxKeyBytes) return `the key must be at most ${maxKeyBytes} bytes`
+  return earlier === undefined || earlier === key ? undefined : 'an earlier line has a different key for this identity'
 }

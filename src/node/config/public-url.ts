@@ -12,6 +12,6 @@ export const publicUrl = z
   })
   .refine(
     (text) => !/^\/(v1|assets)(\/|$)|\/\//.test(new URL(text).pathname),
-    'its path must not contain //, or begin with /v1 or /assets, which the admin listener uses itself',
+    'its path must not contain //, or begin with /v1 or /assets, which the REST API uses itself',
   )
   .overwrite((text) => (URL.canParse(text) ? new URL(text).href.replace(/\/?$/, '/') : text))

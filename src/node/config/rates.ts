@@ -24,12 +24,12 @@ export const sendingSchema = object(sendingShape, 'a map with messagesPerSecond 
       const [perSecond, burst] = [given[`${unit}PerSecond`], given[`${unit}Burst`]]
       if (perSecond !== undefined) return { perSecond, burst: burst ?? perSecond }
       if (burst !== undefined)
-        context.addIssue({ code: 'custom', path: [`${unit}Burst`], message: `needs ${unit}PerSecond beside it` })
+        context.addIssue({ code: 'custom', path: [`${unit}Burst`], message: `also requires ${unit}PerSecond` })
       return undefined
     }
     // Not reported together with a misspelt key.
     if (Object.keys(given).length === 0 && context.issues.length === 0)
-      context.addIssue('must set a limit, or be left out')
+      context.addIssue('must set a limit, or be omitted')
     const [ofMessages, ofBytes] = [rateOf('messages'), rateOf('bytes')]
     return { ...(ofMessages && { messages: ofMessages }), ...(ofBytes && { bytes: ofBytes }) }
   },

@@ -28,7 +28,7 @@ export function checkReload({ config, open }: Running, { file, ...next }: Next, 
   // A mosquitto.conf says nothing about a listener that is left out, which would keep running with the rules of the others.
   const gone = file.notes && open.find(({ url }) => !next.listeners.some((now) => now.url === url))
   if (gone) {
-    const message = `${gone.url} is open, but now removed or left out; that needs a restart`
+    const message = `${gone.url} is open, but has been removed or omitted; closing it requires a restart`
     return void problems.push({ ...file.where([]), message })
   }
   const faults = open.flatMap((listener) => ownAuthFault(listener, config, next) ?? pskFault(listener, next) ?? [])
@@ -44,7 +44,7 @@ export function checkReload({ config, open }: Running, { file, ...next }: Next, 
     problems.push({
       ...file.where([]),
       message:
-        `auth is missing: clients could connect to ${url} without a log-in. If this is intended, ` +
+        `auth is missing: clients could connect to ${url} without authentication. If this is intended, ` +
         (isLoopback(host) ? 'list it with allowAnonymous: true' : 'add: allowPublic: true'),
     })
   if (opened.length > 0 || !hasRules(config) || hasRules(next)) return
@@ -61,7 +61,7 @@ export function checkReload({ config, open }: Running, { file, ...next }: Next, 
 function ownAuthFault({ url, authName }: Listener, config: Config, next: Omit<Next, 'file'>): string | undefined {
   if (!config.listenerAuth && !next.listenerAuth) return undefined
   if (!next.listeners.some((now) => now.url === url && now.authName === authName))
-    return `${url} is open: removing or renaming it, or adding or removing its auth, needs a restart`
+    return `${url} is open: removing or renaming it, or adding or removing its auth, requires a restart`
   if (authName === undefined) return undefined
   const isRestricted = (one: Omit<Next, 'file'>): boolean => hasRules(one, one.listenerAuth?.get(authName))
   if (!isRestricted(config) || isRestricted(next)) return undefined
@@ -73,7 +73,7 @@ function ownAuthFault({ url, authName }: Listener, config: Config, next: Omit<Ne
 function pskFault({ url, tls }: Listener, { listeners }: Pick<Next, 'listeners'>): string | undefined {
   const entries = listeners.filter((now) => now.url === url)
   if (entries.length === 0 || entries.some((now) => !now.tls?.psk === !tls?.psk)) return undefined
-  return `${url} is open: adding or removing its pre-shared keys (tls.psk) needs a restart`
+  return `${url} is open: adding or removing its pre-shared keys (tls.psk) requires a restart`
 }
 
 function hasRules({ permissions, auth }: Pick<Next, 'permissions' | 'auth'>, own = auth): boolean {

@@ -21,7 +21,7 @@ export interface ReplicaConfig extends ReplicaSettings {
 }
 
 const defaults = { schema: 'godwit', whenUnreachable: 'reject', timeoutSeconds: 5, warmCopies: true } as const
-const schemaText = 'must be a name of up to 63 small letters, digits and _ that starts with neither a digit nor pg_'
+const schemaText = 'must be a name of up to 63 lowercase letters, digits and _ that starts with neither a digit nor pg_'
 
 const replicaShape = {
   url: z
@@ -86,7 +86,7 @@ export function replicaOf(requested: RequestedReplica, problems: Problem[]): Rep
   if (!onDisk)
     problems.push({
       ...place,
-      message: 'a replica needs a store: use a data directory, and a durability other than memory',
+      message: 'a replica requires on-disk storage: use a data directory, and a durability other than memory',
     })
   const { schema, whenUnreachable, timeoutSeconds, warmCopies } = values ?? defaults
   const replica = { ...split, schema, whenUnreachable, timeoutSeconds, warmCopies, node }
@@ -107,7 +107,7 @@ export function passwordIn(path: string, readFile: ReadFile): string {
     throw new Error(message)
   })!
   const lines = text.split(/[\r\n]/).filter((line) => line.trim() !== '')
-  if (lines.length !== 1) throw new Error(`${path} must have one line, with the password`)
+  if (lines.length !== 1) throw new Error(`${path} must contain only the password, on one line`)
   return lines[0]!
 }
 

@@ -9,4 +9,4 @@ export const object = <Shape extends z.core.$ZodLooseShape>(
 
 export const fileName = z.string('must be a file name').min(1, 'must be a file name')
 export const flag = z.boolean('must be true or false')
-export const nonEmptyText = z.string('must be a text').min(1, 'must not be empty')
+export const nonEmptyText = z.string('must be a string').min(1, 'must not be empty')

@@ -245,7 +245,7 @@ const hostPort = (min: number) =>
   parsedText('must be an address like 127.0.0.1:7001', (text) => {
     const parsed = parseHostPort(text)
     if (typeof parsed === 'string') throw new Error(parsed)
-    if (parsed.port < min) throw new Error('port 0 is not possible here: other machines must know the port')
+    if (parsed.port < min) throw new Error('port 0 is not allowed here: other machines must know the port')
     return parsed
   })
 
@@ -264,7 +264,7 @@ const directory = z
   .min(1, 'must be a directory name')
   .refine(
     (path) => !/^(~\w+\/|\$\{?[A-Z_]+\b|%\w+%)/.test(path),
-    'variables and ~NAME are not replaced: write ~/ or the full path',
+    'variables and ~NAME are not expanded: write ~/ or the full path',
   )
 
 /**
@@ -391,7 +391,7 @@ export const fileSchema = object(
   {
     listeners: z
       .array(listenerSchema, 'must be a list')
-      .min(1, 'must list a listener, or be left out')
+      .min(1, 'must list a listener, or be omitted')
       .optional()
       .describe(
         'Addresses on which the broker accepts clients. A flag or environment variable replaces the ' +
@@ -411,8 +411,8 @@ export const fileSchema = object(
           'Changes require a restart.',
       ),
     user: z
-      .string('must be the name of a user')
-      .min(1, 'must be the name of a user')
+      .string('must be a user name')
+      .min(1, 'must be a user name')
       .optional()
       .describe('System user that `godwit start` switches to when it is started as root. Changes require a restart.'),
     maxConnections: maxConnections

@@ -7,7 +7,7 @@ import { sendingSchema } from './rates.ts'
 
 const count = (min: number) => wholeNumber(min, 1_000_000_000).optional()
 
-const virtualHostRule = 'must be a text of 1 to 255 bytes other than "/"'
+const virtualHostRule = 'must be a string of 1 to 255 bytes other than "/"'
 
 const tenantLimitsShape = {
   connections: count(1).describe('Open connections.'),
@@ -47,7 +47,7 @@ const others = '*'
 const name = z.string().refine((text) => text === others || isTenantName(text))
 
 const wrong: z.core.$ZodErrorMap = ({ code }) => {
-  if (code === 'invalid_key') return `must be ${tenantNameRule}, or "*" for all that have no entry`
+  if (code === 'invalid_key') return `must be ${tenantNameRule}, or "*" for all tenants without their own entry`
   return code === 'invalid_type' ? 'must be a map of tenants' : undefined
 }
 
@@ -58,7 +58,7 @@ function checkVirtualHosts(map: Record<string, TenantSettings>, context: z.Refin
     if (virtualHost === undefined) continue
     const refuse = (message: string): void =>
       context.addIssue({ code: 'custom', path: [tenant, 'virtualHost'], message })
-    if (tenant === others) refuse('needs a tenant with a name')
+    if (tenant === others) refuse('requires a named tenant')
     else if (owners.has(virtualHost)) refuse(`is also the virtual host of the tenant "${owners.get(virtualHost)}"`)
     else owners.set(virtualHost, tenant)
   }
@@ -67,7 +67,7 @@ function checkVirtualHosts(map: Record<string, TenantSettings>, context: z.Refin
 /** Tenants by name. An empty map is refused, because it is ambiguous: no tenant or all could be allowed. */
 export const tenantsSchema = z
   .record(name, tenantLimitsSchema, { error: wrong })
-  .refine((map) => Object.keys(map).length > 0, 'must name a tenant, or be left out')
+  .refine((map) => Object.keys(map).length > 0, 'must name a tenant, or be omitted')
   .superRefine(checkVirtualHosts)
   .transform((map): ConfiguredTenants => {
     const named = new Map(Object.entries(map))

@@ -18,7 +18,7 @@ export function unknownTenants(source: string, users: UserTenants, tenants: Conf
   return [...found].map(([tenant, { first, more }]) => {
     const who = `"${first}"${more > 0 ? ` and ${more} more` : ''}`
     const advice = `add tenants: { ${tenant}: {} }, and reload`
-    return { source, message: `${who} cannot log in: ${tenantFault(tenants, tenant)}; ${advice}` }
+    return { source, message: `${who} cannot authenticate: ${tenantFault(tenants, tenant)}; ${advice}` }
   })
 }
 

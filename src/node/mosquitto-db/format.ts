@@ -92,7 +92,7 @@ export class MosquittoFile {
     const header = file.read(0, fileHeaderBytes)
     // Mosquitto accepts an empty file, too.
     if (file.size > 0 && (header.length < fileHeaderBytes || !magic.equals(header.subarray(0, magic.length))))
-      throw new UnknownFormatError('it does not begin like a database of Mosquitto')
+      throw new UnknownFormatError('it does not have a Mosquitto database header')
     const format = file.size === 0 ? 6 : header.readUInt32BE(19)
     if (format < 5)
       throw new UnknownFormatError(`it has format ${format}, which Mosquitto 1.6 or newer converts when it is run once`)
@@ -109,7 +109,7 @@ export class MosquittoFile {
       if (end === undefined) {
         const from = position++
         while (position < size && !this.#beginsRecords(position)) position++
-        const why = position === size ? 'the file ends with an incomplete record' : 'no record is recognised'
+        const why = position === size ? 'the file ends with an incomplete record' : 'no record was recognized'
         this.#damaged(from, `${why} (${position - from} bytes)`)
         continue
       }
@@ -138,7 +138,7 @@ export class MosquittoFile {
       if (isTenantTopic(topic.name)) throw new InvalidFieldError('the topic is reserved for tenants')
       const reader = this.#reader.over(bytes, end, length)
       const block = end < length && checkProperties(reader, PropertyPlace.publish, noPropertyLimits, this.#properties)
-      if (reader.left > 0) throw new InvalidFieldError('bytes follow the properties of a message')
+      if (reader.left > 0) throw new InvalidFieldError('a message has extra bytes after its properties')
       const properties = block ? forwardedProperties(bytes, block) : undefined
       const seconds = timeAt(bytes, 8)
       const expiresAtMs = seconds === 0 ? Infinity : epochMs + seconds * 1000
@@ -279,7 +279,7 @@ export class MosquittoFile {
 }
 
 function clientIdAt(bytes: Buffer, start: number, end: number): string {
-  if (start === end) throw new InvalidFieldError('a client id is empty')
+  if (start === end) throw new InvalidFieldError('a client ID is empty')
   return readText(bytes, start, end)
 }
 

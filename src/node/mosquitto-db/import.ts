@@ -41,7 +41,7 @@ export async function importMosquittoDb(file: string, options: ImportOptions): P
     if (!(error instanceof ImportRefusal || error instanceof UnknownFormatError || isSystemError(error))) throw error
     folder.clear()
     const isDenied = (error as NodeJS.ErrnoException).code === 'EACCES'
-    const advice = isDenied ? 'Run godwit as the user of Mosquitto' : 'To start without its content, rename the file'
+    const advice = isDenied ? 'Run godwit as the Mosquitto user' : 'To start without its contents, rename the file'
     const message = `${file} cannot be imported: ${error.message}. ${advice}`
     throw new DataFolderError('unusable', message, error)
   } finally {
@@ -77,8 +77,8 @@ async function transfer(file: string, bytes: FileBytes, folder: ImportFolder, op
         `${queued + forBridges} queued messages. To import them, start once with --import-damaged`,
     )
   folder.commit(bytes.version)
-  log.info({ file, ...transfer.counts }, 'mosquitto.db is imported')
-  if (count > 0) log.warn({ count, first }, 'damaged parts of mosquitto.db are left out')
+  log.info({ file, ...transfer.counts }, 'imported mosquitto.db')
+  if (count > 0) log.warn({ count, first }, 'skipped the damaged parts of mosquitto.db')
   for (const [kind, count] of Object.entries(transfer.remarks))
     if (count > 0) log.warn({ count }, remarks[kind as keyof typeof remarks])
 }
@@ -90,7 +90,7 @@ export async function writeAll(
 ): Promise<void> {
   const failed = new Promise<never>((_, reject) => {
     store.onFailure((error) => reject(new ImportRefusal(`the disk has failed (${error.message})`)))
-    store.onProgress(() => store.stalled && reject(new ImportRefusal('the disk of the data directory is full')))
+    store.onProgress(() => store.stalled && reject(new ImportRefusal('the disk that holds the data directory is full')))
   })
   // The disk may fail while a step waits for its source. The next sync reports it.
   failed.catch(() => {})

@@ -11,9 +11,9 @@ export function skippedImport({ mosquittoDb, data }: Config): { message: string;
   if (version === undefined || version === imported) return undefined
   const message =
     imported === undefined
-      ? 'mosquitto.db is not imported, because the data directory was already in use'
-      : 'mosquitto.db has changed since it was imported, and is not imported again'
-  return { message, advice: `to replace all data of godwit by the file, remove ${data}` }
+      ? 'mosquitto.db was not imported, because the data directory was already in use'
+      : 'mosquitto.db has changed since it was imported, and will not be imported again'
+  return { message, advice: `to replace all of godwit's data with the file, remove ${data}` }
 }
 
 /** Why a start with this configuration refuses to import mosquitto.db, if it does. */

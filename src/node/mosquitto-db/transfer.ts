@@ -30,13 +30,15 @@ export interface TransferSettings {
 
 /** What differs from Mosquitto after an import. The log has a warning with a count for each. */
 export const remarks = {
-  missing: 'messages are not imported, because mosquitto.db names them but does not contain them',
-  qos0: 'queued messages of QoS 0 are delivered with QoS 1',
+  missing: 'messages are not imported, because mosquitto.db refers to them but does not contain them',
+  qos0: 'queued QoS 0 messages are delivered with QoS 1',
   repeated: 'QoS 2 messages that were in flight may arrive twice',
-  full: 'imported queues are complete, but take no new messages until they are below limits.queueMessages and limits.queueBytes',
+  full:
+    'imported queues are complete, but accept no new messages until they are below limits.queueMessages ' +
+    'and limits.queueBytes',
   longId: 'imported sessions cannot be resumed until limits.clientIdBytes is raised',
-  expiring: 'imported sessions without an expiry end after limits.sessionExpirySeconds',
-  noBridge: 'queues of bridges are imported as ordinary sessions, because no bridge has their name or their topics',
+  expiring: 'imported sessions without an expiry interval expire after limits.sessionExpirySeconds',
+  noBridge: 'bridge queues are imported as ordinary sessions, because no bridge has their name or their topics',
 } as const
 
 export const neverSeconds = 0xffff_ffff

@@ -104,8 +104,8 @@ export class Conversion {
   }
 
   #leaveOut(name: string, section: Section, line: ConfLine, why: string): void {
-    this.leftOut.push(line.problem(`${name} is left out: ${why}`))
-    section.leaveOut(`${name} is left out`)
+    this.leftOut.push(line.problem(`${name} is omitted: ${why}`))
+    section.leaveOut(`${name} is omitted`)
     line.mark('unsupported', why, true)
   }
 
@@ -116,17 +116,17 @@ export class Conversion {
       void this.hints.push(line?.problem(message) ?? { source: this.#source, message })
     if (!line)
       hint(
-        `as in Mosquitto 2.0, a file without a listener serves only this machine${isSet ? '' : ', also without a log-in'}. ` +
-          `For other machines, add "listener 1883"${isSet ? '' : ' with a password_file or "allow_anonymous true"'}`,
+        `as in Mosquitto 2.0, a file without a listener serves only this machine${isSet ? '' : ', and without authentication'}. For other machines, add "listener 1883"${isSet ? '' : ' with a password_file or "allow_anonymous true"'}`,
       )
     if (listener.refusesAll)
-      hint(`as in Mosquitto 2.0, ${name} refuses all clients: add a password_file, or set "allow_anonymous true"`)
+      hint(`as in Mosquitto 2.0, ${name} rejects all clients: add a password_file, or set "allow_anonymous true"`)
   }
 
   /** Mosquitto acknowledges such a message and drops it. godwit acknowledges no message that it does not take. */
   #hintAtPayloadLimit(line: ConfLine | undefined): void {
     const message =
-      'a larger message with QoS 1 or 2 closes the connection of an MQTT 3.x client, which cannot be told of a refusal'
+      'a larger message with QoS 1 or 2 closes the connection of an MQTT 3.x client, which cannot be ' +
+      'notified of a rejection'
     if (line && line.number() > 0 && line.number() < limitKeys.get(line.option)![1])
       this.hints.push(line.problem(message))
   }

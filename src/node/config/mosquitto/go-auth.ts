@@ -16,12 +16,12 @@ const databases = new Map([
 const harmless: readonly (readonly [RegExp, string])[] = [
   [
     /^(cache|cache_\w+|(auth|acl)_(cache|jitter)_seconds)$/,
-    'godwit asks the database at each log-in, and never for a message',
+    'godwit queries the database at each authentication, and never per message',
   ],
   [/^log_(level|dest|file)$/, 'godwit has one log'],
-  [/^((pg|mysql|files)_)?(hasher|hasher_\w+|salt_encoding)$/, 'godwit recognizes the kind of each hash'],
-  [/^(retry_count|(pg|mysql)_(connect_tries|max_life_time))$/, 'godwit connects again whenever it needs to'],
-  [/^(exhaust_backend_first|mysql_allow_native_passwords)$/, 'godwit needs no such setting'],
+  [/^((pg|mysql|files)_)?(hasher|hasher_\w+|salt_encoding)$/, "godwit detects each hash's algorithm"],
+  [/^(retry_count|(pg|mysql)_(connect_tries|max_life_time))$/, 'godwit reconnects whenever it needs to'],
+  [/^(exhaust_backend_first|mysql_allow_native_passwords)$/, 'godwit does not need this setting'],
   [/^(prefixes|strip_prefix)$/, 'it applies only with check_prefix'],
 ]
 
@@ -92,7 +92,8 @@ export class GoAuth {
     if (!line || !databases.has(database ?? '') || others.length > 0)
       this.#refuse(
         line ?? this.#plugin,
-        'of mosquitto-go-auth, godwit takes one of the backends postgres and mysql, optionally with files; otherwise use password_file and acl_file',
+        'godwit supports one mosquitto-go-auth backend, postgres or mysql, optionally with files; otherwise ' +
+          'use password_file and acl_file',
       )
     return names
   }
@@ -102,7 +103,7 @@ export class GoAuth {
     const register = this.#take(`${prefix}_register`, 'sql')
     const checks = register ? listIn(register) : ['user', 'acl', 'superuser']
     if (!checks.includes('user') || !checks.includes('acl'))
-      this.#refuse(register!, 'the database must have the checks user and acl')
+      this.#refuse(register!, 'the database backend must be registered for the user and acl checks')
     const hasSuperusers = this.#take('disable_superuser', 'sql')?.word !== 'true' && checks.includes('superuser')
     const aclQuery = this.#take(`${prefix}_aclquery`, 'sql.goAuth.aclQuery')?.value
     const superuser = this.#take(`${prefix}_superquery`, 'sql.goAuth.superuserQuery')
@@ -144,7 +145,8 @@ export class GoAuth {
     const byDefault = host.startsWith('/') || isLoopback(host) ? 'prefer' : 'verify-full'
     const sslmode = line?.choice('disable', 'require', 'verify-ca', 'verify-full') ?? byDefault
     if (!line && sslmode === 'verify-full') {
-      const message = 'as in mosquitto-go-auth 2.0, the database needs TLS with a certificate for its name'
+      const message =
+        'as in mosquitto-go-auth 2.0, the database needs TLS with a certificate that matches its host name'
       this.hints.push(this.#plugin.problem(`${message}. Without TLS, add "auth_opt_pg_sslmode disable"`))
     }
     const files = this.#tlsFiles('pg', sslmode !== 'disable')
@@ -165,7 +167,7 @@ export class GoAuth {
   #tlsFiles(prefix: string, areUsed: boolean): Record<string, string | undefined> {
     const files = ['sslrootcert', 'sslcert', 'sslkey'].map((name) => {
       const line = this.#take(`${prefix}_${name}`, 'sql.url')
-      if (!areUsed) line?.mark('ignored', 'this sslmode uses no such file')
+      if (!areUsed) line?.mark('ignored', 'this sslmode does not use this file')
       return [name, areUsed ? line?.file() : undefined] as const
     })
     return Object.fromEntries(files)
@@ -184,7 +186,8 @@ export class GoAuth {
     if (acl) this.#refuse(acl, `the ACL file of mosquitto-go-auth is not supported. ${remedy}`)
     else if (passwords && this.aclQuery)
       this.#refuse(passwords, `the ACL query would not apply to the users of this file. ${remedy}`)
-    if (register && !listIn(register).includes('user')) this.#refuse(register, 'the files must have the check user')
+    if (register && !listIn(register).includes('user'))
+      this.#refuse(register, 'the files backend must be registered for the user check')
     return passwords?.file()
   }
 
@@ -198,7 +201,11 @@ export class GoAuth {
       else if (note !== undefined) line.mark('ignored', note)
       else if (/^(check_prefix|use_clientid_as_username)$/.test(name) && line.word !== 'true')
         line.mark('ignored', 'this value needs no setting', true)
-      else this.#refuse(line, 'godwit does not have this option of mosquitto-go-auth, and might allow more without it')
+      else
+        this.#refuse(
+          line,
+          'godwit does not support this mosquitto-go-auth option, and might allow more access without it',
+        )
     }
   }
 

@@ -114,9 +114,7 @@ function linesIn(file: string, content: string): ConfLine[] {
     if (text === '' || text.startsWith('#')) return []
     const option = text.split(/\s/, 1)[0]!
     if (!/^[\w.-]{1,100}$/.test(option))
-      throw new ConfigError([
-        { source: file, line: at + 1, message: 'is not an option of Mosquitto: write NAME VALUE' },
-      ])
+      throw new ConfigError([{ source: file, line: at + 1, message: 'is not a Mosquitto option: write NAME VALUE' }])
     return [new ConfLine(file, at + 1, option, text.slice(option.length).trim())]
   })
 }

@@ -52,7 +52,7 @@ export class ConfListener {
     const anonymous = this.get('allow_anonymous')
     this.allowsAnonymous = (anonymous?.flag() ?? !this.line) && this.#identity === undefined && !this.goAuth
     if (this.goAuth && anonymous?.flag())
-      anonymous.mark('ignored', 'mosquitto-go-auth refuses clients without a user name')
+      anonymous.mark('ignored', 'mosquitto-go-auth rejects clients without a user name')
   }
 
   get(option: string): ConfLine | undefined {
@@ -80,7 +80,7 @@ export class ConfListener {
     const twice = ['password_file', 'acl_file'].find((option) => this.own.get(option) && this.#global.get(option))
     const besideGoAuth = this.#plugin && ['password_file', 'acl_file'].find(has)
     const checks: readonly (readonly [fails: unknown, option: string | undefined, why: string])[] = [
-      [this.#protocol === 'http_api', 'protocol', 'godwit has its own admin API and dashboard'],
+      [this.#protocol === 'http_api', 'protocol', 'godwit has its own REST API and dashboard'],
       [
         !isSecure && (tlsOption ?? needsCertificate),
         tlsOption ?? 'require_certificate',
@@ -93,13 +93,13 @@ export class ConfListener {
       [
         this.port === 0 && (isSecure || hasPsk || this.#protocol !== 'mqtt'),
         'listener',
-        'Unix sockets have no TLS or WebSocket',
+        'Unix sockets do not support TLS or WebSocket',
       ],
       [this.port !== 0 && this.hosts.length === 0, 'bind_interface', 'the interface has no matching address'],
       [this.isIpv6Only, has('socket_domain') ? 'socket_domain' : this.line?.option, alsoIpv4],
       [twice, twice, 'a listener can have only one such file, and there is one for all listeners'],
       [this.own.goAuth && this.#global.goAuth, 'go_auth', 'a listener can use mosquitto-go-auth only once'],
-      [besideGoAuth, besideGoAuth, 'versions of Mosquitto differ in how they combine it with mosquitto-go-auth'],
+      [besideGoAuth, besideGoAuth, 'Mosquitto versions differ in how they combine it with mosquitto-go-auth'],
       [this.#identity && this.#plugin?.aclQuery, this.#identity, 'the ACL query would not apply to names from TLS'],
     ]
     const failed = checks.find(([fails]) => fails)

@@ -10,7 +10,7 @@ type Effect = 'converted' | 'ignored' | 'unsupported' | 'restricts'
 type Row = readonly [options: string, effect: Effect, note: string, neutral?: RegExp]
 
 const off = /^(false|0)$/
-const noSetting = 'godwit needs no such setting'
+const noSetting = 'godwit does not need this setting'
 
 export const optionRows: Readonly<Record<OptionScope, readonly Row[]>> = {
   global: [
@@ -31,7 +31,7 @@ export const optionRows: Readonly<Record<OptionScope, readonly Row[]>> = {
     ['max_keepalive', 'converted', 'limits.keepAliveSeconds'],
     ['persistent_client_expiration', 'converted', 'limits.sessionExpirySeconds'],
     ['sys_interval', 'converted', 'limits.sysSeconds'],
-    ['memory_limit', 'converted', 'memory.limitBytes, with 128 MiB more for the program itself'],
+    ['memory_limit', 'converted', 'memory.limitBytes, with 128 MiB more for the process itself'],
     ['plugin_load plugin_opt_* auth_opt_*', 'converted', 'see plugin'],
     ['pid_file', 'ignored', 'godwit stays in the foreground and writes no such file'],
     [
@@ -39,7 +39,7 @@ export const optionRows: Readonly<Record<OptionScope, readonly Row[]>> = {
       'ignored',
       'godwit has its own log format',
     ],
-    ['autosave_interval autosave_on_changes store_clean_interval', 'ignored', 'godwit stores each change at once'],
+    ['autosave_interval autosave_on_changes store_clean_interval', 'ignored', 'godwit stores each change immediately'],
     [
       'set_tcp_nodelay websockets_headers_size packet_buffer_size retry_interval retain_expiry_interval auth_plugin_deny_special_chars',
       'ignored',
@@ -48,12 +48,22 @@ export const optionRows: Readonly<Record<OptionScope, readonly Row[]>> = {
     ['max_inflight_bytes', 'unsupported', 'limits.inflightMessages and limits.unsentBytes apply', /^0$/],
     ['queue_qos0_messages', 'unsupported', 'QoS 0 messages are not kept for offline clients', off],
     ['upgrade_outgoing_qos', 'unsupported', 'a message is never sent with a higher QoS than it has', off],
-    ['allow_duplicate_messages', 'unsupported', 'a client gets a message once for overlapping subscriptions', off],
+    [
+      'allow_duplicate_messages',
+      'unsupported',
+      'a client receives a message only once for overlapping subscriptions',
+      off,
+    ],
     ['check_retain_source', 'unsupported', 'a retained message stays when its publisher loses the permission', off],
-    ['enable_control_api', 'unsupported', 'use the admin API instead of $CONTROL', off],
+    ['enable_control_api', 'unsupported', 'use the REST API instead of $CONTROL', off],
     ['global_plugin', 'converted', 'as plugin, for all listeners'],
-    ['global_max_clients', 'restricts', 'sessions are not limited by number; use global_max_connections', /^(-1|0)$/],
-    ['clientid_prefixes', 'restricts', 'client ids cannot be restricted by a prefix'],
+    [
+      'global_max_clients',
+      'restricts',
+      'the number of sessions is not limited; use global_max_connections',
+      /^(-1|0)$/,
+    ],
+    ['clientid_prefixes', 'restricts', 'client IDs cannot be restricted by a prefix'],
     ['retain_available', 'converted', 'listeners[].retainAvailable'],
   ],
   security: [
@@ -63,9 +73,11 @@ export const optionRows: Readonly<Record<OptionScope, readonly Row[]>> = {
     [
       'plugin auth_plugin',
       'converted',
-      'auth.mosquitto for the plugins password_file and acl_file, auth.sql for mosquitto-go-auth with PostgreSQL or MySQL, formats for sparkplug_aware. dynamic_security needs an import. Any other, except persist_sqlite, leaves out its listeners',
+      'auth.mosquitto for the plugins password_file and acl_file, auth.sql for mosquitto-go-auth with ' +
+        'PostgreSQL or MySQL, formats for sparkplug_aware. dynamic_security needs an import. Any other, ' +
+        'except persist_sqlite, causes its listeners to be omitted',
     ],
-    ['auto_id_prefix', 'ignored', 'godwit assigns client ids in its own format'],
+    ['auto_id_prefix', 'ignored', 'godwit assigns client IDs in its own format'],
     ['psk_file', 'converted', 'listeners[].tls.psk of the listeners with psk_hint'],
     ['allow_zero_length_clientid', 'converted', 'listeners[].requireClientId'],
   ],
@@ -82,13 +94,18 @@ export const optionRows: Readonly<Record<OptionScope, readonly Row[]>> = {
     ['websockets_origin', 'converted', 'listeners[].origins'],
     ['enable_proxy_protocol', 'converted', 'listeners[].proxy'],
     ['max_topic_alias max_topic_alias_broker', 'converted', 'limits.topicAliases: the lowest one, for all listeners'],
-    ['dhparamfile', 'ignored', 'DHE uses a standard group that is as strong as the key of the certificate'],
-    ['listener_auto_id_prefix', 'ignored', 'godwit assigns client ids in its own format'],
-    ['http_dir', 'unsupported', 'listeners serve no files'],
-    ['disable_client_cert_date_checks', 'unsupported', 'expired certificates are refused', off],
+    ['dhparamfile', 'ignored', "DHE uses a standard group that is as strong as the certificate's key"],
+    ['listener_auto_id_prefix', 'ignored', 'godwit assigns client IDs in its own format'],
+    ['http_dir', 'unsupported', 'listeners do not serve files'],
+    ['disable_client_cert_date_checks', 'unsupported', 'expired certificates are rejected', off],
     ['mount_point', 'restricts', 'only tenants can separate topics'],
-    ['accept_protocol_versions', 'restricts', 'godwit accepts all versions of MQTT', /^(?=.*3)(?=.*4).*5/],
-    ['ciphers_tls1.3', 'restricts', 'the ciphers of TLS 1.3 are fixed', /^(?=.*128_GCM)(?=.*256_GCM).*CHACHA20/],
+    ['accept_protocol_versions', 'restricts', 'godwit accepts all MQTT versions', /^(?=.*3)(?=.*4).*5/],
+    [
+      'ciphers_tls1.3',
+      'restricts',
+      'TLS 1.3 cipher suites are not configurable',
+      /^(?=.*128_GCM)(?=.*256_GCM).*CHACHA20/,
+    ],
     ['tls_engine tls_engine_kpass_sha1 tls_keyform', 'restricts', 'keys must be PEM files', /^pem$/],
     ['proxy_protocol_v2_require_tls', 'restricts', 'godwit does not check that the proxy used TLS', off],
   ],
@@ -113,7 +130,7 @@ export const optionRows: Readonly<Record<OptionScope, readonly Row[]>> = {
       'converted',
       'tls',
     ],
-    ['local_clientid local_username local_password', 'ignored', 'a bridge does not log in to its own broker'],
+    ['local_clientid local_username local_password', 'ignored', 'a bridge does not authenticate to its own broker'],
     ['local_cleansession', 'ignored', 'outgoing messages always wait for the connection', off],
     ['start_type idle_timeout threshold', 'ignored', 'a bridge is always connected', /^automatic$/],
     [
@@ -122,10 +139,10 @@ export const optionRows: Readonly<Record<OptionScope, readonly Row[]>> = {
       noSetting,
     ],
     ['bridge_tls_version', 'restricts', 'a bridge accepts TLS 1.2 and 1.3', /^tlsv1(\.[12])?$/],
-    ['bridge_ciphers bridge_ciphers_tls1.3', 'restricts', 'the ciphers of a bridge are fixed'],
+    ['bridge_ciphers bridge_ciphers_tls1.3', 'restricts', "a bridge's cipher suites are not configurable"],
     ['bridge_psk bridge_identity', 'restricts', 'a bridge cannot use TLS-PSK'],
-    ['bridge_require_ocsp', 'restricts', 'there is no OCSP', off],
-    ['bridge_bind_address', 'restricts', 'the routes of the machine decide which address a bridge uses'],
+    ['bridge_require_ocsp', 'restricts', 'OCSP is not supported', off],
+    ['bridge_bind_address', 'restricts', "the host's routing table determines which address a bridge uses"],
   ],
 }
 

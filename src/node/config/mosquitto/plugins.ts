@@ -22,7 +22,7 @@ export class Plugins {
       if (!named) throw line.mistake('no earlier plugin_load has this name')
       named.uses.push([section, line])
     } else if (/^(auth|plugin)_opt_/.test(line.option)) {
-      if (this.#all.length === 0) throw line.mistake('must come after a line with plugin')
+      if (this.#all.length === 0) throw line.mistake('must come after a plugin line')
       this.#all.at(-1)!.options.push(line)
     } else return false
     return true
@@ -51,9 +51,9 @@ export class Plugins {
         for (const used of [line, ...uses.map(([, use]) => use)]) used.mark('converted', 'formats')
         if (uses.length > 0) global.add(line, name)
       } else {
-        line.mark('unsupported', 'godwit loads no plugins', true)
+        line.mark('unsupported', 'godwit does not load plugins', true)
         for (const [section, use] of uses)
-          section.restrict(use, 'godwit loads no plugins; use password_file and acl_file')
+          section.restrict(use, 'godwit does not load plugins; use password_file and acl_file')
       }
     }
   }
@@ -95,13 +95,13 @@ export class Plugins {
       line.mark('converted', `no client has access until you import its users and rules: ${command}`)
       return global.add(line, 'dynamic_security')
     }
-    const first = isAlone ? '' : 'make it the only source of log-ins and rules for all listeners, then '
+    const first = isAlone ? '' : 'make it the only source of users and ACL rules for all listeners, then '
     const steps = `${first}godwit config convert MOSQUITTO_CONF -o godwit.yaml, then ${command}`
-    line.mark('unsupported', 'godwit loads no plugins', true)
+    line.mark('unsupported', 'godwit does not load plugins', true)
     for (const [section, use] of uses)
       section.restrict(
         use,
-        `godwit loads no plugins; use password_file and acl_file, or import its clients and roles: ${steps}`,
+        `godwit does not load plugins; use password_file and acl_file, or import its clients and roles: ${steps}`,
       )
   }
 }

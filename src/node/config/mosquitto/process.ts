@@ -40,7 +40,7 @@ export function loggingOf(global: Section): object {
   for (const line of global.all('log_dest')) {
     const kind = line.choice('stderr', 'stdout', 'syslog', 'file', 'none', 'topic', 'dlt', 'android')
     const path = line.value.slice(kind.length).trim()
-    if (kind === 'file' && path === '') throw line.mistake('needs the name of the file')
+    if (kind === 'file' && path === '') throw line.mistake('needs a file name')
     if (kind === 'none') logTo = new Set()
     else if (['topic', 'dlt', 'android'].includes(kind)) line.mark('unsupported', `godwit cannot log to ${kind}`)
     else (logTo ??= new Set()).add(kind === 'file' ? { file: machine.absolute(path) } : kind)

@@ -82,7 +82,7 @@ export function sectionsOf(lines: readonly ConfLine[], awaitsImport: boolean): S
     }
     if (option === 'connection') bridges.push(new Section())
     if (scope === 'bridge') {
-      if (bridges.length === 0) throw line.mistake('must come after a line with connection')
+      if (bridges.length === 0) throw line.mistake('must come after a connection line')
       return bridges.at(-1)!
     }
     if (scope === 'global' || (scope === 'security' && !perListener)) return global
@@ -92,7 +92,7 @@ export function sectionsOf(lines: readonly ConfLine[], awaitsImport: boolean): S
     }
     // Versions of Mosquitto differ in the listener to which they apply such an option.
     if ((current.get(source) ?? byDefault) !== latest)
-      throw line.mistake('follows a listener of another file: move it directly below its own listener')
+      throw line.mistake('follows a listener in another file: move it directly below its own listener')
     return latest
   }
 
@@ -112,14 +112,13 @@ export function sectionsOf(lines: readonly ConfLine[], awaitsImport: boolean): S
   }
   if (listeners.length === 0 || byDefault.get('port') || byDefault.get('bind_address')) listeners.unshift(byDefault)
   plugins.apply(global, listeners, awaitsImport)
-  if (listeners[0] !== byDefault)
-    byDefault.leaveOut('it applies to no listener: move it below a line with listener', false)
+  if (listeners[0] !== byDefault) byDefault.leaveOut('it applies to no listener: move it below a listener line', false)
   return { global, listeners, bridges }
 }
 
 function markNeutral(line: ConfLine): void {
   if (line.option === 'ciphers_tls1.3' && line.value.includes('CCM'))
-    line.mark('unsupported', 'clients that have only the cipher suites with CCM are refused')
+    line.mark('unsupported', 'clients that support only CCM cipher suites are rejected')
   else line.mark('ignored', 'this value needs no setting', true)
 }
 

@@ -57,7 +57,7 @@ export function loopProblem(
       const following = successors.get(hop) ?? all.filter((next) => leadsTo(hop, next))
       successors.set(hop, following)
       if (isUntagged && following.includes(start))
-        return `with MQTT 3.1.1, it and the bridge ${hop.bridge} can return each other's messages without end: use one bridge, other topics, or protocol: 5 for all bridges of the loop`
+        return `with MQTT 3.1.1, it and the bridge ${hop.bridge} can forward each other's messages in an endless loop: use one bridge, other topics, or protocol: 5 for all bridges in the loop`
       for (const next of following) {
         const losesTags = isUntagged || next.losesTags
         const known = reached[losesTags ? 1 : 0]
@@ -96,7 +96,7 @@ function seriesProblem(output: OutputDefinition, others: readonly OutputDefiniti
   const series = seriesOf(output)
   const other = series && others.find((one) => seriesOf(one) === series && mayShareFields(one, output))
   return other
-    ? `it has the measurement and tags of ${other.name}, so points with the same time can replace each other; add a tag`
+    ? `it has the same measurement and tags as ${other.name}, so points with the same timestamp can overwrite each other; add a tag`
     : undefined
 }
 

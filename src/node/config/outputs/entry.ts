@@ -19,7 +19,10 @@ import type { EntryContext } from './kind.ts'
 
 const tenantRule = `must be a name of ${tenantNameRule}`
 
-export const outputFilter = plainFilter.refine((filter) => !isTenantTopic(filter), 'must not name topics of tenants')
+export const outputFilter = plainFilter.refine(
+  (filter) => !isTenantTopic(filter),
+  "must not refer to a tenant's topics",
+)
 
 export const bufferShape = {
   tenant: z
@@ -109,7 +112,10 @@ export class Entry implements EntryContext {
       ?.split(/[\r\n]/)
       .filter((line) => line.trim() !== '')
     if (lines === undefined || lines.length === 1) return lines?.[0]
-    return void this.wrong(key, `${besideFile(this.#sources.file.source, name)} must have one line, with the secret`)
+    return void this.wrong(
+      key,
+      `${besideFile(this.#sources.file.source, name)} must contain only the secret, on one line`,
+    )
   }
 
   readonly expression: EntryContext['expression'] = (key, source) => {
@@ -118,14 +124,15 @@ export class Entry implements EntryContext {
     if (expression.usesPublisher && this.#values.stream !== undefined)
       this.wrong(
         key,
-        `a stream does not store ${publisherVariables.join(' and ')} for outputs: use filter in place of stream`,
+        `a stream does not store ${publisherVariables.join(' and ')} for outputs: use filter instead of stream`,
       )
     if (expression.usesElement && (key === 'when' || key === 'each'))
       this.wrong(
         key,
-        'is about the whole message, so it has no item and key; choose elements with each: LIST.filter(x, …)',
+        'applies to the whole message, so item and key are not available; select elements with each: LIST.filter(x, …)',
       )
-    else if (expression.usesElement && this.#values.each === undefined) this.wrong(key, 'item and key need each')
+    else if (expression.usesElement && this.#values.each === undefined)
+      this.wrong(key, 'item and key are only available with each')
     return expression
   }
 

@@ -13,7 +13,7 @@ export const httpShape = {
   headers: z
     .record(
       z.string(),
-      z.union([z.string(), z.number(), z.boolean()], 'must be a text'),
+      z.union([z.string(), z.number(), z.boolean()], 'must be a string'),
       'must be a map of headers by name',
     )
     .optional()
@@ -21,7 +21,7 @@ export const httpShape = {
   headersFile: fileName.optional().describe('File that contains secret headers such as `X-Api-Key: …`, one per line.'),
   tokenFile: fileName.optional().describe('File that contains a token for the `Authorization` header.'),
   username: z
-    .string('must be a text')
+    .string('must be a string')
     .regex(/^[^:]+$/, 'must be a name without ":"')
     .optional()
     .describe('User name for basic authentication.'),
@@ -48,7 +48,7 @@ export function urlOf(to: string, example: string, entry: EntryContext): URL | u
   const url = URL.canParse(to) ? new URL(to) : undefined
   if (!url?.hostname) return void entry.wrong('to', `must be a URL like ${example}`)
   if (url.username === '' && url.password === '') return url
-  return void entry.wrong('to', 'must not contain a user or password: give username and passwordFile')
+  return void entry.wrong('to', 'must not contain a user or password: use username and passwordFile')
 }
 
 /** @param scheme the word before the token in `Authorization` */
@@ -64,7 +64,7 @@ export function targetOf(
   const add = (key: string | string[], name: string, value: string): void => {
     if (!isHeader(name, value)) entry.wrong(key, 'must be a header of printable ASCII characters')
     else if (ownHeaders.test(name)) entry.wrong(key, `the header ${name} is set by godwit`)
-    else if (headers.has(name)) entry.wrong(key, `the header ${name} is given twice`)
+    else if (headers.has(name)) entry.wrong(key, `the header ${name} is set twice`)
     headers.set(name, value)
   }
   const addSecret = (key: string | string[], name: string, value: string): void => {
@@ -101,7 +101,7 @@ export function targetOf(
 
 export function authoritiesOf(isTls: boolean, name: string | undefined, entry: EntryContext): string | undefined {
   if (name === undefined) return undefined
-  if (!isTls) entry.wrong('ca', 'has no effect, because to is a URL without TLS')
+  if (!isTls) entry.wrong('ca', 'has no effect, because the URL in to does not use TLS')
   const pem = entry.file('ca', name, false)
   if (pem?.includes('-----BEGIN CERTIFICATE-----') === false)
     entry.wrong('ca', `${name} contains no "-----BEGIN CERTIFICATE-----"`)

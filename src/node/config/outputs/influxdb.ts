@@ -64,9 +64,9 @@ export const influxdbKind = outputKind({
     const target = targetOf(url, url.href, 'Token', values, entry)
     const { lines, measurement = JSON.stringify(entry.name) } = values
     if (lines === undefined && values.precision !== undefined) entry.wrong('precision', 'needs lines')
-    if (lines !== undefined && entry.each) entry.wrong('each', 'is not possible together with lines')
+    if (lines !== undefined && entry.each) entry.wrong('each', 'cannot be combined with lines')
     for (const key of ['measurement', 'fields', 'integers', 'timestamp'] as const)
-      if (lines !== undefined && values[key] !== undefined) entry.wrong(key, 'is not possible together with lines')
+      if (lines !== undefined && values[key] !== undefined) entry.wrong(key, 'cannot be combined with lines')
     // These are variables only with `each`.
     const isPlainName = !entry.each && (measurement === 'item' || measurement === 'key')
     const settings = {
@@ -79,7 +79,7 @@ export const influxdbKind = outputKind({
       integers: new Set(values.integers),
       timestamp: values.timestamp === undefined ? undefined : entry.expression('timestamp', values.timestamp),
     }
-    if (settings.fields?.size === 0) entry.wrong('fields', 'must have a field')
+    if (settings.fields?.size === 0) entry.wrong('fields', 'must define at least one field')
     return {
       to: given.href,
       // The size that the manual of InfluxDB recommends.
@@ -102,8 +102,7 @@ function writeUrl(
   const base = `${protocol === 'influxdbs:' ? 'https' : 'http'}://${hostname}:${port || 8086}${prefix ?? ''}`
   if (name === undefined || search !== '' || hash !== '' || !URL.canParse(base))
     return void entry.wrong('to', `must be a URL like ${example}, without a query`)
-  if (org !== undefined && retentionPolicy !== undefined)
-    entry.wrong('retentionPolicy', 'is not possible together with org')
+  if (org !== undefined && retentionPolicy !== undefined) entry.wrong('retentionPolicy', 'cannot be combined with org')
   const database = new URLSearchParams(`name=${name.replace(/[+&]/g, encodeURIComponent)}`).get('name')!
   // Both interfaces take nanoseconds by default.
   const query =

@@ -32,7 +32,7 @@ export const kafkaKind = outputKind({
       .enum(mechanisms, `must be ${mechanisms.join(', ')}`)
       .optional()
       .describe('SASL mechanism for `username`. Default: `PLAIN`.'),
-    username: z.string('must be a text').min(1, 'must not be empty').optional().describe('User name for SASL.'),
+    username: z.string('must be a string').min(1, 'must not be empty').optional().describe('User name for SASL.'),
     passwordFile: httpShape.passwordFile,
     ca: httpShape.ca,
     timeoutMs: httpShape.timeoutMs,

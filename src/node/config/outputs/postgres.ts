@@ -12,7 +12,7 @@ const sinkModule = lazyModule(() => import('../../../outputs/postgres/sink.ts'))
 const setupModule = lazyModule(() => import('../../../outputs/postgres/setup.ts'))
 
 const tableRule = 'must be a name like readings or plant.readings, with up to 63 bytes in each part'
-const columnsRule = 'must be a map of expressions by the name of the column'
+const columnsRule = 'must be a map of expressions by column name'
 const tablePath = /^(?:("[^"]+"|[^".]+)\.)?("[^"]+"|[^".]+)$/
 
 /** PostgreSQL would shorten a longer one. */
@@ -38,7 +38,7 @@ export const postgresKind = outputKind({
       .record(z.string().refine(isName), expression, {
         error: ({ code }) => (code === 'invalid_key' ? 'must be a name of up to 63 bytes' : columnsRule),
       })
-      .refine((columns) => Object.keys(columns).length > 0, 'must have a column')
+      .refine((columns) => Object.keys(columns).length > 0, 'must define at least one column')
       .optional()
       .describe('Expression for each column. Default: a table with time, topic and payload columns is created.'),
     onConflict: z
@@ -57,7 +57,8 @@ export const postgresKind = outputKind({
     const access = splitPassword(to)
     if (typeof access === 'string') return void entry.wrong('to', access)
     const { name } = entry
-    if (table === undefined && !isName(name)) return void entry.wrong('table', 'is needed for such a long name')
+    if (table === undefined && !isName(name))
+      return void entry.wrong('table', "is required when the output's name is this long")
     const settings = {
       name,
       url: access.url,

@@ -78,7 +78,7 @@ export class KnownNames {
     const suggestion = this.#suggestion(kind, name, known)
     if (suggestion === '' && (coverage === 'some' || (kind === 'group' && name === initialGroup))) return []
     const fault = kind === 'user' ? 'there is no user' : 'no user is in the group'
-    const unless = coverage === 'some' ? ' outside the store' : ''
+    const unless = coverage === 'some' ? ' outside the built-in database' : ''
     const fix = kind === 'user' ? 'add the user' : 'add a user to it'
     const advice = suggestion === '' ? `; correct the name, or ${fix}` : suggestion
     return [[`who.${kind}s`, `${fault} ${JSON.stringify(name)}${unless}${advice}`]]

@@ -61,7 +61,7 @@ const destinations: readonly TopicLevels[] = [
 
 // Keys of an index that are not those of one client.
 const anyClient = 'any'
-const anyClientId = 'any client id'
+const anyClientId = 'any client ID'
 
 /** Finds rules that are valid, but cannot work as meant. When it is in doubt, it finds nothing. */
 export class RuleReview {
@@ -135,7 +135,7 @@ export class RuleReview {
     if (filter === undefined) return []
     const client = clients.find((one) => !this.#mayHave(one, entry, 'subscribe', 'receive', filter))
     if (client === undefined) return []
-    const fault = `${address} delivers no message of its filter to ${clientText(client)}`
+    const fault = `${address} delivers no messages matching its filter to ${clientText(client)}`
     return [['actions', `${fault}; also allow receive on ${filter}`]]
   }
 

@@ -21,12 +21,15 @@ export function spellingMistakes(statement: Statement, isAclLine: boolean): Mist
     if (message !== undefined) found.push([`topics.${at}`, message])
   }
   if (who.anonymous && who.userPattern !== undefined)
-    found.push(['who.userPattern', 'never matches anonymous clients; give them a rule of their own'])
+    found.push(['who.userPattern', 'never matches anonymous clients; give them their own rule'])
   for (const key of nameKeys) {
     if (who[key]?.some(isList))
-      found.push([`who.${key}`, 'a name with a comma is one name; give several names one by one'])
+      found.push([`who.${key}`, 'a name that contains a comma is a single name; list each name separately'])
     if (who[key]?.some(isNamePattern))
-      found.push([`who.${key}`, 'names have no wildcards or placeholders; give each name, or use a group or everybody'])
+      found.push([
+        `who.${key}`,
+        'names cannot contain wildcards or placeholders; list each name, or use a group or everybody',
+      ])
   }
   return found
 }
@@ -50,20 +53,20 @@ function placeholderMistake(pattern: Pattern, isAclLine: boolean, isOnlyAnonymou
   if (placeholders.length === 0 && hasPlaceholder(text.replace(/%c[0-9a-f]%/g, '')))
     return '%u and %c are not replaced in a topic line; begin the line with pattern, which applies to every client'
   if (isOnlyAnonymous && placeholders.length > 0 && text.includes('%u'))
-    return 'anonymous clients have no user name for %u; write %c for the client id'
+    return 'anonymous clients have no user name for %u; write %c for the client ID'
   return undefined
 }
 
 function replacementOf(placeholder: string): string {
   if (/user|%U/i.test(placeholder)) return '%u for the user name'
   return /client|%C/i.test(placeholder)
-    ? '%c for the client id'
-    : '%u for the user name, %c for the client id, or + for any level'
+    ? '%c for the client ID'
+    : '%u for the user name, %c for the client ID, or + for any level'
 }
 
 function wildcardMistake({ text }: Pattern, isAclLine: boolean): string | undefined {
-  const general = filterWarning(text, isAclLine ? 'write each in its own line' : undefined)
+  const general = filterWarning(text, isAclLine ? 'write each on its own line' : undefined)
   if (general !== undefined) return general
   const wildcard = /(?<=^|\/)\*|\*(?=\/|$)|(?<=\.)\*(?=\.)|(?<=^|[/.])>$/.exec(text)?.[0]
-  return wildcard && `${wildcard} is no wildcard in MQTT; use + for one whole level, or # for all that follow`
+  return wildcard && `${wildcard} is not an MQTT wildcard; use + for one whole level, or # for all remaining levels`
 }

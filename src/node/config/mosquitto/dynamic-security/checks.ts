@@ -49,7 +49,9 @@ export class RoleChecks {
       .filter((kind) => isAllowed[kind])
       .flatMap((kind) => this.#everything().map((topic) => ({ kind, effect: 'allow', topic })))
     if (this.#byDefault.some(({ kind }) => kind !== 'receive') || file.roles.some(subscribesToAll))
-      note(`of the topics with "$", default access and the pattern # cover only ${this.#dollarFilters.join(', ')}`)
+      note(
+        `among topics that begin with "$", default access and the pattern # cover only ${this.#dollarFilters.join(', ')}`,
+      )
   }
 
   /** The checks of a client with these roles, in the plugin's order, and those of the default access. */
@@ -89,7 +91,7 @@ export class RoleChecks {
   #translated(acl: PluginAcl, note: (text: string) => void): PluginCheck[] {
     const { acltype, allow } = acl
     if (acltype.startsWith('unsubscribe')) {
-      if (!allow) note('the denial of UNSUBSCRIBE is left out: a client can always end its subscriptions')
+      if (!allow) note('the denial of UNSUBSCRIBE is omitted: a client can always unsubscribe')
       return []
     }
     const isExact = acltype === 'subscribeliteral'
@@ -101,8 +103,8 @@ export class RoleChecks {
         const first = levelsOf(one)[0]!
         if (allow ? !reserved.test(first) : first !== '$share')
           return { kind, effect: allow ? 'allow' : 'deny', topic: one, ...filters }
-        if (allow && first.startsWith('$CONTROL')) note('left out: godwit has an admin API in place of $CONTROL')
-        else if (allow) note(`left out: ${first} has a function in godwit`)
+        if (allow && first.startsWith('$CONTROL')) note('omitted: godwit has a REST API instead of $CONTROL')
+        else if (allow) note(`omitted: ${first} has a special meaning in godwit`)
         return []
       })
     if (acltype === 'publishclientsend') return checks('publish', [topic])
@@ -130,10 +132,10 @@ export class RoleChecks {
     const isText = (level: string): boolean => hasPlaceholder(level) && !(replaces && level.length === 2)
     const levels = levelsOf(topic)
     if (!levels.some(isText)) return topic
-    const why = 'Mosquitto takes %c and %u as plain text here, which a rule cannot do'
+    const why = 'Mosquitto treats %c and %u as literal text here, which a godwit rule cannot do'
     // "+" cannot stand for a first level with "$", but no other check covers that level either.
     const wider = levels.map((level) => (isText(level) ? '+' : level)).join('/')
-    note(allow ? `left out: ${why}` : `denied as "${wider}": ${why}`)
+    note(allow ? `omitted: ${why}` : `denied as "${wider}": ${why}`)
     return allow ? undefined : wider
   }
 
@@ -166,10 +168,10 @@ function sharedPart(
   if (first !== '$share' && (isExact || (first !== '#' && first !== '+'))) return undefined
   if (!isExact && (first === '#' || group === '#')) return '#'
   if (rest.length === 0 || (isExact && group === '+')) return undefined
-  if (first === '$share' && allows) note('a shared subscription also needs the right to subscribe to its filter')
+  if (first === '$share' && allows) note('a shared subscription also needs permission to subscribe to its filter')
   if (group === '+') return rest.join('/')
   const why = 'a rule cannot name the group of a shared subscription'
   if (!allows) note(`shared subscriptions to "${rest.join('/')}" are denied for all groups: ${why}`)
-  else if (first === '$share') note(`left out: ${why}`)
+  else if (first === '$share') note(`omitted: ${why}`)
   return allows ? undefined : rest.join('/')
 }

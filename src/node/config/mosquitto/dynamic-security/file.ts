@@ -6,8 +6,8 @@ import { ConfigError, type Problem } from '../../problem.ts'
 // The file of Mosquitto's plugin Dynamic Security. The plugin skips what it cannot read, which may be a denial, so such entries are
 // errors here. It reads keys in any letter case; the schema has them in lower case.
 
-const name = z.string('must be text').min(1, 'is empty')
-const text = z.string('must be text').optional()
+const name = z.string('must be a string').min(1, 'is empty')
+const text = z.string('must be a string').optional()
 const flag = (byDefault: boolean) => z.boolean('must be true or false').default(byDefault)
 const priority = (byDefault: number) => z.int('must be a whole number').default(byDefault)
 const map = <Shape extends z.ZodRawShape>(shape: Shape) => z.object(shape, 'must be a map')
@@ -19,7 +19,7 @@ const aclTypes = [
 ]
 
 const acl = map({
-  acltype: name.toLowerCase().pipe(z.enum(aclTypes, 'is no type of ACL')),
+  acltype: name.toLowerCase().pipe(z.enum(aclTypes, 'is not an ACL type')),
   // The group prefix keeps `parseFilter` from checking a topic that begins with $share as a shared subscription.
   topic: name.refine((topic) => attempt(() => parseFilter(`$share/checked/${topic}`)), 'is not a topic filter'),
   priority: priority(0),

@@ -84,11 +84,11 @@ function holdersOf(
   const users = file.clients.flatMap((client): ImportedUser[] => {
     const name = client.username
     const noteOfClient = (text: string): void => note(`client "${name}": ${text}`)
-    if (!isName(name)) return (noteOfClient('left out: the name is too long, or has control characters'), [])
+    if (!isName(name)) return (noteOfClient('omitted: the name is too long, or has control characters'), [])
     const [own, joined] = [rolesInOrder(client.roles), inOrder(memberships.get(name)!)]
     for (const { groupname } of client.groups)
       if (!joined.includes(groupname))
-        noteOfClient(`as in Mosquitto, it is no member of "${groupname}", which does not list it`)
+        noteOfClient(`as in Mosquitto, it is not a member of "${groupname}", which does not list it`)
     const asGroups = own.filter((role) => isName(`role:${role}`) && !groupRoles.has(`role:${role}`))
     for (const role of asGroups) groups.set(`role:${role}`, [role])
     const names = [...asGroups.map((role) => `role:${role}`), ...joined.filter(isName)]
@@ -110,7 +110,7 @@ function logInOf(
   const hash = text ? parseHash(text) : takesCertificates ? undefined : 'is missing'
   if (typeof hash === 'string') return void note(`it has rules, but no entry in the users file: its password ${hash}`)
   const isBindable = clientid === undefined || isName(clientid)
-  if (!isBindable) note('it is disabled: its client id is empty or too long, or has control characters')
+  if (!isBindable) note('it is disabled: its client ID is empty or too long, or has control characters')
   return {
     ...(hash ? { password: hash.text } : { certificate: true }),
     ...(isBindable && definedOnly({ clientId: clientid })),
@@ -200,7 +200,7 @@ function noteDifferences(file: DynamicSecurity, note: (text: string) => void): v
   for (const { roles } of [...file.clients, ...file.groups])
     for (const { rolename } of roles) if (!known.has(rolename)) note(`role "${rolename}" is used, but not defined`)
   if (!file.defaultaclaccess.unsubscribe)
-    note('the default denial of UNSUBSCRIBE is left out: a client can always end its subscriptions')
+    note('the default denial of UNSUBSCRIBE is omitted: a client can always unsubscribe')
   if (file.hasPlaceholders)
     note('a shared subscription needs ACLs that allow both its filter and $share/GROUP/FILTER, such as the pattern #')
   const hasAllowingPlaceholder = ({ acls }: DynamicSecurity['roles'][number]): boolean =>
