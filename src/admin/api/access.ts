@@ -170,7 +170,7 @@ export const ruleQuestion = z.object({
   action: z.enum(['pub', 'sub']),
   topic: z.string().describe('A topic name for `pub`, a filter for `sub`.'),
   user: z.string().default('').describe('Empty: an anonymous client.'),
-  client: z.string().default('').describe('Client id.'),
+  client: z.string().default('').describe('Client ID.'),
   address: z
     .string()
     .refine((text) => parseAddress(text) !== undefined, 'must be an IP address')

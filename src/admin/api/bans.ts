@@ -12,7 +12,7 @@ const noWildcard =
   '"*" is not a wildcard here: names must match exactly. Ban a user or an address range, or use the literal option if the name contains this character'
 const name = z.string().max(maxBannedName, `exceeds ${maxBannedName} characters`)
 const target = {
-  client: name.min(1).optional().describe('Client id.'),
+  client: name.min(1).optional().describe('Client ID.'),
   user: name.optional().describe('User name. Empty: clients without one.'),
   address: parsedText(addressRule, (text) => {
     const network = networkOf(text.trim())

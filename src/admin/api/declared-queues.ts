@@ -8,7 +8,7 @@ const { tenant, name, autoDelete, arguments: table } = exchangeDefinition.shape
 export const queueDeclaration = z.strictObject({
   tenant,
   name: name.describe('As AMQP clients specify it.'),
-  autoDelete: autoDelete.describe('Deleted when its last consumer has left.'),
+  autoDelete: autoDelete.describe('Deleted when its last consumer leaves.'),
   arguments: table.describe('The arguments that clients declare it with, such as `x-queue-type`.'),
   policy: table.describe('Additional or overriding arguments, which clients do not send.'),
 })

@@ -90,13 +90,15 @@ export const diagnosticsContract = contractOf(paths.diagnostics, () => ({
     summary: "Accounts for each node's messages: delivered, queued, or dropped by reason",
     scope: 'read',
     nodes: 'all',
-    query: z.object({ topics: z.coerce.number().int().min(0).max(1001).default(20).describe('Most topics.') }),
+    query: z.object({
+      topics: z.coerce.number().int().min(0).max(1001).default(20).describe('Maximum number of topics.'),
+    }),
     answer: nodeAccount.extend({ topics: z.array(topicAccount).describe('Those with the most messages.') }),
   },
   clientAccounting: listOf({
     summary: "Accounts for each client's messages, busiest clients first",
     scope: 'read',
-    query: { sort: z.enum(clientOrders).default('copies'), client: z.string().optional().describe('Client id.') },
+    query: { sort: z.enum(clientOrders).default('copies'), client: z.string().optional().describe('Client ID.') },
     item: clientAccount,
   }),
   slow: listOf({

@@ -61,7 +61,7 @@ export const eventContract = contractOf(paths.events, () => ({
     query: z.object({
       after: positions,
       type: z.enum(eventTypes).optional(),
-      client: z.string().optional().describe('Client id.'),
+      client: z.string().optional().describe('Client ID.'),
       limit: pageLimit.describe('Maximum number of events per node.'),
     }),
     answer: z.object({

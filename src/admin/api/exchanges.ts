@@ -25,7 +25,7 @@ export const exchangeDefinition = z.strictObject({
   name,
   type: name.describe('Such as `direct`, `fanout`, `topic` or `headers`.'),
   durable: z.boolean().default(true),
-  autoDelete: z.boolean().default(false).describe('Deleted when its last binding has ended.'),
+  autoDelete: z.boolean().default(false).describe('Deleted when its last binding is removed.'),
   internal: z.boolean().default(false).describe('Only other exchanges can route messages to it.'),
   arguments: table.default({}).describe('Such as `alternate-exchange`.'),
   alternateByPolicy: z.boolean().optional().describe('Clients may declare it without its `alternate-exchange`.'),

@@ -49,7 +49,7 @@ const purged = z.object({
 })
 
 const path = { parameters: z.object({ id: z.string() }), nodes: 'first' } as const
-const named = z.strictObject({ id: z.string().describe('Client id.'), ...owner })
+const named = z.strictObject({ id: z.string().describe('Client ID.'), ...owner })
 const body = { nodes: 'first', bodyBytes: 400_000 } as const
 const add = { scope: 'operate', slow: true, bodyBytes, answer: accepted } as const
 

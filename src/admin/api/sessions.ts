@@ -28,7 +28,7 @@ const filterFields = (count: z.ZodType<number>) => ({
 
 const counted = int.min(0)
 const summary = z.object({
-  client: z.string().describe('Client id.'),
+  client: z.string().describe('Client ID.'),
   node: z.string(),
   state: z.enum(['online', 'offline']),
   since: z.iso.datetime().describe('When the client connected or, if it is offline, disconnected.'),
@@ -111,7 +111,7 @@ const selected = z.object({
 
 /** For the longest client id, in JSON. */
 const bodyBytes = 400_000
-const named = { id: z.string().describe('Client id.'), ...ownerFields }
+const named = { id: z.string().describe('Client ID.'), ...ownerFields }
 const anyLength = ', with a client ID of any length'
 
 /** A request without a filter is refused, as it may be a mistake. */

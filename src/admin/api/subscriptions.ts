@@ -5,7 +5,7 @@ import { paths } from './paths.ts'
 import { contractOf, type Infer } from './route.ts'
 import { omittedFilters, subscriptionFields } from './sessions.ts'
 
-const subscriber = { client: z.string().describe('Client id.'), node: z.string(), tenant: z.string().optional() }
+const subscriber = { client: z.string().describe('Client ID.'), node: z.string(), tenant: z.string().optional() }
 const tenant = z.string().optional()
 
 export const subscriptionContract = contractOf(paths.subscriptions, () => ({
