@@ -323,7 +323,7 @@ function withEnd(name, text) {
 }
 
 async function adminPage() {
-  const nodesNames = { 'gets the request': 'this', 'has the item': 'owner', 'all nodes': 'all' }
+  const nodesNames = { 'receives the request': 'this', 'holds the item': 'owner', 'all nodes': 'all' }
   const { paths } = await openApiDocument()
   const rows = Object.keys(paths)
     .sort()
