@@ -24,9 +24,9 @@ test(
 
     await ui.follow('Queues and streams')
     await press(ui.main, 'Create queue')
-    await submit(dialog, 'Create queue', { Name: 'jobs', 'Topic filter': 'jobs/#', Node: 'b', 'Largest size': 'much' })
-    await ui.inspect('create-queue', 'Largest size: must be')
-    await submit(dialog, 'Create queue', { 'Largest size': '5M' })
+    await submit(dialog, 'Create queue', { Name: 'jobs', 'Topic filter': 'jobs/#', Node: 'b', 'Max size': 'much' })
+    await ui.inspect('create-queue', 'Max size: must be')
+    await submit(dialog, 'Create queue', { 'Max size': '5M' })
     await shows(page.locator('h1'), /^jobs$/)
     await shows(page.getByRole('navigation', { name: 'Breadcrumb' }), /Queues and streams ?Queue/)
     await publish('jobs/resize', 'first', 'second', 'third')
@@ -36,12 +36,12 @@ test(
     const settings = { filter: 'jobs/#', node: 'b', maxBytes: 5 * 2 ** 20, overflow: 'drop-oldest' }
     expect(await cluster.node('c').ask('/v1/queues/jobs')).toMatchObject({ messages: 0, settings })
     await ui.follow('Queues and streams')
-    await ui.act(ui.main, 'Create queue', 'The queue jobs exists already.', { Name: 'jobs' })
+    await ui.act(ui.main, 'Create queue', 'The queue jobs already exists.', { Name: 'jobs' })
 
     await ui.act(ui.main, 'Create stream', 'The stream log was created.', { Name: 'log', 'Topic filter': 'log/#' })
     await publish('log/a', 'one', 'two')
     await ui.act(ui.main, 'Add message', 'was added', { Topic: 'log/b', Payload: 'three' })
-    await ui.act(ui.main, 'Add group', 'audit continues at offset 1.', { Group: 'audit', Position: '1' })
+    await ui.act(ui.main, 'Add group', 'audit resumes at offset 1.', { Group: 'audit', Position: '1' })
     await ui.act(ui.card('Consumer groups'), 'Delete', 'The group audit was deleted.')
     await ui.act(ui.main, 'Trim', '1 message deleted from log.', { Position: '1' })
     await ui.act(ui.card('Summary'), 'Delete', 'The stream log was deleted with 2 messages.')

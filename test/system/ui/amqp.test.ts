@@ -23,7 +23,7 @@ test('a declared queue shows its name, flags, bindings and consumers, and keeps 
   await shows(ui.card('Queues'), '1 binding')
   await shows(ui.card('Queues'), 'one copy, no replica')
   await ui.follow(name)
-  await ui.act(ui.main, 'Settings', 'were saved', { 'Most messages': '5' }, 'Save')
+  await ui.act(ui.main, 'Settings', 'were saved', { 'Max messages': '5' }, 'Save')
   await ui.inspect('amqp-queue', `${name} (quorum, one copy, durable)`)
   await shows(ui.card('Summary'), '"x-message-ttl":600000')
   await shows(ui.card('Bindings'), 'amq.topic <i>plant</i>.#')

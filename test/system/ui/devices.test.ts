@@ -83,11 +83,11 @@ test('the bar leads to a refused device and its remedy; ids and attributes stay 
   await ui.inspect('overview-devices', counts)
   await ui.card('Devices').getByTitle('1 refused').click()
   await shows(states.locator('[aria-current]'), /^1 refused/)
-  await shows(rows(main), /^<img [^ ]+ [^ ]+ refused Refused at [\d :-]+: .*password/)
+  await shows(rows(main), /^<img [^ ]+ [^ ]+ refused Rejected at [\d :-]+: .*password/)
   await ui.follow(hostile)
   await shows(page.locator('h1'), hostile)
   await shows(ui.card('Attributes'), `firmware ${hostile}`)
-  await ui.inspect('device', /Refused at .*password.* What to do: \w+ .*Name valve Groups pumps .*State offline/)
+  await ui.inspect('device', /Rejected at .*password.* What to do: \w+ .*Name valve Groups pumps .*State offline/)
 
   await ui.act(main, 'Add attribute', 'Set __proto__.', { Name: '__proto__', Value: '<b>50%/' })
   await shows(rows(ui.card('Attributes'), '__proto__'), '__proto__ <b>50%/')
@@ -121,7 +121,7 @@ test('the bar leads to a refused device and its remedy; ids and attributes stay 
     [['pump'], /Users .* Actions pump pumps /],
     [['pump'], /Device pump-1 /],
     [['Clients', 'random-4711', 'Device'], /Device phone .*State online/],
-    [['Clients', 'laptop', 'Device'], /laptop is not in the list of devices/],
+    [['Clients', 'laptop', 'Device'], /laptop is not in the device registry/],
     [['Users and permissions', 'spare'], /This user has never connected/],
   ] as const) {
     await ui.follow(...links)
@@ -138,7 +138,7 @@ test('the bar leads to a refused device and its remedy; ids and attributes stay 
   ui.expectedErrors = /status of (40[14]|503)/
   await page.route('**/v1/device-counts*', (route) => route.fulfill({ status: 503, json: { detail: 'Too busy.' } }))
   await ui.follow('Overview')
-  await shows(main, /Connected clients 4 .*cannot be counted\. Too busy\. .*Published messages/)
+  await shows(main, /Connected clients 4 .*Device counts are unavailable\. Too busy\. .*Published messages/)
   await press(page.getByRole('banner'), 'Log out')
   await submit(main, 'Log in', { Token: readFileSync(join(folder, 'read-token'), 'utf8').trim() })
   await ui.follow('Devices', 'pump-1')
@@ -254,7 +254,7 @@ test('a command is sent once, is watched until it finishes, and is sent again to
   // The broker accepts the first request, but its answer is lost.
   await page.route('**/v1/commands', (route) => route.fetch().then(() => route.abort()), { times: 1 })
   await press(dialog, 'Send')
-  await shows(dialog.getByRole('alert'), 'The broker does not answer.')
+  await shows(dialog.getByRole('alert'), 'The broker is not responding.')
   await submit(dialog, 'Preview', { Payload: 'on' })
   await press(dialog, 'Send')
   await shows(dialog.getByRole('alert'), 'already sent with your earlier input')
@@ -288,7 +288,7 @@ test('a command is sent once, is watched until it finishes, and is sent again to
   await shows(rows(main), /^ann not sent/)
 
   await logIn('read-token')
-  expect(await main.getByRole('button', { name: 'Send to the remaining' }).isDisabled()).toBe(true)
+  expect(await main.getByRole('button', { name: 'Send to remaining devices' }).isDisabled()).toBe(true)
   await ui.follow('Commands')
   await ui.inspect('commands', /app .* cancelled 1 not sent 1 %u\/set .* finished 1 succeeded 1 %u\/set .*pumps/)
   expect(await rows(main).count()).toBe(3)

@@ -48,10 +48,10 @@ test('a silent sensor leads to its last message, which the offered stream has ke
   const messages = ui.card('Last messages')
   ui.expectedErrors = /status of 40[14]/
   await ui.follow('door')
-  await shows(messages, 'No stream keeps the messages of this device.')
-  await ui.act(messages, 'Create stream', 'The stream orders exists already.', { Name: 'orders' })
+  await shows(messages, 'No stream stores messages from this device.')
+  await ui.act(messages, 'Create stream', 'The stream orders already exists.', { Name: 'orders' })
   await ui.act(messages, 'Create stream', 'The stream device-messages was created.')
-  await shows(messages, /^Last messages Refresh No message of this device was found/)
+  await shows(messages, /^Last messages Refresh No messages from this device were found/)
   expect(await page.evaluate(`fetch('v1/streams/device-messages').then((answer) => answer.json())`)).toMatchObject({
     settings: { filter: 'zigbee2mqtt/+', maxBytes: 100 * 2 ** 20, maxAge: '30d' },
   })
@@ -136,7 +136,7 @@ test('a roll-out stops at an error in an answer, and is sent to the remaining se
   await press(dialog, 'Send')
   await ui.inspect(
     'roll-out',
-    /has stopped itself.* State stopped .*Succeeds if payload.ok .*"transaction":7,"ok":false/,
+    /stopped automatically.* State stopped .*Succeeds if payload.ok .*"transaction":7,"ok":false/,
   )
   await shows(ui.card('Status'), /0 succeeded .* 1 failed .* 1 not sent/)
   await shows(ui.card('Command').locator('.badge.bad'), /^stopped 1 failed$/)
@@ -149,7 +149,7 @@ test('a roll-out stops at an error in an answer, and is sent to the remaining se
   await ui.act(main, 'End rollout', 'The rollout was ended.')
   await ui.card('Command').getByRole('button', { name: 'Resume' }).waitFor({ state: 'detached' })
 
-  await press(main, 'Send to the remaining')
+  await press(main, 'Send to remaining devices')
   await shows(dialog, 'goes to 1 device')
   await press(dialog, 'Send')
   await shows(ui.card('Command'), /Status 1 succeeded .*== 7 Succeeds if payload.ok Stop after failures 1/)

@@ -72,7 +72,7 @@ test(
     const red = ui.card('Nodes').locator('tr.bad')
     await shows(red, /^c (unreachable|dead) –/)
     await ui.inspect('overview-dead-node', 'no history from node c')
-    await shows(ui.main, 'as it does not answer: node c.')
+    await shows(ui.main, 'Results are incomplete. No response from node c.')
     if (bySize(false, true)) {
       await shows(ui.card('Active alarms'), /node c is not reachable What to do: .* on node a, b/)
       expect(await ui.card('Active alarms').getByText('node c is not reachable').count()).toBe(1)

@@ -39,9 +39,9 @@ test('people log in with their passwords, get the controls of their scope, and a
   await press(banner, 'Log out')
   await ui.inspect('log-in', 'Name Password')
   await logIn('admin-user', 'wrong')
-  await shows(page.getByRole('alert'), 'the name or the password is wrong')
+  await shows(page.getByRole('alert'), 'wrong user name or password')
   await logIn('metrics-user')
-  await shows(page.getByRole('alert'), 'the dashboard needs read')
+  await shows(page.getByRole('alert'), 'the dashboard requires read')
 
   for (const [rank, scope] of scopes.entries()) {
     if (rank > 0) await press(banner, 'Log out')
@@ -57,7 +57,7 @@ test('people log in with their passwords, get the controls of their scope, and a
     const operates = await isEnabled('Disconnect')
     expect([seesPayloads, sends, operates], scope).toEqual([rank >= 1, rank >= 2, rank >= 3])
     await ui.follow('Users and permissions')
-    await shows(main, scope === 'admin' ? 'read-user' : 'needs a log-in with the scope admin')
+    await shows(main, scope === 'admin' ? 'read-user' : 'log in with the admin scope')
   }
 
   await page.reload()

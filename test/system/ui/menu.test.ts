@@ -11,9 +11,9 @@ test('the menu and alarms lead to subscriptions, retained messages and dead lett
   const { page, main } = ui
   const current = page.getByRole('navigation', { name: 'Pages' }).locator('[aria-current]')
   const groups = page.getByRole('navigation', { name: 'Pages' }).getByRole('group')
-  await shows(groups, /^Fleet Devices .* Messages Topics .* Delivery Queues .* Administration Cluster /)
+  await shows(groups, /^Fleet Devices .* Messages Topics .* Delivery Queues .* Administration Diagnostics /)
   await shows(page.getByRole('group', { name: 'Fleet' }).getByRole('link'), /^Devices Commands Clients Subscriptions$/)
-  await ui.inspect('alarms', 'new dead letter of client billing')
+  await ui.inspect('alarms', 'new dead letter for client billing')
   await ui.follow('Replay or remove dead letters')
   expect(page.url()).toMatch(/#\/dead-letters\?client=billing$/)
   await shows(current, /^Dead letters$/)
@@ -22,9 +22,9 @@ test('the menu and alarms lead to subscriptions, retained messages and dead lett
   await device(url, 'panel', '$share/screens/plant/+/valve')
   await ui.follow('Subscriptions')
   await ui.inspect('subscriptions', /billing orders\/# .* panel \$share\/screens\/plant/)
-  await submit(main, 'Search', { 'Start of the filter': 'plant/' })
+  await submit(main, 'Search', { 'Filter prefix': 'plant/' })
   await shows(rows(main).getByRole('link'), /^control-room panel$/)
-  await submit(main, 'Search', { 'Client id': 'room' })
+  await submit(main, 'Search', { 'Client ID': 'room' })
   await shows(rows(main).getByRole('link'), /^control-room$/)
 
   await gateway.publishAsync(`notes/${'n'.repeat(200)}`, `<b>${'x'.repeat(5000)}`, { qos: 1, retain: true })

@@ -63,10 +63,10 @@ test('revokes the certificate of a device on three nodes, and lifts the revocati
   await ui.page.locator('dialog').getByRole('button', { name: 'Close' }).click()
   expect(await ended).toMatchObject({ reasonCode: 0x98 })
   for (const url of urls) await expect(connect(url, stolen)).rejects.toMatchObject({ code: 0x8a })
-  await ui.inspect('revoked-device', 'The last certificate of this device is revoked.')
+  await ui.inspect('revoked-device', 'The certificate that this device last used is revoked.')
 
   await ui.follow('Show the bans')
   await connect(urls[2]!, replacement)
-  await ui.act(rows(ui.main, fingerprint), 'Remove', `Removed the ban of fingerprint ${fingerprint}.`)
+  await ui.act(rows(ui.main, fingerprint), 'Remove', `Removed the ban on fingerprint ${fingerprint}.`)
   await connect(urls[0]!, stolen)
 })

@@ -96,7 +96,7 @@ test('a rollout shows its stages and progress reports, and sends nothing while i
 test('a rollout that has stopped itself offers to resume first, and keeps its counts', async () => {
   const { ui, pumps, received, report } = await startRollout()
   await report(2, 'error')
-  await ui.inspect('rollout-stopped', /has stopped itself.* State stopped .*Stage 1 2 devices 2 failed/)
+  await ui.inspect('rollout-stopped', /stopped automatically.* State stopped .*Stage 1 2 devices 2 failed/)
   await shows(ui.card('Command').getByRole('button').first(), /^Resume$/)
   expect(await received()).toBe(2)
 

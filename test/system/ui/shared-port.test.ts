@@ -42,5 +42,5 @@ test('a page uses the port of its web server with its cookie, and a foreign page
   expect(await exchangeAt(`http://127.0.0.1:${port}/log-in`)).toBe('welcome')
   expect(await got.until(1)).toEqual(['from-page=hello'])
   expect(await exchangeAt(`http://raspberrypi.local:${port}/`)).toContain('Not authorized')
-  expect(logged.items.at(-1)!.message).toContain('pages of http://raspberrypi.local')
+  expect(logged.items.at(-1)!.message).toContain('pages from http://raspberrypi.local')
 })
