@@ -97,7 +97,7 @@ describe('authenticate', () => {
         denied: { busy: times, 'host-program': 0 },
       })
     }
-    expect(lines).toMatchObject([{ event: 'log-in-denied', user: 'ann', why: 'the hook did not answer in time' }])
+    expect(lines).toMatchObject([{ event: 'log-in-denied', user: 'ann', why: 'the hook timed out' }])
   })
 
   test('an exception refuses the client, and counts as a failure', async () => {

@@ -96,7 +96,7 @@ test(
     expect([fleet.online, fleet.hashes]).toEqual([users, users])
     expect(fleet.server.log).toEqual([
       {
-        message: 'log-ins wait for the check of their password',
+        message: 'authentication attempts are waiting for password verification',
         fields: { waiting: users - 10 * checksAtOnce, addresses: 1 },
       },
     ])

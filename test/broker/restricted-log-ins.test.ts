@@ -81,7 +81,7 @@ test('the client is disconnected at expire_at', async () => {
 
 test.for<[object, object, string | undefined]>([
   [{ acl: null, expire_at: null }, {}, undefined],
-  [{ acl: ['ops'] }, {}, 'is not in the form of EMQX'],
+  [{ acl: ['ops'] }, {}, 'is not in EMQX format'],
   [{ acl: ['ops'] }, { groups: 'acl' }, undefined],
   [{ acl: [{ effect: 'allow', actions: ['publish'], topics: ['a'] }] }, { permissions: 'acl' }, undefined],
   [{ acl: { roles: ['ops'] } }, { groups: 'acl.roles' }, undefined],

@@ -77,7 +77,7 @@ test.each([marker, `$delayed/1/${marker}`])('nobody can publish to %s', async (t
   const client = await RawClient.connect(broker)
   expect(await client.publish(topic, 'one', { qos: 1, messageId: 1 }).next()).toMatchObject({ reasonCode: 0x87 })
   expect(() => broker.node.broker.inject({ topic, payload: Buffer.of(1), qos: 0, retain: true })).toThrow(
-    'belong to the broker',
+    'reserved for the broker',
   )
 })
 

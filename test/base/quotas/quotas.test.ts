@@ -36,7 +36,7 @@ test('many users of one tenant cannot take more than its share', () => {
 test('a refusal names the limit, and released room can be used again', () => {
   const quota = quotaOf(1000)
   quota.take(northAnn, 810)
-  expect(quota.refusal(northAnn)).toBe('the share of user "ann" of tenant "north" in limits.things is used up')
+  expect(quota.refusal(northAnn)).toBe('user "ann" of tenant "north" has used up its fair-share quota of limits.things')
   expect(quota.refusal(bob, 191)).toBe('limits.things is reached')
   quota.release(northAnn, 810)
   expect([quota.used, quota.largest(), fill(quota, bob)]).toEqual([0, undefined, 900])

@@ -47,14 +47,16 @@ test('the commands ban a connected client without auth, and the log, metrics and
   await other.expectQuiet()
   expect(await visit(broker, { clientId: 'lamp' })).toBe(0x8a)
   await (await RawClient.open(broker, 4)).send(connectPacket(4, { clientId: 'lamp' })).expectClosed()
-  expect(broker.log.filter(({ message }) => message.startsWith('a banned client is refused'))).toMatchObject([
-    { fields: { client: 'lamp' }, message: 'a banned client is refused: client lamp (floods)' },
+  expect(
+    broker.log.filter(({ message }) => message.startsWith('connection rejected: the client is banned')),
+  ).toMatchObject([
+    { fields: { client: 'lamp' }, message: 'connection rejected: the client is banned: client lamp (floods)' },
   ])
   expect(cells((await run(['bans', 'ls', '--no-headers'])).out)).toEqual([
     ['lamp', '', '', '', expect.stringMatching(/Z$/), 'floods', ''],
   ])
   expect((await run(['why', 'lamp', 'a'])).out).toMatch(
-    /no: it cannot connect, because of the ban of client lamp until \S+ \(floods\)/,
+    /no: it cannot connect, because of the ban on client lamp until \S+ \(floods\)/,
   )
   const { out } = await run(['metrics'])
   for (const line of [/godwit_bans\s+1/, /godwit_ban_refusals_total\s+2/, /godwit_ban_disconnects_total\s+1/])
@@ -75,7 +77,7 @@ test('ranges apply to the address of the PROXY header, and survive a restart', a
   for (const source of ['192.0.2.127', '2001:db8:2::1', '192.0.2.128', '2001:db8:1:ffff::1'])
     codes.push(await visit(broker, {}, source))
   expect(codes).toEqual([0, 0, 0x8a, 0x8a])
-  expect((await adminMethods(() => broker.node.api).why('raw', 'a')).text).toContain('ban of address 2001:db8:1::/48')
+  expect((await adminMethods(() => broker.node.api).why('raw', 'a')).text).toContain('ban on address 2001:db8:1::/48')
 })
 
 test('a ban ends at its time, and is then forgotten', async () => {
@@ -120,7 +122,7 @@ test('takeovers of a client without a log-in are listed, and ban nobody', async 
 
 test('a request with a mistake names the field', async () => {
   const bans = bansOf(await startBroker())
-  await expect(bans.add({ tenant: 'north', user: '' })).rejects.toThrow('give client, user, address or fingerprint')
+  await expect(bans.add({ tenant: 'north', user: '' })).rejects.toThrow('specify client, user, address or fingerprint')
   await expect(bans.add({ address: '10.0.0.0/40' })).rejects.toThrow('address: must be an IP address')
   await expect(bans.add({ client: 'a', expiresAt: '2020-01-01T00:00:00Z' })).rejects.toThrow(
     'expiresAt: must be in the future',

@@ -41,7 +41,7 @@ describe('reports each error with its line', () => {
     readAclFile('acl', 'topc a\ntopic raed a\nuser\ntopic\ntopic a/#/b', problems)
     expect(problems).toEqual([
       { line: 1, message: 'a line begins with topic, pattern or user, not with "topc"' },
-      { line: 2, message: '"raed" is none of read, write, readwrite and deny, which a topic with spaces needs' },
+      { line: 2, message: '"raed" is not one of read, write, readwrite and deny, which a topic with spaces needs' },
       { line: 3, message: 'the user name is missing' },
       { line: 4, message: 'the topic is missing' },
       { line: 5, message: '"#" must be the whole last level in "a/#/b"' },

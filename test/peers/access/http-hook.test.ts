@@ -138,18 +138,18 @@ describe('the response', () => {
     ],
     ['ignore', { result: 'ignore' }, 200, 'not-mine'],
     ['deny', { result: 'deny' }, 200, { denied: 'http: denied' }],
-    ['nothing', '', 200, { denied: 'http: the answer is not JSON' }],
-    ['null', 'null', 200, { denied: 'http: the answer has no result: allow, deny or ignore' }],
-    ['true', 'true', 200, { denied: 'http: the answer has no result: allow, deny or ignore' }],
-    ['Allow', { result: 'Allow' }, 200, { denied: 'http: the answer has no result: allow, deny or ignore' }],
-    ['a page', '<html>allow</html>', 200, { denied: 'http: the answer is not JSON' }],
-    ['201', allow, 201, { denied: 'http: the answer has the status 201' }],
-    ['302', allow, 302, { denied: 'http: the answer has the status 302' }],
-    ['403', allow, 403, { denied: 'http: the answer has the status 403' }],
-    ['408', allow, 408, { denied: 'http: the answer has the status 408', busy: true }],
-    ['429', allow, 429, { denied: 'http: the answer has the status 429', busy: true }],
-    ['500', allow, 500, { denied: 'http: the answer has the status 500', busy: true }],
-    ['503', allow, 503, { denied: 'http: the answer has the status 503', busy: true }],
+    ['nothing', '', 200, { denied: 'http: the response is not JSON' }],
+    ['null', 'null', 200, { denied: 'http: the response has no result: allow, deny or ignore' }],
+    ['true', 'true', 200, { denied: 'http: the response has no result: allow, deny or ignore' }],
+    ['Allow', { result: 'Allow' }, 200, { denied: 'http: the response has no result: allow, deny or ignore' }],
+    ['a page', '<html>allow</html>', 200, { denied: 'http: the response is not JSON' }],
+    ['201', allow, 201, { denied: 'http: the response has status 201' }],
+    ['302', allow, 302, { denied: 'http: the response has status 302' }],
+    ['403', allow, 403, { denied: 'http: the response has status 403' }],
+    ['408', allow, 408, { denied: 'http: the response has status 408', busy: true }],
+    ['429', allow, 429, { denied: 'http: the response has status 429', busy: true }],
+    ['500', allow, 500, { denied: 'http: the response has status 500', busy: true }],
+    ['503', allow, 503, { denied: 'http: the response has status 503', busy: true }],
     ['an invalid user', { ...allow, user: 7 }, 200, { denied: 'http: the user name is invalid' }],
     [
       'an invalid tenant',
@@ -188,8 +188,8 @@ describe('the response', () => {
   test('throws without a valid answer, which denies the client', async () => {
     const service = new FakeService()
     const answer = service.ask(credentialsOf('anna', 'x'))
-    service.posted[0]!.fail(new Error('no answer within 5000 ms'))
-    await expect(answer).rejects.toThrow('no answer within')
+    service.posted[0]!.fail(new Error('no response within 5000 ms'))
+    await expect(answer).rejects.toThrow('no response within')
     // The next log-in sends a new request.
     await service.ask(credentialsOf('anna', 'x'), allow)
     expect(service.posted.length).toBe(2)
@@ -300,10 +300,10 @@ test('limits concurrent and waiting requests, and refuses further ones as busy',
 })
 
 test.for([
-  [{ permission: [] }, 'the answer has "permission" instead of "permissions"'],
-  [{ tennant: 'north' }, 'the answer has "tennant" instead of "tenant"'],
-  [{ Groups: ['g'] }, 'the answer has "Groups" instead of "groups"'],
-  [{ expires_at: 1 }, 'the answer has "expires_at" instead of "expiresAt"'],
+  [{ permission: [] }, 'the response has "permission" instead of "permissions"'],
+  [{ tennant: 'north' }, 'the response has "tennant" instead of "tenant"'],
+  [{ Groups: ['g'] }, 'the response has "Groups" instead of "groups"'],
+  [{ expires_at: 1 }, 'the response has "expires_at" instead of "expiresAt"'],
   [{ expiresAt: 1_799_999_999_000 }, 'expire_at or expiresAt is in the past'],
   [{ expire_at: 1_799_999_999 }, 'expire_at or expiresAt is in the past'],
   [{ expire_at: '1800000060' }, 'expire_at is not a time in seconds'],

@@ -241,7 +241,7 @@ test('without the JWT library, refuses tokens, accepts other credentials, and le
     for (let times = 0; times < 2; times++)
       await expect(authenticator.authenticate(credentialsOf('anna', 'eyJ.a.b'))).rejects.toThrow(NoTokenLibraryError)
     expect(await chain.authenticate(credentialsOf('anna', 'eyJ.a.b'))).toMatchObject({
-      denied: 'it cannot be checked: the library that checks tokens cannot be loaded',
+      denied: 'it cannot be checked: cannot load the JWT verification library',
       busy: true,
       by: 'jwt',
     })
@@ -273,7 +273,7 @@ describe('keys', () => {
     ['no JSON', 'planted', 'is not JSON'],
     ['null', 'null', 'is not a JWKS: an object with a list named keys'],
     ['one key', JSON.stringify(ed), 'is not a JWKS: an object with a list named keys'],
-    ['nothing usable', '{"keys":[]}', 'has no key that tokens can be checked with'],
+    ['nothing usable', '{"keys":[]}', 'has no key that can verify tokens'],
     [
       'a private key',
       JSON.stringify({ keys: [ed, pairs.ed.privateKey.export({ format: 'jwk' })] }),

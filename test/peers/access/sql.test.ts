@@ -272,7 +272,7 @@ test('a silent database fails all waiting log-ins after one time-out', async () 
   const logIns = Array.from({ length: 50 }, (_, at) => logIn(`d${at}`))
   await pass(sqlTimeoutMs)
   expect(new Set(await Promise.all(logIns))).toEqual(new Set(['unavailable']))
-  expect([database.fault?.message, server.asked.length, server.connections]).toEqual(['no answer within 4 s', 8, 0])
+  expect([database.fault?.message, server.asked.length, server.connections]).toEqual(['no response within 4 s', 8, 0])
 })
 
 test.each([Infinity, 3])(

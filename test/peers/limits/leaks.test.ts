@@ -86,7 +86,7 @@ test.for<[string, Step, named: string]>([
   const culprit = setup.open('leak')
   expect(() => {
     for (let at = 0; at < 5000; at++) step(culprit, 'leak', `leak-${at}`, setup)
-  }).toThrow(/the share of|is reached|limits.clientQueues/)
+  }).toThrow(/has used up its fair-share quota|is reached|limits.clientQueues/)
   const other = setup.open('other')
   const reply = temporary(other)
   other.queue('orders').bind('orders', 'amq.topic', 'a').bind(reply, 'amq.topic', 'b')
@@ -107,7 +107,9 @@ test('the queues of offline sessions leave a reserve for the messages of a tempo
 test('a connection that leaks queues leaves room for others with its name, and frees its shares', () => {
   const { server, open } = start()
   const [culprit, other] = [open('app'), open('app')]
-  expect(() => Array.from({ length: 40 }, () => temporary(culprit))).toThrow(/the share of this client/)
+  expect(() => Array.from({ length: 40 }, () => temporary(culprit))).toThrow(
+    /this client has used up its fair-share quota/,
+  )
   other.bind(temporary(other), 'amq.topic', 'a').publish('amq.topic', 'a')
   for (const { channel } of [culprit, other]) channel.client.close()
   server.advance(1000)

@@ -30,7 +30,7 @@ describe.each(['drop-newest', 'drop-oldest', 'reject'] as const)('warns about a 
     publish(publisher, 2)
     expect(server.log).toEqual([])
     publish(publisher, 5)
-    const message = 'the queue of a client is full: messages are dropped or refused'
+    const message = 'session queue is full: messages are dropped or rejected'
     const line = { fields: { client: 'sub', topic: 'a', limit: `limits.${key}` }, message }
     // With `reject`, the publisher has lines of its own.
     const lines = () => server.log.filter(({ fields }) => fields['client'] === 'sub')

@@ -89,7 +89,7 @@ async function subscribeUntilRefused(client: RawClient): Promise<void> {
 async function publishUntilDropped(container: Container, topic: string, payload: string): Promise<void> {
   const device = (await container.connect('device'))!
   const topics = times(1000, () => topic)
-  while (!container.program.err.text.includes('the queue of a client is full')) await publish(device, topics, payload)
+  while (!container.program.err.text.includes('session queue is full')) await publish(device, topics, payload)
 }
 
 /** Each runs until it reaches a limit. The second item is what an alarm must name. */
@@ -164,6 +164,6 @@ describe.each([
 
       const alarms = async (): Promise<string> => (await container.admin('/v1/status')).replaceAll('\\"', '"')
       await expect.poll(alarms, { timeout: 10_000 }).toContain(culprit)
-      expect(container.program.err.text).not.toContain('short of memory')
+      expect(container.program.err.text).not.toMatch(/low (on )?memory/)
     })
 })

@@ -42,12 +42,12 @@ function setup() {
 }
 
 const stepMessages = [
-  'short of memory: clients that are behind get no QoS 0',
-  'short of memory: no new clients, subscriptions and retained topics',
-  'short of memory: publishers are read a packet a second',
-  'short of memory: clients that hold the most are disconnected',
+  'low memory: dropping QoS 0 messages for slow clients',
+  'low memory: rejecting new clients, subscriptions and retained topics',
+  'low memory: throttling publishers to one packet per second',
+  'low memory: disconnecting the clients that use the most memory',
 ]
-const again = 'there is memory again'
+const again = 'memory use is back to normal'
 
 test('each level starts at its limit, ends 5% below it, and is reported once', () => {
   const { at, steps, server } = setup()

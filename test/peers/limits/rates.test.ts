@@ -89,9 +89,9 @@ describe('with `slow`, the broker', () => {
     expect(server.log).toEqual([
       {
         fields: { client: 'fast', remote: '192.0.2.1:1' },
-        message: 'sends more than its rate: is not read until it has paid for it',
+        message: 'client exceeds its rate limit: backpressure is applied until it is within the limit',
       },
-      { fields: { client: 'fast', slowed: 5, refused: 0 }, message: 'sent more than its rate' },
+      { fields: { client: 'fast', slowed: 5, refused: 0 }, message: 'exceeded its rate limit' },
     ])
   })
 })

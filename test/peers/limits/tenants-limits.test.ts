@@ -85,7 +85,7 @@ describe.each([3, 4, 5] as const)('version %i', (version) => {
     await enter(broker, '', 'a', version)
     const why = 'tenant "south" is not in the configuration, nor is "*"'
     expect(broker.log.filter(({ level }) => level === 'warn').map(({ message }) => message)).toContain(
-      `the log-in was denied by jwt: ${why}`,
+      `authentication failed: ${why} (JWT)`,
     )
     await broker.node.close()
     expect(auditLines()[0]).toMatchObject({ event: 'log-in-denied', by: 'jwt', why })
@@ -234,7 +234,7 @@ test('tenants have no topics that start with $, and cannot reach the topics of o
   const { node } = broker
   for (const topic of ['$tenant/north/$SYS/x', '$tenant/north/', '$tenant/north', '$tenant'])
     expect(() => node.broker.inject({ topic, payload: Buffer.from('x'), qos: 0, retain: false })).toThrow(
-      'a tenant has',
+      'tenant topics cannot',
     )
   // A refused message to a topic of a tenant must not reach subscribers of the topic behind the prefix.
   outside.publish('$tenant/north/x', 'x')
@@ -261,7 +261,7 @@ test('drops invalid subscriptions that an older release stored', async () => {
   for (const dropped of [2, 0]) {
     const { node, log } = await start('{ north: {} }', '', { data })
     expect([...node.broker.sessions.get('s')!.subscriptions.keys()]).toEqual(['x'])
-    expect(log.filter(({ message }) => message.endsWith('is dropped')).length).toBe(dropped)
+    expect(log.filter(({ message }) => message.startsWith('dropped a subscription')).length).toBe(dropped)
     await node.close()
   }
 })

@@ -23,7 +23,7 @@ test('removes inactive tenants when there are too many, and keeps their messages
   tenants.addTraffic(sum)
   expect([tenants.size, tenants.forgotten, sum.messagesIn]).toEqual([3, 2, 15])
   busy.push(tenants.join(key('e'))!)
-  expect(tenants.refusal('f')).toBe('tenant "f" would be one more than 3')
+  expect(tenants.refusal('f')).toBe('tenant "f" would exceed the limit of 3 tenants')
   expect(tenants.refusal('a')).toBeUndefined()
   // Tenants of restored sessions are added even if that exceeds the limit.
   busy.push(tenants.join(key('g'))!)

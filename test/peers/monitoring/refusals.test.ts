@@ -71,7 +71,7 @@ const scenarios: readonly Scenario[] = [
     reason: 'protocolError',
     cause: (server) => lamp(server, 4).bytes(Buffer.of(0x32, 5, 0, 1, 0x74, 0, 0)),
     topic: 't',
-    detail: 'packet id 0',
+    detail: 'packet ID 0',
     remedy: 'godwit trace',
   },
   {
@@ -119,7 +119,7 @@ const scenarios: readonly Scenario[] = [
     reason: 'notAuthorized',
     cause: (server) => lamp(server, 4).publish('$SYS/x'),
     topic: '$SYS/x',
-    detail: 'belong to the broker',
+    detail: 'reserved for the broker',
     remedy: 'godwit acl test',
   },
   {
@@ -136,7 +136,7 @@ const scenarios: readonly Scenario[] = [
     reason: 'serverUnavailable',
     options: { hooks: { authenticate: () => new Promise(() => {}) } },
     cause: (server) => [tries(server), server.advance(6000)],
-    detail: 'did not answer',
+    detail: 'timed out',
     remedy: 'limits.hookSeconds',
     hasUser: false,
   },
@@ -144,7 +144,7 @@ const scenarios: readonly Scenario[] = [
     name: 'short memory',
     reason: 'serverBusy',
     cause: (server) => [(server.broker.parts.memory.step = 2), tries(server)],
-    detail: 'short of memory',
+    detail: 'low on memory',
     remedy: 'memory.limitBytes',
     hasUser: false,
   },
@@ -168,7 +168,7 @@ const scenarios: readonly Scenario[] = [
     name: 'a silent client',
     reason: 'keepAliveTimeout',
     cause: (server) => [lamp(server, 4, { keepalive: 2 }), server.advance(4000)],
-    detail: 'keep alive',
+    detail: 'keep-alive',
     remedy: 'limits.keepAliveSeconds',
   },
   {
@@ -207,7 +207,7 @@ const scenarios: readonly Scenario[] = [
       lamp(server).bytes(Buffer.concat(numbered))
     },
     topic: 't',
-    detail: 'packet ids',
+    detail: 'packet IDs',
     remedy: 'godwit trace',
   },
   {
@@ -233,7 +233,7 @@ const scenarios: readonly Scenario[] = [
     reason: 'packetTooLarge',
     options: { limits: { packetBytesBeforeConnect: 200 } },
     cause: (server) => tries(server, will('t', 'x'.repeat(300))),
-    detail: '200 are allowed',
+    detail: 'the limit is 200',
     remedy: 'limits.packetBytesBeforeConnect',
     hasUser: false,
   },
@@ -252,7 +252,7 @@ const scenarios: readonly Scenario[] = [
     options: { rates: { client: { messages: { perSecond: 1, burst: 1 } }, user: {}, over: 'refuse' } },
     cause: (server) => lamp(server).publish('t').publish('t').publish('t'),
     topic: 't',
-    detail: 'a second',
+    detail: 'rate limit',
     remedy: 'rates.client',
   },
   {
@@ -407,12 +407,12 @@ describe('with users and rules', () => {
     const { broker } = await start()
     const client = await logIn(broker, right)
     for (const [topic, remedy] of [
-      ['a/#', 'allow subscribe,receive TOPIC'],
-      ['$share/g/a/#', 'allow subscribe,shared,receive TOPIC'],
-      ['$queue/q', 'allow subscribe ADDRESS'],
-      ['$share/$queue:q/a/#', 'allow subscribe ADDRESS'],
-      ['$share/g/$stream/s', 'allow subscribe,shared ADDRESS'],
-      ['$share/$stream:s:g/a/#', 'allow subscribe,shared ADDRESS'],
+      ['a/#', "allow subscribe,receive 'a/#' --user ann"],
+      ['$share/g/a/#', "allow subscribe,shared,receive 'a/#' --user ann"],
+      ['$queue/q', "allow subscribe '$queue/q' --user ann"],
+      ['$share/$queue:q/a/#', "allow subscribe '$queue/q' --user ann"],
+      ['$share/g/$stream/s', "allow subscribe,shared '$stream/s' --user ann"],
+      ['$share/$stream:s:g/a/#', "allow subscribe,shared '$stream/s' --user ann"],
     ] as const) {
       client.send({ cmd: 'subscribe', messageId: 1, subscriptions: [{ topic, qos: 0 }] })
       await client.next()

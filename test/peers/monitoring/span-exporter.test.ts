@@ -55,7 +55,7 @@ test('Retry-After is obeyed, and spans beyond the limit are dropped and counted 
   add(maxWaitingSpans + 4)
   await pass(20)
   expect(requests).toEqual([[1, 1], ...Array<number[]>(16).fill([10, 512])])
-  expect(warnings).toEqual([{ reason: 'it answered 429' }, { dropped: 5 }])
+  expect(warnings).toEqual([{ reason: 'it responded with status 429' }, { dropped: 5 }])
 })
 
 test.each([400, 401, 500])('spans are not sent again after %d', async (status) => {
@@ -63,7 +63,7 @@ test.each([400, 401, 500])('spans are not sent again after %d', async (status) =
   add(2)
   await pass(5)
   await exporter.close()
-  expect([requests, warnings]).toEqual([[[1, 2]], [{ reason: `it answered ${status}` }, { dropped: 2 }]])
+  expect([requests, warnings]).toEqual([[[1, 2]], [{ reason: `it responded with status ${status}` }, { dropped: 2 }]])
 })
 
 test('a series of partial successes is logged once, and their spans are not sent again', async () => {

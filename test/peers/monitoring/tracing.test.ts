@@ -169,7 +169,7 @@ test('a collector that refuses spans is named in the log once, and does not dela
   await broker.node.close()
   const warnings = broker.log.filter(({ level }) => level === 'warn')
   expect(warnings).toEqual([
-    expect.objectContaining({ fields: { reason: 'it answered 400' } }),
+    expect.objectContaining({ fields: { reason: 'it responded with status 400' } }),
     expect.objectContaining({ fields: { dropped: 4 } }),
   ])
 })

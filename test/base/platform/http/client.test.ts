@@ -60,16 +60,16 @@ test('posts JSON with its token on a persistent connection', async () => {
 
 describe('reports an invalid response', () => {
   for (const [name, answer, wanted] of [
-    ['none', () => {}, 'no answer within 100 ms'],
+    ['none', () => {}, 'no response within 100 ms'],
     [
       'one that never ends',
       (_: IncomingMessage, response: ServerResponse) => void response.writeHead(200).write('{'),
-      'no answer within 100 ms',
+      'no response within 100 ms',
     ],
     [
       'too much',
       (_: IncomingMessage, response: ServerResponse) => void response.writeHead(200).end('x'.repeat(70_000)),
-      'an answer of more than 65536 bytes',
+      'a response of more than 65536 bytes',
     ],
     ['a connection that closes', (request: IncomingMessage) => void request.socket.destroy(), 'socket hang up'],
     [

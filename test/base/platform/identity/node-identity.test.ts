@@ -57,13 +57,13 @@ describe('a directory is refused if it', () => {
   test('is damaged', async () => {
     const { path } = await cluster()
     writeFileSync(join(path, 'ca.pem'), 'x')
-    expect(() => new ClusterDirectory(path)).toThrow('is damaged: restore it')
+    expect(() => new ClusterDirectory(path)).toThrow('is corrupt: restore it')
   })
 
   test("has a node certificate in place of the authority's", async () => {
     const { path, directory } = await cluster()
     writeFileSync(join(path, 'ca.pem'), await directory.issue('a', publicKey()))
-    expect(() => new ClusterDirectory(path)).toThrow('is not the certificate of a cluster authority')
+    expect(() => new ClusterDirectory(path)).toThrow('is not a cluster CA certificate')
   })
 })
 
@@ -142,7 +142,7 @@ describe("a node's certificate", () => {
       const other = await identity({ node: 'a', directory })
       for (const text of ['x', name === 'node.pem' ? other.certificate : other.key]) {
         writeFileSync(file, text)
-        await expect(identity({ directory, data })).rejects.toThrow('is damaged: remove it')
+        await expect(identity({ directory, data })).rejects.toThrow('is corrupt: remove it')
       }
     })
 

@@ -22,7 +22,7 @@ test('TLS on a tcp:// listener', async () => {
   const socket = connectTls({ port: broker.port, host: '127.0.0.1', rejectUnauthorized: false })
   await new Promise((failed) => socket.once('error', failed))
   expect(lines(broker)).toEqual([
-    'TLS came to a tcp:// listener: TLS clients need a tls:// listener, or wss:// for WebSockets',
+    'received TLS on a tcp:// listener: TLS clients need a tls:// listener, or wss:// for WebSockets',
   ])
 })
 
@@ -30,7 +30,7 @@ test('HTTP on a tcp:// listener: logs one line per minute', async () => {
   const broker = await startBroker()
   for (const method of ['GET', 'POST', 'HEAD', 'OPTIONS', 'GET'])
     await sends(broker.port, `${method} /mqtt HTTP/1.1\r\nHost: localhost\r\n\r\n`)
-  expect(lines(broker)).toEqual(['HTTP came to a tcp:// listener: WebSocket clients need a ws:// listener'])
+  expect(lines(broker)).toEqual(['received HTTP on a tcp:// listener: WebSocket clients need a ws:// listener'])
 })
 
 test('HTTP on a tls:// listener', async () => {
@@ -40,7 +40,7 @@ test('HTTP on a tls:// listener', async () => {
   socket.on('error', () => {}).resume()
   socket.write('GET / HTTP/1.1\r\n\r\n')
   await new Promise((closed) => socket.once('close', closed))
-  expect(lines(broker)).toEqual(['HTTP came to a tls:// listener: WebSocket clients need a wss:// listener'])
+  expect(lines(broker)).toEqual(['received HTTP on a tls:// listener: WebSocket clients need a wss:// listener'])
 })
 
 test('a protocol name with the level of another version', async () => {

@@ -88,7 +88,7 @@ test('counts and reports each refusal, with its remedy', () => {
   const { pending, accept, lines } = setup(0)
   accept()
   accept()
-  const message = 'a connection was refused: 0 connections are open, the most that the limit of open files allows'
+  const message = 'a connection was rejected: 0 connections are open, the maximum that the open file limit allows'
   const line = { remote: '192.0.2.1:1', remedy: remedies.openFiles, message }
   expect(lines).toEqual([line, line])
   expect(pending.refused['too-many-connections']).toBe(2)

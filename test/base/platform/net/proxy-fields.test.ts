@@ -12,7 +12,7 @@ const meter = nameField('meter')
 const named = (CN?: string) => ({ certificate: { isProxied: true, authorized: true, subject: { CN } } })
 const failed = (code: number) => ({ certificateFault: `the proxy reports the verification error ${code}` })
 const withoutFlags = { certificateFault: 'the PROXY header has a name, but not the flags of a certificate' }
-const wrongLengths = 'a PROXY header with wrong lengths in PP2_TYPE_SSL'
+const wrongLengths = 'a PROXY header with invalid lengths in PP2_TYPE_SSL'
 
 test.each([
   ['a verified certificate', [field(2, 'a.example'), sslField(7, 0, field(0x21, 'TLSv1.3'), meter)], named('meter')],
@@ -30,7 +30,7 @@ test.each([
   ['a name outside of PP2_TYPE_SSL', [meter], undefined],
   ['no room for verify', [field(0x20, Buffer.from([7, 0, 0, 0]))], wrongLengths],
   ['a name that is cut off', [sslField(7, 0, meter.subarray(0, -1))], wrongLengths],
-  ['two fields', [sslField(1, 0), sslField(7, 0, meter)], 'a PROXY header with several fields PP2_TYPE_SSL'],
+  ['two fields', [sslField(1, 0), sslField(7, 0, meter)], 'a PROXY header with several PP2_TYPE_SSL fields'],
   ['two names', [sslField(7, 0, meter, meter)], 'a PROXY header with several common names'],
   ['Latin-1', [sslField(7, 0, nameField(Buffer.from([0xe4])))], 'a PROXY header with a common name that is not UTF-8'],
 ])('%s', (_, fields, expected) => {

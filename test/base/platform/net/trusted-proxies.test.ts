@@ -18,7 +18,7 @@ async function start(proxy: string[] | undefined, more: TestBrokerOptions = {}) 
 }
 
 function refusals(broker: TestBroker): unknown[] {
-  return broker.log.flatMap(({ message }) => /^a connection was refused: (.*)/.exec(message)?.[1] ?? [])
+  return broker.log.flatMap(({ message }) => /^a connection was rejected: (.*)/.exec(message)?.[1] ?? [])
 }
 
 const line = (address: string): string =>
@@ -46,7 +46,7 @@ describe('abuse 18: PROXY and X-Forwarded-For', () => {
         expect(await greeted(broker, transport, first === undefined ? {} : { first })).toBeUndefined()
       expect(remotes).toEqual([])
       expect(new Set(refusals(broker))).toEqual(
-        new Set(['no PROXY header', 'a PROXY line with wrong addresses', 'a PROXY line with a wrong end']),
+        new Set(['no PROXY header', 'a PROXY line with invalid addresses', 'a PROXY line with an invalid line ending']),
       )
     })
 

@@ -81,8 +81,8 @@ test('an invalid hash fails alone', async () => {
 test('when a thread ends, only its current hash fails', async () => {
   const broken = new PasswordPool({ threads: 1, script: new URL('data:text/javascript,process.exit(3)') })
   pools.push(broken)
-  await expect(broken.hash(sha512('1'))).rejects.toThrow('has ended')
-  await expect(broken.hash(sha512('2'))).rejects.toThrow('has ended')
+  await expect(broken.hash(sha512('1'))).rejects.toThrow('has exited')
+  await expect(broken.hash(sha512('2'))).rejects.toThrow('has exited')
 })
 
 test('close rejects waiting and later hashes', async () => {

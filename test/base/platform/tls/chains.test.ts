@@ -53,7 +53,7 @@ test.for<[string, TlsSettings[], boolean]>([
 })
 
 test.for<[string, TlsSettings, string[]]>([
-  ['a public certificate alone', serving(publicLeaf), ['in memory lacks the intermediate certificate CN=next']],
+  ['a public certificate alone', serving(publicLeaf), ['in memory is missing the intermediate certificate CN=next']],
   ['a public certificate with its chain', serving(publicLeaf, nextIntermediate), []],
   ['a private certificate alone', serving(direct), []],
 ])('the warnings for %s', async ([, settings, expected]) => {

@@ -152,7 +152,7 @@ describe('abuse 29: refuses peers that are not nodes of the cluster', () => {
     socket.on('error', () => {})
     socket.write('GET / HTTP/1.1\r\n\r\n')
     await closed(socket)
-    await a.log.until('a TLS handshake at the cluster port failed')
+    await a.log.until('a TLS handshake on the cluster port failed')
     expect(a.log.all).toMatchObject([{ level: 'warn' }])
     expect(a.accepted).toEqual([])
   })
@@ -168,7 +168,7 @@ describe('abuse 29: refuses peers that are not nodes of the cluster', () => {
     }
     // Behind all of them.
     expect((await b.dial(a.address)).peer).toBe('a')
-    const lines = a.log.all.filter(({ message }) => message === 'a TLS handshake at the cluster port failed')
+    const lines = a.log.all.filter(({ message }) => message === 'a TLS handshake on the cluster port failed')
     expect(lines.length).toBeLessThanOrEqual(3)
     expect(new Set(lines.map(({ remote }) => remote))).toEqual(new Set(['127.0.0.1']))
   })
@@ -186,7 +186,7 @@ describe('abuse 29: refuses peers that are not nodes of the cluster', () => {
 test('a connection that is closed during its handshake is no warning', async () => {
   const { a } = await two()
   connectTcp(a.port, '127.0.0.1').end().resume()
-  await a.log.until('a TLS handshake at the cluster port failed')
+  await a.log.until('a TLS handshake on the cluster port failed')
   expect(a.log.all).toMatchObject([{ level: 'debug' }])
 })
 
@@ -304,7 +304,7 @@ describe('joining with a token', () => {
     [
       'of another cluster',
       async () => (await cluster()).directory.token(inAnHour()),
-      /: it belongs to another cluster than the token, or the key was rotated/,
+      /: the token is for a different cluster, or the key was rotated/,
     ],
     [
       'that has been used',
@@ -352,12 +352,12 @@ describe('joining with a token', () => {
     const { directory } = await issuer()
     const token = directory.token(inAnHour())
     const tcp = await serve(createTcpServer((socket) => socket.on('error', () => {}).write('220 mail ready\r\n')))
-    await expect(join_(tcp, token)).rejects.toThrow('not a node of a cluster')
+    await expect(join_(tcp, token)).rejects.toThrow('not a cluster node')
     const { cert, key } = await makeCertificates()
     const tls = await serve(
       createTlsServer({ cert, key, ALPNProtocols: ['godwit-join'] }, (socket) => socket.on('error', () => {})),
     )
-    await expect(join_(tls, token)).rejects.toThrow('it belongs to another cluster than the token')
+    await expect(join_(tls, token)).rejects.toThrow('the token is for a different cluster')
   })
 
   test('does not send the token to a server that has only the fingerprint, and not the key', async () => {
@@ -407,7 +407,7 @@ describe('joining with a token', () => {
     expect((await identity({ node: 'd', data, log })).certificate).toBe(old)
     expect(log.all[0]).toMatchObject({
       level: 'warn',
-      message: expect.stringContaining('could not be renewed') as string,
+      message: expect.stringContaining('could not renew') as string,
     })
     const fresh = await identity({ node: 'd', data, join: [a.address] })
     expect(fresh.certificate).not.toBe(old)

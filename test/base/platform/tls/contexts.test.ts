@@ -220,14 +220,14 @@ test('names an invalid file, and keeps the previous certificates', async () => {
   for (const [settings, why] of [
     [asking([], { cert: bad }), /^bad\.pem cannot be used: /],
     [asking([], { key: badKey }), /^bad\.key cannot be used: /],
-    [asking([], { key: device.key }), 'CN=device.key is not the private key of CN=server.pem'],
+    [asking([], { key: device.key }), 'CN=device.key is not the private key for CN=server.pem'],
     [asking([], { ca: bad }), /^bad\.pem cannot be used: /],
     [asking([{ file: 'no.crl', pem: 'nothing' }]), 'no.crl contains no revocation list'],
     [asking([badList]), /^bad\.crl cannot be used: /],
     [asking([], { sni: [{ hosts: ['a'], cert: bad, key: device.key }] }), /^bad\.pem cannot be used: /],
     [
       asking([], { sni: [{ hosts: ['a'], cert: server.cert, key: device.key }] }),
-      'CN=device.key is not the private key of',
+      'CN=device.key is not the private key for',
     ],
   ] as const) {
     await expect(broker.reload(settings)).rejects.toThrow(why)

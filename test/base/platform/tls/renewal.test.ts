@@ -81,7 +81,7 @@ test.each([
   await expect.poll(served, { interval: 10 }).toBe('second,second')
 
   relink(pair.cert.file, third.cert)
-  const why = `${pair.key.file} is not the private key of ${pair.cert.file}`
+  const why = `${pair.key.file} is not the private key for ${pair.cert.file}`
   await expect.poll(() => warn.mock.lastCall?.[0], { interval: 10 }).toMatchObject({ why })
   expect(await served()).toBe('second,second')
   writeFileSync(pair.key.file, third.key)
