@@ -112,7 +112,7 @@ describe('Zigbee2MQTT', () => {
     await bridge.gone()
     const line = broker.log.findLast(({ level }) => level === 'warn')!
     expect(line.fields).toMatchObject({ client: 'zigbee2mqtt' })
-    expect(line.message).toMatch(/2000\d{3} bytes; 2000000 are allowed/)
+    expect(line.message).toMatch(/2000\d{3} bytes long; the limit is 2000000/)
   })
 })
 

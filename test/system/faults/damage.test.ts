@@ -82,7 +82,7 @@ for (const { name, end, harm, lost } of damages)
       expect(
         readFileSync(join(data, file)).includes(payloadOf(clients.history.publications[3]!).subarray(0, bytes / 2)),
       ).toBe(true)
-    if (lost.length === 0) expect(second.err.text).toContain('cut off the torn end of the log')
+    if (lost.length === 0) expect(second.err.text).toContain('truncated an incomplete write at the end of the log')
     clients.end()
     second.signal('SIGTERM')
     expect(await second.code).toBe(0)

@@ -68,7 +68,7 @@ test('a node that has crashed starts only with a replica that knows it, and a dr
 
   await a.kill(false)
   await expect.poll(() => b.program.err.text, { timeout: 60_000 }).toContain('has taken over')
-  expect((await b.command('cluster', 'evict', 'a', '--yes')).err).toContain('a needs no eviction')
+  expect((await b.command('cluster', 'evict', 'a', '--yes')).err).toContain('a does not need to be evicted')
   await expectRefusal(undefined)
   await expectRefusal({ url, schema: 'other' })
 

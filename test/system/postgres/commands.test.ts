@@ -104,14 +104,14 @@ test('verify finds changed and missing data, and rebuild repairs it', slow, asyn
   await retain('a')
   await retain('b')
   const besideFile = await godwitProcess(['replica', 'verify'], { cwd: folder, env: { GODWIT_DATA: data } }).ended()
-  expect(besideFile.out, besideFile.err).toContain('and are equal')
+  expect(besideFile.out, besideFile.err).toContain('and match')
   const where = "where position('the payload'::bytea in bytes) > 0"
   for (const [change, found] of [
     [
       `update godwit.replica_chunks set bytes = overlay(bytes placing 'X' from position('the payload'::bytea in bytes)) ${where}`,
       'differs from',
     ],
-    [`delete from godwit.replica_chunks ${where}`, 'lacks a part of'],
+    [`delete from godwit.replica_chunks ${where}`, 'is missing part of'],
   ] as const) {
     await postgres.query(change)
     expect(await run('replica verify', 1)).toContain(found)
@@ -127,7 +127,7 @@ test('a broker starts from a backup after its copy is deleted', slow, async () =
   const [backup] = (await run('backup create ~/backups')).split('\n')
   expect(readdirSync(join(backup!, 'data'))).not.toContain('replica-id')
   await retain('b')
-  expect(await run('replica rm --yes', 5)).toContain('is being written')
+  expect(await run('replica rm --yes', 5)).toContain('is in use')
   await stop()
   expect(await run(`restore ${backup!.replace(folder, '~')} --replace --yes`)).toContain('godwit replica rm')
   expect(existsSync(join(data, 'replica-id'))).toBe(false)

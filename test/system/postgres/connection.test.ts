@@ -100,5 +100,5 @@ test('the time limit counts only silence, and connect_timeout sets that of the l
   pass(29)
   expect(await Promise.race([silent, new Promise((resolve) => setImmediate(resolve, 'waits'))])).toBe('waits')
   pass(1)
-  await expect(silent).rejects.toThrow('no answer within 30 s')
+  await expect(silent).rejects.toThrow('no response within 30 s')
 })

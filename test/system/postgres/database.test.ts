@@ -198,7 +198,7 @@ test('a cut link is left for another host, and a read-only server is not used', 
   await claim(0)
   one.restore()
   two.cut()
-  await expect(commit(1)).rejects.toThrow('no answer within')
+  await expect(commit(1)).rejects.toThrow('no response within')
   expect(await commit(1)).toBe(true)
   await expect(open(`${url}?options=-c%20default_transaction_read_only%3Don`).list()).rejects.toThrow('read-only')
 })

@@ -109,7 +109,7 @@ test('users check with the types of PostgreSQL, a pooler, several hosts and mist
     ['m1', `select secret ${where} and $2 = $1`, /^0 /, url.replace(`${port}`, `${await startPooler(postgres)}`)],
     ['m1', `select secret ${where}`, /^0 /, url.replace('@', `@127.0.0.1:${await freePort()},`)],
     ['7', 'select secret from t where id = $1', /^0 .*also finds "07"/s],
-    ['m1', 'select secret from t where id = $1', /^4 .*finds no user "m1"/],
+    ['m1', 'select secret from t where id = $1', /^4 .*did not find the user "m1"/],
     ['m1', `select secret::int ${where}`, /^1 .*query fails: invalid input syntax/],
     ['m1', `select nothing ${where}`, /^1 .*column "nothing" does not exist/],
     ['m1', `select secret, id ${where}`, /^1 .*no column hash/],
@@ -144,7 +144,7 @@ async function tryGuide(product: 'MariaDB' | 'MySQL'): Promise<void> {
   expect([await logIn(broker, 'meter-2'), await logIn(broker, 'meter-1')]).toEqual([0, 0x86])
 
   await broker.reload(undefined, { auth: files.auth(yamlFor('?sslmode=verify-full')) })
-  await expect.poll(() => alarmTexts(broker), patient).toEqual([expect.stringContaining('attempts are spaced out')])
+  await expect.poll(() => alarmTexts(broker), patient).toEqual([expect.stringContaining('retrying with backoff')])
 
   await broker.reload(undefined, { auth: files.auth(yamlFor('').replace('serial as user, ', '')) })
   const other = await RawClient.connect(broker, 5, {

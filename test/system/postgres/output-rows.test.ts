@@ -96,7 +96,7 @@ test('the last message for a key wins, and a replayed dead letter only if it is 
 
   for (const bad of [{ k: 7, v: 'x'.repeat(10) }, { k: 'x' }, { k: 7, v: '\0' }])
     expect(await send([{ k: 8, v: 'not kept' }, bad])).not.toEqual(confirmed)
-  expect(() => send([{ v: 'no key' }])).toThrow(/is in the key, and has no value/)
+  expect(() => send([{ v: 'no key' }])).toThrow(/is part of the key, but has no value/)
   expect(await values()).toEqual(wanted)
 
   const device = await writerOf({

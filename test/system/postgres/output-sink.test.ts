@@ -229,7 +229,7 @@ test('a user without rights is told the statements that make the output work', a
   const own = url.replace('godwit@', 'app@')
   for (const password of ['wrong', undefined])
     expect(await new Writer(own, 't', { password }).open()).toMatchObject(
-      failed('blocked', password ? 'password' : 'none is given'),
+      failed('blocked', password ? 'password' : 'none is configured'),
     )
   const follow = async (writer: Writer): Promise<string> => {
     const result = await writer.open()
@@ -308,7 +308,7 @@ test('a server that is killed, hangs or is read-only is tried again, and keeps w
   const writer = await new Writer(database.url, 't', { columns: { n: 'payload' }, clock: { ...clock, every } }).opened()
   expect(await writer.send('1')).toEqual(confirmed)
   await database.kill()
-  expect(await writer.lost).toContain('has ended')
+  expect(await writer.lost).toContain('has closed')
   expect(await writer.open()).toMatchObject(failed('retry', 'ECONNREFUSED'))
   await database.start()
   expect(await writer.open()).toMatchObject({ type: 'open', position: position(1) })
@@ -316,7 +316,7 @@ test('a server that is killed, hangs or is read-only is tried again, and keeps w
 
   database.signal('SIGSTOP')
   onTestFinished(clock.every(1, () => ticks.forEach((tick) => tick())))
-  expect(await writer.send('2')).toMatchObject(failed('retry', 'no answer within 30 s'))
+  expect(await writer.send('2')).toMatchObject(failed('retry', 'no response within 30 s'))
   database.signal('SIGCONT')
 
   await database.query('alter database postgres set default_transaction_read_only = on')

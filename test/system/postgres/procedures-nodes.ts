@@ -26,7 +26,7 @@ export async function addNodeWithOldFile(scene: Scene): Promise<void> {
   d.edit({ queues: undefined })
   await site.join(d)
   await a.expectAlarm(
-    /settings-differ on a: nodes a and d differ in their settings for queues: .*readings/,
+    /settings-differ on a: nodes a and d have different settings for queues: .*readings/,
     async () => {
       await a.godwit('cluster', 'rebalance')
       d.edit(queueWith(4))
@@ -59,7 +59,7 @@ export async function drainWhileNodeIsDown({ site, postgres, a, b, c }: Scene): 
     return site.join(c)
   }
   await a.expectFailure(/messages? for c could not be delivered/, 'cluster', 'drain')
-  await b.expectAlarm(/drain-failed on a: .*accepts no clients/, async () => {
+  await b.expectAlarm(/drain-failed on a: .*is not accepting clients/, async () => {
     await site.join(c)
     await drain(a)
   })
@@ -207,6 +207,6 @@ export async function evictAfterTakeover({ site, a, b }: Scene): Promise<void> {
 export async function evictDuringTakeover({ site, a, b }: Scene): Promise<void> {
   await a.loseWithDisk()
   await untilStandIn(b)
-  await b.expectFailure(/a needs no eviction/, 'cluster', 'evict', a.name, '--yes')
+  await b.expectFailure(/a does not need to be evicted/, 'cluster', 'evict', a.name, '--yes')
   site.remove(a)
 }

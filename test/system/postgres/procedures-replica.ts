@@ -35,7 +35,7 @@ export async function addReplicaOnTwoNodes(site: Site): Promise<void> {
   const configure = (machine: Machine): Promise<void> => site.restart(machine, () => machine.edit({ replica: url }))
   for (const machine of [a, b]) await configure(machine)
   await a.expectAlarm(
-    /settings-differ on a: nodes a and c differ in their settings for replica: only one of them has a replica/,
+    /settings-differ on a: nodes a and c have different settings for replica: only one of them has a replica/,
     () => configure(c),
   )
   await site.untilReplicating()
@@ -103,7 +103,7 @@ export async function changeAddressWithoutRestart(site: Site): Promise<void> {
     await machine.godwit('config', 'reload')
   }
   oldAddress.cut()
-  await a.expectAlarm(/replica on a: the replica is not reachable/, async () => {
+  await a.expectAlarm(/replica on a: the replica is unreachable/, async () => {
     // A node accepts another address only if the database has confirmed its stop.
     oldAddress.restore()
     await untilCommitted(site)

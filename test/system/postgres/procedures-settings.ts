@@ -55,7 +55,7 @@ export async function rollOutRuleWithoutReload({ site, a, b, c }: Scene): Promis
   for (const machine of [a, b]) await allowMeters(machine)
   c.allow('meters')
   const meters = await site.startFleet('meters', [a, b])
-  await a.expectAlarm(/node-open on a: nodes a and c differ in their settings for permissions/, () =>
+  await a.expectAlarm(/node-open on a: nodes a and c have different settings for permissions/, () =>
     c.godwit('config', 'reload'),
   )
   await meters.verify()
@@ -73,7 +73,7 @@ export function addPartitions({ site }: Scene): Promise<void> {
 export async function addPartitionsOnTwoNodes({ a, b, c }: Scene): Promise<void> {
   for (const machine of [a, b]) await raisePartitions(machine)
   await pause()
-  await a.expectAlarm(/settings-differ on a: nodes a and c differ in their settings for queues: .*readings/, () =>
+  await a.expectAlarm(/settings-differ on a: nodes a and c have different settings for queues: .*readings/, () =>
     raisePartitions(c),
   )
 }

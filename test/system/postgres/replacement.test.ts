@@ -76,7 +76,7 @@ test('a new node does not take the copy of an equally named node of another clus
     )![1]!,
   )
   await stranger.start()
-  expect(stranger.program.err.text).toContain('restoring the store from the replica')
+  expect(stranger.program.err.text).toContain('restoring the data directory from the replica')
 })
 
 test('the file `restored` in an empty data directory sets the gap of the streams', async () => {

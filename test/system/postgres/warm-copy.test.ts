@@ -20,7 +20,7 @@ test(
     const session = (name: string) => ['sub', '-i', name, '-t', name, '--disable-clean-session']
     const status = async () => (await c.command('cluster', 'status')).out
     const missingBytes = (log: string) =>
-      Number(/missingBytes\D+(\d+)/.exec(/.*restoring the store.*/.exec(log)![0])![1])
+      Number(/missingBytes\D+(\d+)/.exec(/.*restoring the data directory.*/.exec(log)![0])![1])
     const payload = 'x'.repeat(50_000)
     const warmLog = join(b.data, 'stand-ins', 'node-a', 'log')
     const fill = async (name: string) => {
@@ -45,7 +45,7 @@ test(
       .toContain(basename(damaged))
     writeFileSync(damaged, readFileSync(damaged).fill(0, 100_000, 100_010))
     await a.kill(false)
-    await expect.poll(() => b.program.err.text, patient).toContain('of the warm copy is damaged')
+    await expect.poll(() => b.program.err.text, patient).toContain('in the warm copy is corrupt')
     const { out } = await client(c.port, ...session('second'), '-C', '160')
     expect(out.split('\n').filter((line) => line === payload)).toHaveLength(160)
   },

@@ -49,7 +49,7 @@ describe('admin listener of godwit start', () => {
     await new Promise((resolve) => server.close(resolve))
     expect(code).toBe(1)
     expect(err).toContain(
-      `error: cannot listen on http://127.0.0.1:${port}: another program has this port; choose another with --admin HOST:PORT\n`,
+      `error: cannot listen on http://127.0.0.1:${port}: another process is using this port; choose another with --admin HOST:PORT\n`,
     )
   })
 

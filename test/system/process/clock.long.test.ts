@@ -233,7 +233,9 @@ describe('a restart after a clock change keeps sessions and messages', () => {
       const next = await scenario.restart(shifts.at(-1)!)
       await next.checkStored()
       // The certificate of the test expires within 50 years.
-      const lines = next.program.err.text.split('\n').filter((line) => !line.includes('cert.pem has expired'))
+      const lines = next.program.err.text
+        .split('\n')
+        .filter((line) => !/cert\.pem (has expired \(|expired at )/.test(line))
       expect(lines.join('\n')).not.toMatch(/error|warn/i)
     },
   )

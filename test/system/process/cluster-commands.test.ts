@@ -23,12 +23,12 @@ test(
     expect(await run('config', 'reload', '--node', 'b')).toMatchObject({ code: 0, out: '' })
     expect(await run('config', 'reload', '--node', 'x')).toMatchObject({ code: 4, out: '' })
 
-    expect((await run('check', 'cluster')).out).toContain('OK - 0 of 3 nodes not reachable')
+    expect((await run('check', 'cluster')).out).toContain('OK - 0 of 3 nodes unreachable')
     await c!.kill()
     await a!.until('without c', ({ nodes: seen }) => seen.some(({ node, state }) => node === 'c' && state !== 'alive'))
     expect(await run('check', 'cluster')).toEqual({
       code: 1,
-      out: 'GODWIT CLUSTER WARNING - 1 of 3 nodes not reachable: c | unreachable=1;1;2\n',
+      out: 'GODWIT CLUSTER WARNING - 1 of 3 nodes unreachable: c | unreachable=1;1;2\n',
       err: '',
     })
   },

@@ -46,23 +46,23 @@ describe('start refuses a data directory', () => {
           writeFileSync(join(data, 'diary.txt'), 'dear diary')
         },
         (data) =>
-          `${data} is not a store of godwit: it contains "diary.txt" and no store.json; name an empty or new directory`,
+          `${data} is not a godwit data directory: it contains "diary.txt" and no store.json; specify an empty or new directory`,
       ],
       [
         'with the store.json of another program',
         (data) => writeFileSync(join(data, 'store.json'), json({ ...identity, store: 'grocer' })),
-        (data) => `${data}/store.json is damaged, or not written by godwit; restore it from a backup`,
+        (data) => `${data}/store.json is corrupt or was not written by godwit; restore it from a backup`,
       ],
       [
         'of a newer version',
         (data) => writeFileSync(join(data, 'store.json'), json({ ...identity, format: format + 1, more: 1 })),
         (data) =>
-          `${data} was written by a newer version (format ${format + 1}; this one reads up to ${format}); use that version`,
+          `${data} was written by a newer version (format ${format + 1}; this version reads up to ${format}); use that version`,
       ],
       [
         'without its index',
         (data) => rmSync(join(data, 'index'), { recursive: true }),
-        (data) => `${data} is damaged: the index has no data.mdb; restore the whole folder from a backup`,
+        (data) => `${data} is corrupt: the index has no data.mdb; restore the whole directory from a backup`,
       ],
     ]
   for (const [what, change, message] of cases)
@@ -91,10 +91,10 @@ describe('start refuses a data directory', () => {
     return data
   }
 
-  test('whose log belongs to another store', async () => {
+  test('whose log belongs to another data directory', async () => {
     const data = await used()
     writeFileSync(join(data, 'store.json'), json({ ...identity, format }))
-    const message = `error: ${data}: a segment belongs to another store\n`
+    const message = `error: ${data}: a segment belongs to another data directory\n`
     expect(await refused(['start', ...listen, '--data', data])).toBe(message)
     expect(await refused(['store', 'verify', data])).toBe(message)
   })
@@ -156,6 +156,6 @@ test('a second broker and `godwit store` refuse a data directory in use, and nam
 test('godwit store verify does not create a missing folder', async () => {
   const folder = temporary()
   const err = await refused(['store', 'verify', join(folder, 'nowhere')])
-  expect(err).toBe(`error: ${join(folder, 'nowhere')} contains no store; check the name\n`)
+  expect(err).toBe(`error: ${join(folder, 'nowhere')} contains no godwit data; check the path\n`)
   expect(readdirSync(folder)).toEqual([])
 })

@@ -48,7 +48,7 @@ test(
     const outdated = new TestNode({ ...old, authority: old.authority + new ClusterDirectory(path).certificate })
     for (const { linkAddress, program } of cluster.nodes) {
       await (await outdated.dial(linkAddress)).gone()
-      await expect.poll(() => program.err.text).toContain('a connection to the cluster port was refused')
+      await expect.poll(() => program.err.text).toContain('a connection to the cluster port was rejected')
     }
   },
 )

@@ -90,5 +90,5 @@ test.each([
   expect((await logInAt(port, as('ann', 'x')))[1]).toBe(0)
   for (const path of ['/metrics', '/', '/v1/status']) await expect.poll(() => statusOf(path)).toBe(200)
   program.signal('SIGTERM')
-  expect([await program.code, program.err.text.includes('damaged')]).toEqual([0, false])
+  expect([await program.code, program.err.text.includes('corrupt')]).toEqual([0, false])
 })

@@ -179,7 +179,7 @@ describe('termination signals', () => {
     program.signal('SIGINT')
     // The system may deliver the two signals in either order.
     expect([1, 130]).toContain(await program.code)
-    expect(program.err.text).toContain('a second signal stops the broker at once')
+    expect(program.err.text).toContain('a second signal stops the broker immediately')
     expect(program.err.text).not.toContain('"stopped"')
   })
 })
@@ -208,7 +208,7 @@ describe('SIGHUP', () => {
       program.signal('SIGHUP')
       const faulty = createConnection({ port, host: '127.0.0.1' })
       faulty.end('GET / HTTP/1.1\r\n\r\n')
-      await program.err.until('HTTP came to a tcp:// listener')
+      await program.err.until('received HTTP on a tcp:// listener')
       const after = client(port)
       await eventOf(after, 'connect')
       expect(before.connected).toBe(true)
@@ -252,7 +252,7 @@ describe('start fails', () => {
     other.close()
     expect([code, out]).toEqual([1, ''])
     expect(err).toBe(
-      `error: cannot listen on ${url}: another program has this port. Stop it, or choose another port: ` +
+      `error: cannot listen on ${url}: another process is using this port. Stop it, or choose another port: ` +
         `node dist/main.js start --listen tcp://127.0.0.1:${port + 1}\n`,
     )
   })
@@ -277,7 +277,7 @@ describe('start fails', () => {
       const { code, out, err } = await godwit(['start', '--listen', 'tcp://127.0.0.1:0', ...args], { env }).ended()
       expect([code, out]).toEqual([3, ''])
       expect(err).toContain(message)
-      expect(err).toMatch(/error: a mistake in the configuration\n$/)
+      expect(err).toMatch(/error: a problem in the configuration\n$/)
     })
 
   test('with 3 for errors in the configuration file, and prints their lines and columns', async () => {
@@ -288,7 +288,7 @@ describe('start fails', () => {
     expect(err).toBe(
       `${file}:2:1: listners: unknown key, did you mean "listeners"?\n` +
         `${file}:3:11: logLevel: must be debug, info, warn, error, silent, not "loud"\n` +
-        'error: 2 mistakes in the configuration\n',
+        'error: 2 problems in the configuration\n',
     )
   })
 

@@ -28,7 +28,7 @@ test.for([
   expect((await broker.ended()).err).toMatch(new RegExp(`^${info}{"level":"info".*"stopped"}$`, 'm'))
 
   const { err } = await start(variables, 'wrong: key').ended()
-  expect(err).toMatch(new RegExp(`^${error}/.*wrong.*\n${error}error: a mistake in the configuration\n$`))
+  expect(err).toMatch(new RegExp(`^${error}/.*wrong.*\n${error}error: a problem in the configuration\n$`))
 })
 
 const asService = 'SYSTEMD_EXEC_PID=$$'
@@ -50,7 +50,7 @@ test.skipIf(!canMount).for([
 
 test.skipIf(!canMount).for([
   [asService, 'AmbientCapabilities=CAP_NET_BIND_SERVICE and CapabilityBoundingSet=CAP_NET_BIND_SERVICE'],
-  [inherited, 'choose a higher one'],
+  [inherited, 'choose a higher port'],
 ] as const)('with %s, the error for a privileged port says %s', async ([variables, advice]) => {
   // In a new network namespace, the ports below 1024 are privileged whatever the machine's setting is.
   const restricted = 'unshare --net setpriv --bounding-set -net_bind_service --inh-caps -net_bind_service'
