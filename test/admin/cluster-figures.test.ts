@@ -95,7 +95,7 @@ test('evict reports what all nodes keep, and what the lost node has stored', asy
   const losses = lossesElsewhere()
   cluster.run(2000)
   expect(evictionLines(answer, 'a', await losses).slice(0, 3)).toEqual([
-    'b was evicted; 3 messages kept for its subscribers (1 on a, 2 on c), and 0 messages dropped from the queues for it',
+    'b was evicted; 3 messages kept for its subscribers (1 on a, 2 on c), and 0 messages dropped from its forwarding queues',
     expect.stringContaining('becomes a dead letter'),
     'given up with its data directory: 1 persistent session, 1 message queued for sessions',
   ])

@@ -72,7 +72,7 @@ test('a refused change names its cause, and changes nothing', async () => {
     await expect(bind({ dryRun, exchange: 'amq.headers', arguments: { 'x-match': 'some' } })).rejects.toThrow('x-match')
     await expect(bind({ dryRun, arguments: { ['n'.repeat(256)]: 1 } })).rejects.toThrow('more than 255 bytes')
     for (const routingKey of ['$tenant.shop.#', '$queue.q', '$share.g.a'])
-      await expect(bind({ dryRun, exchange: 'amq.topic', routingKey })).rejects.toThrow('belong to the broker')
+      await expect(bind({ dryRun, exchange: 'amq.topic', routingKey })).rejects.toThrow('reserved for the broker')
   }
   await expect(bind({ exchange: 'y' })).rejects.toThrow('no exchange "y"')
   await expect(bind({ destination: 'r' })).rejects.toThrow('no queue "r"')

@@ -161,8 +161,8 @@ const events: [name: string, startCluster: () => TestCluster, event: Event, expe
       sendBatch(cluster, ['s'])
     },
     {
-      ...everywhere('s', 'node b did not answer'),
-      ...everywhere('q', 'node b did not answer'),
+      ...everywhere('s', 'node b did not respond'),
+      ...everywhere('q', 'node b did not respond'),
       ...everywhere('ps', '8 partial'),
       ...everywhere('pq', '8 partial'),
       ...withoutB,
@@ -221,7 +221,7 @@ const events: [name: string, startCluster: () => TestCluster, event: Event, expe
     ({ cluster }) => evict(cluster),
     {
       ...complete(12, 20),
-      ...everywhere('s', 'the stream s is configured, but no node has it: godwit status shows why'),
+      ...everywhere('s', 'the stream s is configured, but no node hosts it; run godwit status to see why'),
       ...withoutB,
       'ls s': '',
     },

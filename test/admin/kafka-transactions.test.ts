@@ -96,7 +96,7 @@ test('the commands list and abort the transaction of an alarm, and print its id 
     'of user "ann" of tenant "north"',
   )
   const aborted = await run('abort', id, '--yes')
-  expect([aborted.code, aborted.err]).toEqual([0, expect.stringContaining('is aborted')])
+  expect([aborted.code, aborted.err]).toEqual([0, expect.stringContaining('was aborted')])
   expect(listed.out + aborted.err).not.toContain('\x1b')
   await expect.poll(() => alarmsAt(broker), patient).toEqual([])
 })

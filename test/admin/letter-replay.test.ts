@@ -4,7 +4,7 @@ import { LetterReplay } from '../../src/admin/stored/dead-letter-admin.ts'
 import type { FullLetter } from '../../src/admin/api/resend.ts'
 
 const full = new AdminProblem(503, 'disk-full', 'the disk is full')
-const silent = new AdminProblem(504, 'no-answer', 'node b did not answer')
+const silent = new AdminProblem(504, 'no-answer', 'node b did not respond')
 
 test.each([
   ['was not sent', [full, full]],

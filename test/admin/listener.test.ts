@@ -165,7 +165,7 @@ describe('the files', () => {
     mkdirSync(join(data, 'admin'))
     const { log, lines } = recordedLog()
     const admin = await opened({ log })
-    const message = expect.stringContaining('could not be written to the data directory') as string
+    const message = expect.stringContaining('cannot write the REST API address to the data directory') as string
     expect(lines).toEqual([expect.objectContaining({ message })])
     expect(await said(admin, head(admin, 'GET', '/cluster'))).toMatch(/^HTTP\/1.1 \d/)
   })
@@ -178,10 +178,10 @@ describe('the files', () => {
 
   for (const [name, text, mode, why] of [
     ['open to others', 'x'.repeat(43), 0o644, 'other users of this machine can read'],
-    ['empty', '', 0o600, 'contains no admin token'],
-    ['filled with zeros', '\0'.repeat(44), 0o600, 'contains no admin token: delete it'],
-    ['short', 'secret', 0o600, 'contains no admin token'],
-    ['two lines', `${'x'.repeat(43)}\n${'y'.repeat(43)}`, 0o600, 'contains no admin token'],
+    ['empty', '', 0o600, 'contains no API token'],
+    ['filled with zeros', '\0'.repeat(44), 0o600, 'contains no API token: delete it'],
+    ['short', 'secret', 0o600, 'contains no API token'],
+    ['two lines', `${'x'.repeat(43)}\n${'y'.repeat(43)}`, 0o600, 'contains no API token'],
   ] as const)
     test(`refuses a token file that is ${name}`, async () => {
       writeFileSync(join(data, 'admin-token'), text, { mode })

@@ -53,7 +53,7 @@ test('clients cannot store a long name of a group or user', async () => {
   const subscriptions = [...topics, `$share/${long.slice(0, 1024)}/a`].map((topic) => ({ topic, qos: 1 as const }))
   expect(await client.send({ cmd: 'subscribe', messageId: 1, subscriptions }).expect('suback')).toMatchObject({
     granted: [0x8f, 0x8f, 0x8f, 1],
-    properties: { reasonString: expect.stringContaining('name of the group') as string },
+    properties: { reasonString: expect.stringContaining('group name') as string },
   })
   const other = await RawClient.open(broker)
   expect(await other.send(connectPacket(5, { username: long })).expect('connack')).toMatchObject({ reasonCode: 0x86 })
@@ -65,7 +65,7 @@ test('a ban with "*" is refused unless it is literal', async () => {
   for (const field of ['client', 'user', 'address', 'tenant'])
     await expect(bans.add({ client: 'a', [field]: 'a*' })).rejects.toThrow(`${field}: `)
   const refused = await broker.run(['bans', 'add', '--client', 'a*'])
-  expect([refused.code === 0, refused.err]).toEqual([false, expect.stringContaining('no wildcard')])
+  expect([refused.code === 0, refused.err]).toEqual([false, expect.stringContaining('not a wildcard')])
   expect(await broker.run(['bans', 'add', '--client', 'a*', '--literal'])).toMatchObject({ code: 0 })
   await expect(RawClient.connect(broker, 4, { clientId: 'a*' })).rejects.toThrow('refused with 5')
   await RawClient.connect(broker, 4, { clientId: 'ab' })

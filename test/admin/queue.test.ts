@@ -63,6 +63,6 @@ test('messages that the client may not receive, or that are not valid, are refus
   const messages = [{ topic: 'a', payload }, { topic: 'a/#', payload }, { payload }, { topic: 'b', payload: 1 }, 7]
   const answer = await queue.add({ id: 'reader' }, [...messages, { topic: 'secret', payload }], skipInvalid)
   expect([answer.accepted, answer.refused.map(({ index }) => index)]).toEqual([0, [1, 2, 3, 4, 5]])
-  expect(answer.refused.at(-1)!.reason).toBe('topic: the client may not receive "secret"')
+  expect(answer.refused.at(-1)!.reason).toBe('topic: the client is not authorized to receive "secret"')
   await expect(queue.list({ id: 'reader' }, { from: 0, filter: '$share/g/a' }, 1, false)).rejects.toThrow('filter: ')
 })

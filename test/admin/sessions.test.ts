@@ -54,7 +54,7 @@ describe('the list of sessions', () => {
     }
     expect(await ask('GET', '/v1/sessions?address=north')).toMatchObject({
       status: 400,
-      detail: 'address: it is an address or a network, such as 10.0.0.0/8',
+      detail: 'address: must be an IP address or a network, such as 10.0.0.0/8',
     })
   })
 
@@ -127,7 +127,7 @@ describe('one session', () => {
     await client.subscribe('a/#')
     expect(await ask('GET', '/v1/sessions/dev')).toMatchObject({
       status: 404,
-      detail: 'there is no session "dev" of this owner; one belongs to tenant "north" and user "ann"',
+      detail: 'there is no session "dev" for this owner; one belongs to tenant "north" and user "ann"',
     })
     expect(await ask('GET', '/v1/sessions/dev?tenant=north')).toMatchObject({
       status: 200,

@@ -50,7 +50,7 @@ test('rows that cannot be imported are named by their lines, and keep the others
   await send(`name,password\nold,${hash}\n`)
   const file = `name,password,groups\nnew,${hash},\nann,${hash},\nempty,,\nold,,lamps\n`
   expect((await send(file, { dryRun: true })).faults.map(({ line, message }) => `${line} ${message}`)).toEqual([
-    expect.stringMatching(/^3 "ann" is in a file/),
+    expect.stringMatching(/^3 "ann" is defined in a file/),
     expect.stringMatching(/^4 "empty" has no password/),
     expect.stringMatching(/^5 "old" exists already/),
   ])

@@ -34,7 +34,7 @@ test('the counts follow a replay, a removal, a restart and the expiry, without r
   await out('dlq rm --client $share/a/$stream/jobs --yes')
   expect(await counts()).toEqual(['2', '1'])
   expect(await alarms()).toEqual([
-    '3 new dead letters of $queue/jobs (too-many-attempts), 2 waiting',
+    '3 new dead letters for $queue/jobs (too-many-attempts), 2 waiting',
     '1 new dead letter of $queue/jobs@north (too-many-attempts), 1 waiting',
     '1 new dead letter of group b of $stream/jobs (too-many-attempts), 1 waiting',
   ])

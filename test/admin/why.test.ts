@@ -166,7 +166,7 @@ const situations: readonly Situation[] = [
   {
     name: 'larger than the client accepts',
     answer: 'no',
-    text: 'maximum packet size',
+    text: 'Maximum Packet Size',
     message: { size: 200 },
     prepare: (hand) => {
       const properties = { ...kept.properties, maximumPacketSize: 100 }
@@ -208,7 +208,7 @@ const situations: readonly Situation[] = [
   {
     name: 'a reserved topic',
     answer: 'no',
-    text: 'belong to the broker',
+    text: 'reserved for the broker',
     message: { topic: '$SYS/x' },
     prepare: (hand) => subscriber(hand, '$SYS/#', 1),
   },
@@ -284,7 +284,7 @@ const situations: readonly Situation[] = [
   {
     name: 'a socket that takes no data, QoS 1',
     answer: 'queued',
-    text: 'bytes wait for its connection',
+    text: 'bytes are waiting to be sent to it',
     limits: { unsentBytes: 1000 },
     prepare: (hand, pub) => {
       const client = hand.client('sub', kept).subscribe('#', 1)
@@ -320,9 +320,9 @@ for (const { name, answer, text, limits, overflow, rules, message, prepare } of 
   })
 
 test.each([
-  [4, undefined, 'its session does not end'],
-  [5, 0xffff_ffff, 'its session does not end'],
-  [5, 3600, 'its session and queue end in 3600 s'],
+  [4, undefined, 'its session never expires'],
+  [5, 0xffff_ffff, 'its session never expires'],
+  [5, 3600, 'its session and queue expire in 3600 s'],
 ] as const)('an offline session of protocol level %i with the expiry %s: %s', (version, seconds, text) => {
   const hand = new InProcessBroker()
   const properties = seconds === undefined ? {} : { properties: { sessionExpiryInterval: seconds } }

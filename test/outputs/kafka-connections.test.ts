@@ -45,10 +45,13 @@ describe('versions', () => {
   })
 
   test.each<[Versions, string]>([
-    [{ 3: [13, 14] }, '127.0.0.1:1 has versions 13 to 14 of Metadata, but the output needs a version from 0 to 12'],
-    [{ 0: [0, 2] }, '127.0.0.1:2 has versions 0 to 2 of Produce, but the output needs a version from 3 to 9'],
-    [{ 18: [4, 5] }, '127.0.0.1:1 has versions 4 to 5 of ApiVersions, but the output needs a version from 0 to 3'],
-    [{ 17: undefined }, '127.0.0.1:1 has no version of SaslHandshake, but the output needs a version from 0 to 1'],
+    [
+      { 3: [13, 14] },
+      '127.0.0.1:1 supports versions 13 to 14 of Metadata, but the output needs a version from 0 to 12',
+    ],
+    [{ 0: [0, 2] }, '127.0.0.1:2 supports versions 0 to 2 of Produce, but the output needs a version from 3 to 9'],
+    [{ 18: [4, 5] }, '127.0.0.1:1 supports versions 4 to 5 of ApiVersions, but the output needs a version from 0 to 3'],
+    [{ 17: undefined }, '127.0.0.1:1 supports no version of SaslHandshake, but the output needs a version from 0 to 1'],
   ])('a server with %j blocks the output', async (versions, why) => {
     const { openAndSend } = simulated({ versions: { ...kafka24, ...versions } }, { sasl: plain })
     expect(await openAndSend()).toEqual({ type: 'blocked', why })
@@ -233,7 +236,7 @@ describe('SASL', () => {
     [512, 'r=', 'r=x', 'challenge for SCRAM-SHA-512 is invalid'],
     [512, 'i=4096', 'i=1', '1 iterations'],
     [512, 'i=4096', 'i=4096000', '4096000 iterations'],
-    [512, 'i=4096', 'i=4097', 'refused the log-in: invalid-proof'],
+    [512, 'i=4096', 'i=4097', 'authentication failed: invalid-proof'],
     [512, 'v=', 'v=x', 'has not proved'],
   ])('SCRAM-SHA-%i, if the server replaces "%s" by "%s"', async (bits, from, to, why) => {
     const sasl = scramServer(bits, (message) => message.replace(from, to))

@@ -197,7 +197,7 @@ test('a silent leader costs one timeout, and is not asked for its successor', as
   kafka.requests.length = 0
   expect(await send(sink, ...spread(600))).toMatchObject({
     type: 'retry',
-    why: `127.0.0.1:${kafka.ports[0]} has not answered within 0.5 s`,
+    why: `127.0.0.1:${kafka.ports[0]} did not respond within 0.5 s`,
   })
   await reopen(sink)
   expect(await send(sink, ...spread(600))).toMatchObject(confirmed)

@@ -78,8 +78,8 @@ test.each(['', '0000000100', 'e0028100ff', '0000000400000001', '0000000400000063
 const needsCertificate = { requestCert: true, rejectUnauthorized: true }
 
 test.each<[string, string, () => Promise<TlsOptions>]>([
-  ['a future certificate', 'check the clock', () => datedCertificate('a', 1, 2)],
-  ['an expired certificate', 'check the clock', () => datedCertificate('a', -2, -1)],
+  ['a future certificate', "check this machine's clock", () => datedCertificate('a', 1, 2)],
+  ['an expired certificate', "check this machine's clock", () => datedCertificate('a', -2, -1)],
   ['mutual TLS 1.3', 'a client certificate', async () => ({ ...(await makeCertificates()), ...needsCertificate })],
   [
     'mutual TLS 1.2',

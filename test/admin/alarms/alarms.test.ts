@@ -54,7 +54,7 @@ describe('dropped messages', () => {
     await publish(broker, '$queue/q', '1', '2', '3')
     await expect
       .poll(() => textsAt(broker), patient)
-      .toEqual(['2 new dead letters of $queue/q (queue-full), 2 waiting'])
+      .toEqual(['2 new dead letters for $queue/q (queue-full), 2 waiting'])
   })
 
   test('a queue without a limit of its own names the share that is used up', async () => {
@@ -109,7 +109,7 @@ describe('dropped messages', () => {
   test('an alarm is logged when nobody asks for it', async () => {
     const broker = await startBroker()
     lose(broker, 'damaged', 'lamp')
-    await expect.poll(() => broker.alarmLog.map(({ message }) => message), patient).toContain('an alarm has begun')
+    await expect.poll(() => broker.alarmLog.map(({ message }) => message), patient).toContain('alarm raised')
   })
 })
 
@@ -188,10 +188,10 @@ describe('limits', () => {
   test('a queue that rejects messages', async () => {
     const broker = await startBroker({ config: destinations({ '$queue/q': { maxMessages: 1 } }) })
     await publish(broker, '$queue/q', '1')
-    expect(await textsAt(broker)).toEqual(['$queue/q is full, and refuses messages'])
+    expect(await textsAt(broker)).toEqual(['$queue/q is full and is rejecting messages'])
     expect((await alarmsAt(broker))[0]!.remedy).not.toContain('queues rm')
     broker.node.broker.destinations.configure()
-    expect((await alarmsAt(broker))[0]!.remedy).toMatch(/still collects.*godwit queues rm/)
+    expect((await alarmsAt(broker))[0]!.remedy).toMatch(/keeps collecting.*godwit queues rm/)
   })
 
   test('a refusal is an alarm with the key of the limit', async () => {
@@ -199,7 +199,7 @@ describe('limits', () => {
     const client = await RawClient.connect(broker, 5, { clientId: 'c' })
     for (const name of 'abc') await client.subscribe(`$queue/${name}/#`, 1)
     expect(await textsAt(broker)).toEqual([
-      'anonymous clients reached limits.clientQueues or a share of it 2 times, so requests were refused; queue "a" accounts for 100% of the use',
+      'anonymous clients reached limits.clientQueues or a fair-share quota of it 2 times, so requests were rejected; queue "a" accounts for 100% of the usage',
     ])
   })
 })
@@ -221,11 +221,11 @@ test('in a cluster each node shows the alarms of all, and what waits for a node 
     pass(0.5)
     // Each alarm has its own delay, so either can come first.
     const alarms = await check()
-    expect(alarms).toContain('no-node on a: $queue/jobs is on node b, which is not reachable')
-    expect(alarms).toContain('node-down on a: node b is not reachable')
+    expect(alarms).toContain('no-node on a: $queue/jobs is on node b, which is unreachable')
+    expect(alarms).toContain('node-down on a: node b is unreachable')
   }, patient)
   await publish(a.broker, 't', '1')
-  expect(await check()).toContain('node-down on a: node b is not reachable, with 1 message waiting for it')
+  expect(await check()).toContain('node-down on a: node b is unreachable, with 1 message waiting for it')
   // The alarm can come before the node counts as dead, which an eviction needs.
   await vi.waitFor(async () => {
     pass(0.5)
@@ -240,7 +240,7 @@ test('a first node that reaches no address of join has an alarm', { tags: ['slow
   const { data } = await start('a')
   await vi.waitFor(async () => {
     pass(2)
-    expect((await godwit(['check', 'alarms', '--data', data])).out).toContain('no address of cluster.join')
+    expect((await godwit(['check', 'alarms', '--data', data])).out).toContain('no address in cluster.join')
   }, patient)
 })
 

@@ -94,9 +94,7 @@ test.for([
 
 test('the last revocation list of each authority counts', async () => {
   const expired = await listOf(ours, -31, -1)
-  const alarm = [
-    expect.stringMatching(/^certificate-expired: the revocation list of CN=ours in 0.crl has expired at 2/),
-  ]
+  const alarm = [expect.stringMatching(/^certificate-expired: the revocation list of CN=ours in 0.crl expired at 2/)]
   expect(await alarmsForLists(expired, await listOf(ours, -2, 28))).toEqual([])
   expect(await alarmsForLists(expired + (await listOf(theirs, -2, 28)))).toEqual(alarm)
   expect(await alarmsForLists(expired, await listOf(await Authority.make('ours'), -2, 28))).toEqual(alarm)
@@ -223,13 +221,13 @@ test.for(['wss', 'kafkas'])('a renewal of %s in two steps raises no alarm', { ta
   const { write, check, alarms, command } = await startTls(scheme)
   const logged = async (): Promise<string> => (await check(), command.err.text)
   write('cert', renewed.cert)
-  await expect.poll(logged, patient).toContain('cannot be loaded again')
+  await expect.poll(logged, patient).toContain('cannot reload the TLS files')
   expect(await alarms()).toBe('')
   write('key', renewed.key)
-  await expect.poll(logged, patient).toContain('the changed TLS files are in use')
-  expect(command.err.text).not.toContain('an alarm has begun')
+  await expect.poll(logged, patient).toContain('reloaded the TLS files')
+  expect(command.err.text).not.toContain('alarm raised')
   write('key', current.key)
-  await expect.poll(check, patient).toContain('is not the private key')
+  await expect.poll(check, patient).toContain('is not the private key for')
 })
 
 test('a renewal without the intermediate certificate raises an alarm until the chain is back', async () => {
@@ -240,9 +238,9 @@ test('a renewal without the intermediate certificate raises an alarm until the c
   write('cert', `${cert}\n${intermediate.cert}`)
   expect([(await run('config', 'reload')).code, await alarms()]).toEqual([0, ''])
   write('cert', cert)
-  await expect.poll(check, patient).toContain(`${at('cert')} lacks the intermediate certificate CN=intermediate`)
+  await expect.poll(check, patient).toContain(`${at('cert')} is missing the intermediate certificate CN=intermediate`)
   await run('config', 'reload')
-  expect(await alarms()).toContain('lacks the intermediate')
+  expect(await alarms()).toContain('is missing the intermediate')
   write('cert', `${cert}\n${intermediate.cert}`)
   await expect.poll(check, patient).toBe('')
 })

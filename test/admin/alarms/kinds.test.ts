@@ -374,8 +374,8 @@ test.each(kindNames)(
     await end()
     await expect.poll(kinds, patient).toEqual([])
     expect(broker.alarmLog.filter(({ fields }) => fields['alarm'] === kind)).toMatchObject([
-      { level: 'warn', message: 'an alarm has begun', fields: { ...names, remedy } },
-      { level: 'info', message: 'an alarm has ended', fields: { ...names } },
+      { level: 'warn', message: 'alarm raised', fields: { ...names, remedy } },
+      { level: 'info', message: 'alarm cleared', fields: { ...names } },
     ])
   },
 )

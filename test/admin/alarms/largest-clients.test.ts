@@ -17,16 +17,24 @@ const many = (count: number, idOf: (at: number) => string, amount = 1): Use[] =>
 const fleet = many(100, (at) => `meter-${at}`)
 
 test.each<[string, Use[], string | undefined]>([
-  ['one client', [...fleet, ['culprit', 900]], 'client "culprit" accounts for 90% of the use'],
-  ['one client of a fleet', [...fleet, ['meter-x', 900]], 'client "meter-x" accounts for 90% of the use'],
-  ['random ends', [...fleet, ...many(900, (at) => `app-${hex(at)}`)], 'the clients "app-*" account for 90% of the use'],
+  ['one client', [...fleet, ['culprit', 900]], 'client "culprit" accounts for 90% of the usage'],
+  ['one client of a fleet', [...fleet, ['meter-x', 900]], 'client "meter-x" accounts for 90% of the usage'],
+  [
+    'random ends',
+    [...fleet, ...many(900, (at) => `app-${hex(at)}`)],
+    'the clients "app-*" account for 90% of the usage',
+  ],
   [
     'more clients than the sample has',
     [...many(5000, (at) => `meter-${at}`), ...many(15_000, (at) => `mqttjs_${hex(at)}`)],
-    'the clients "mqttjs_*" account for 75% of the use',
+    'the clients "mqttjs_*" account for 75% of the usage',
   ],
-  ['a client of a tenant', [[sessionKey('north', undefined, 'pump'), 5]], 'client "pump" accounts for 100% of the use'],
-  ['an id with quotes', [['a"\nb', 5]], 'client "a\\"\\nb" accounts for 100% of the use'],
+  [
+    'a client of a tenant',
+    [[sessionKey('north', undefined, 'pump'), 5]],
+    'client "pump" accounts for 100% of the usage',
+  ],
+  ['an id with quotes', [['a"\nb', 5]], 'client "a\\"\\nb" accounts for 100% of the usage'],
   ['wholly random ids', many(1000, hex), undefined],
   ['no clients', [], undefined],
 ])('%s', (_, uses, text) => {

@@ -36,7 +36,7 @@ test.each(['finished', 'cancelled'])('a failed drain is an alarm until it is %s'
   cluster.restart('c')
   cluster.run(5000)
   expect(alarms()).toEqual([
-    'this node accepts no clients, because its drain has failed: 1 message for c could not be delivered',
+    'this node is not accepting clients because its drain failed: 1 message for c could not be delivered',
   ])
   if (end === 'finished') expect(drain()).toBe(true)
   else {
@@ -64,7 +64,7 @@ test.each([
     const alarms = new NodeAlarms(cluster.machine('a').broker.parts, undefined)
     const [alarm] = [0, 10_000].flatMap((nowMs) => [...alarms.problems(nowMs, cluster.node('a').status())])
     expect(alarm!.text).toBe(
-      `node b is not reachable, with 0 messages waiting for it${devices}; 1 will cannot be published until it returns`,
+      `node b is unreachable, with 0 messages waiting for it${devices}; 1 last will cannot be published until it returns`,
     )
     expect(/absentOwner: fresh.*freshAfterSeconds.*evict NODE/.test(alarm!.remedy)).toBe(devices !== '')
   },

@@ -19,7 +19,9 @@ test('nameless clients that connect in turn get the remedies for one device and 
   const plant = new Plant()
   for (const number of [1, 2, 3]) wake(plant, number).close()
   expect(await doubtsOf(plant)).toEqual({
-    incomplete: [expect.stringMatching(/only the first client.*unconfirmed.*identifyBy.*several.*fixed client id/)],
+    incomplete: [
+      expect.stringMatching(/only the user's first client.*unconfirmed.*identifyBy.*several.*fixed client ID/),
+    ],
     isMissingDevices: false,
   })
   expect((await doubtsOf(plant, { devices: ['pump'] })).incomplete).toEqual([])
@@ -38,7 +40,7 @@ describe('a test with the name of the user as the id', () => {
       plant.advance(300_000)
     }
     expect(await named()).toEqual({
-      incomplete: [expect.stringMatching(/waits for the id "pump".*or none.*identifyBy: user/)],
+      incomplete: [expect.stringMatching(/is waiting for the client ID "pump".*or none.*identifyBy: user/)],
       isMissingDevices: false,
     })
   })
@@ -56,10 +58,12 @@ describe('nameless connections that may be half-open', () => {
     const plant = new Plant()
     const clients = [1, 2, 3].map((number) => wake(plant, number))
     const { incomplete, isMissingDevices } = await doubtsOf(plant)
-    expect(incomplete[0]).toMatch(/"pump" has 3 nameless connections.*cannot tell.*half-open.*identifyBy/)
+    expect(incomplete[0]).toMatch(
+      /"pump" has 3 connections without a fixed client ID.*cannot tell.*half-open.*identifyBy/,
+    )
     expect(isMissingDevices).toBe(true)
     for (const client of clients) client.publish('t')
-    expect((await doubtsOf(plant)).incomplete[0]).toContain('nameless clients share the user "pump"')
+    expect((await doubtsOf(plant)).incomplete[0]).toContain('clients without a fixed client ID share the user "pump"')
   })
 
   test('are one recipient with identifyBy: user', async () => {

@@ -65,7 +65,7 @@ test('a bad request names its field, and sends nothing', async () => {
     [{ stopAfterFailures: 0.1 }, 400, /^stopAfterFailures: /],
     [{ payload: { on: false } }, 400, /^payload: /],
     [{ payload: '*', encoding: 'base64' }, 400, /^payload: .*base64/],
-    [{ payload: 'x'.repeat(256 * 1024 + 1) }, 400, /^payload: it has 262145 bytes/],
+    [{ payload: 'x'.repeat(256 * 1024 + 1) }, 400, /^payload: 262145 bytes exceeds/],
     [{ devicesPerMinute: 1, expires: '10s' }, 400, /^(devicesPerMinute|expires): /],
     [{ wait: '1h' }, 400, /^wait: /],
   ] as const)
@@ -95,7 +95,7 @@ test('a preview counts the recipients, and sends nothing', async () => {
   const example = { id: 'a', topic: 'd/a/100%' }
   expect(await preview(off.to, 'd/%c/100%%')).toMatchObject({ total: 3, connected: 3, example })
   expect(await preview({ group: 'none' }, 'd')).toMatchObject({ total: 0, example: null })
-  expect(await preview(off.to, 'd/%u')).toMatchObject({ status: 400, detail: containing('no device can get') })
+  expect(await preview(off.to, 'd/%u')).toMatchObject({ status: 400, detail: containing('no device can receive') })
   expect(await preview(off.to, 'd/#')).toMatchObject({ status: 400, detail: containing('topic: ') })
   expect((await commands.list()).total).toBe(0)
 })

@@ -93,11 +93,11 @@ test('a client ID that was only rejected counts if no other device has it, or if
 })
 
 test.each<[To, number, string]>([
-  [{}, 400, 'to: it has no condition'],
-  [{ where: '' }, 400, 'to: it has no condition'],
-  [{ where: ',' }, 400, 'to: it has no condition'],
+  [{}, 400, 'to: a condition is required'],
+  [{ where: '' }, 400, 'to: a condition is required'],
+  [{ where: ',' }, 400, 'to: a condition is required'],
   [{ devices: [], all: true }, 400, 'to.devices: the list is empty'],
-  [{ where: 'firmware>new' }, 400, 'to.where: > needs a number or a version'],
+  [{ where: 'firmware>new' }, 400, 'to.where: > requires a number or a version'],
   [{ where: 'firmwre!=1' }, 400, 'to.where: no device has the attribute "firmwre"'],
   [{ where: 'site!=NORTH' }, 400, 'to.where: these devices have "North" as "site", but not "NORTH"'],
   [{ where: 'site=SÜD' }, 400, 'have "Süd"'],
@@ -107,7 +107,7 @@ test.each<[To, number, string]>([
   [{ devices: ['p1', 'p*', 'p3'] }, 404, 'to.devices: there is no device "p*", "p3"'],
   [{ devices: [{ id: 'p1', user: 'bob' }] }, 404, 'there is no device "p1" of the user "bob"'],
   [{ devices: 'abcdefg'.split('') }, 404, '"d", "e" and 2 more'],
-  [{ devices: ['p1', 'lamp'] }, 409, 'to.devices.1: 2 devices have the id "lamp": choose one by user and tenant'],
+  [{ devices: ['p1', 'lamp'] }, 409, 'to.devices.1: 2 devices have the ID "lamp": choose one by user and tenant'],
   [{ failedIn: 'other' }, 404, 'to.failedIn: there is no command "other"'],
 ])('%j is refused with %i', async (to, status, text) => {
   await expect(select(to)).rejects.toMatchObject({ status, message: expect.stringContaining(text) as string })

@@ -170,7 +170,7 @@ test('dead letters are found by publisher, key, id and payload, and keep the pub
 
 test.each<[Query, string]>([
   [{ where: 'payload.n ==' }, 'where: '],
-  [{ where: 'topic' }, 'must be true or false'],
+  [{ where: 'topic' }, 'must evaluate to true or false'],
   [{ where: 'key == "a"' }, 'only in an output'],
   [{ filter: 'a/#/b' }, 'filter: '],
   [{ since: '2030' }, 'since: '],

@@ -235,7 +235,7 @@ describe('one device', () => {
   test('must be chosen if several have the id', async () => {
     const routes = routesOf(twins)
     await expect(routes.show('x')).rejects.toThrow(
-      '3 devices have the id "x": choose one by user and tenant (user "" with',
+      '3 devices have the ID "x": choose one by user and tenant (user "" with',
     )
     await expect(routes.delete('x', { user: 'ann' })).rejects.toThrow(
       'choose one by tenant (tenant "", tenant "north")',
@@ -257,8 +257,8 @@ describe('one device', () => {
   })
 
   test.each([
-    [{ site: 1 }, 'attributes.site: must be a text'],
-    [{ site: 'x'.repeat(257) }, 'attributes.site: must be a text of at most 256'],
+    [{ site: 1 }, 'attributes.site: must be a string'],
+    [{ site: 'x'.repeat(257) }, 'attributes.site: must be a string of at most 256'],
     [{ '': 'x' }, 'attributes: a name must have'],
     [['x'], 'attributes: must be an object'],
     [undefined, 'attributes: '],

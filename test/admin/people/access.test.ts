@@ -36,7 +36,7 @@ test('only the right password of a person gives a scope, and all other answers a
   ])
   const answers = refused.map(async (one) => `${one.status} ${one.headers.get('www-authenticate')} ${await one.text()}`)
   expect([...new Set(await Promise.all(answers))]).toEqual([
-    expect.stringMatching(/^401 Bearer .*name or the password/),
+    expect.stringMatching(/^401 Bearer .*wrong user name or password/),
   ])
   const lines = await auditLines()
   expect(lines).toContainEqual(expect.objectContaining({ user: 'bea', action: 'dashboard log-in with the scope read' }))
@@ -185,7 +185,7 @@ test.each([
   ['proxy: { addresses: [proxy.example] }', 'admin.proxy.addresses'],
   [
     "proxy: { addresses: ['::1'], groupsHeader: 'X: Y' }",
-    'admin.proxy.groupsHeader: "X: Y": must be the name of an HTTP header',
+    'admin.proxy.groupsHeader: "X: Y": must be an HTTP header name',
   ],
 ])('admin: { %s } is refused', (keys, message) => {
   expect(() => new AuthFiles().config(`admin: { ${keys} }`)).toThrow(message)

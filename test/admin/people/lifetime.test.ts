@@ -53,7 +53,7 @@ test(
     while (!(await events.next()).done);
     await node.stored.change({ users: [['ann', undefined]] })
     expect([await status(browser()), await status(basic('ann'))]).toEqual([401, 401])
-    expect(await (await ask(browser())).text()).toContain('the log-in has ended')
+    expect(await (await ask(browser())).text()).toContain('you have been logged out')
   },
 )
 
@@ -66,7 +66,7 @@ test('a reload adds and revokes tokens, with their log-ins and codes', async () 
   const { code } = (await (await ask(bob, 'POST', '/v1/login/codes')).json()) as { code: string }
 
   writeFileSync(join(files.folder, 'bad'), 'short', { mode: 0o600 })
-  await expect(reload(tokenIn('bad'))).rejects.toThrow('contains no admin token')
+  await expect(reload(tokenIn('bad'))).rejects.toThrow('contains no API token')
   expect([await status(bob), await status(browser())]).toEqual([200, 200])
 
   rmSync(join(files.folder, 'data/admin-token'))

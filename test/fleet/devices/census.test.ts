@@ -36,7 +36,7 @@ function fleet() {
 }
 
 const failed = (count: number, more: Partial<Part> = {}): Part => ({ count, last: () => -30, ...more })
-const listing = 'have fallen silent: see godwit devices ls --state silent'
+const listing = 'have gone silent: see godwit devices ls --state silent'
 
 test.for<[string, Part[], string[]]>([
   ['3 of 5', [{ count: 2 }, failed(3)], [`3 of 5 devices in group meters ${listing} --group meters`]],

@@ -196,7 +196,7 @@ describe('limits', () => {
     expect(Object.keys(site.states)).toEqual(expect.arrayContaining(['new', 'real', 'late']))
     expect(Object.keys(site.states).filter((id) => /^loop7\d\d/.test(id))).not.toEqual([])
     expect(site.broker.devices.bytes).toBeLessThan(64 * 1024)
-    expect(site.log.filter(({ message }) => message.startsWith('the list of devices is full'))).toHaveLength(1)
+    expect(site.log.filter(({ message }) => message.startsWith('the device registry is full'))).toHaveLength(1)
   })
 })
 

@@ -155,7 +155,7 @@ describe('nameless clients that share a user', () => {
     restarted.close()
     site.advance(90_000)
     expect(namelessAlarms(census.overdue).map(({ text }) => text)).toEqual([
-      'nameless clients share the user "home", and only 1 of at least 2 is connected: godwit cannot tell who is missing',
+      'clients without a fixed client ID share the user "home", and only 1 of at least 2 is connected: godwit cannot tell who is missing',
     ])
     site.skip(dayMs)
     second!.publish('t')

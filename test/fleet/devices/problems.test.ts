@@ -58,7 +58,7 @@ describe.each([
     for (const overflows of [false, false, true]) expect((await wake(overflows)).state).toBe('active')
     const { state, lastRefusal } = await wake(true)
     expect(state).toBe('refused')
-    expect(lastRefusal?.reason).toBe('TLS fails repeatedly after the log-in: tlsv1 alert record overflow')
+    expect(lastRefusal?.reason).toBe('TLS fails repeatedly after authentication: tlsv1 alert record overflow')
     expect(lastRefusal?.remedy).toContain('TLS buffer')
     expect((await wake(false)).state).toBe('active')
   })

@@ -102,10 +102,10 @@ test.each<[string, Step[], string]>([
     'has ended',
   ],
   ['an invalid birth', [born, ['NBIRTH', Buffer.of(0xff)], first], 'a newer birth cannot be decoded'],
-  ['a refused birth', [born, ['NBIRTH', large], first], 'a newer birth was refused'],
-  ['a refused DBIRTH', [born, device, ['DBIRTH', large], ['DDATA', data(3)]], 'a newer birth was refused'],
+  ['a refused birth', [born, ['NBIRTH', large], first], 'a newer birth was rejected'],
+  ['a refused DBIRTH', [born, device, ['DBIRTH', large], ['DDATA', data(3)]], 'a newer birth was rejected'],
   ['refused data', [born, ['NDATA', large], ['NDATA', data(2)]], named('a')],
-  ['a delayed birth', [born, ['$delayed/60/NBIRTH', birth(0, 'b')], first], 'refused or delayed'],
+  ['a delayed birth', [born, ['$delayed/60/NBIRTH', birth(0, 'b')], first], 'rejected or delayed'],
   ['retained data', [born, ['NDATA', data(1), { retain: true }]], 'the message was retained'],
   [
     'an alias of two metrics',

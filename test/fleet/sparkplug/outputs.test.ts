@@ -124,7 +124,7 @@ test('names outlast rebirths on two nodes, a backlog, a kill, a replay, a move a
     await (await connect(node)).publishAsync(`spBv1.0/g/${kind}/n/d`, payload, { qos: 1 })
   await expect
     .poll(async () => JSON.stringify(await b.ask('/v1/dead-letters')), patience)
-    .toContain('another connection')
+    .toContain('a different connection')
   await gets()
 })
 

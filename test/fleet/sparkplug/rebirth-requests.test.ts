@@ -77,7 +77,7 @@ test('nothing is requested by default', async () => {
 
 test('only Sparkplug has the setting', () => {
   const file = JSON.stringify({ formats: [{ filter: '#', format: 'cbor', requestRebirth: true }] })
-  expect(() => load({ file })).toThrow('only the format sparkplug has requestRebirth')
+  expect(() => load({ file })).toThrow('requestRebirth is only valid with the sparkplug format')
 })
 
 test('an output names the topic and the setting for five minutes after one unknown alias', () => {

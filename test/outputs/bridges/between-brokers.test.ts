@@ -115,7 +115,7 @@ test('incoming messages wait while a queue is full', async () => {
   const local = await startSite({ url: remote.url, in: 'a' }, { config: { destinations } })
   await local.connected()
   for (const n of numbers(4)) remote.publish('a', n)
-  await local.shows({ warning: expect.stringMatching(/^incoming messages wait: .*jobs is full/) as string })
+  await local.shows({ warning: expect.stringMatching(/^incoming messages are waiting: .*jobs is full/) as string })
   const worker = await watch(local.port, '$queue/jobs')
   await worker.has(numbers(4).map((n) => `a ${n}`))
 })

@@ -75,7 +75,7 @@ test.each<[object[], boolean]>([
 ])('the configuration accepts the bridges %j, and warns of a loop: %s', (list, isLoop) => {
   const bridges = Object.fromEntries(list.map((bridge, at) => [`b${at}`, bridge]))
   const config = load({ file: JSON.stringify({ data: 'data', tenants: { north: {} }, bridges }) })
-  const expected = isLoop ? [expect.stringContaining('without end')] : []
+  const expected = isLoop ? [expect.stringContaining('in an endless loop')] : []
   expect(outputWarnings(config).map(([, text]) => text)).toEqual(expected)
   expect(config.outputs!.flatMap(({ warning }) => warning ?? [])).toEqual(expected)
 })

@@ -78,6 +78,6 @@ test('a broker that answers QoS 2 with PUBACK gets no PUBREL, and a warning name
   remote.connack = () => ({ sessionPresent: false })
   const local = await startSite({ url: remote.url, out: 'a', qos: 2, protocol: '3.1.1', messagesPerSecond: 5 })
   for (const n of numbers(3)) local.publish('a', n, { qos: 2 })
-  await local.shows({ sent: 3, warning: 'the remote broker has no QoS 2: set `qos: 1`' })
+  await local.shows({ sent: 3, warning: 'the remote broker does not support QoS 2: set `qos: 1`' })
   expect([remote.accepted, remote.of('pubrel')]).toEqual([numbers(3), []])
 })

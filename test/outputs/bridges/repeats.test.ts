@@ -216,7 +216,7 @@ test.for([false, true])('a broker without QoS 2 gets each message once; it has a
   for (const n of [0, 1]) {
     await local.configure({ ...bridge, keepAliveSeconds: 50 + n })
     local.publish('a', String(n), { qos: 2 })
-    await local.shows({ sent: n + 1, warning: 'the remote broker has no QoS 2: set `qos: 1`' })
+    await local.shows({ sent: n + 1, warning: 'the remote broker does not support QoS 2: set `qos: 1`' })
   }
   expect(remote.accepted).toEqual(numbers(2))
 })

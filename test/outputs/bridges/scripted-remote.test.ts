@@ -107,7 +107,7 @@ test('a refused subscription is shown, and a removed one is ended', async () => 
   const remote = await scriptedRemote()
   remote.granted = (filter) => (filter === 'secret' ? Reason.notAuthorized : 1)
   const local = await startSite({ url: remote.url, in: ['secret', 'a'] })
-  await local.shows({ warning: 'the remote broker refuses the subscription to secret (notAuthorized)' })
+  await local.shows({ warning: 'the remote broker rejected the subscription to secret (notAuthorized)' })
   await local.configure({ url: remote.url, in: 'a' })
   await eventually(() => remote.of('unsubscribe')).toMatchObject([{ unsubscriptions: ['secret'] }])
 })
@@ -183,14 +183,14 @@ test('an incoming QoS 2 message is published once, also after a restart', async 
 test.each([
   [{ url: 'mqtt://user:secret@host' }, /url.*without user and password/],
   [{ url: 'https://host' }, /url.*must be a URL/],
-  [{ out: [] }, /give out, in or both/],
+  [{ out: [] }, /set out, in or both/],
   [{ out: 'a/#/b' }, /out.*"#" must be the whole last level/],
   [{ out: '$share/g/a' }, /only `in`/],
-  [{ in: '$tenant/x/#' }, /topics of tenants/],
-  [{ localPrefix: '+/' }, /prefix cannot have wildcards/],
+  [{ in: '$tenant/x/#' }, /a tenant's topics/],
+  [{ localPrefix: '+/' }, /prefix cannot contain wildcards/],
   [{ stateTopic: 'a/#' }, /stateTopic.*wildcard/],
   [{ passwordFile: '/nowhere/password.txt', username: 'u' }, /passwordFile.*no such file/],
-  [{ tls: { alpn: 'x' } }, /needs a URL with mqtts/],
+  [{ tls: { alpn: 'x' } }, /requires an mqtts:\/\//],
   [{ url: 'mqtts://host', tls: { ca: 'package.json' } }, /no certificate in PEM/],
 ])('the configuration %j is refused', (settings, message) => {
   const load = () => partsOf({ bridges: { b: { url: 'mqtt://host', out: 'a', ...settings } } })
@@ -205,7 +205,7 @@ test('messages wait when the remote broker begins to deny all of them', { tags: 
   await local.shows({ sent: 1 })
   remote.answer = () => Reason.notAuthorized
   for (const n of numbers(10)) local.publish('a', n)
-  await local.shows({ warning: 'the remote broker refuses the message: notAuthorized', deadLetters: 0 })
+  await local.shows({ warning: 'the remote broker rejected the message: notAuthorized', deadLetters: 0 })
   remote.answer = () => 0
   await local.shows({ sent: 11, deadLetters: 0 })
 })

@@ -50,7 +50,7 @@ test.each<[string, (response: ServerResponse) => unknown]>([
 test('no answer, a closed connection and a closed port lead to a retry', async () => {
   expect(await resultOf(() => {}, { timeoutMs: 100 })).toEqual({
     type: 'retry',
-    why: 'no answer within 100 ms',
+    why: 'no response within 100 ms',
     symptom: 'late',
   })
   expect(await resultOf((response) => response.destroy())).toEqual({

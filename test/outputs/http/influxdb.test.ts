@@ -60,18 +60,18 @@ test.each<[string, object, string]>([
   ['{"a\\nb":1}', {}, 'the name of a field has a control character'],
   ['{"a":{"b":1},"a_b":2}', {}, 'the field "a_b" twice'],
   ['{"a":9007199254740993,"a_text":"x"}', {}, 'the field "a_text" twice'],
-  ['{"a":1.5}', { integers: ['a'] }, 'no integer'],
-  ['{"a":9223372036854775808}', { integers: ['a'] }, 'no integer'],
+  ['{"a":1.5}', { integers: ['a'] }, 'not a 64-bit integer'],
+  ['{"a":9223372036854775808}', { integers: ['a'] }, 'not a 64-bit integer'],
   [JSON.stringify(Array(1001).fill(0)), {}, 'more than 1000 fields'],
   [`{"${'a'.repeat(257)}":1}`, {}, 'more than 256 characters'],
   ['a\\', { tags: { t: 'payload' } }, 'the tag "t" has a control character, or a backslash'],
   ['[1]', { tags: { t: 'payload' } }, 'the tag "t" is a list or map'],
   ['#a', { measurement: 'payload' }, 'comment'],
-  ['{"a":1}', { fields: { v: 'payload.b' } }, 'gives no field'],
+  ['{"a":1}', { fields: { v: 'payload.b' } }, 'produces no fields'],
   ['{"a":1}', { measurement: 'payload.none' }, 'the measurement is empty'],
-  ['{"a":1,', {}, 'the payload is broken JSON'],
-  ['13.09.2020 14:26', { timestamp: 'payload' }, '"13.09.2020 14:26" is no time'],
-  ['9999999999999', { timestamp: 'payload' }, 'the timestamp is no time'],
+  ['{"a":1,', {}, 'the payload is invalid JSON'],
+  ['13.09.2020 14:26', { timestamp: 'payload' }, '"13.09.2020 14:26" is not a time'],
+  ['9999999999999', { timestamp: 'payload' }, 'the timestamp is not between the years'],
 ])('dead letter %#', async (payload, settings, why) => {
   await expect(lineOf(settings, recordOf(payload))).rejects.toMatchObject({
     name: 'RecordError',
@@ -113,10 +113,10 @@ test.each([
   ['air', 'a space and a field must follow at column 4'],
   ['air,a t=1', 'a tag like name=value'],
   ['air t=1,', 'a field like'],
-  ['air t=', '"t" is no number'],
-  ['air t=on', '"t" is no number'],
-  ['air t="open\nair t=1', '"t" is no number'],
-  ['air t=9223372036854775808i', 'no integer'],
+  ['air t=', '"t" is not a number'],
+  ['air t=on', '"t" is not a number'],
+  ['air t="open\nair t=1', '"t" is not a number'],
+  ['air t=9223372036854775808i', 'not a 64-bit integer'],
   ['air t=1,t=2', 'the field "t" twice'],
   ['air time=1', 'no field named "time"'],
   ['air t=1 1.5', 'a whole number for the time'],
@@ -215,7 +215,7 @@ test('two outputs of the configuration with the same series get a warning', () =
   const a = { filter: '#', to: 'influxdb://127.0.0.1/iot' }
   const outputs = { a, b: a, c: { ...a, measurement: 'a' }, d: { ...a, measurement: 'a', tags: { from: '"d"' } } }
   const warnings = outputWarnings(load({ file: JSON.stringify({ data: 'data', outputs }) }))
-  expect(warnings).toEqual([[['outputs', 'c'], expect.stringContaining('the measurement and tags of a')]])
+  expect(warnings).toEqual([[['outputs', 'c'], expect.stringContaining('the same measurement and tags as a')]])
 })
 
 test.each<[object, object, boolean]>([
@@ -235,5 +235,5 @@ test.each<[object, object, boolean]>([
   const common = { filter: '#', to: 'influxdb://127.0.0.1/iot', measurement: 'm' }
   const outputs = { a: { ...common, ...first }, b: { ...common, ...second } }
   const warnings = load({ file: JSON.stringify({ outputs }) }).outputs!.map(({ warning }) => warning)
-  expect(warnings).toEqual([undefined, isShown ? expect.stringContaining('tags of a') : undefined])
+  expect(warnings).toEqual([undefined, isShown ? expect.stringContaining('tags as a') : undefined])
 })

@@ -87,7 +87,7 @@ test.each<[Partial<CommandDraft>, RegExp]>([
   [{ topic: '$SYS/%c' }, /^topic: .*"\$"/],
   [{ topic: '%c'.repeat(100) }, /^topic: .*too long/],
   [{ answerTopic: 'a#' }, /^answerTopic: /],
-  [{ topic: '%u' }, /^topic: no device can get/],
+  [{ topic: '%u' }, /^topic: no device can receive/],
   [{ payload: Buffer.alloc(256 * 1024 + 1) }, /^payload: /],
   [{ devicesPerMinute: 1 }, /^devicesPerMinute: .* at least 61s/],
 ])('invalid draft %#: %s', (more, text) => {

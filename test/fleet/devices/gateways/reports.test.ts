@@ -163,7 +163,7 @@ describe('a gateway', () => {
     )
     site.advance(120_000)
     expect(alarms()).toEqual([
-      expect.stringContaining('client mqttjs_00000001 is the gateway of 10 silent devices, and is not connected'),
+      expect.stringContaining('client mqttjs_00000001 is the gateway for 10 silent devices, and is not connected'),
     ])
     report(connect('mqttjs_00000002'), names.slice(1), 60)
     expect([alarms(), sensors().length, site.states.s0, gatewayOf('s0')]).toEqual([
@@ -177,7 +177,7 @@ describe('a gateway', () => {
   test('that is connected leaves the alarm to the group', () => {
     const { connect, report, alarms } = start()
     report(report(connect('hub'), numbered('s', 5)), ['s0'], 90)
-    expect(alarms()).toEqual([expect.stringContaining('4 of 5 devices without a group have fallen silent')])
+    expect(alarms()).toEqual([expect.stringContaining('4 of 5 devices without a group have gone silent')])
   })
 
   test('passes all its devices on when its half-open connection ends', () => {
@@ -280,7 +280,7 @@ test.each([1, 2])('ever new names with %i reports each stay within the share of 
   expect(sensors().filter(({ user }) => user === 'bob')).toHaveLength(8)
   expect([site.states.real, devices.isFull]).toEqual(['active+', true])
   expect(devices.bytes).toBeLessThan(64 * 1024)
-  expect(site.log.filter(({ message }) => message.includes('has filled its share'))).toMatchObject([
+  expect(site.log.filter(({ message }) => message.includes('has reached its fair-share quota'))).toMatchObject([
     { fields: { user: 'ann' } },
   ])
   site.skip(8 * dayMs)
