@@ -188,7 +188,7 @@ test('mosquitto_sub shows the MQTT 5 properties of godwit pub', async () => {
 test('when the broker stops, pub reports it and sub waits for it', async () => {
   const subscriber = await subscribed(sub, ['-t', 'a'])
   await mosquitto.program.kill()
-  await subscriber.program.err.until('trying again')
+  await subscriber.program.err.until('retrying every second')
   const { code, err } = await run(process.execPath, [main, 'pub', '-p', port, '-t', 'a', '-m', 'x'])
   expect([code, err]).toEqual([1, `error: cannot connect to mqtt://127.0.0.1:${port}: connection refused\n`])
 })
