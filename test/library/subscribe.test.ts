@@ -108,7 +108,7 @@ test.each([
   ['', {}, 'filter'],
   [7, {}, 'filter: must be a string'],
   ['$queue/missing', {}, 'missing'],
-  ['$tenant/+/t', {}, 'belong to the broker'],
+  ['$tenant/+/t', {}, 'are reserved for the broker'],
   ['t', { concurrency: 0 }, 'concurrency'],
   ['t', { qos: 1 }, '"qos"'],
 ])('subscribe(%j, listener, %j) is refused, and leaves no session', async (filter, options, text) => {

@@ -94,8 +94,8 @@ test('the stored form has only fields of 0.7.0, and a hash that refuses password
 })
 
 test.each([
-  ['{}', 'users.lamp: has no password: give it password, scram or certificate: true'],
-  ['\n    certificate: false', 'users.lamp: has no password: give it password, scram or certificate: true'],
+  ['{}', 'users.lamp: has no password: set password, scram or certificate: true'],
+  ['\n    certificate: false', 'users.lamp: has no password: set password, scram or certificate: true'],
   ['\n    certificate: "true"', 'users.lamp.certificate: must be true or false'],
   ['\n    certificate: lamp.pem', 'users.lamp.certificate: must be true or false'],
 ])('the users file refuses %j', (entry, message) => {
@@ -167,7 +167,7 @@ test.each(['file', 'store'])('a CSV file marks users with certificates: %s', asy
   expect((await load('name,certificate\na,false\n', '--replace')).err).toContain('"a" has no password')
   expect((await load('name,certificate\nd,d.pem\n')).err).toContain('"d" has no password')
   const marked = await load('name,certificate\nb,no\nc,1\n', '--replace')
-  expect(marked.err).toContain('the passwords of 1 user with a certificate stay valid')
+  expect(marked.err).toContain('the passwords of 1 user with a certificate remain valid')
   expect(await listed()).toEqual([imported[0], ['b', true, undefined], ['c', true, true]])
 })
 
@@ -212,10 +212,10 @@ test.each(['file', 'store'])('a session outlasts the time without a password: %s
 })
 
 test.each([
-  ['updateUser', { name: 'lamp', password: null }, 'password: is missing; only a user with certificate: true'],
-  ['updateUser', { name: 'bare', certificate: false }, 'password: is missing; only a user with certificate: true'],
-  ['updateUser', { name: 'lamp', password: null, certificate: true, keepOld: '1d' }, 'keepOld: needs password'],
-  ['addUser', { name: 'new', generatePassword: false }, 'password: is missing'],
+  ['updateUser', { name: 'lamp', password: null }, 'password: is required unless the user has certificate: true'],
+  ['updateUser', { name: 'bare', certificate: false }, 'password: is required unless the user has certificate: true'],
+  ['updateUser', { name: 'lamp', password: null, certificate: true, keepOld: '1d' }, 'keepOld: requires password'],
+  ['addUser', { name: 'new', generatePassword: false }, 'password: is required'],
 ] as const)('the admin API refuses %s with %j', async (route, body, message) => {
   const { node } = await storingBroker()
   await node.stored.change({

@@ -47,7 +47,7 @@ describe('abuse 15: no free file descriptors', () => {
       while (await open()) count++
       expect(count).toBe(128)
       for (let i = 0; i < 20; i++) expect(await open()).toBe(false)
-      expect((await program.err.until('a connection was refused')).match(/a connection was refused/g)).toHaveLength(1)
+      expect((await program.err.until('a connection was rejected')).match(/a connection was rejected/g)).toHaveLength(1)
       // File descriptors remain for a reload and for the store.
       configured('limits: { queueMessages: 7 }\n')
       program.signal('SIGHUP')

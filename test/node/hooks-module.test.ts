@@ -73,7 +73,7 @@ test.each([
   ["import 'not-installed'", 'not-installed'],
   ['', 'exports none of the hooks'],
   ['export const authorisePublish = () => false', 'did you mean "authorizePublish"'],
-  ['export const authenticate = () => true, pool = {}', 'exports "pool", which is no hook'],
+  ['export const authenticate = () => true, pool = {}', 'exports "pool", which is not a hook'],
   ['export const authenticate = true', 'must be a function'],
   ['export const authenticate = (client, user, password, done) => {}', 'instead of calling back'],
   ['export default class { authenticate() {} }', 'exports "default"'],

@@ -184,17 +184,17 @@ test('userNameAsClientId replaces the client id, and needs a user name', async (
 const given = { 'etc/pw': '', 'etc/acl': '' }
 
 test.each([
-  [`[${strict}, { ${url} }]`, 'needs auth, as another listener has it'],
+  [`[${strict}, { ${url} }]`, 'needs auth, because another listener has it'],
   [`[${open}, ${open}]`, 'another listener is also named open'],
   [`[{ ${url}, auth: { mosquitto: { acl_file: none } } }]`, 'listeners.0.auth.mosquitto.acl_file: cannot read'],
-  [`[{ ${url}, auth: { certificate: { user: cn } } }]`, 'asks for certificates'],
+  [`[{ ${url}, auth: { certificate: { user: cn } } }]`, 'requests client certificates'],
 ])('listeners: %s is refused', (listeners, message) => {
   expect(errorText({ file: `listeners: ${listeners}`, files: given })).toContain(message)
 })
 
 test.each([
-  [`listeners: [${open}]`, 'needs a restart'],
-  [`listeners: [{ ${url} }]`, 'needs a restart'],
+  [`listeners: [${open}]`, 'requires a restart'],
+  [`listeners: [{ ${url} }]`, 'requires a restart'],
   [both.replace(', acl_file: acl', ''), 'its clients could do everything'],
   [both, 'no error'],
 ])('a reload with %s: %s', (file, message) => {

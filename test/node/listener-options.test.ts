@@ -27,7 +27,7 @@ test('a Unix socket replaces a stale one, has its mode, serves clients, and is r
   const { node, connect } = await nodeOf(files, text)
   expect(node.listeners[1]).toEqual({ url: `unix://${path}` })
   expect(statSync(path).mode & 0o777).toBe(0o660)
-  await expect(nodeOf(files, text, 'second')).rejects.toThrow('another program listens on this socket')
+  await expect(nodeOf(files, text, 'second')).rejects.toThrow('another process is listening on this socket')
   const subscriber = await connect(0)
   await subscriber.subscribe('t')
   expect((await godwit(['pub', '--unix', path, '-t', 't', '-m', 'hi'])).code).toBe(0)

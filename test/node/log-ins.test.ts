@@ -149,8 +149,8 @@ test('the HTTP hook is asked last, for users that no other method knows', async 
   expect(await enter(credentialsOf('anna', 'planted-x'))).toBe('denied by users: wrong password')
   for (const [status, body, wanted] of [
     [200, '{"result":"deny"}', 'http: denied'],
-    [500, '{"result":"allow"}', 'http: the answer has the status 500'],
-    [200, '', 'http: the answer is not JSON'],
+    [500, '{"result":"allow"}', 'http: the response has status 500'],
+    [200, '', 'http: the response is not JSON'],
   ] as const) {
     answer = { status, body }
     expect(await enter(credentialsOf('nobody', 'planted-y'))).toBe(`denied by http: ${wanted}`)

@@ -84,7 +84,7 @@ test('the log and the refusal say why a certificate is ignored', async () => {
   for (const user of [password, password, undefined]) await isAccepted(expired, user)
   const fields = { remedy: remedies.tlsClientCertificate }
   expect(log.filter((line) => JSON.stringify(line).includes('CERT_HAS_EXPIRED'))).toMatchObject([
-    { level: 'warn', message: 'a client certificate is ignored: CERT_HAS_EXPIRED', fields },
+    { level: 'warn', message: 'ignored a client certificate: CERT_HAS_EXPIRED', fields },
     { fields },
   ])
 })

@@ -183,8 +183,8 @@ describe('the file of keys', () => {
   })
 
   test.each([
-    [key, 'no identity'],
-    [`a,${key}`, 'no identity'],
+    [key, 'the identity and ":" are missing'],
+    [`a,${key}`, 'the identity and ":" are missing'],
     [`${key}:meter`, 'hexadecimal'],
     [`a:0x${key}`, 'hexadecimal'],
     ['a:', 'hexadecimal'],
@@ -192,7 +192,7 @@ describe('the file of keys', () => {
     ['a:00:11:22:33', 'between its bytes'],
     [`a:${key.repeat(33)}`, 'at most 512 bytes'],
     [`${'ä'.repeat(129)}:${key}`, 'at most 256 bytes'],
-    [`first:${key}`, 'another key'],
+    [`first:${key}`, 'a different key'],
   ])('has a mistake in its line %#, which is not quoted', async (line, message) => {
     const { code, output } = await check(`first:${otherKey}\n${line}\n`)
     expect([code, output]).toEqual([3, expect.stringMatching(new RegExp(`keys:2:1: .*${message}`))])

@@ -122,7 +122,7 @@ test('no cut within a line of a file deletes a user', async () => {
   for (let length = 1; length < whole.lastIndexOf('$'); length++)
     if (whole[length - 1] !== '\n')
       await expect(async () => reload(site, whole.slice(0, length))).rejects.toThrow(/passwd/)
-  await expect(restart(site, ann.trim())).rejects.toThrow(/passwd: seems to be cut off.*"lamp" is missing/)
+  await expect(restart(site, ann.trim())).rejects.toThrow(/passwd: appears to be truncated.*"lamp" is missing/)
   site = await start(whole.trim())
   await site.connect(0, as('ann', 'x'))
   expect(hasAll(site)).toBe(true)

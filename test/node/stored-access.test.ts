@@ -83,7 +83,7 @@ test('a log-in fails if its user is deleted while the password is checked', asyn
   const take = (check: () => Promise<boolean>) => node.stored.change({ users: [['lamp', undefined]] }).then(check)
   const credentials = { ...credentialsOf('lamp', 'x'), turn: { mayUseCache: () => false, take } }
   const logIn = await node.broker.parts.access.logIns!.chain.authenticate(credentials)
-  expect(logIn).toMatchObject({ denied: 'the user was changed during the log-in' })
+  expect(logIn).toMatchObject({ denied: 'the user was changed during authentication' })
 })
 
 test('a stored message has no permissions after its user is deleted', async () => {
@@ -162,7 +162,7 @@ test('one wrong entry refuses the whole change, and the message names the field'
   const withUser = (name: string, wrong: StoredUser): AccessChanges => ({ users: [...lamp.users!, [name, wrong]] })
   for (const [changes, message] of [
     [withUser('', user('x')), 'name: must be'],
-    [withUser('ann', user('x')), 'name: "ann" is a user of a file'],
+    [withUser('ann', user('x')), 'name: "ann" is defined in a file'],
     [withUser('b', {}), 'password: is missing'],
     [withUser('b', { password: 'plain' }), 'password: is not a password hash'],
     [withUser('b', { scram: 'plain' }), 'scram: is not a SCRAM verifier'],

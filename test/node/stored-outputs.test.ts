@@ -146,7 +146,7 @@ test('a definition cannot name an unknown tenant, or the topics of partitions', 
     await expect(stored.update('o', { ...copy, topic })).rejects.toThrow('definition.topic: ')
   await expect(stored.update('o', { ...copy, tenant: 'south' })).rejects.toThrow('definition.tenant: ')
   await expect(stored.create('b', { connector: 'far', in: '#', localPrefix: '$godwit-partition/' })).rejects.toThrow(
-    'belong to the broker',
+    'are reserved for the broker',
   )
 })
 
@@ -154,11 +154,11 @@ test('the address of a stream is refused as a filter, and gets a warning in the 
   const { stored } = await outputNode({ tenants: { north: {} }, connectors: { far: { to: 'mqtt://127.0.0.1:1' } } })
   const copy = { to: 'topic', filter: ['a', '$stream/orders'], topic: "'b'" } as const
   for (const definition of [copy, { ...copy, tenant: 'north' }, { connector: 'far', out: '$stream/#' }]) {
-    await expect(stored.preview('o', definition, {})).rejects.toThrow('the key stream')
-    await expect(stored.create('o', definition)).rejects.toThrow('the key stream')
+    await expect(stored.preview('o', definition, {})).rejects.toThrow('the stream key')
+    await expect(stored.create('o', definition)).rejects.toThrow('the stream key')
   }
   const config = new AuthFiles().config(JSON.stringify({ data: 'data', outputs: { o: copy } }))
-  expect(outputWarnings(config)).toEqual([[['outputs', 'o'], expect.stringContaining('the key stream')]])
+  expect(outputWarnings(config)).toEqual([[['outputs', 'o'], expect.stringContaining('the stream key')]])
 })
 
 test('a wrong key of a definition gets the right one', async () => {
@@ -215,7 +215,7 @@ test.each([
   await eventually(() => remote.node.broker.sessions.size).toBe(0)
   await connect()
   await remote.node.close()
-  expect(/the session "(.*?)" stays/.exec((await stored.remove('b')).warning!)?.[1]).toEqual(clientId)
+  expect(/the session "(.*?)" remains/.exec((await stored.remove('b')).warning!)?.[1]).toEqual(clientId)
 })
 
 test('a bridge that changes to another broker warns about its former session', async () => {
@@ -225,7 +225,7 @@ test('a bridge that changes to another broker warns about its former session', a
   expect((await stored.update('o', { connector: 'same', in: 't' })).warnings).toBeUndefined()
   for (const dryRun of [true, false])
     expect((await stored.update('o', { connector: 'b', in: 't' }, { dryRun })).warnings).toEqual([
-      expect.stringContaining('its session stays at mqtt://127.0.0.1:1'),
+      expect.stringContaining('its session remains on mqtt://127.0.0.1:1'),
     ])
 })
 
@@ -246,9 +246,9 @@ test('configured outputs with one series start, and raise an alarm until one has
   const a = { to: 'influxdb://127.0.0.1:1/d', filter: 't', measurement: 'm' }
   const { node, reload } = await outputNode({ outputs: { a, b: a } })
   const alarms = async () => JSON.stringify(await node.api.call('GET', '/v1/status', undefined))
-  await eventually(alarms).toContain('it has the measurement and tags of a')
+  await eventually(alarms).toContain('it has the same measurement and tags as a')
   await reload({ outputs: { a, b: { ...a, measurement: 'n' } } })
-  await eventually(alarms).not.toContain('it has the measurement and tags of a')
+  await eventually(alarms).not.toContain('it has the same measurement and tags as a')
 })
 
 test('the commands and defs create, change and remove outputs', { tags: ['full'] }, async () => {

@@ -51,7 +51,7 @@ test('nothing is published for a disabled user', async () => {
 
 test.for([
   [{ disabled: true }, [], 'the user is disabled'],
-  [{ clientId: 'panel' }, ['--client', 'other'], 'bound to another client id'],
+  [{ clientId: 'panel' }, ['--client', 'other'], 'bound to another client ID'],
   [{ clientId: 'panel' }, [], 'ann may publish'],
 ] as const)('acl test for a user with %j and the flags %j says "%s"', async ([limits, flags, answer]) => {
   const files = new AuthFiles()

@@ -372,7 +372,7 @@ describe('consume', () => {
     const results = Promise.allSettled([worker.done, (await readStream(client, 'history')).next()])
     await own[end]()
     expect(await results).toMatchObject([{ status }, { status }])
-    await expect(manualWorker(client)).rejects.toThrow('the client has ended')
+    await expect(manualWorker(client)).rejects.toThrow('the client has been closed')
   })
 
   test.each<[string, JoinOptions, string, ConsumeOptions]>([

@@ -179,7 +179,7 @@ test('disconnects a client, with and without a reason code', async () => {
   await end
   expect(packets).toBe(0)
   expect(broker.published('gone').map((message) => message.client)).toEqual(['c', 'd'])
-  expect(() => broker.disconnect('d')).toThrow('there is no session of "d"; there are: none')
+  expect(() => broker.disconnect('d')).toThrow('there is no session for "d"; existing sessions: none')
 })
 
 test('a publisher sends a message again whose acknowledgement was lost', async () => {
@@ -243,7 +243,7 @@ test('a restart keeps the data, or loses it', async () => {
   await expect(connect(broker)).rejects.toThrow('ECONNREFUSED')
   await broker.start({ keepData: false })
   expect(broker.retained()).toEqual([])
-  await expect(broker.start()).rejects.toThrow('the broker is running')
+  await expect(broker.start()).rejects.toThrow('the broker is already running')
 })
 
 test('a lost session is not present when its client connects again', async () => {

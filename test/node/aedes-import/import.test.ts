@@ -55,7 +55,7 @@ test.for([
   ['the source fails midway', queueOfB("throw new Error('gone')"), 'the source failed: gone'],
   ['a topic is invalid', queueOfB("yield { topic: 'a/#', payload: '' }"), 'the session "b" is invalid'],
   ["a topic is a tenant's", queueOfB("yield { topic: '$tenant/n/a', payload: '' }"), 'reserved for tenants'],
-  ['a payload is an object', queueOfB("yield { topic: 'a', payload: {} }"), 'neither text nor bytes'],
+  ['a payload is an object', queueOfB("yield { topic: 'a', payload: {} }"), 'neither a string nor bytes'],
   ['sessions are not listed', 'p.setup = async () => {}', 'counts 2 sessions, but lists only 0'],
   ['the source changes', queueOfB("await p.cleanSubscriptions({ id: 'a' })"), 'the source changed'],
   ['the export is no persistence', 'p.setup = undefined', 'its default export must be a persistence'],

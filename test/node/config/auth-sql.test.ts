@@ -43,7 +43,7 @@ test.each([
   [{ ...postgres, url: 'oracle://u:planted@db' }, 'url: must begin with'],
   [{ ...postgres, url: 'postgres://u@db?password=planted' }, 'url: must not have a password'],
   [{ ...mysql, url: 'mysql://u:planted/x@db/plant' }, 'url: must be a URL like mysql'],
-  [{ ...mysql, url: 'mysql://u@db/plant?password=planted' }, 'url: has a parameter that is not supported'],
+  [{ ...mysql, url: 'mysql://u@db/plant?password=planted' }, 'url: has an unsupported parameter'],
   [{ ...mysql, url: `${mysql.url}?sslmode=verify` }, 'url: has the parameter sslmode'],
   [{ ...mysql, url: `${mysql.url}?sslmode=verify-ca` }, 'url: needs sslrootcert'],
   [{ ...postgres, query: "select h from t where n = '$1'" }, 'query: must have $1'],

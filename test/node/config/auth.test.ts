@@ -140,15 +140,15 @@ describe('abuse 15: reports each error with its place, and never accepts everyon
   const jwt = 'issuer: i, audience: a'
   for (const [file, ...wanted] of [
     ['auth:', '1:6: auth: must be a map with users, mosquitto, jwt, certificate, psk, scram, sql or http, not null'],
-    ['auth: {}', '1:7: auth: must configure how clients log in, or be left out'],
-    ['auth: { order: [] }', '1:7: auth: must configure how clients log in, or be left out'],
+    ['auth: {}', '1:7: auth: must configure an authentication method, or be omitted'],
+    ['auth: { order: [] }', '1:7: auth: must configure an authentication method, or be omitted'],
     ['auth: { usres: x }', '1:9: auth.usres: unknown key, did you mean "users"?'],
     ['auth: { users: "" }', '1:16: auth.users: must be a file name, not ""'],
     ['auth: { users: nowhere }', '1:16: auth.users: cannot read etc/nowhere: no such file'],
     [
       'auth: { users: bad-users.yaml }',
       '/bad-users.yaml:2:21: users.anna.password: is not a password hash',
-      '/bad-users.yaml:3:10: users.berta: has no password: give it password, scram or certificate: true',
+      '/bad-users.yaml:3:10: users.berta: has no password: set password, scram or certificate: true',
     ],
     ['auth: { mosquitto: {} }', '1:20: auth.mosquitto: must name a password_file or an acl_file'],
     [
@@ -170,22 +170,22 @@ describe('abuse 15: reports each error with its place, and never accepts everyon
     ['auth: { mosquitto: { acl_file: bad-acl } }', '/bad-acl:3:1: '],
     [
       'auth: { scram: true, http: { url: "https://x" } }',
-      '1:16: auth.scram: its verifiers are in a users file: name one with users',
+      '1:16: auth.scram: SCRAM verifiers are kept in a users file: set one with users',
     ],
-    ['auth: { certificate: { user: cn } }', '1:22: auth.certificate: no listener asks for certificates'],
+    ['auth: { certificate: { user: cn } }', '1:22: auth.certificate: no listener requests client certificates'],
     [
       'auth: { certificate: { user: CN } }',
       '1:30: auth.certificate.user: must be cn, dns, email, uri, subject, not "CN"',
     ],
     [
       `auth: { jwt: { key: key.pem } }`,
-      '1:14: auth.jwt.issuer: is missing: must be a text',
-      '1:14: auth.jwt.audience: is missing: must be a text',
+      '1:14: auth.jwt.issuer: is missing: must be a string',
+      '1:14: auth.jwt.audience: is missing: must be a string',
     ],
-    [`auth: { jwt: { ${jwt} } }`, '1:14: auth.jwt: must name one of key (PEM), jwks and secretFile'],
+    [`auth: { jwt: { ${jwt} } }`, '1:14: auth.jwt: must set exactly one of key (PEM), jwks and secretFile'],
     [
       `auth: { jwt: { ${jwt}, key: key.pem, secretFile: secret } }`,
-      '1:14: auth.jwt: must name one of key (PEM), jwks and secretFile',
+      '1:14: auth.jwt: must set exactly one of key (PEM), jwks and secretFile',
     ],
     [
       `auth: { jwt: { ${jwt}, key: private.pem } }`,
@@ -208,10 +208,10 @@ describe('abuse 15: reports each error with its place, and never accepts everyon
     ],
     [
       `auth: { jwt: { ${jwt}, key: key.pem, claims: { required: [tenant] } } }`,
-      '1:74: auth.jwt.claims.required: needs the name of a claim in tenant',
+      '1:74: auth.jwt.claims.required: needs a claim name in tenant',
     ],
     ['auth: { http: {} }', '1:15: auth.http.url: is missing: must be a URL like https://auth.example/mqtt'],
-    ['auth: { http: { url: auth } }', '1:22: auth.http.url: is not a URL: write it like https://auth.example/mqtt'],
+    ['auth: { http: { url: auth } }', '1:22: auth.http.url: is not a URL: use the form https://auth.example/mqtt'],
     ['auth: { http: { url: "file:///x" } }', '1:22: auth.http.url: must be https:// or http://'],
     [
       'auth: { http: { url: "http://auth.example" } }',
@@ -231,7 +231,7 @@ describe('abuse 15: reports each error with its place, and never accepts everyon
     ],
     ['auth: { users: users.yaml, order: [users, jwt] }', '1:43: auth.order.1: jwt is not configured here'],
     ['auth: { users: users.yaml, order: [users, users] }', '1:43: auth.order.1: users is listed twice'],
-    ['auth: { users: users.yaml, order: [] }', '1:35: auth.order: must name users, too'],
+    ['auth: { users: users.yaml, order: [] }', '1:35: auth.order: must also list users'],
     [
       'auth: { users: users.yaml, order: [user] }',
       '1:36: auth.order.0: must be users, mosquitto, jwt, certificate, psk, sql, http, not "user"',

@@ -36,21 +36,21 @@ test.for<[string, string]>([
   [`devices: { attributes: { ${'n'.repeat(65)}: { filter: a, value: text } } }`, 'a name of 1 to 64 characters'],
   ...['a/+', 'a/%d/%d', 'a/dev-%d', 'a/%D', 'a/%d+/%d+', 'a/%d+x'].map((topic): [string, string] => [
     `devices: { topics: ['${topic}'] }`,
-    'must have %d once, as the whole level that names the device',
+    'must contain %d exactly once, as the whole level that names the device',
   ]),
   ["devices: { topics: [{ topic: 'a/b' }] }", 'devices.topics.0.topic: '],
   ["devices: { topics: ['a/#/%d'] }", 'devices.topics.0: "a/#/%d": '],
   ["devices: { topics: ['a/%d+/#'] }", 'cannot have # after %d+'],
   ["devices: { topics: [{ topic: 'a/%d+', except: [set/+] }] }", 'devices.topics.0.except.0: '],
   ["devices: { topics: [{ topic: 'a/%d+', except: set }] }", 'the list except'],
-  ["devices: { topics: ['%u/%d'] }", 'cannot have %c or %u'],
-  ["devices: { topics: ['$tenant/a/%d'] }", 'must not name topics of tenants'],
+  ["devices: { topics: ['%u/%d'] }", 'cannot contain %c or %u'],
+  ["devices: { topics: ['$tenant/a/%d'] }", "must not refer to a tenant's topics"],
   ["devices: { topics: 'a/%d' }", 'must be a list'],
   ["devices: { topics: [{ topic: 'a/%d', silentAfter: soon }] }", 'devices.topics.0.silentAfter: '],
   ["devices: { topics: [{ topic: 'a/%d', grop: b }] }", 'grop'],
   [withValue('payload.'), 'devices.attributes.fw.value: "payload.": is not a valid expression'],
   [withValue('string(time)'), 'devices.attributes.fw.value: cannot use time, item or key'],
-  [withValue('levels'), 'devices.attributes.fw.value: must give a text, number or boolean'],
+  [withValue('levels'), 'devices.attributes.fw.value: must return a string, number or boolean'],
 ])('%s is refused', ([file, message]) => {
   expect(errorText({ file })).toContain(message)
 })

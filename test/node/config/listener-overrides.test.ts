@@ -44,7 +44,7 @@ describe.for([
     [yaml(`tls://127.0.0.1:1, tls: { ${pair} }`, `tls://127.0.0.1:2, ${mutual}`), 'tls://[::1]:9', 'which differ'],
     [yaml(`tls://127.0.0.1:1, ${optional}`, `tls://127.0.0.1:2, ${mutual}`), 'tls://[::1]:9', 'which differ'],
     [certificates, 'tcp://127.0.0.1:1', 'without its client certificates'],
-    [yaml('tcp://127.0.0.1:1, auth: {}, allowAnonymous: true'), 'tcp://0.0.0.0:1', 'to more clients'],
+    [yaml('tcp://127.0.0.1:1, auth: {}, allowAnonymous: true'), 'tcp://0.0.0.0:1', 'to more unauthenticated clients'],
   ] as const)('is refused, case %#', ([file, url, why]) => {
     expect(errorText({ ...given(url), file, files })).toMatch(new RegExp(`^${source}: .*${why}`))
   })
@@ -65,7 +65,7 @@ test('a reload keeps the log-ins of a moved listener', () => {
   const config = load({ ...given, file: twoOwn })
   const running = { config, open: config.listeners }
   expect(errorText({ ...given, running, file: twoOwn })).toBe('no error')
-  expect(errorText({ ...given, running, file: yaml('tcp://127.0.0.1:1') })).toContain('needs a restart')
+  expect(errorText({ ...given, running, file: yaml('tcp://127.0.0.1:1') })).toContain('requires a restart')
 })
 
 describe('mosquitto.conf', () => {
@@ -83,9 +83,9 @@ describe('mosquitto.conf', () => {
     expect(errorText(conf(text, 'tcp://127.0.0.1:3'))).toContain('which differ')
   })
 
-  test('an address does not open a listener that is left out', () => {
+  test('an address does not open a listener that is omitted', () => {
     const text = `${open}listener 2 127.0.0.1\nplugin /auth.so\n`
-    expect(errorText(conf(text, 'tcp://127.0.0.1:2'))).toContain('a listener that is left out')
+    expect(errorText(conf(text, 'tcp://127.0.0.1:2'))).toContain('a listener that is omitted')
     expect(errorText(conf(text, 'tcp://127.0.0.1:1'))).toBe('no error')
   })
 })

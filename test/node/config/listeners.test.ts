@@ -23,7 +23,7 @@ test('reads revocation lists, and certificates by host name', () => {
 test('an optional certificate is no log-in for a listener that is open to other machines', () => {
   const listener = 'url: tls://0.0.0.0, tls: { cert: server.pem, key: server.key, ca: /ca.pem, requestCert: optional }'
   const auth = 'auth: { certificate: { user: cn } }'
-  expect(errorText({ file: `listeners: [{ ${listener} }]` })).toContain('clients need no log-in')
+  expect(errorText({ file: `listeners: [{ ${listener} }]` })).toContain('clients do not have to authenticate')
   expect(errorText({ file: `listeners: [{ ${listener}, allowAnonymous: true }]\n${auth}` })).toContain('anonymous')
   for (const file of [`listeners: [{ ${listener} }]\n${auth}`, `listeners: [{ ${listener}, ${auth} }]`])
     expect(load({ file }).listeners).toMatchObject([{ allowAnonymous: false, tls: { requestCert: 'optional' } }])
@@ -35,7 +35,7 @@ describe('reports listener errors with their place', () => {
   for (const [given, wanted] of [
     [
       tls('requestCert: optional'),
-      'etc/godwit.yaml:3:60: listeners.0.tls.requestCert: needs a ca, to check the certificates of clients',
+      'etc/godwit.yaml:3:60: listeners.0.tls.requestCert: requires ca to verify client certificates',
     ],
     [
       tls('requestCert: required'),
@@ -47,7 +47,7 @@ describe('reports listener errors with their place', () => {
     ],
     [
       tls('ca: /ca.pem, requestCert: true, crl: []'),
-      'etc/godwit.yaml:3:84: listeners.0.tls.crl: must list a file, or be left out, not []',
+      'etc/godwit.yaml:3:84: listeners.0.tls.crl: must list a file, or be omitted, not []',
     ],
     [
       tls('ca: /ca.pem, requestCert: true, crl: [/ca.crl, /ca.pem]'),
@@ -107,7 +107,7 @@ describe('reports invalid proxies and origins', () => {
       '10.0.0.1/08',
       'fe80::1%1',
     ].map((given) => [`proxy: ['${given}']`, `1:50: listeners.0.proxy.0: "${given}": ${peer}`] as const),
-    ['proxy: []', '1:49: listeners.0.proxy: must list a peer, or be left out, not []'],
+    ['proxy: []', '1:49: listeners.0.proxy: must list a peer, or be omitted, not []'],
     ...['a.example', 'https://a.example/app', '*.example', ''].map(
       (given) => [`origins: ['${given}']`, `1:52: listeners.0.origins.0: "${given}": ${origin}`] as const,
     ),
@@ -146,7 +146,7 @@ describe('an encrypted key', () => {
   })
 
   for (const [more, wanted] of [
-    ['', 'tls.key: etc/encrypted.key is encrypted: name a file that holds its passphrase with passphraseFile: FILE'],
+    ['', 'tls.key: etc/encrypted.key is encrypted: provide its passphrase with passphraseFile: FILE'],
     [', passphraseFile: nowhere.txt', 'tls.passphraseFile: cannot read etc/nowhere.txt: no such file'],
     [', passphraseFile: empty', 'tls.passphraseFile: etc/empty contains no passphrase'],
   ] as const)

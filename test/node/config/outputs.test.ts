@@ -20,16 +20,16 @@ const hook = 'to: "http://127.0.0.1/"'
 const database = 'filter: a, to: "postgres://127.0.0.1/db"'
 
 test.each([
-  [`o: { ${hook} }`, 'outputs.o.filter: is missing: give filter or stream'],
+  [`o: { ${hook} }`, 'outputs.o.filter: is missing: set filter or stream'],
   ['o: { filter: a }', 'outputs.o.to: is missing: must be one of'],
-  ['o: { filter: a, to: "ftp://u:s3cret@h" }', 'outputs.o.to: a text that may be secret: must be one of'],
-  [`o: { filter: [], ${hook} }`, 'outputs.o.filter: must have a topic filter'],
+  ['o: { filter: a, to: "ftp://u:s3cret@h" }', 'outputs.o.to: a string that may be secret: must be one of'],
+  [`o: { filter: [], ${hook} }`, 'outputs.o.filter: must list a topic filter'],
   [`o: { filter: a/#/b, ${hook} }`, 'outputs.o.filter'],
   [`o: { filter: $share/g/a, ${hook} }`, '"$share/g/a": must not be a shared subscription'],
-  [`o: { filter: a, stream: s, ${hook} }`, 'outputs.o.stream: "s": is not possible together with filter'],
-  [`o: { stream: s, keep: 1h, ${hook} }`, 'outputs.o.keep: is not possible together with stream'],
+  [`o: { filter: a, stream: s, ${hook} }`, 'outputs.o.stream: "s": cannot be combined with filter'],
+  [`o: { stream: s, keep: 1h, ${hook} }`, 'outputs.o.keep: cannot be combined with stream'],
   [`o: { stream: s, when: "user == 'a'", ${hook} }`, 'outputs.o.when: a stream does not store client and user'],
-  [`o: { filter: a, table: t, ${hook} }`, 'outputs.o.table: "t": is no setting of an output of the kind webhook'],
+  [`o: { filter: a, table: t, ${hook} }`, 'outputs.o.table: "t": is not a setting for webhook outputs'],
   [`o: { ${database}, tabel: t }`, 'outputs.o.tabel: unknown key, did you mean "table"?'],
   [`o: { ${database}, onConflict: x }`, 'outputs.o.onConflict: must be reject, skip, update, not "x"'],
   [`o: { ${database}, keep: soon }`, 'outputs.o.keep'],

@@ -46,18 +46,18 @@ const whoIs =
 
 describe('reports errors', () => {
   for (const [file, wanted] of [
-    ['permissions: []', `${at('1:14')}must list a rule, or be left out, not []`],
+    ['permissions: []', `${at('1:14')}must list a rule, or be omitted, not []`],
     ['permissions: all', `${at('1:14')}must be a list of rules, not "all"`],
     ['permissions:\n', `${at('1:13')}must be a list of rules, not null`],
     ['permissions: [all]', `${at('1:15', '.0')}must be a map with effect, who, actions and topics, not "all"`],
     [
       rule('actions: [publsh, receive, recieve]'),
-      `${at('4:15', '.0.actions.0')}"publsh": is none of publish, subscribe, receive, retain, will, shared, did you mean "publish"?\n` +
-        `${at('4:32', '.0.actions.2')}"recieve": is none of publish, subscribe, receive, retain, will, shared, did you mean "receive"?`,
+      `${at('4:15', '.0.actions.0')}"publsh": is not one of publish, subscribe, receive, retain, will, shared, did you mean "publish"?\n` +
+        `${at('4:32', '.0.actions.2')}"recieve": is not one of publish, subscribe, receive, retain, will, shared, did you mean "receive"?`,
     ],
     [
       rule('actions: [write]'),
-      `${at('4:15', '.0.actions.0')}"write": is none of publish, subscribe, receive, retain, will, shared`,
+      `${at('4:15', '.0.actions.0')}"write": is not one of publish, subscribe, receive, retain, will, shared`,
     ],
     [rule('actions: publish'), `${at('4:14', '.0.actions')}must be a list of actions, not "publish"`],
     [rule('actions: []'), `${at('4:14', '.0.actions')}must list an action, not []`],
@@ -70,15 +70,15 @@ describe('reports errors', () => {
     ],
     [
       rule('topics: [$share/g/a]'),
-      `${at('5:14', '.0.topics.0')}"$share/g/a": a rule is about topics, and "shared" is an action: leave out $share/<group>/`,
+      `${at('5:14', '.0.topics.0')}"$share/g/a": a rule applies to topics, and "shared" is an action: leave out $share/<group>/`,
     ],
     [rule('who: ann'), `${at('3:10', '.0.who')}${whoIs}, not "ann"`],
     [rule('who: {}'), `${at('3:10', '.0.who')}{}: must name a client`],
     [rule('who: { user: ann }'), `${at('3:12', '.0.who.user')}unknown key, did you mean "users"?`],
     [rule('who: { users: ann }'), `${at('3:19', '.0.who.users')}must be a list, not "ann"`],
-    [rule('who: { users: [] }'), `${at('3:19', '.0.who.users')}must name one, or be left out, not []`],
+    [rule('who: { users: [] }'), `${at('3:19', '.0.who.users')}must list at least one entry, or be omitted, not []`],
     [rule("who: { users: [''] }"), `${at('3:20', '.0.who.users.0')}must not be empty, not ""`],
-    [rule('who: { users: [true] }'), `${at('3:20', '.0.who.users.0')}must be a text, not true`],
+    [rule('who: { users: [true] }'), `${at('3:20', '.0.who.users.0')}must be a string, not true`],
     [
       'permissions:\n  - { effect: allow, whom: everybody, actions: [publish], topics: [a] }',
       `${at('2:5', '.0.who')}is missing: ${whoIs}\n${at('2:22', '.0.whom')}unknown key, did you mean "who"?`,
@@ -91,7 +91,7 @@ test.for([
   ['address: 10.0.0.0/33', /who\.address.*CIDR range/],
   ['address: [10.0.0.1, example.com]', /who\.address.*CIDR range/],
   ['address: "fe80::1%eth0"', /who\.address.*CIDR range/],
-  ['address: []', /who\.address.*must name one/],
+  ['address: []', /who\.address.*must list at least one entry/],
   ['address: 10', /who\.address.*must be an IP address/],
   ['userPattern: "(?=a)"', /who\.userPattern.*unsupported/],
   ['clientIdPattern: "["', /who\.clientIdPattern.*missing closing/],

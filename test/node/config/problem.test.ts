@@ -4,7 +4,7 @@ import { shown } from '../../../src/node/config/problem.ts'
 import { errorText, type Given } from './given.ts'
 
 const opens =
-  'is open to other machines, and clients need no log-in (auth, or GODWIT_FIRST_USER). To open it all the same,'
+  'is open to other machines, and clients do not have to authenticate (auth, or GODWIT_FIRST_USER). To open it anyway,'
 const publicCases: readonly [string, Given, string][] = [
   [
     'every address',
@@ -55,7 +55,7 @@ const fileCases: readonly [file: string, errorText: string][] = [
   ],
   ['listeners:\n  - tcp://127.0.0.1', `${at('2:5')}listeners.0: must be a map with a url, not "tcp://127.0.0.1"`],
   ['listeners: tcp://127.0.0.1', `${at('1:12')}listeners: must be a list, not "tcp://127.0.0.1"`],
-  ['listeners: []', `${at('1:12')}listeners: must list a listener, or be left out, not []`],
+  ['listeners: []', `${at('1:12')}listeners: must list a listener, or be omitted, not []`],
   [
     'listeners: [{ url: 1883 }]',
     `${at('1:20')}listeners.0.url: must be an address like tcp://127.0.0.1:1883, not 1883`,
@@ -93,7 +93,7 @@ const fileCases: readonly [file: string, errorText: string][] = [
   ],
   [
     'durabilityByTopic: [{ filter: $share/g/a, durability: os }]',
-    `${at('1:31')}durabilityByTopic.0.filter: "$share/g/a": must not be a shared subscription: leave out $share/<group>/`,
+    `${at('1:31')}durabilityByTopic.0.filter: "$share/g/a": must not be a shared subscription: omit $share/<group>/`,
   ],
   ['store: ./data', `${at('1:8')}store: must be a map of store settings, not "./data"`],
   ['store: { segmentByte: 1 }', `${at('1:10')}store.segmentByte: unknown key, did you mean "segmentBytes"?`],
@@ -123,11 +123,11 @@ const fileCases: readonly [file: string, errorText: string][] = [
   ],
   [
     'listeners:\n  - url: tls://localhost',
-    `${at('2:10')}listeners.0.url: tls://localhost:8883 needs a certificate, which only a configuration file can name: tls: { cert: FILE, key: FILE }`,
+    `${at('2:10')}listeners.0.url: tls://localhost:8883 needs a certificate, which can only be set in a configuration file: tls: { cert: FILE, key: FILE }`,
   ],
   [
     'listeners:\n  - url: ws://localhost\n    tls: { cert: server.pem, key: server.key }',
-    `${at('3:10')}listeners.0.tls: ws://localhost:8083/mqtt does not use TLS: make its url wss://`,
+    `${at('3:10')}listeners.0.tls: ws://localhost:8083/mqtt does not use TLS: change its url to wss://`,
   ],
   [
     'listeners:\n  - url: wss://localhost\n    tls: { cert: server.key, key: gone.key }',
@@ -135,7 +135,7 @@ const fileCases: readonly [file: string, errorText: string][] = [
   ],
   [
     'listeners:\n  - url: wss://localhost\n    tls: { cert: server.pem, key: server.key, requestCert: true }',
-    `${at('3:60')}listeners.0.tls.requestCert: needs a ca, to check the certificates of clients`,
+    `${at('3:60')}listeners.0.tls.requestCert: requires ca to verify client certificates`,
   ],
 ]
 describe('an invalid file', () => {
@@ -143,14 +143,14 @@ describe('an invalid file', () => {
 })
 
 const addressCases: readonly [url: string, errorText: string][] = [
-  ['1883', 'no tcp://, tls://, ws:// or wss:// in front: write it like tcp://127.0.0.1:1883'],
-  ['tcp://:1883', 'no listener address: write it like tcp://127.0.0.1:1883'],
-  ['tcp://::1', 'an IPv6 address goes in brackets: tcp://[::1]:1883'],
+  ['1883', 'the address must start with tcp://, tls://, ws:// or wss://: use the form tcp://127.0.0.1:1883'],
+  ['tcp://:1883', 'not a listener address: use the form tcp://127.0.0.1:1883'],
+  ['tcp://::1', 'an IPv6 address must be in brackets: tcp://[::1]:1883'],
   ['tcp://[127.0.0.1]:1', '[127.0.0.1] is not an IPv6 address'],
-  ['tcp://a b', 'no listener address: write it like tcp://127.0.0.1:1883'],
+  ['tcp://a b', 'not a listener address: use the form tcp://127.0.0.1:1883'],
   ['tcp://127.0.0.1:65536', 'port 65536 is above 65535'],
   ['tcp://127.0.0.1/mqtt', 'a tcp:// address has no path'],
-  ['', 'no tcp://, tls://, ws:// or wss:// in front: write it like tcp://127.0.0.1:1883'],
+  ['', 'the address must start with tcp://, tls://, ws:// or wss://: use the form tcp://127.0.0.1:1883'],
 ]
 describe('an invalid address', () => {
   for (const [url, wanted] of addressCases)
@@ -177,7 +177,7 @@ const environmentCases: readonly [env: Environment, errorText: string][] = [
   ],
   [
     { GODWIT_LISTEN: 'tcp://127.0.0.1,' },
-    'GODWIT_LISTEN: "": no tcp://, tls://, ws:// or wss:// in front: write it like tcp://127.0.0.1:1883',
+    'GODWIT_LISTEN: "": the address must start with tcp://, tls://, ws:// or wss://: use the form tcp://127.0.0.1:1883',
   ],
   [{ GODWIT_DURABILITY: 'sync' }, 'GODWIT_DURABILITY: must be replicated, fsync, os, memory, not "sync"'],
   [{ GODWIT_OVERFLOW: 'drop' }, 'GODWIT_OVERFLOW: must be drop-oldest, drop-newest, reject, not "drop"'],
@@ -199,7 +199,7 @@ const environmentCases: readonly [env: Environment, errorText: string][] = [
 ]
 const node = 'this node needs a name: --node NAME, GODWIT_CLUSTER_NODE or cluster.node'
 const listen =
-  'this node needs an address for the others: --cluster-listen HOST:PORT, GODWIT_CLUSTER_LISTEN or cluster.listen'
+  'this node needs an address for connections from other nodes: --cluster-listen HOST:PORT, GODWIT_CLUSTER_LISTEN or cluster.listen'
 const whole = { cluster: 'dir', node: 'a', clusterListen: '127.0.0.1:7001' }
 const clusterCases: readonly [Given, string][] = [
   [{ flags: { cluster: 'dir' } }, `--cluster: ${node}\n--cluster: ${listen}`],
@@ -229,26 +229,26 @@ const clusterCases: readonly [Given, string][] = [
     { flags: { ...whole, join: ['10.0.0.1', '10.0.0.2:0', '10.0.0.3:65536', '[10.0.0.4]:1'] } },
     [
       '--join: "10.0.0.1": no address: write it like 127.0.0.1:7001',
-      '--join: "10.0.0.2:0": port 0 is not possible here: other machines must know the port',
+      '--join: "10.0.0.2:0": port 0 is not allowed here: other machines must know the port',
       '--join: "10.0.0.3:65536": port 65536 is above 65535',
       '--join: "[10.0.0.4]:1": [10.0.0.4] is not an IPv6 address',
     ].join('\n'),
   ],
   ...['A', 'a_b', '-a', 'a-', 'a.b', '', 'x'.repeat(64)].map((name): [Given, string] => [
     { flags: { ...whole, node: name } },
-    `--node: must be a name of up to 63 small letters, digits and "-", with "-" at neither end, not ${JSON.stringify(name)}\n--cluster: ${node}`,
+    `--node: must be up to 63 lowercase letters, digits and "-", and must not start or end with "-", not ${JSON.stringify(name)}\n--cluster: ${node}`,
   ]),
   [
     { flags: { ...whole, clusterListen: '0.0.0.0:7001' } },
-    '--cluster-listen: other nodes cannot connect to 0.0.0.0:7001: name the address at which they reach this node: --cluster-advertise HOST:PORT, GODWIT_CLUSTER_ADVERTISE or cluster.advertise',
+    '--cluster-listen: other nodes cannot connect to 0.0.0.0:7001: set the address at which they reach this node: --cluster-advertise HOST:PORT, GODWIT_CLUSTER_ADVERTISE or cluster.advertise',
   ],
   [
     { flags: { ...whole, joinToken: 't' }, env: { GODWIT_CLUSTER_JOIN: '127.0.0.1:1' } },
-    `--join-token: a token is for a machine without the cluster's directory: leave one of them out`,
+    `--join-token: a join token is only for a machine without the cluster directory: remove one of the two`,
   ],
   [
     { flags: { ...whole, cluster: undefined, joinToken: 't' } },
-    '--join-token: the token needs a node of the cluster: --join HOST:PORT, GODWIT_CLUSTER_JOIN or cluster.join',
+    '--join-token: the join token needs the address of a cluster node: --join HOST:PORT, GODWIT_CLUSTER_JOIN or cluster.join',
   ],
   [
     { flags: whole, env: { GODWIT_CLUSTER_ABSENT_OWNER: 'never', GODWIT_CLUSTER_HANDOFF_BYTES: '1Gbit' } },
@@ -261,7 +261,7 @@ describe('invalid cluster settings', () => {
 })
 
 const open =
-  'is open to other machines, and the token would cross the network unencrypted. To open it only to your local network, write lan:1 instead. To open it to all:'
+  'is open to other machines, and the API token would cross the network unencrypted. To open it only to your local network, use lan:1 instead. To open it to everyone:'
 const adminCases: readonly [Given, string][] = [
   [{ flags: { admin: 'on' } }, '--admin: must be an address like 127.0.0.1:18083, lan, lan:PORT or off, not "on"'],
   [{ env: { GODWIT_ADMIN_LISTN: 'off' } }, 'GODWIT_ADMIN_LISTN: unknown variable, did you mean "GODWIT_ADMIN_LISTEN"?'],
@@ -279,7 +279,7 @@ const adminCases: readonly [Given, string][] = [
   ],
   [
     { file: 'durability: memory\nadmin: { listen: 127.0.0.1:1 }' },
-    `${at('2:18')}admin.listen: the admin listener keeps its token in the data directory, and with durability memory there is none. Name a file for the token with GODWIT_ADMIN_TOKEN_FILE or admin.tokenFile, or choose durability os or fsync`,
+    `${at('2:18')}admin.listen: the REST API keeps its API token in the data directory, but there is none with durability memory. Set a token file with GODWIT_ADMIN_TOKEN_FILE or admin.tokenFile, or choose durability os or fsync`,
   ],
 ]
 describe('an invalid admin listener', () => {

@@ -25,7 +25,7 @@ test('no scheme is in two rows, and an unknown one gets the list of all', () => 
   const schemes = Object.values(protocols).flatMap((row) => row.schemes.map(([scheme]) => scheme))
   expect(schemes).toEqual([...new Set(schemes)])
   expect(parseAddress('http://a')).toBe(
-    'listeners are tcp://, tls://, ws://, wss://, kafka://, kafkas://, amqp://, amqps://, stomp:// or stomps://: write it like tcp://127.0.0.1:1883',
+    'the scheme must be tcp://, tls://, ws://, wss://, kafka://, kafkas://, amqp://, amqps://, stomp:// or stomps://: use the form tcp://127.0.0.1:1883',
   )
 })
 

@@ -25,9 +25,9 @@ test.each([
 })
 
 test.each([
-  [{ proxy: undefined }, {}, 'needs the addresses of the proxies'],
-  [{}, byName('dns'), 'a PROXY header has only the common name, so auth.certificate.user must be cn, not dns'],
-  [byName('subject'), byName('cn'), 'a PROXY header has only the common name'],
+  [{ proxy: undefined }, {}, 'requires the addresses of the proxies'],
+  [{}, byName('dns'), 'a PROXY header carries only the common name, so auth.certificate.user must be cn, not dns'],
+  [byName('subject'), byName('cn'), 'a PROXY header carries only the common name'],
   [{ url: 'tls://127.0.0.1:0', tls: { ...tls, ca: 'cert', requestCert: true } }, {}, 'cannot be combined'],
   [{ url: 'tls://127.0.0.1:0', tls: { ...tls, ca: 'cert', requestCert: 'optional' } }, {}, 'cannot be combined'],
   [{ url: 'tls://127.0.0.1:0', tls: { psk: { file: 'keys' } } }, {}, 'cannot be combined with tls.psk'],

@@ -27,7 +27,7 @@ describe('reports errors', () => {
   for (const [file, wanted] of [
     ['rates: 5', `${at('8', '')}must be a map with client, user, over or connections, not 5`],
     ['rates: { client: 5 }', `${at('18', '.client')}must be a map with messagesPerSecond or bytesPerSecond, not 5`],
-    ['rates: { client: {} }', `${at('18', '.client')}{}: must set a limit, or be left out`],
+    ['rates: { client: {} }', `${at('18', '.client')}{}: must set a limit, or be omitted`],
     ['rates: { over: drop }', `${at('16', '.over')}must be slow or refuse, not "drop"`],
     ['rates: { clients: 5 }', `${at('10', '.clients')}unknown key, did you mean "client"?`],
     [

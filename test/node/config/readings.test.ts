@@ -34,7 +34,7 @@ describe('the error names the cause', () => {
     ['queues: { jobs: { maxBytes: 10.000 } }', 'can mean 10 or 10000'],
     ['queues: { jobs: { maxBytes: "10.000" } }', 'must be a number of bytes'],
     ['streams:\n  a: { filter: a/#, key: levels[1] }', "in quotes, like 'levels[1]'"],
-    ['data: $HOME/godwit', 'are not replaced'],
+    ['data: $HOME/godwit', 'are not expanded'],
   ] as const)
     test(JSON.stringify(file), () => expect(errorText({ file })).toContain(wanted))
 })

@@ -13,7 +13,7 @@ function reloaded(before: readonly string[], next: readonly string[], allowPubli
   return errorText({ flags, file: next.join('\n'), running: { config, open: config.listeners } })
 }
 
-const open = 'without a log-in'
+const open = 'without authentication'
 const free = 'every client could do everything'
 
 test.each<[what: string, before: string[], next: string[], said: string]>([

@@ -54,7 +54,7 @@ test('passwordFile can be read again', () => {
   files.set('pw', 'new\n')
   expect(replica!.readPassword!()).toBe('new')
   files.set('pw', '')
-  expect(replica!.readPassword).toThrow('pw must have one line')
+  expect(replica!.readPassword).toThrow('pw must contain only the password, on one line')
 })
 
 test.each([
@@ -78,8 +78,8 @@ test.each([
   ['replica: { whenUnreachable: wait }', 'replica.whenUnreachable: must be reject, continue'],
   ['replica: { timeoutSeconds: 0 }', 'replica.timeoutSeconds: must be a number of seconds'],
   ['replica: { url: "postgres://db", passwordFile: none }', 'replica.passwordFile: cannot read etc/none'],
-  ['replica: { url: "postgres://db", passwordFile: two }', 'must have one line'],
-  [`${replica}durability: memory`, 'a replica needs a store'],
+  ['replica: { url: "postgres://db", passwordFile: two }', 'must contain only the password, on one line'],
+  [`${replica}durability: memory`, 'a replica requires on-disk storage'],
   ['durability: replicated', '1:13: durability: replicated needs a replica'],
   ['listeners: [{ url: "tcp://127.0.0.1:1", durability: replicated }]', 'listeners.0.durability: replicated needs'],
   ['durabilityByTopic: [{ filter: a, durability: replicated }]', 'durabilityByTopic.0.durability: replicated needs'],
@@ -105,7 +105,7 @@ test('a reload keeps the replica of the start, and its default class', () => {
   const fsync = 'durability: fsync'
   const [plain, replicated] = [load({}), load({ file: replica })]
   expect(reload(reload(plain, replica), replica + fsync)).toMatchObject({ durability: 'fsync', replica: undefined })
-  expect(() => reload(plain, `${replica}durability: replicated`)).toThrow('restart it')
+  expect(() => reload(plain, `${replica}durability: replicated`)).toThrow('restart the broker')
   expect(reload(replicated, fsync).durability).toBe('fsync')
   expect(reload(replicated, '').durability).toBe('replicated')
   const changes = changesOf(settings(replicated), settings(reload(replicated, 'replica: postgres://other')))

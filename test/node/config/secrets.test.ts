@@ -53,7 +53,7 @@ function fileWith(key: string, value: unknown): string {
 
 test('each text that the schema describes as a secret, or as a file with one, counts as secret', () => {
   const described = keys.filter(({ schema: { type, description = '' } }) => {
-    return type === 'string' && /^(File with|Token|Private key)/.test(description)
+    return type === 'string' && /^(File with|File that contains|Token|Private key)/.test(description)
   })
   expect(described.length).toBeGreaterThan(8)
   expect(described.filter((one) => !isSecretName(one.key.replaceAll('[]', '.0')))).toEqual([])

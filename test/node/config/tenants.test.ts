@@ -34,13 +34,13 @@ tenants:
 })
 
 const at = (place: string, key: string): string => `etc/godwit.yaml:1:${place}: tenants${key}: `
-const rule = 'must be 1 to 64 letters, digits, ".", "_" and "-", or "*" for all that have no entry'
+const rule = 'must be 1 to 64 letters, digits, ".", "_" and "-", or "*" for all tenants without their own entry'
 const keys = 'connections, sessions, subscriptions, queues, retainedMessages, retainedBytes, rates, virtualHost'
 
 describe('reports errors', () => {
   for (const [file, wanted] of [
     ['tenants: 5', `${at('10', '')}must be a map of tenants, not 5`],
-    ['tenants: {}', `${at('10', '')}{}: must name a tenant, or be left out`],
+    ['tenants: {}', `${at('10', '')}{}: must name a tenant, or be omitted`],
     ['tenants: { a/b: {} }', `${at('12', '.a/b')}${rule}`],
     ['tenants: { "": {} }', `${at('12', '.')}${rule}`],
     ['tenants: { a: 5 }', `${at('15', '.a')}must be a map with ${keys}, not 5`],
@@ -53,7 +53,7 @@ describe('reports errors', () => {
       'tenants: { a: { rates: { bytePerSecond: 1 } } }',
       `${at('26', '.a.rates.bytePerSecond')}unknown key, did you mean "bytesPerSecond"?`,
     ],
-    ['tenants: { a: { rates: {} } }', `${at('24', '.a.rates')}{}: must set a limit, or be left out`],
+    ['tenants: { a: { rates: {} } }', `${at('24', '.a.rates')}{}: must set a limit, or be omitted`],
   ] as const)
     test(file, () => expect(errorText({ file })).toBe(wanted))
 })

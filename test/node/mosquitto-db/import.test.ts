@@ -72,7 +72,7 @@ test.for(Object.keys(layouts) as (keyof typeof layouts)[])(
       .retained(1)
     const { start, file } = site(db)
     const broker = await start()
-    expect(broker.log.find(({ message }) => message === 'mosquitto.db is imported')!.fields).toMatchObject({
+    expect(broker.log.find(({ message }) => message === 'imported mosquitto.db')!.fields).toMatchObject({
       retained: 1,
       sessions: 1,
       subscriptions: 1,
@@ -155,7 +155,7 @@ test('the import happens once, and a later start says that the file has changed'
   const third = await start()
   expect([warnings(second), warnings(third), await retainedIn(third)]).toEqual([
     [],
-    ['mosquitto.db has changed since it was imported, and is not imported again'],
+    ['mosquitto.db has changed since it was imported, and will not be imported again'],
     'old',
   ])
 })
@@ -188,7 +188,9 @@ test('a damaged file is refused with what could be read, which is imported on re
 })
 
 test('another file is refused, and an empty one is accepted', async () => {
-  await expect(site(Buffer.from('listener 1883\n')).start()).rejects.toThrow('does not begin like a database')
+  await expect(site(Buffer.from('listener 1883\n')).start()).rejects.toThrow(
+    'does not have a Mosquitto database header',
+  )
   expect(warnings(await site(Buffer.alloc(0)).start())).toEqual([])
 })
 

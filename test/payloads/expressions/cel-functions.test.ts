@@ -129,7 +129,7 @@ test.for<[string, RegExp]>([
   ["int('9223372036854775808')", /overflow/],
   ['uint(-1)', /overflow/],
   ['1u % 0u', /division by zero/],
-  ["int('0b11')", /whole number/],
+  ["int('0b11')", /contains an integer/],
   ["double(' ')", /cannot convert/],
   ["duration('2562048h')", /292 years/],
   ["duration('2000000h') + duration('2000000h')", /292 years/],
@@ -158,8 +158,8 @@ test.for<[string, RegExp]>([
   ['math.bitShiftLeft(1, -1)', /negative/],
   ['math.bitAnd(payload.t, 1)', /not defined/],
   ["'%s %s'.format([1])", /too few/],
-  ["'%y'.format([1])", /does not know "%y"/],
-  ["'%.99f'.format([1])", /does not know/],
+  ["'%y'.format([1])", /does not support "%y"/],
+  ["'%.99f'.format([1])", /does not support/],
   ["'%d'.format(['a'])", /not defined for string/],
   ["text.replace('', text).replace('', text)", /steps/],
   ["cel.bind(l, text.split(''), '%s'.format([l.map(x, l)]))", /steps/],
@@ -173,5 +173,5 @@ test('the type check knows the extensions', () => {
   expect(types.map((source) => compileExpression(source).type)).toEqual(['double', 'string', 'bytes', 'bool'])
   expect(() => compileExpression('math.pow(1, 2)')).toThrow('no function math.pow() with 2 arguments')
   expect(() => compileExpression('base64.encode(topic)')).toThrow("'base64.encode(string)'")
-  expect(() => compileExpression('math')).toThrow('is none of')
+  expect(() => compileExpression('math')).toThrow('is not one of')
 })

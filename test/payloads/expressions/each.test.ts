@@ -100,16 +100,16 @@ test.each(Object.entries(kinds))('%s converts at most one element in a step', as
 test('elements that repeat the message have a limit together', async () => {
   const payload = JSON.stringify({ text: 'x'.repeat(100_000), values: Array(200).fill(1) })
   const { outcomes } = await tried({ ...kinds.webhook, body: 'text' }, payload)
-  expect(outcomes).toEqual([{ result: 'dead-letter', why: 'the elements of the message give more than 16 MiB' }])
+  expect(outcomes).toEqual([{ result: 'dead-letter', why: 'the elements of the message produce more than 16 MiB' }])
 })
 
 test.each<[object, RegExp]>([
-  [kinds.webhook, /body.*item and key need each/],
+  [kinds.webhook, /body.*item and key are only available with each/],
   [{ ...kinds.webhook, each: 'payload', when: 'key == 0' }, /when.*whole message/],
   [{ ...kinds.webhook, each: 'item' }, /each.*whole message/],
   [{ ...kinds.webhook, each: 'topic' }, /each.*list or map, not of type string/],
-  [{ to: kinds.influxdb.to, each: 'payload', lines: 'text' }, /each.*together with lines/],
-  [{ ...kinds.influxdb, fields: { v: 1 }, lines: 'text' }, /fields.*together with lines/],
+  [{ to: kinds.influxdb.to, each: 'payload', lines: 'text' }, /each.*cannot be combined with lines/],
+  [{ ...kinds.influxdb, fields: { v: 1 }, lines: 'text' }, /fields.*cannot be combined with lines/],
   [{ to: kinds.influxdb.to, precision: 's' }, /precision.*needs lines/],
 ])('%j is refused', (settings, message) => expect(() => load(outputGiven(settings))).toThrow(message))
 

@@ -137,7 +137,7 @@ test.for<[string, RegExp, string]>([
   ['1 / int(payload)', /division by zero/, '0'],
   ['int(payload)', /overflow/, '1e300'],
   ['timestamp(payload)', /years 1 to 9999/, '1e300'],
-  ['timestamp(payload)', /needs a number/, '2023-02-30T00:00:00Z'],
+  ['timestamp(payload)', /is not a time: use Unix seconds/, '2023-02-30T00:00:00Z'],
   ['time.getHours(payload)', /time zone/, 'Nowhere'],
   ['payload.all(a, payload.all(b, a + b >= 0)) || true', /steps/, numbers],
   ['payload.map(a, payload)', /steps/, numbers],
@@ -181,7 +181,7 @@ test('usesPublisher', () => {
 
 test.for<[unknown, RegExp]>([
   ['payload.temp >', /not a valid expression: .*\(column 15\)/],
-  ['1 < paylod.temp', /"paylod" is none of topic, .*\(column 5\)/],
+  ['1 < paylod.temp', /"paylod" is not one of topic, .*\(column 5\)/],
   ['topic.rotate()', /no function rotate\(\) with 0 arguments/],
   ["topic.matches('(')", /missing closing.*\(column 15\)/],
   ['topic > 3', /string > int/],

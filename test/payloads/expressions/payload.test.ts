@@ -32,24 +32,24 @@ test.for<[string | Buffer, unknown, string]>([
 })
 
 test.for<[string | Buffer, string]>([
-  ['{"a":1', 'it ends too early'],
-  ['{"a":"b', 'it ends too early'],
-  ['{', 'it ends too early'],
-  ['[1,2', 'it ends too early'],
-  ['{"a":1,}', 'character 8'],
-  [" {'a':1}", 'character 3'],
-  ['{a:1}', 'character 2'],
-  ['{"a":01}', 'character 7'],
-  ['{"a":21,5}', 'character 9'],
-  ['{"a":nano}', 'character 6'],
-  ['{"a":1}{"a":2}', 'character 8'],
-  ['{"a":1}\0x', 'character 8'],
-  ['{"a":"\n"}', 'character 7'],
-  ['[{"a":"\\x"}]', 'the text at character 7'],
-  [latin1('{"u":"°'), 'it ends too early'],
+  ['{"a":1', 'unexpected end of input'],
+  ['{"a":"b', 'unexpected end of input'],
+  ['{', 'unexpected end of input'],
+  ['[1,2', 'unexpected end of input'],
+  ['{"a":1,}', 'unexpected character at position 8'],
+  [" {'a':1}", 'unexpected character at position 3'],
+  ['{a:1}', 'unexpected character at position 2'],
+  ['{"a":01}', 'unexpected character at position 7'],
+  ['{"a":21,5}', 'unexpected character at position 9'],
+  ['{"a":nano}', 'unexpected character at position 6'],
+  ['{"a":1}{"a":2}', 'unexpected character at position 8'],
+  ['{"a":1}\0x', 'unexpected character at position 8'],
+  ['{"a":"\n"}', 'unexpected character at position 7'],
+  ['[{"a":"\\x"}]', 'the string at character 7'],
+  [latin1('{"u":"°'), 'unexpected end of input'],
 ])('%j is reported as broken', ([given, why]) => {
   for (const source of ['payload', 'payload.?a.orValue(0)'])
-    expect(() => compileExpression(source).evaluate(recordOf(given))).toThrow(`the payload is broken JSON: ${why}`)
+    expect(() => compileExpression(source).evaluate(recordOf(given))).toThrow(`the payload is invalid JSON: ${why}`)
   expect(compileExpression('raw').evaluate(recordOf(given))).toEqual(Buffer.from(given))
   expect(defaultShape.row(recordOf(given), [])[2]).toBeNull()
 })

@@ -36,8 +36,8 @@ test.each([
   ['1d00000000', 'rooms[0]: the schema has the type map, but the payload has a float or fixed32'],
   ['1a0412020801', 'rooms[0].value.temp: the schema has the type float'],
   ['210000000000000000', 'last: the schema has the type R, but the payload has a double or fixed64'],
-  ['22031201ff', 'last.unit: a text is not UTF-8'],
-  ['22020d00', 'last.temp: it ends inside a field'],
+  ['22031201ff', 'last.unit: a string is not valid UTF-8'],
+  ['22020d00', 'last.temp: it is truncated inside a field'],
   ['0a0a1a0808ffffffffffff7f', 'readings[0].at: a time is not in the years 1 to 9999'],
 ])('Protobuf %s: %s', (bytes, text) => {
   const { message, summary } = errorOf(protobuf, hex(bytes))
@@ -53,7 +53,7 @@ test.each([
   ],
   ['a163610a62c001', '["a\\nb"]', 'but the payload has the type integer'],
   ['81c4f5', '[0]', 'tag 4 needs a list of two integers, but the payload has the type boolean'],
-  ['a16161a18000', 'a', 'a key needs a text, number, boolean or bytes, but the payload has the type list'],
+  ['a16161a18000', 'a', 'a key must be a string, number, boolean or bytes, but the payload has the type list'],
   ['a161617f4101ff', 'a', 'a chunk of a string needs the type string, but the payload has the type bytes'],
 ])('CBOR %s: %s', (bytes, path, text) => {
   const { message, summary } = errorOf(cbor, hex(bytes))

@@ -63,8 +63,8 @@ describe('CBOR', () => {
     ['not enough data', '9affffffff'],
     ['more data follows', '0101'],
     ['twice', 'a20101613102'],
-    ['not UTF-8', '61ff'],
-    ['ends nothing', '81ff'],
+    ['not valid UTF-8', '61ff'],
+    ['unexpected break code', '81ff'],
     ['64 levels', '81'.repeat(100_000)],
     ['4 MiB', '00'.repeat(2 ** 22 + 1)],
   ])('refusal: %s', (why, bytes) => expect(() => json(cborFormat(), hex(bytes))).toThrow(why))
@@ -158,7 +158,7 @@ describe('Protobuf', () => {
   test.each([
     ['values', '0a00'.repeat(1000)],
     ['field f0: the schema has the type int32', '1200'],
-    ['ends inside a field', '0a0510'],
+    ['is truncated inside a field', '0a0510'],
     ['none of its fields is in the schema', 'f87f01'],
     ['64 levels', '0b'.repeat(1000)],
   ])('refusal: %s', (why, bytes) => {
@@ -211,8 +211,8 @@ describe('Sparkplug', () => {
   })
 
   test.each([
-    [{ datatype: 1, intValue: 300 }, 'the integer 300 is no Int8'],
-    [{ datatype: 5, intValue: 300 }, 'the integer 300 is no UInt8'],
+    [{ datatype: 1, intValue: 300 }, 'the integer 300 is not a valid Int8'],
+    [{ datatype: 5, intValue: 300 }, 'the integer 300 is not a valid UInt8'],
     [{ datatype: 3, stringValue: '1' }, 'the data type is Int32, but the payload has a string_value'],
     [{ intValue: 1 }, 'it has no data type'],
     // Ticks of .NET, which would be in 1990 as nanoseconds.
@@ -386,8 +386,8 @@ describe('Sparkplug', () => {
 describe('the key formats', () => {
   test.each([
     [{ filter: 'a/#/b' }, 'must be a topic filter'],
-    [{ format: 'cbor' }, 'only the format protobuf has a schema'],
-    [{ type: undefined }, 'needs a type'],
+    [{ format: 'cbor' }, 'schema is only valid with the protobuf format'],
+    [{ type: undefined }, 'requires a type'],
     [{ type: 'M' }, 'it has acme.M'],
     [{ schema: 'none' }, 'cannot read none'],
     [{ schema: 'bad' }, /bad: .*line 2/],

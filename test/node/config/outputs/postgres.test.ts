@@ -14,7 +14,7 @@ test.each(['', 'table: Plant.Readings', `table: '"a.b"."c d"'`, 'columns: { a: p
 test.each([
   [file('table: a.b.c'), 'must be a name like'],
   [file(`table: ${'é'.repeat(32)}`), 'must be a name like'],
-  [file('columns: {}'), 'outputs.readings.columns: {}: must have a column'],
+  [file('columns: {}'), 'outputs.readings.columns: {}: must define at least one column'],
   [file('columns: [a]'), 'outputs.readings.columns: must be a map'],
   [file(`columns: { ${'a'.repeat(64)}: topic }`), 'must be a name of up to 63 bytes'],
   [file('columns: { a: paylod }'), 'outputs.readings.columns.a: "paylod": is not a valid expression'],
