@@ -142,7 +142,7 @@ test('a full cluster refuses new devices, serves the known ones, starts again, a
   expect(fleet.estimate('b')!.devices).toBeLessThan(5)
   expect(fleet.connect('a', 'new').reason).toBe(Reason.quotaExceeded)
   expect(fleet.alarms('a').map(({ text }) => text)).toContainEqual(
-    expect.stringMatching(/refused \d+ times?, because the cluster is full: memory\.limitBytes of node . is reached/),
+    expect.stringMatching(/rejected \d+ times?, because the cluster is full: memory\.limitBytes of node . is reached/),
   )
 
   for (const [at, id] of fleet.enrolled.slice(0, 6).entries()) fleet.expectServed(id, 'abc'[at % 2]!, 'c')
@@ -186,7 +186,9 @@ test('a low limits.sessionBytes limits only the sessions of its node', () => {
 test.for(['careless', 'careless@north'])('the user %s leaves room for the others', (user) => {
   const fleet = new Fleet({ a: small, b: small, c: small }, { logIns: true })
   expect(fleet.fill('abc', user)).toBeGreaterThan(200)
-  expect(fleet.lastRefusal('a')).toMatch(/^the share of user "careless.* in memory\.limitBytes of node . is used up$/)
+  expect(fleet.lastRefusal('a')).toMatch(
+    /^user "careless.* has used up its fair-share quota of memory\.limitBytes of node .$/,
+  )
   // Its sessions also take all that they can of the margin.
   for (const [at, id] of fleet.enrolled.slice(0, 30).entries()) {
     const client = fleet.connect('abc'[at % 3]!, id, { ...persistent, username: user, password: 'secret' })

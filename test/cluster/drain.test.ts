@@ -133,7 +133,11 @@ describe('sessions', () => {
     cluster.crash('c')
     cluster.until(() => result.told !== undefined, 60_000)
     // The crashed node may have stored messages for them.
-    expect(result.told).toMatchObject({ done: false, remaining: 0, unmoved: [expect.stringMatching(/wait on c,/)] })
+    expect(result.told).toMatchObject({
+      done: false,
+      remaining: 0,
+      unmoved: [expect.stringMatching(/be waiting on c,/)],
+    })
     cluster.restart('c')
     cluster.run(5000)
     for (const id of numbers(100)) expect([id, owners(cluster, id).length]).toEqual([id, 1])

@@ -58,7 +58,7 @@ test.for([false, true])('a node whose clock was once ahead joins with an empty d
   })
   restart()
   expect(['a', 'b'].map((node) => cluster.node(node).membership.state('c'))).toEqual(['alive', 'alive'])
-  expect(machine.log.filter(({ message }) => message.includes('restart it to join'))).toHaveLength(1)
+  expect(machine.log.filter(({ message }) => message.includes('restart it to rejoin'))).toHaveLength(1)
   const subscriber = cluster.persistentSubscriber('c', 's', 't')
   cluster.publish(cluster.client('a', 'p'), 't', ['joined'], 2)
   cluster.audit()

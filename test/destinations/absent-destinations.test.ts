@@ -26,7 +26,7 @@ describe('a configured queue whose node has not started', () => {
     expect(client.acked.map(({ reason }) => reason)).toEqual([0x97, 0x97, 0x10])
     expect(reasons).toEqual([why, why, undefined])
     const { broker, log } = cluster.machine('a')
-    expect(log.filter(({ message }) => message.includes('are refused'))).toMatchObject([{ fields: { why } }])
+    expect(log.filter(({ message }) => message.includes('are being rejected'))).toMatchObject([{ fields: { why } }])
     const { checks } = explainPublish(broker, undefined, { topic: 't/a', qos: 1, retain: false, size: 1, from: 'p' })
     expect(checks).toContainEqual({ check: 'room', result: 'no', found: why })
     cluster.add('b')

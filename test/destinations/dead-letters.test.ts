@@ -86,7 +86,7 @@ test('the oldest dead letters are removed when there are too many, and all when 
 test('the log counts the letters that are deleted because of their age, in one line a minute', () => {
   const { hand, lamp, publisher, letters } = brokerWith({ ...policy, seconds: 5 }, { queueMessages: 1 })
   const counts = () =>
-    hand.log.filter(({ message }) => message.includes('their age')).map(({ fields }) => fields['count'])
+    hand.log.filter(({ message }) => message.includes('because they expired')).map(({ fields }) => fields['count'])
   lamp.close()
   for (const payloads of ['abc', 'd']) {
     for (const payload of payloads) publisher.publish('a', payload, { qos: 1, messageId: 1 })

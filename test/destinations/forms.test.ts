@@ -67,7 +67,7 @@ test.each([
   ['$share/$queue:q:g/t/#', 0x8f, 'the form is'],
   ['$share/$queue:q@north/t/#', 0x8f, 'the form is'],
   ['$share/$stream:s:/t/#', 0x8f, 'the form is'],
-  ['$share/$queue:q/$tenant/north/#', 0x87, 'belong to the broker'],
+  ['$share/$queue:q/$tenant/north/#', 0x87, 'are reserved for the broker'],
   ['$share/$queue:new/u/#', 1],
   ['$share/$queues/t/#', 1],
 ])('%s is answered with %i', (filter, code, reason?: string) => {

@@ -6,7 +6,7 @@ import { InProcessBroker } from '../support/in-process-broker.ts'
 
 test('the broker builds no topic above the limit', () => {
   expect(new TopicTable().named('€'.repeat(21_845)).bytes).toHaveLength(65_535)
-  expect(() => new TopicTable().named(`${'€'.repeat(21_845)}a`)).toThrow('65535 bytes at most')
+  expect(() => new TopicTable().named(`${'€'.repeat(21_845)}a`)).toThrow('at most 65535 bytes')
 })
 
 test('the dead letter of the longest topic is published without that topic', () => {

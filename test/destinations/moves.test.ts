@@ -165,7 +165,7 @@ describe('a drain', () => {
     expect([warn.mock.calls, control.status().unmoved]).toEqual([[], unmoved])
     cluster.run(2000)
     expect(destination.messages).toBeLessThan(50)
-    expect(warn.mock.calls).toMatchObject([[{ unmoved }, expect.stringContaining('the drain has failed')]])
+    expect(warn.mock.calls).toMatchObject([[{ unmoved }, expect.stringContaining('the drain failed')]])
     expect(await report).toMatchObject({ unmoved })
   })
 
@@ -239,7 +239,7 @@ describe('a stream that is created again', () => {
     expect(broker.parts.events.read({ type: 'warning', limit: 9 }).events).toMatchObject([
       { client: 'reader', topic: stream },
     ])
-    expect(log.filter(({ message }) => message.includes('created again'))).toHaveLength(1)
+    expect(log.filter(({ message }) => message.includes('recreated'))).toHaveLength(1)
   }
 
   test.each([stream, group])('tells %s, which was cut off meanwhile', (filter) => {

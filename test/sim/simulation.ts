@@ -289,13 +289,13 @@ export class BrokerSimulation {
         // The hooks deny some messages and subscriptions on purpose.
         if ((packet === 'PUBLISH' || packet === 'SUBSCRIBE') && reason === 'notAuthorized') return
         // A client that reconnects often while its old connections are still open looks like two clients.
-        if (message.startsWith('two clients use the same client id')) return
+        if (message.startsWith('two clients use the same client ID')) return
         const gone = this.links.find((link) => link.remote === remote)?.wasCut === true
         if (!gone) this.fail('blamed', `${clause} for ${remote}: ${message}`)
       },
       error: (fields, message) => {
         // The simulation may have damaged one of the two copies.
-        if (this.#isStarting && message.startsWith('a file of the index is damaged')) return
+        if (this.#isStarting && message.startsWith('an index file is corrupt')) return
         const { err } = fields as { err?: Error }
         this.fail('error log', `${message}: ${err?.stack ?? ''}`)
       },

@@ -76,7 +76,7 @@ describe.each(['ab', 'abc'])('in the cluster %s, an output', (nodes) => {
     cluster.partition(['a'], others)
     replace()
     cluster.run(5000)
-    expect([turns(), runs('a'), stoppedBy()]).toEqual(['ab', false, expect.stringContaining('no majority')])
+    expect([turns(), runs('a'), stoppedBy()]).toEqual(['ab', false, expect.stringContaining('cannot reach a majority')])
     cluster.heal()
     cluster.run(30_000)
     expect([turns(), runs('a')]).toEqual(['ab', false])

@@ -396,7 +396,11 @@ describe('a drain, while an unreachable node has messages for a session that was
     isolate(cluster, 'b')
     publish(cluster, 'b', 't', 'late')
     if (movesBefore) cluster.client('c', 's', persistent).disconnect()
-    expect(drain(cluster)).toMatchObject({ done: false, remaining: 0, unmoved: [expect.stringMatching(/wait on b,/)] })
+    expect(drain(cluster)).toMatchObject({
+      done: false,
+      remaining: 0,
+      unmoved: [expect.stringMatching(/be waiting on b,/)],
+    })
     cluster.heal()
     expect(drain(cluster).done).toBe(true)
     cluster.machine('a').process.enter(() => cluster.node('a').leave())

@@ -33,7 +33,7 @@ describe('a link', () => {
     expect([a.peers, again.peers]).toEqual([['b'], ['a']])
     expect(a.recorder.lines).toEqual(['+b', '-b', '+b'])
     // One log line per outage, however many attempts failed.
-    expect(a.unexpectedWarnings).toEqual(['cannot reach a node; trying again'])
+    expect(a.unexpectedWarnings).toEqual(['cannot reach a node; retrying'])
   })
 
   test('transfers frames of any size to the handler of their type', () => {
@@ -96,7 +96,7 @@ describe('a link', () => {
       net.run(100)
       a.links.connect('c', address)
       net.run(600_000)
-      expect(a.unexpectedWarnings).toEqual(['another node answers there'])
+      expect(a.unexpectedWarnings).toEqual(['a different node responds at that address'])
       new Node(net, 'c', 'c:1')
       a.links.connect('c', 'c:1')
       net.run(10_000)
@@ -137,13 +137,13 @@ describe('the release of a peer', () => {
 
 describe('refused links', () => {
   const cases: [string, ConstructorParameters<typeof Node>[3], string][] = [
-    ['another cluster', { clusterId: 'other' }, 'it is of cluster other, and not of cluster'],
+    ['another cluster', { clusterId: 'other' }, 'it belongs to cluster other, not cluster'],
     [
       'a node of versions that we do not speak',
       { wire: { oldest: 3, newest: 4 } },
-      'b speaks wire versions 3 to 4, and a speaks versions 1 to 2',
+      'b supports wire protocol versions 3 to 4, but a supports versions 1 to 2',
     ],
-    ['another name than its certificate says', { self: 'z' }, 'it calls itself z, and its certificate says b'],
+    ['another name than its certificate says', { self: 'z' }, 'it calls itself z, but its certificate says b'],
   ]
   for (const [what, options, why] of cases)
     test(`${what}: neither side reports a link, and each logs it once`, () => {
@@ -190,9 +190,9 @@ describe('refused links', () => {
     early.links.join('a:1')
     net.run(20_000)
     expect(a.recorder.lines).toEqual(['+b'])
-    const why = 'another node, at b:1, is called b, too, and has started later: each needs a name of its own'
+    const why = 'another node, at b:1, is also named b and started later: node names must be unique'
     expect(a.unexpectedWarnings).toEqual([why])
-    expect(early.unexpectedWarnings).toEqual([`a refuses us: ${why}`])
+    expect(early.unexpectedWarnings).toEqual([`a rejected the link: ${why}`])
     expect(early.recorder.lines).toEqual([])
   })
 
@@ -205,7 +205,7 @@ describe('refused links', () => {
     early.links.join('a:1')
     net.run(1000)
     const levels = (node: Node) =>
-      node.log.filter(({ why }) => why?.includes('earlier start')).map(({ level }) => level)
+      node.log.filter(({ why }) => why?.includes('older instance')).map(({ level }) => level)
     expect([levels(a), levels(early)]).toEqual([['warn'], ['error']])
   })
 
@@ -219,7 +219,9 @@ describe('refused links', () => {
     second.links.join('a:1')
     net.run(20_000)
     expect(a.links.incarnationOf('b')).toBe(5)
-    expect(second.unexpectedWarnings).toEqual([expect.stringContaining('at b:1, is called b, too, and is running')])
+    expect(second.unexpectedWarnings).toEqual([
+      expect.stringContaining('another running node, at b:1, is also named b'),
+    ])
     running.links.stop()
     net.run(20_000)
     expect(a.links.incarnationOf('b')).toBe(7)
@@ -231,7 +233,7 @@ describe('refused links', () => {
     const twin = new Node(net, 'a', 'a:2', { incarnation: 4 })
     twin.links.join('a:1')
     net.run(20_000)
-    expect(a.unexpectedWarnings).toEqual(['the node at a:2 is called a, too: each needs a name of its own'])
+    expect(a.unexpectedWarnings).toEqual(['the node at a:2 is also named a: node names must be unique'])
     expect(twin.unexpectedWarnings.length).toBeGreaterThan(0)
     expect([a.peers, twin.peers]).toEqual([[], []])
   })
@@ -285,7 +287,7 @@ describe('a half-open link', () => {
     net.run(30_000)
     expect(a.recorder.lines).toEqual(['+b', '-b'])
     expect(a.links.endCounts.silent).toBe(1)
-    expect(a.unexpectedWarnings[0]).toBe('nothing for 6 s')
+    expect(a.unexpectedWarnings[0]).toBe('nothing received for 6 s')
   })
 
   test('keep-alive frames keep an idle link open', () => {

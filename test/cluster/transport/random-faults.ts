@@ -78,7 +78,7 @@ export function randomFaults(seed: number): string[] {
     // The hello of a process that has ended can arrive after that of its successor, and must be refused.
     const lateHellos = nodes
       .filter(({ incarnation }) => incarnation > 1)
-      .flatMap(({ name }) => node.log.filter(({ why }) => why?.startsWith(`it is an earlier start of ${name}:`)))
+      .flatMap(({ name }) => node.log.filter(({ why }) => why?.startsWith(`it is an older instance of ${name}:`)))
     if (node.links.endCounts.refused > lateHellos.length) faults.add(`${node.name} has called a link refused`)
   })
   const open = net.ends.filter((end) => !end.over && !end.other.over).length

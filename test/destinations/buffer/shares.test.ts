@@ -232,7 +232,7 @@ test('the output names the user whose share is used up, and the reason of a refu
   expect(outputs.hosted.get('out')!.stats()).toMatchObject({
     lagMessages: 9,
     isFull: false,
-    warning: expect.stringContaining('the share of user "eve@north"') as unknown,
+    warning: expect.stringContaining('the fair-share quota of user "eve@north"') as unknown,
   })
-  expect([...reasons].at(-1)).toContain('the share of user "eve@north" in $output/out is full')
+  expect([...reasons].at(-1)).toContain('the fair-share quota of user "eve@north" in $output/out is full')
 })

@@ -168,7 +168,7 @@ test('a message enters once if any filter with its conditions takes it', () => {
 test.for([
   ['a/#/b', 'whole last level'],
   [[], 'must not be empty'],
-  [[{ topic: 'a', match: { size: 5 } }], 'texts as values'],
+  [[{ topic: 'a', match: { size: 5 } }], 'string values'],
   [['$tenant/north/#'], 'tenants'],
 ] as const)('the filter %j is refused', ([filter, text]) => {
   expect(definitionSchemas.stream.safeParse({ filter }).error?.message).toContain(text)

@@ -56,8 +56,8 @@ test.each<[Arguments, object, string]>([
   [{ 'x-queue-type': 'stream', 'x-message-ttl': 1 }, {}, "invalid arg 'x-message-ttl'"],
   [{ 'x-queue-type': 'quorum' }, { durable: false }, "invalid property 'non-durable'"],
   [{ 'x-queue-type': 'stream' }, { exclusive: true }, "invalid property 'exclusive-owner'"],
-  [{ other: 'x'.repeat(20_000) }, {}, 'have more than'],
-  [{}, { queue: 'q'.repeat(250) }, 'at most 249 bytes'],
+  [{ other: 'x'.repeat(20_000) }, {}, 'exceed'],
+  [{}, { queue: 'q'.repeat(250) }, 'must not exceed 249 bytes'],
 ])('wrong arguments and flags get 406 (%#)', (given, flags, text) => {
   const { server, connect } = startAmqp()
   expect(refusalOf(connect(), methods.queueDeclare, declaring('q', given, flags))).toMatch(new RegExp(`^406 .*${text}`))

@@ -89,7 +89,7 @@ test.each([
   [{ a: { virtualHost: 'é'.repeat(128) } }, '255 bytes'],
   [{ a: { virtualHost: '/x' }, b: { virtualHost: '/x' } }, 'of the tenant "a"'],
   [{ a: { virtualHost: 'b' }, b: {} }, 'of the tenant "b"'],
-  [{ '*': { virtualHost: '/x' } }, 'a tenant with a name'],
+  [{ '*': { virtualHost: '/x' } }, 'a named tenant'],
 ])('the configuration refuses a wrong virtual host (%#)', (given, message) => {
   expect(tenantsSchema.safeParse(given).error?.issues[0]?.message).toContain(message)
 })

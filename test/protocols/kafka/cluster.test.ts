@@ -49,7 +49,7 @@ test.for([
   cluster.machine('b').process.enter(() => brokersOf('b').advertise('kafka-1', host, port))
   cluster.run(3000)
   for (const node of ['a', 'b']) expect(kafkaAddressAlarms(brokersOf(node))).toHaveLength(count)
-  for (const { text } of kafkaAddressAlarms(brokersOf('a'))) expect(text).toContain('a and b both announce lb:9092')
+  for (const { text } of kafkaAddressAlarms(brokersOf('a'))) expect(text).toContain('a and b both advertise lb:9092')
   cluster.crash('b')
   cluster.run(3000)
   expect(kafkaAddressAlarms(brokersOf('a'))).toEqual([])

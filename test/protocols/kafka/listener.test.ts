@@ -28,7 +28,7 @@ test.each([
   [{ url: 'kafka://[::]' }, 'set advertise'],
   [{ url: 'kafka://localhost/a' }, 'has no path'],
   [{ url: 'kafkas://localhost' }, 'needs a certificate'],
-  [{ url: 'kafka://localhost', tls: { cert: 'a', key: 'b' } }, 'make its url kafkas://'],
+  [{ url: 'kafka://localhost', tls: { cert: 'a', key: 'b' } }, 'change its url to kafkas://'],
   [{ url: 'tcp://localhost', advertise: 'a:1' }, 'not a Kafka listener'],
   [{ url: 'tcp://localhost', autoCreateTopics: true }, 'not a Kafka listener'],
   [{ url: 'kafka://localhost', autoCreateTopics: 0 }, /autoCreateTopics.*256/],

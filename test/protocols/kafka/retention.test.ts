@@ -248,7 +248,7 @@ describe('the share of a user', () => {
       const confirmed = ann.fill(1000)
       cluster.run(3000)
       expect(confirmed).toBeGreaterThan(60)
-      const share = `the share of user "ann" in limits.${stores === 'disk' ? 'sourceDiskPercent' : 'queueBytesTotal'}`
+      const share = `user "ann" has used up its fair-share quota of limits.${stores === 'disk' ? 'sourceDiskPercent' : 'queueBytesTotal'}`
       const { errorCode, errorMessage } = ann.put()
       expect([errorCode, errorMessage]).toEqual([noSpace, expect.stringContaining(share)])
       expect(remedies()).toEqual([expect.stringMatching(`^${share}.*godwit streams trim`)])

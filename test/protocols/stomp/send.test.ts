@@ -61,8 +61,8 @@ test(
 test.each<[Headers, string]>([
   [{ destination: '/amq/queue/none' }, "no queue 'none'"],
   [{ destination: '/exchange/none/k' }, "no exchange 'none'"],
-  [{ destination: '/topic/secret' }, 'secret is refused'],
-  [{ destination: '/topic/secret', transaction: 't' }, 'secret is refused'],
+  [{ destination: '/topic/secret' }, 'secret was rejected'],
+  [{ destination: '/topic/secret', transaction: 't' }, 'secret was rejected'],
   [{ ...queue, priority: 'high' }, 'priority'],
   [{ ...queue, expiration: '-1' }, 'expiration'],
   [{ ...queue, 'correlation-id': 'x'.repeat(256) }, 'correlation-id'],
@@ -84,7 +84,7 @@ test.each<[Headers, string]>([
 test('a denied message without a receipt and a full queue get an ERROR, and a reply to nobody does not', () => {
   const { server, connect } = startStomp()
   denyPublishing(server.broker, 'secret')
-  expect(connect().refusal('SEND', { destination: '/topic/secret' })).toContain('secret is refused')
+  expect(connect().refusal('SEND', { destination: '/topic/secret' })).toContain('secret was rejected')
   const client = connect().call('SEND', { destination: '/reply-queue/gone' })
   client.call('SEND', { ...queue, 'x-max-length': '1', 'x-overflow': 'reject-publish' })
   expect(client.refusal('SEND', { ...queue, receipt: 'full' })).toContain('is full')

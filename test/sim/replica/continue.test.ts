@@ -123,7 +123,7 @@ test.each<[string, RegExp, (scene: Scene) => void]>([
   ],
   [
     'outdated',
-    /older than the last start/,
+    /predates the node's last start/,
     ({ site }) => {
       site.machine('b').stop()
       site.machine('b').startUnreplicated()
@@ -131,7 +131,7 @@ test.each<[string, RegExp, (scene: Scene) => void]>([
       site.crash('b')
     },
   ],
-  ['leased', /not taken over yet/, ({ site }) => site.partition(['b'], others)],
+  ['leased', /not been taken over yet/, ({ site }) => site.partition(['b'], others)],
   [
     'unknown',
     /may have a copy/,

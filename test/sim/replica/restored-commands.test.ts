@@ -18,7 +18,8 @@ test.each(['kill', 'power'] as const)(
 
     site.destroy('a')
     const machine = site.machine('a')
-    const restores = () => machine.log.filter(({ message }) => message.startsWith('the store was restored')).length
+    const restores = () =>
+      machine.log.filter(({ message }) => message.startsWith('the data directory was restored')).length
     site.restart('a')
     site.until(() => restores() === 1)
     site.crash('a', how)

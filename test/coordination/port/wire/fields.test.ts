@@ -85,7 +85,7 @@ describe('shapes of JSON', () => {
     [{ type: 'marks', marks: { a: 1 } }, '$.marks.a'],
   ])('refuse %j, and name %s', (value, path) => {
     expect(() => shape.checkedJson(frame, JSON.stringify(value))).toThrow(
-      new CorruptRecordError(`the JSON of another node has a wrong value at ${path}`),
+      new CorruptRecordError(`JSON from another node has an invalid value at ${path}`),
     )
   })
 })

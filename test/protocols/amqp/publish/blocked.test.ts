@@ -67,7 +67,7 @@ test('a shortage of memory holds a publisher', () => {
   server.advance(200)
   channel.publish('', 'q')
   server.advance(3000)
-  expect([client.blocks, channel.acks]).toEqual([['the broker is short of memory'], []])
+  expect([client.blocks, channel.acks]).toEqual([['the broker is low on memory'], []])
   bytes = 0
   channel.waitForConfirms()
   expect([client.blocks.length, channel.acks]).toEqual([2, [1]])

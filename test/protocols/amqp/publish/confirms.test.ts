@@ -81,7 +81,7 @@ test.each<[string, string, string, PublishOptions, number, string]>([
   ['a reply without a consumer', '', 'q', { properties: { replyTo: 'amq.rabbitmq.reply-to' } }, 406, 'fast reply'],
   ['malformed headers', '', 'q', { properties: { headers: Buffer.from('\x01a?') } }, 502, 'unknown type'],
   ['malformed properties', '', 'q', { properties: Uint8Array.of(0x80, 0, 9) }, 502, 'longer than'],
-  ['a topic of the broker', 'amq.topic', '$SYS.a', {}, 403, 'belong to the broker'],
+  ['a topic of the broker', 'amq.topic', '$SYS.a', {}, 403, 'reserved for the broker'],
 ])('%s is an error', (_, exchange, key, options, code, text) => {
   const { client, look } = start()
   look.call(methods.exchangeDeclare, { exchange: 'inner', type: 'fanout', internal: true })

@@ -74,7 +74,7 @@ describe.each([[['a']], [['a', 'b']]])('with the nodes %j', (nodes) => {
     }
     expect(channel.closing).toMatchObject({
       replyCode: 406,
-      replyText: expect.stringMatching(/q[12] is full; .* the alarm limit/) as string,
+      replyText: expect.stringMatching(/q[12] is full; .* the limit alarm/) as string,
     })
     expect(passive(owner.channel, 'q1').messageCount).toBeGreaterThanOrEqual(sent - 1)
   })

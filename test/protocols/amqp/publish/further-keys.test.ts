@@ -143,7 +143,7 @@ test('the hook authorizePublish decides on each key', () => {
 })
 
 test.each<[RegExp, Record<string, FieldValue>, number?]>([
-  [/BCC must be a list/, { BCC: 'q' }],
+  [/BCC header must be a list/, { BCC: 'q' }],
   [/256 keys/, { CC: Array<string>(257).fill('k') }],
   [/255 bytes/, { BCC: ['é'.repeat(128)] }],
   [/begin with "\$"/, { CC: ['$queue.q'] }],

@@ -234,7 +234,7 @@ test('a stream that takes MQTT topics refuses transactional records, and holds n
   const partition = new Partition({ filter: 't/#' })
   partition.join(1)
   const { errorCode, errorMessage } = partition.write(1, ['a'])
-  expect([errorCode, errorMessage]).toEqual([ErrorCode.invalidRecord, expect.stringContaining('takes MQTT topics')])
+  expect([errorCode, errorMessage]).toEqual([ErrorCode.invalidRecord, expect.stringContaining('captures MQTT topics')])
   partition.cluster.send('a', ['device'])
   expect(partition.read(committed)).toEqual(['device'])
   partition.end(1, 'abort')

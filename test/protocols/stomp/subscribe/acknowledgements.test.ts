@@ -82,7 +82,7 @@ test.each<[string, Headers, string]>([
   ['SUBSCRIBE', { id: 't', destination: '/topic/a', 'activemq.subscriptionName': 'n' }, "'client-id' in CONNECT"],
   ['UNSUBSCRIBE', { id: 't' }, "no subscription with the id 't'"],
   ['ACK', {}, "ACK needs the header 'id'"],
-  ['NACK', { id: 'other.1.1' }, 'names no message of this connection'],
+  ['NACK', { id: 'other.1.1' }, 'does not match a message on this connection'],
 ])('%s with %j is refused', (command, headers, why) => {
   expect(new StompCluster().subscriber(q).refusal(command, headers)).toContain(why)
 })
