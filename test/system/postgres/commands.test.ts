@@ -109,7 +109,7 @@ test('verify finds changed and missing data, and rebuild repairs it', slow, asyn
   for (const [change, found] of [
     [
       `update godwit.replica_chunks set bytes = overlay(bytes placing 'X' from position('the payload'::bytea in bytes)) ${where}`,
-      'differs from',
+      'differs from the file in',
     ],
     [`delete from godwit.replica_chunks ${where}`, 'is missing part of'],
   ] as const) {

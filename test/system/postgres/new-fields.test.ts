@@ -66,9 +66,7 @@ test('the command line lists new fields, and adds their columns after showing th
   await query(/first run\t(.*)/.exec(advice)?.[1] ?? '')
   expect(await query(columnsOf('fixed'))).toEqual([{ all: 'temp double precision, co2 double precision' }])
   expect(parse(/add to columns\t(.*)/.exec(advice)?.[1] ?? '')).toEqual({ co2: 'payload.co2.orValue(null)' })
-  expect((await run(['outputs', 'update', 'fixed', '--add-column', 'co2'])).err).toContain(
-    'is defined in the configuration',
-  )
+  expect((await run(['outputs', 'update', 'fixed', '--add-column', 'co2'])).err).toContain('is in the configuration')
 })
 
 test('the scope read does not get the names of new fields', async () => {
