@@ -70,7 +70,7 @@ test('a refused change names its cause, and changes nothing', async () => {
     await expect(add({ dryRun, type: 'x-random' })).rejects.toThrow('unknown exchange type')
     await expect(add({ dryRun, arguments: { alternate: 'x' } })).rejects.toThrow('arguments.alternate: has no effect')
     await expect(bind({ dryRun, exchange: 'amq.headers', arguments: { 'x-match': 'some' } })).rejects.toThrow('x-match')
-    await expect(bind({ dryRun, arguments: { ['n'.repeat(256)]: 1 } })).rejects.toThrow('more than 255 bytes')
+    await expect(bind({ dryRun, arguments: { ['n'.repeat(256)]: 1 } })).rejects.toThrow('exceeds 255 bytes')
     for (const routingKey of ['$tenant.shop.#', '$queue.q', '$share.g.a'])
       await expect(bind({ dryRun, exchange: 'amq.topic', routingKey })).rejects.toThrow('reserved for the broker')
   }

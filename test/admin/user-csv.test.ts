@@ -52,7 +52,7 @@ test('rows that cannot be imported are named by their lines, and keep the others
   expect((await send(file, { dryRun: true })).faults.map(({ line, message }) => `${line} ${message}`)).toEqual([
     expect.stringMatching(/^3 "ann" is defined in a file/),
     expect.stringMatching(/^4 "empty" has no password/),
-    expect.stringMatching(/^5 "old" exists already/),
+    expect.stringMatching(/^5 "old" already exists/),
   ])
   await expect(send(file)).rejects.toThrow('line 3: ')
   const weak = { line: 2, name: 'weak', user: { password: '1234', generated: true } }

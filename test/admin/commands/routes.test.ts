@@ -64,7 +64,7 @@ test('a bad request names its field, and sends nothing', async () => {
     [{ stopAfterFailures: '101%' }, 400, /^stopAfterFailures: /],
     [{ stopAfterFailures: 0.1 }, 400, /^stopAfterFailures: /],
     [{ payload: { on: false } }, 400, /^payload: /],
-    [{ payload: '*', encoding: 'base64' }, 400, /^payload: .*base64/],
+    [{ payload: '*', encoding: 'base64' }, 400, /^payload: .*Base64/],
     [{ payload: 'x'.repeat(256 * 1024 + 1) }, 400, /^payload: 262145 bytes exceeds/],
     [{ devicesPerMinute: 1, expires: '10s' }, 400, /^(devicesPerMinute|expires): /],
     [{ wait: '1h' }, 400, /^wait: /],

@@ -134,7 +134,7 @@ test('the DBIRTH of another user ends only the birth of that device', () => {
   edges.follow({ edge: 'e', device: 'd', kind: 'BIRTH' }, birth(1, 'x'), 'ann')
   edges.follow({ edge: 'e', device: 'd', kind: 'BIRTH' }, birth(2, 'y'), 'eve')
   expect(edges.follow({ edge: 'e', device: '', kind: 'DATA' }, data(3), '')).toContain('["a",3]')
-  expect(edges.follow({ edge: 'e', device: 'd', kind: 'DATA' }, data(4), '')).toContain('another user')
+  expect(edges.follow({ edge: 'e', device: 'd', kind: 'DATA' }, data(4), '')).toContain('a different user')
 })
 
 test.each([
