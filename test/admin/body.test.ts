@@ -9,8 +9,8 @@ const parse = (text: string): unknown => parseBody(Buffer.from(text))
 
 test('limits the levels, values and keys of a body, and does not count those in texts', () => {
   expect(() => parse('['.repeat(33))).toThrow('more than 32 levels')
-  expect(() => parse(`[${'0,'.repeat(1_000_000)}0]`)).toThrow('more than 1000000 values')
-  expect(() => parse(`{${'"":0,'.repeat(50_001)}}`)).toThrow('more than 50000 keys')
+  expect(() => parse(`[${'0,'.repeat(1_000_000)}0]`)).toThrow('exceeds 1000000 values')
+  expect(() => parse(`{${'"":0,'.repeat(50_001)}}`)).toThrow('exceeds 50000 keys')
   const body = { a: '\\', b: `"${'[{'.repeat(40)}`, c: Array.from({ length: 40 }, () => [{}]) }
   expect(parse(JSON.stringify(body))).toEqual(body)
 })

@@ -88,7 +88,7 @@ test('the limits of an upload follow the memory limit, and bound its columns', a
   expect((await read(file(2, ',x'.repeat(999)))).users).toHaveLength(1)
 
   const large = [
-    [file(300, `,${'x'.repeat(250)}`), 'more than 64 KiB'],
+    [file(300, `,${'x'.repeat(250)}`), 'exceeds 64 KiB'],
     [file(513, ''), 'more than 512 lines'],
     [file(257, ',x'.repeat(7)), 'more than 2048 cells'],
   ] as const

@@ -86,7 +86,7 @@ describe('answers', () => {
 
   test('an answer above the limit ends the connection', async () => {
     const { open } = simulated({ sasl: () => 'x'.repeat(5_000_000) }, { sasl: plain })
-    expect(await open()).toMatchObject({ type: 'retry', why: expect.stringContaining('above 4 MiB') as string })
+    expect(await open()).toMatchObject({ type: 'retry', why: expect.stringContaining('exceeds 4 MiB') as string })
   })
 
   test("the server's text is not in the summary, because it can quote a record", async () => {
@@ -234,8 +234,8 @@ describe('SASL', () => {
     [256, '', '', undefined],
     [512, '', '', undefined],
     [512, 'r=', 'r=x', 'challenge for SCRAM-SHA-512 is invalid'],
-    [512, 'i=4096', 'i=1', '1 iterations'],
-    [512, 'i=4096', 'i=4096000', '4096000 iterations'],
+    [512, 'i=4096', 'i=1', '1 SCRAM iterations'],
+    [512, 'i=4096', 'i=4096000', '4096000 SCRAM iterations'],
     [512, 'i=4096', 'i=4097', 'authentication failed: invalid-proof'],
     [512, 'v=', 'v=x', 'has not proved'],
   ])('SCRAM-SHA-%i, if the server replaces "%s" by "%s"', async (bits, from, to, why) => {

@@ -63,7 +63,7 @@ describe('dropped messages', () => {
     for (let count = 0; count < 3; count++)
       publishing.submit('will', new Message(parts.topics.named('$queue/q'), 1, false, Buffer.alloc(100_000)))
     const alarm = (await alarmsAt(broker)).find(({ alarm }) => alarm === 'dropped')
-    expect(alarm?.text).toMatch(/for \$queue\/q \(queue-full\): the share of .* in limits\.\w+.* is used up$/)
+    expect(alarm?.text).toMatch(/for \$queue\/q \(queue-full\): .* has used up its fair-share quota of limits\.\w+.*$/)
     expect(alarm?.remedy).not.toContain('maxMessages')
   })
 
@@ -168,7 +168,7 @@ describe('retention', () => {
     }
     await expect
       .poll(() => textsAt(broker), patient)
-      .toEqual(['retention has removed 3 messages of $stream/s that client away had not read'])
+      .toEqual(['retention has removed 3 messages from $stream/s that client away had not read'])
   })
 
   test('compaction raises no alarm', async () => {

@@ -105,7 +105,7 @@ test.each<[To, number, string]>([
   [{ group: 'pumps', where: 'site!=north' }, 400, 'have "North"'],
   [{ devices: ['p1', 'p2'], where: 'site!=north' }, 400, 'have "North"'],
   [{ devices: ['p1', 'p*', 'p3'] }, 404, 'to.devices: there is no device "p*", "p3"'],
-  [{ devices: [{ id: 'p1', user: 'bob' }] }, 404, 'there is no device "p1" of the user "bob"'],
+  [{ devices: [{ id: 'p1', user: 'bob' }] }, 404, 'there is no device "p1" of user "bob"'],
   [{ devices: 'abcdefg'.split('') }, 404, '"d", "e" and 2 more'],
   [{ devices: ['p1', 'lamp'] }, 409, 'to.devices.1: 2 devices have the ID "lamp": choose one by user and tenant'],
   [{ failedIn: 'other' }, 404, 'to.failedIn: there is no command "other"'],

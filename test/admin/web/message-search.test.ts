@@ -66,7 +66,7 @@ test('a long search pauses and continues, and neither it nor a failure hides oth
   expect(paused).toMatchObject({
     pending: [{ name: 'large', cursor: '10' }],
     messages: [{ offset: 9 }, { offset: 1 }],
-    problems: ['Stream broken: no node', 'Stream small: node b does not answer.'],
+    problems: ['Stream broken: no node', 'Stream small: node b is not responding.'],
   })
   expect(await continueSearch(paused, peek)).toMatchObject({
     pending: [],

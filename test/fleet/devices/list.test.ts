@@ -46,7 +46,7 @@ describe('states', () => {
       lastMessageMs: 1000,
       silentSinceMs: 61_000,
     })
-    expect(site.device('locked')!.lastRefusal!.remedy).toBe(remedies.password)
+    expect(site.device('locked')!.lastRefusal!.remedy).toBe(remedies.password.replace('USER', 'locked'))
     site.logIn('locked').publish('t').close()
     expect(site.states['locked']).toBe('active')
   })
@@ -276,7 +276,7 @@ describe('attributes', () => {
     [': a name must', [['', 'x']]],
     ['a: a value may', [['a', 'x'.repeat(257)]]],
     ['a: U+0001', [['a', '\u0001']]],
-    ['a32: a device or user may have 32', Array.from({ length: 33 }, (_, at) => [`a${at}`, ''])],
+    ['a32: a device or user may have at most 32', Array.from({ length: 33 }, (_, at) => [`a${at}`, ''])],
   ])('are refused with "%s"', (start, changes) => {
     const { devices } = new Site().broker
     expect(devices.setUserAttributes('ann', undefined, new Map(changes))?.slice(0, start.length)).toBe(start)
