@@ -344,7 +344,7 @@ covers(
           }
           await sub.expectDisconnect(0x82)
           const { fields, message } = broker.log.findLast(({ level }) => level === 'warn')!
-          expect([fields.clause, message], what).toEqual(['MQTT-4.13.1-1', expect.stringContaining(`id ${messageId}`)])
+          expect([fields.clause, message], what).toEqual(['MQTT-4.13.1-1', expect.stringContaining(`ID ${messageId}`)])
           const back = await joinKept(broker, `sub${version}`, version)
           const again = await back.expect(answers.length > 1 ? 'pubrel' : 'publish')
           expect(idOf(again)).toBe(messageId)

@@ -122,7 +122,7 @@ test('reads a password_file like Mosquitto, and reports the lines that Mosquitto
     { line: 12, message: 'the value for "empty" is not a password hash' },
   ])
   expect(warnings).toEqual([
-    { line: 8, message: 'user "plain" is listed on lines 3, 8; the password on line 8 counts' },
+    { line: 8, message: 'user "plain" is listed on lines 3, 8; the password on line 8 is used' },
   ])
 })
 

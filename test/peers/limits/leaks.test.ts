@@ -185,7 +185,9 @@ test('idle connections of other protocols than MQTT count as sessions', () => {
   const { server, connect } = startAmqp({ limits: { sessionBytes: 20_000 } })
   const open = (name: string) => connect({ clientProperties: { connection_name: name } })
   expect(() => Array.from({ length: 21 }, () => open('leak'))).toThrow(/limits.sessionBytes is reached/)
-  expect(finish(largestClients(server.broker.sessions.sessionQuota))).toBe('client "leak" accounts for 100% of the use')
+  expect(finish(largestClients(server.broker.sessions.sessionQuota))).toBe(
+    'client "leak" accounts for 100% of the usage',
+  )
 })
 
 test('queues that have moved here raise the limit by up to half, until they are deleted', () => {

@@ -72,7 +72,7 @@ test.each([
   const publisher = server.client('pub')
   for (const topic of ['a', 'b', 'c']) publisher.publish(topic, 'x', { retain: true })
   server.broker.inject({ topic: 'd', payload: Buffer.from('x'), qos: 0, retain: true })
-  const message = 'a message is not retained: there are too many'
+  const message = 'message not retained: there are too many'
   expect(server.log).toEqual([
     { fields: { client: 'pub', topic: 'b', limit: `limits.${key}` }, message },
     { fields: { client: undefined, topic: 'd', limit: `limits.${key}`, unsaid: 1 }, message },
