@@ -71,7 +71,7 @@ describe('prints the deciding rule and the reason', () => {
       0,
       'allowed: ann may subscribe to plant/#',
       `  subscribe: allowed by F:2:5: ${first}`,
-      `  receive: some of the messages: some are kept back by F:6:5: ${second}`,
+      `  receive: some of the messages: some are withheld by F:6:5: ${second}`,
     ],
     [
       ['ann', 'sub', 'plant/1', '--client', 'x'],
@@ -105,7 +105,7 @@ describe('prints the deciding rule and the reason', () => {
       ['ann', 'pub', '$SYS/x'],
       5,
       'denied: ann may not publish to $SYS/x',
-      '  publish: topics under $SYS and $share belong to the broker',
+      '  publish: topics under $SYS and $share are reserved for the broker',
     ],
   ] as [words: string[], code: number, ...lines: string[]][])
     test(words.join(' '), async () => expect(await ask(words)).toMatchObject({ code, lines }))
@@ -115,10 +115,10 @@ test('reports a client id that no rule can use', async () => {
   const { code, err } = await ask(['ann', 'pub', 'dev/a/x', '--client', '+'])
   expect(code).toBe(5)
   expect(err.replace(file, 'F')).toBe(
-    'note: F:2:5: the client id "+" cannot stand in dev/%c/#, so that this topic allows nothing\n',
+    'note: F:2:5: the client ID "+" cannot be used in dev/%c/#, so that this topic allows nothing\n',
   )
   expect((await ask(['ann', 'pub', 'plant/1'])).err).toContain(
-    'there is no client id in dev/%c/#, so that this topic allows nothing',
+    'there is no client ID in dev/%c/#, so that this topic allows nothing',
   )
 })
 
@@ -134,7 +134,7 @@ test('reads an acl_file of Mosquitto', async () => {
   const { code, lines } = await ask(['', 'sub', '#', '--client', 'i', ...from])
   expect([code, ...lines.slice(1)]).toEqual([
     0,
-    '  subscribe: an acl_file allows every subscription, and keeps back the messages that may not be read',
+    '  subscribe: an acl_file allows every subscription, and withholds the messages that may not be read',
     '  receive: some of the messages: only what is allowed by A:1: topic read public/#, for anonymous clients, or by A:5: pattern dev/%c/#',
   ])
 })
@@ -185,7 +185,7 @@ test('prints JSON', async () => {
     ],
     receiving: {
       delivered: 'some',
-      why: `some are kept back by ${file}:6:5: ${second}`,
+      why: `some are withheld by ${file}:6:5: ${second}`,
       rules: [{ effect: 'deny', text: second, source: file, line: 6, column: 5 }],
     },
     unusable: [],
@@ -202,7 +202,7 @@ test('reports that everything is allowed without rules', async () => {
 
 describe('refuses invalid requests', () => {
   for (const [args, code, wanted] of [
-    [['ann', 'pub', 'a'], 2, 'error: name the rules: --config FILE or --acl-file FILE'],
+    [['ann', 'pub', 'a'], 2, 'error: specify the rules: --config FILE or --acl-file FILE'],
     [['ann', 'pub', 'a/#', '--config', 'F'], 2, 'error: topic name "a/#" contains a wildcard'],
     [['ann', 'sub', 'a/#/b', '--config', 'F'], 2, 'error: "#" must be the whole last level in "a/#/b"'],
     [['ann', 'sub', 'a', '--retain', '--config', 'F'], 2, 'error: --retain and --will need pub'],

@@ -79,7 +79,7 @@ test('a backup has the configuration of the last start, also of a program', asyn
     await (await createBroker({ data: join(disk, 'data'), ...(config && { config }) })).close()
     const { backup, err } = await backUp(disk)
     expect(savedFiles(backup, disk)).toEqual(config ? ['config/own.yaml'] : [])
-    expect(err.includes('not included: a configuration file')).toBe(!config)
+    expect(err.includes('not included: configuration, users and ACL files')).toBe(!config)
   }
 })
 
@@ -109,7 +109,7 @@ cluster: { directory: keys }`,
   const restored = await godwit(['restore', backup, '--data', temporaryFolder()])
   for (const text of [err, verified.err, restored.err].map((one) => one.replaceAll(disk, 'DISK'))) {
     for (const name of [...Object.keys(secrets), 'token']) expect(text).toContain(`not included: DISK/${name}\n`)
-    expect(text).toMatch(/the key of the cluster, in DISK\/keys\n.*GODWIT_FIRST_PASSWORD\n/)
+    expect(text).toMatch(/the cluster key, in DISK\/keys\n.*GODWIT_FIRST_PASSWORD\n/)
   }
 })
 
@@ -126,9 +126,9 @@ test('a backup has the included files, passwords and rules of a mosquitto.conf',
 })
 
 test.each([
-  ['auth: { users: users.yaml }', 'warning: the backup lacks DISK/users.yaml: no such file'],
-  ['auth: { users: data }', 'warning: the backup lacks DISK/data: it is not a regular file'],
-  ['auth: [', 'warning: the backup lacks the files that DISK/godwit.yaml names'],
+  ['auth: { users: users.yaml }', 'warning: the backup does not include DISK/users.yaml: no such file'],
+  ['auth: { users: data }', 'warning: the backup does not include DISK/data: it is not a regular file'],
+  ['auth: [', 'warning: the backup does not include the files that DISK/godwit.yaml references'],
 ])('the configuration "%s" does not prevent a backup', async (text, warning) => {
   const disk = diskWith({ 'godwit.yaml': text })
   const { backup, err } = await backUp(disk, undefined, { GODWIT_CONFIG: join(disk, 'godwit.yaml') })
@@ -181,8 +181,8 @@ test('a damaged copy is reported, and the rest is restored', async () => {
 })
 
 test.each([
-  ['"../users.yaml"', 'name: leads out of its directory'],
-  ['"/users.yaml"', 'name: leads out of its directory'],
+  ['"../users.yaml"', 'name: points outside its directory'],
+  ['"/users.yaml"', 'name: points outside its directory'],
   ['"other.yaml"', 'wrong checksum'],
 ])('restore refuses a manifest in which a name was changed to %s', async (name, text) => {
   const { backup } = await backUp(diskWith(twoFolders), 'etc/godwit.yaml')
@@ -197,6 +197,6 @@ test('a backup of an earlier version is restored, and the command says what it l
   writeManifest(backup, { ...readManifest(backup), configuration: undefined })
   const data = temporaryFolder()
   const { code, err } = await godwit(['restore', backup, '--data', data, '--config-to', temporaryFolder()])
-  expect([code, err]).toEqual([0, expect.stringContaining('an earlier version has made this backup')])
+  expect([code, err]).toEqual([0, expect.stringContaining('an earlier version created this backup')])
   expect(filesBelow(data, 'log')).toEqual(filesBelow(join(backup, 'data'), 'log'))
 })

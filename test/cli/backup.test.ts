@@ -120,7 +120,7 @@ test.each<[string, number, (data: string) => void]>([
   ['not part of this backup', 1, (data) => writeFileSync(join(data, 'index/000000ff.1'), '')],
   ['backup.json is damaged: wrong checksum', 1, editManifest('"queued": ', '"queued": 1')],
   ['it is not JSON', 1, editManifest('{', '')],
-  ['is not a file of a data directory', 1, editManifest('"store.json"', '"log/../../x"')],
+  ['is not a data directory file', 1, editManifest('"store.json"', '"log/../../x"')],
   ['newer version', 3, editManifest('"format": 1', '"format": 2')],
   ['is not a backup', 4, (data) => rmSync(join(dirname(data), 'backup.json'))],
 ])('verify and restore report "%s", and the store is unchanged', async (text, exit, damage) => {
@@ -174,11 +174,11 @@ test('unusable directories are refused', async () => {
   writeFileSync(join(foreign, 'log'), '')
   for (const [args, data, exit, text] of [
     [['restore', backup, '--replace', '--yes'], running, 3, 'stop the broker first'],
-    [['restore', backup, '--replace', '--yes'], foreign, 3, 'contains "log" and no store'],
+    [['restore', backup, '--replace', '--yes'], foreign, 3, 'contains "log" but no godwit data'],
     [['restore', backup, '--replace', '--yes'], join(backup, 'data'), 2, 'inside the backup'],
     [['backup', 'create', join(running, 'x')], running, 2, 'inside the data directory'],
     [['backup', 'create', join(foreign, 'log')], running, 1, 'cannot create a backup in'],
-    [['backup', 'create', foreign], temporaryFolder(), 3, 'contains no store'],
+    [['backup', 'create', foreign], temporaryFolder(), 3, 'contains no godwit data'],
   ] as const) {
     const { code, err } = await godwit([...args, '--data', data])
     expect([code, err]).toEqual([exit, expect.stringContaining(text)])

@@ -121,19 +121,25 @@ describe('reports broker errors', () => {
   const pub = ['pub', '--json', '-C', '2000', '-q', '1', '--order', '--settle', '0.3']
   for (const [name, faults, args, code, problem] of [
     ['a lost message', { loses: 700 }, pub, 1, '1 messages were not delivered'],
-    ['a message out of order', { swaps: 700 }, pub, 1, '1 messages came out of order'],
+    ['a message out of order', { swaps: 700 }, pub, 1, '1 messages arrived out of order'],
     ['a missing acknowledgement', { ignores: 700 }, pub, 1, '1 messages were not acknowledged'],
     ['a dropped connection', { drops: 700 }, pub, 1, 'clients lost their connection'],
-    ['a refused connection', { refuses: 5 }, pub, 1, 'it refused the connection with code 5'],
+    ['a refused connection', { refuses: 5 }, pub, 1, 'it rejected the connection with code 5'],
     [
       'refused idle connections',
       { refuses: 5 },
       ['conn', '--json', '-n', '5'],
       1,
-      'it refused the connection with code 5',
+      'it rejected the connection with code 5',
     ],
-    ['silence', { mute: true }, ['pub', '--json', '--timeout', '0.3'], 27, 'no answer to CONNECT'],
-    ['too few messages', {}, ['sub', '--json', '-C', '1', '--timeout', '0.3'], 27, '--timeout allows more'],
+    [
+      'silence',
+      { mute: true },
+      ['pub', '--json', '--timeout', '0.3'],
+      27,
+      'timed out waiting for a response to CONNECT',
+    ],
+    ['too few messages', {}, ['sub', '--json', '-C', '1', '--timeout', '0.3'], 27, 'increase --timeout'],
   ] as const)
     test(name, async () => {
       const port = await brokerWith(faults)
@@ -155,7 +161,7 @@ describe('reports broker errors', () => {
     const port = await freePort()
     const { code, stderr } = await bench('pub', '-p', `${port}`)
     expect(code).toBe(1)
-    expect(stderr).toContain(`nothing listens at 127.0.0.1:${port}`)
+    expect(stderr).toContain(`nothing is listening on 127.0.0.1:${port}`)
   })
 })
 

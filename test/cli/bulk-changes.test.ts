@@ -75,7 +75,7 @@ test('users move from a file to the store with their entries', async () => {
   writeUsers('ann')
   await run('config', 'reload')
   const importing = () => run('users', 'import', moved, '--stored')
-  expect(await importing()).toMatchObject({ code: 0, err: containing('3 users imported into the store') })
+  expect(await importing()).toMatchObject({ code: 0, err: containing('3 users imported into the built-in database') })
   expect((await run('check', 'alarms')).out).not.toContain('missing')
   expect((await importing()).err).toContain('0 users imported')
   writeFileSync(moved, `users:\r\n  lamp: { password: "${hashOf('y')}" }\r\n`)
@@ -83,7 +83,7 @@ test('users move from a file to the store with their entries', async () => {
   for (const field of ['disabled', 'clientId']) {
     const user = { password: hashOf('y'), [field]: field === 'disabled' || 'panel' }
     writeFileSync(moved, JSON.stringify({ users: { new: user } }))
-    expect((await importing()).err).toMatch(new RegExp(`nothing was imported, as the user "new" .*${field}`))
+    expect((await importing()).err).toMatch(new RegExp(`nothing was imported because the user "new" .*${field}`))
   }
 })
 

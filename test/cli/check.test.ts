@@ -35,7 +35,7 @@ describe('against a node', () => {
       [['queue', '--client', 'away', '-w', '0', '-c', '1'], 2, /^GODWIT QUEUE CRITICAL - 1 message queued for away \|/],
       [['queue', '--client', 'none'], 3, /^GODWIT QUEUE UNKNOWN - there is no session "none"\n$/],
       [['lag', '-w', '100', '-c', '200'], 0, /^GODWIT LAG OK - .* \| delay=[\d.]+s;100;200\n$/],
-      [['cluster'], 0, /^GODWIT CLUSTER OK - 0 of 1 node not reachable \| unreachable=0;1;2\n$/],
+      [['cluster'], 0, /^GODWIT CLUSTER OK - 0 of 1 node unreachable \| unreachable=0;1;2\n$/],
       [['cert', '-w', '9999', '-c', '1'], 1, /^GODWIT CERT WARNING - the certificate of tls:.* expires on 2/],
       [['cert', '-w', '1', '-c', '9'], 3, /^GODWIT CERT UNKNOWN - the critical threshold must be below/],
     ] as const) {

@@ -50,7 +50,7 @@ describe('tenants', () => {
 
   test('prints lines to a pipe, and JSON', async () => {
     const { code, out, err } = await tenants([])
-    expect([code, err]).toEqual([0, 'not shown: 1 tenant without clients, sessions and retained messages\n'])
+    expect([code, err]).toEqual([0, 'not shown: 1 tenant without clients, sessions or retained messages\n'])
     expect(out.split('\n').map((line) => line.split('\t'))).toEqual([
       [
         'TENANT',
@@ -98,14 +98,27 @@ describe('status', () => {
 
   test('prints a table to a terminal', async () => {
     const { out } = await cluster(['status'], { terminal: true })
-    expect(out).toBe(`cluster cluster-1, serving; here 2 clients, 3 sessions
-lost since the start: 7 messages dropped with evicted nodes, 2 messages for clients of unreachable nodes
+    expect(out).toBe(`cluster cluster-1, serving; 2 clients and 3 sessions on this node
+lost since startup: 7 messages dropped with evicted nodes, 2 messages for clients of unreachable nodes
 
-NODE  STATE  ADDRESS         INCARNATION  LINK  WAITING     BYTES  HANDOFF  DROPPED  REFUSED
-a     self   127.0.0.1:7001            5  -           0       0 B  no             0        0
-b     alive  127.0.0.1:7002            6  v2          1       0 B  no             0        0
-c     dead   127.0.0.1:7003            7  -       1,200  96.0 KiB  yes           12        0
+NODE  STATE  CLIENTS  IN/S  OUT/S  WAITING
+a     self         -     -      -        0
+b     alive        -     -      -        1
+c     dead         -     -      -    1,200
+
+could not read clients, traffic and alarms: this path does not exist
 `)
+    expect((await cluster(['status', '--wide'], { terminal: true })).out).toBe(
+      out.replace(
+        /^NODE[^]*?\n\n/m,
+        `NODE  STATE  CLIENTS  IN/S  OUT/S  ADDRESS         INCARNATION  LINK  WAITING     BYTES  HANDOFF  DROPPED  REFUSED
+a     self         -     -      -  127.0.0.1:7001            5  -           0       0 B  no             0        0
+b     alive        -     -      -  127.0.0.1:7002            6  v2          1       0 B  no             0        0
+c     dead         -     -      -  127.0.0.1:7003            7  -       1,200  96.0 KiB  yes           12        0
+
+`,
+      ),
+    )
   })
 
   test('explains a node that was taken over, and one that lacks partitions', async () => {
@@ -118,7 +131,7 @@ c     dead   127.0.0.1:7003            7  -       1,200  96.0 KiB  yes          
     const { out, err } = await cluster(['status'])
     expect(out).toMatch(/\nb\ttaken-over\t.*\nc\tsuspect\t/)
     expect(err).toMatch(
-      /^node b has stopped or failed: node a serves .*\nnode a has 2 partitions less .* godwit cluster rebalance\n$/,
+      /^node b has stopped or failed: node a is serving .*\nnode a is 2 partitions short .* godwit cluster rebalance\n$/,
     )
   })
 
@@ -131,7 +144,7 @@ c     dead   127.0.0.1:7003            7  -       1,200  96.0 KiB  yes          
     const { nodes, ...status } = control.status()
     control.status = () => ({ ...status, nodes: [{ ...nodes[0]!, address: '\u001b[2Jx\ty' }] })
     for (const terminal of [false, true])
-      expect((await cluster(['status'], { terminal })).out).toContain('\\u001b[2Jx\\u0009y')
+      expect((await cluster(['status', '--wide'], { terminal })).out).toContain('\\u001b[2Jx\\u0009y')
   })
 })
 
@@ -159,7 +172,7 @@ describe('commands that may lose data ask first', () => {
 
   test('names what would be lost', async () => {
     expect((await cluster(['evict', 'c'], { terminal: true, input: 'n\n' })).err).toBe(
-      'c is dead, with 1,200 messages (96.0 KiB) waiting for it here. Evict it, and give up what it stores? [y/N] error: cancelled, nothing was changed\n',
+      'c is dead, with 1,200 messages (96.0 KiB) queued for it on this node. Evict it and give up its data? [y/N] error: cancelled, nothing was changed\n',
     )
     expect((await cluster(['leave'], { terminal: true, input: 'n\n' })).err).toBe(
       '3 sessions with 40 messages are on this node and would not be available; 1200 messages for c are stored here and might not be delivered. Leave anyway? [y/N] error: cancelled, nothing was changed\n',
@@ -170,7 +183,7 @@ describe('commands that may lose data ask first', () => {
       err: expect.stringContaining('messages for c') as string,
     })
     expect((await cluster(['leave', '--yes'])).err).toBe(
-      'the node has left the cluster, and stops\n1,200 messages for c remain on it\n',
+      'the node has left the cluster and is shutting down\n1,200 messages for c remain on it\n',
     )
   })
 
@@ -185,7 +198,7 @@ describe('commands that may lose data ask first', () => {
     control.behind = { sessions: 0, messages: 0, waiting: [] }
     const { code, err } = await cluster(['leave'])
     expect([code, control.done]).toEqual([0, ['leave']])
-    expect(err).toBe('the node has left the cluster, and stops\n')
+    expect(err).toBe('the node has left the cluster and is shutting down\n')
   })
 })
 
@@ -202,7 +215,7 @@ test('evict and leave list what they give up', async () => {
 test('evict says what was dropped, and names the nodes that have not reported it', async () => {
   const { err } = await cluster(['evict', 'c', '--yes'])
   expect(err).toContain(
-    'c was evicted; 1,200 messages dropped from the queues for it (1,200 on a)\nnode b has not reported',
+    'c was evicted; 1,200 messages dropped from its forwarding queues (1,200 on a)\nnode b has not reported',
   )
 })
 
@@ -210,7 +223,7 @@ test('evict of an unknown node exits with 4', async () => {
   expect(await cluster(['evict', 'nobody', '--yes'])).toEqual({
     code: 4,
     out: '',
-    err: 'error: no node is named nobody\n',
+    err: 'error: node nobody not found: see godwit cluster status\n',
   })
 })
 
@@ -221,7 +234,7 @@ describe.each([[[]], [['--yes']]])('leave %j with other nodes', (flags) => {
     const { code, err } = await cluster(['leave', ...flags])
     expect([code, err, control.done]).toEqual([
       0,
-      '3 sessions moved\nthe node has left the cluster, and stops\n',
+      '3 sessions moved\nthe node has left the cluster and is shutting down\n',
       ['drain 100'],
     ])
   })
@@ -244,7 +257,7 @@ describe('drain', () => {
     const { code, err } = await cluster(['drain', '--rate', '7.5'])
     expect([code, err, control.done]).toEqual([
       0,
-      '3 sessions moved\nthe node has left the cluster, and stops\n',
+      '3 sessions moved\nthe node has left the cluster and is shutting down\n',
       ['drain 7.5'],
     ])
     expect(parsed((await cluster(['drain', '--json'])).out)).toEqual({
@@ -279,7 +292,7 @@ describe('drain', () => {
 
 test.each([
   [['--clients'], 1, 'node c is dead, so clients might be unable to reconnect'],
-  [['--rate', '5'], 2, '--rate needs --clients'],
+  [['--rate', '5'], 2, '--rate requires --clients'],
 ])('rebalance %j fails', async (flags, code, text) => {
   expect(await cluster(['rebalance', ...flags])).toMatchObject({ code, err: expect.stringContaining(text) as string })
 })
@@ -294,7 +307,7 @@ describe('routes', () => {
   })
 
   test('verify: reports equal tables', async () => {
-    const err = 'all tables are the same on this node and 1 other\n'
+    const err = 'all tables match on this node and 1 other\n'
     expect(await cluster(['routes', 'verify'])).toEqual({ code: 0, out: rows, err })
   })
 
@@ -302,7 +315,7 @@ describe('routes', () => {
     control.differences = [{ owner: 'a', peer: 'b', behind: false }]
     const { code, err } = await cluster(['routes', 'verify'])
     expect(code).toBe(1)
-    expect(err).toBe('the table of a: b has other entries under the same version\nerror: 1 table differ\n')
+    expect(err).toBe('subscription table of a: b has different entries for the same version\nerror: 1 table differ\n')
   })
 
   test('verify: waits for a node that is behind', async () => {
@@ -318,7 +331,7 @@ describe('routes', () => {
   test('verify: reports a node that does not answer', async () => {
     control.verify = () => Promise.resolve({ asked: [], silent: ['b'], differences: [] })
     const { code, err } = await cluster(['routes', 'verify'])
-    expect([code, err]).toEqual([1, 'b does not answer\nerror: 1 node could not be asked\n'])
+    expect([code, err]).toEqual([1, 'b is not responding\nerror: 1 node did not respond\n'])
   })
 
   test('refuses other arguments with exit code 2', async () =>
@@ -350,7 +363,7 @@ describe('the address of the node', () => {
     const { code, err } = await cluster(['status', '--token-file', file])
     expect([code, err]).toEqual([
       5,
-      'error: the token is missing or wrong; it is in admin-token in the data directory\n',
+      'error: the API token is missing or invalid; the default token is in the admin-token file in the data directory\n',
     ])
   })
 
@@ -371,7 +384,7 @@ describe('the address of the node', () => {
     admin = undefined
     expect(await cluster(['status'])).toMatchObject({
       code: 1,
-      err: `error: no node with an admin listener runs on ${data}: name its configuration with --config, its directory with --data, or its address with --admin; one that was started with --admin off has none\n`,
+      err: `error: no node with a REST API is running on ${data}: specify its configuration with --config, its directory with --data, or its address with --admin; a node started with --admin off has no REST API\n`,
     })
   })
 
@@ -381,7 +394,7 @@ describe('the address of the node', () => {
     control.status = () => ({ ...new FakeControl().status(), clients: ++asked })
     const { code, err } = await cluster(['status'])
     expect(asked).toBe(0)
-    expect([code, err.includes('no node with an admin listener runs on')]).toEqual([1, true])
+    expect([code, err.includes('no node with a REST API is running on')]).toEqual([1, true])
     lock = await FolderLock.take(join(data, 'lock'), 'again')
   })
 
@@ -389,7 +402,7 @@ describe('the address of the node', () => {
     writeFileSync(join(data, 'admin'), `http://127.0.0.1:${await freePort()}\n`)
     const { code, err } = await cluster(['status'])
     expect(code).toBe(1)
-    expect(err).toMatch(/^error: nothing answers at http:\/\/127\.0\.0\.1:\d+: is the node running\?\n$/)
+    expect(err).toMatch(/^error: nothing is listening at http:\/\/127\.0\.0\.1:\d+: is the node running\?\n$/)
   })
 
   test('if invalid: exits with 2', async () => {

@@ -41,7 +41,7 @@ async function fleet() {
 
 test('says which devices can answer without an answer topic', async () => {
   const { run } = await fleet()
-  expect((await run('send', 'pump', ...off, '--answer')).err).toContain('MQTT 3.1.1 need --answer-topic')
+  expect((await run('send', 'pump', ...off, '--answer')).err).toContain('MQTT 3.1.1 devices need --answer-topic')
 })
 
 test('sends, shows, lists and cancels a command, and sends it again where it has failed', async () => {
@@ -58,11 +58,11 @@ test('sends, shows, lists and cancels a command, and sends it again where it has
     .toEqual(
       expect.arrayContaining([
         ['payload', 'off\\u001b'],
-        ['rate', '60,000 devices a minute'],
+        ['rate', '60,000 devices per minute'],
         ['waiting', '1'],
         ['sent', '1'],
         ['acknowledged', '1'],
-        ['reason', containing('1 device: the device has connected, but with no subscription')],
+        ['reason', containing('1 device: the device connected, but has no subscription')],
       ]),
     )
   const waiting = cells((await run('show', id, '--state', 'waiting', '--no-headers')).out)
@@ -211,8 +211,8 @@ test('a refusal names the flag', async () => {
 
 test.each([
   [['send', ...off], 'select devices'],
-  [['send', 'a', '--all', ...off], 'either ids'],
-  [['send', 'a', '-t', 't'], 'name a message'],
+  [['send', 'a', '--all', ...off], 'either device IDs'],
+  [['send', 'a', '-t', 't'], 'specify a message'],
   [['send', 'a', '-m', 'x'], '--topic'],
   [['send', 'a', ...off, '--expires', '31d'], 'up to 30d'],
   [['show', 'a', '--csv'], '--status'],
@@ -267,13 +267,14 @@ test('warns if the rules forbid a device to receive the topic', async () => {
   const { run, port } = await started(
     `auth: { users: ${JSON.stringify(users)} }\npermissions: ${JSON.stringify(rules)}`,
   )
-  const warning = 'warning: The rules do not permit 1 device to receive the command, such as pump on devices/pump/set.'
+  const warning =
+    'warning: The ACL rules do not allow 1 device to receive the command, such as pump on devices/pump/set.'
   for (const isConnected of [false, true]) {
     if (isConnected) await logInAt(Number(port), { ...as('pump', 'x'), clientId: 'pump' })
     for (const flag of ['--dry-run', '--yes']) {
       const send = async (topic: string) => (await run('commands', 'send', '--all', '-t', topic, '-n', flag)).err
       expect(await send('devices/%u/set')).toContain(warning)
-      expect(await send('sensors/%u/set')).not.toContain('The rules')
+      expect(await send('sensors/%u/set')).not.toContain('The ACL rules')
     }
   }
 })
@@ -292,7 +293,7 @@ test('a roll-out stops itself, and sending to the remaining devices ends its ala
   const failed = async (...flags: string[]) =>
     (await run('show', sent.id, '--result', 'failed', ...flags)).out.match(/^(deaf|pump)/gm)
   expect([await failed(), await failed('--without-remaining')]).toEqual([['deaf', 'pump'], ['pump']])
-  expect(command.err.text).toMatch(/has failed for 1 device, and was not sent to 1: see .* --status failed\n$/)
+  expect(command.err.text).toMatch(/command failed for 1 device, and was not sent to 1: see .* --status failed\n$/)
   const onTerminal = async (...args: string[]) => {
     const shown = start(args, { terminal: true })
     await shown.code

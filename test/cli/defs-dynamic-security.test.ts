@@ -57,7 +57,7 @@ test.each<[string, object, allowed: string[], denied: string[]]>([
     ['a/c'],
   ],
   [
-    'no wildcards',
+    'cannot contain wildcards',
     { allowwildcardsubs: false, acls: [acl('subscribePattern', 'a/#', true)] },
     ['a/b'],
     ['a/+', 'a/#', 'b'],
@@ -89,12 +89,9 @@ test('a denial with a lower priority keeps back only some messages', () => {
 })
 
 test.each<[object, RegExp]>([
-  [
-    withRole({ acls: [acl('publishClientSend', '$CONTROL/dynamic-security/#', true)] }),
-    /role "r".*left out.*admin API/,
-  ],
-  [withRole({ acls: [acl('subscribePattern', '$queue/#', true)] }), /left out: \$queue/],
-  [withRole({ acls: [acl('subscribePattern', '$share/g/a', true)] }), /left out.*name the group/],
+  [withRole({ acls: [acl('publishClientSend', '$CONTROL/dynamic-security/#', true)] }), /role "r".*omitted.*REST API/],
+  [withRole({ acls: [acl('subscribePattern', '$queue/#', true)] }), /omitted: \$queue/],
+  [withRole({ acls: [acl('subscribePattern', '$share/g/a', true)] }), /omitted.*name the group/],
   [withRole({ acls: [acl('unsubscribePattern', 'a', false)] }), /UNSUBSCRIBE/],
   [withRole({ acls: [acl('publishClientSend', 'a/%u', false)] }), /denied as "a\/\+"/],
   [{ clients: [{ username: 'ann' }] }, /client "ann".*password is missing/],
@@ -157,7 +154,7 @@ test.each([
   `per_listener_settings true\n${listener}\nallow_anonymous true\nlistener 2 127.0.0.1`,
 ])('leaves out the listeners of a plugin that is not the only source of rules: %j', async (lines) => {
   const { err, out } = await godwit(['config', 'convert', pluginConf(new AuthFiles(), {}, lines)])
-  expect(err).toMatch(/left out.*make it the only source/)
+  expect(err).toMatch(/omitted.*make it the only source/)
   expect(out).not.toContain('users.yaml')
 })
 

@@ -37,7 +37,7 @@ test(`${files} imported files from seed ${seed} allow nothing that first-match o
     try {
       imported = importAcl('acl.conf', acl.text)
     } catch (error) {
-      if (!(error instanceof ConfigError) || !error.message.includes('cannot import this denial')) throw error
+      if (!(error instanceof ConfigError) || !error.message.includes('cannot import this deny rule')) throw error
       count('rejected files')
       continue
     }

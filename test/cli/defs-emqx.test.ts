@@ -109,7 +109,7 @@ test.each([
   expect(() => run('deny', 'a/+')).toThrow(why)
   for (const { permissions, warnings } of [run('allow', 'a/+'), run('deny', 'b/+')]) {
     expect(permissions).toHaveLength(1)
-    expect(warnings).toEqual([expect.stringMatching(new RegExp(`^f:1: .*left out.*${why}`))])
+    expect(warnings).toEqual([expect.stringMatching(new RegExp(`^f:1: .*skipped.*${why}`))])
   }
 })
 
@@ -118,7 +118,7 @@ test('the end of the file decides what happens without a match', () => {
   expect(importAcl('f', '{allow, all}.')).toMatchObject({ permissions: [{ topics: ['#', '$SYS/#'] }], warnings: [] })
   expect(importAcl('f', '{deny, all}.\n{allow, all}.')).toMatchObject({
     permissions: [{ effect: 'deny' }],
-    warnings: [expect.stringContaining('f:2: left out with all later rules')],
+    warnings: [expect.stringContaining('f:2: skipped with all later rules')],
   })
   expect(() => importAcl('f', '% nothing')).toThrow('f:1:1: the file has no rules')
 })

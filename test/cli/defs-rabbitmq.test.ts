@@ -243,7 +243,7 @@ test('the default virtual host does not open the topics and queues of existing u
     permissions: [may('app', { vhost: '/' }), may('ops', { read: '' })],
     queues: [queue('mail', { vhost: '/' }), queue('jobs', { vhost: '/' })],
   })
-  expect(text).toMatch(/queue "jobs" in "\/": is left out[^]*user "ops": exists/)
+  expect(text).toMatch(/queue "jobs" in "\/": is skipped[^]*user "ops": already exists/)
   for (const [topic, expected] of [
     ['lamp/1', false],
     ['$queue/jobs', false],
@@ -294,13 +294,13 @@ test('each thing that does not fit is named with advice, and without secrets', a
     parameters: [{ vhost, component: 'shovel', name: 'old\u001b[2J', value: { 'src-uri': 'amqp://a:secret@b' } }],
   })
   for (const warning of [
-    /gets "\/shop" and not "\/"; create a user/,
+    /is assigned to "\/shop" and not "\/"; create a user/,
     /pattern "\^orders" applies only .* godwit acl set/,
     /exchange "orders" .*x-random"; use one of/,
     /binding from "orders" to "orders.new"/,
     /lampqos1.*must subscribe again/,
     /queue "once" .*keeps duplicates/,
-    /ha-mode is left out; .*replica/,
+    /ha-mode is skipped; .*replica/,
     /declare future ones .* with x-message-ttl/,
     /shovel "old\\u001b.*keep it on a RabbitMQ/,
   ])
@@ -335,5 +335,5 @@ test('a broker without log-ins takes the export of one virtual host, also in UTF
   await load({ ...file, original_vhost_name: 'other' })
   for (const host of [vhost, 'other']) await as('any', (channel) => channel.checkQueue('größe'), host)
   await expect(as('any', (channel) => channel.checkQueue('größe'), '/')).rejects.toThrow('404')
-  expect(await load(shop)).toContain('users: are left out')
+  expect(await load(shop)).toContain('users: are skipped')
 })

@@ -73,7 +73,7 @@ test.each<[string, string, object | string]>([
   ['listeners: unknown key', auth, { listeners: [] }],
   ['users.ann.password', auth, { users: { ann: { password: 'secret' } } }],
   ['tenants.north.sessions', auth, { users: { ann: { password } }, tenants: { north: { sessions: -1 } } }],
-  ['names no users file', '', { users: { ann: { password } } }],
+  ['does not specify a users file', '', { users: { ann: { password } } }],
   ['everything is allowed', rules, {}],
   ['YAML anchors', 'tenants: { a: &same {}, b: *same }', { tenants: { b: {} } }],
   ['cannot write', 'auth: { users: missing/users.yaml }', { users: { ann: { password } }, tenants: { a: {} } }],

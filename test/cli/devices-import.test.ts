@@ -88,7 +88,12 @@ test('an edited export changes the attributes of each device, and says what it s
   expect(await attributes()).toMatchObject({ p2: { site: 'two' } })
   const { code, err } = await load(file)
   expect(code).toBe(0)
-  for (const text of ['no user is changed', 'firmware stays 2.0', 'imei stays 0044', 'has no device "gone"'])
+  for (const text of [
+    'users are unchanged',
+    'firmware stays 2.0',
+    'imei stays 0044',
+    'device "gone" is not in the registry',
+  ])
     expect(err).toContain(text)
   expect(await attributes()).toEqual({
     boxed: { site: 'shelf' },
@@ -102,7 +107,9 @@ test('an edited export changes the attributes of each device, and says what it s
 test('a nameless client takes no attributes of its own', async () => {
   const { connect, load, attributes } = await fleet()
   await connect('mqttjs_0123abcd')
-  expect((await load('DEVICE,STATE,CONNECTED,site\nmqttjs_0123abcd,,,a\n')).err).toContain('is a nameless client')
+  expect((await load('DEVICE,STATE,CONNECTED,site\nmqttjs_0123abcd,,,a\n')).err).toContain(
+    'has a generated or empty client ID',
+  )
   expect((await attributes())['mqttjs_0123abcd']).toEqual({})
 })
 

@@ -48,7 +48,9 @@ test('lists, counts and shows devices, with the reason and the remedy of a refus
     ['lamp', 'active', 'yes', '-', 'south'],
   ])
   expect(JSON.parse((await run(['ls', '--tenant', 'south', '--json'])).out)).toMatchObject({ id: 'lamp', user: 'bob' })
-  expect((await run(['summary'])).out).toBe('Of 4 devices, 2 report, 1 is refused, and 1 has never connected.\n')
+  expect((await run(['summary'])).out).toBe(
+    'Of 4 devices, 2 are active, 1 is being rejected, and 1 has never connected.\n',
+  )
   expect((await run(['summary', '--group', 'fans', '--connected'])).out).toBe('No device matches.\n')
   expect(cells((await run(['summary', '--by', 'group', '--disconnected'])).out)).toEqual([
     ['GROUP', 'DEVICES', 'ACTIVE', 'SILENT', 'REFUSED', 'NEVER-SEEN', 'CONNECTED'],
@@ -136,7 +138,10 @@ test('changes only the chosen device, and escapes its text', async () => {
 })
 
 test.each([
-  [[4950, 30, 12, 8], 'Of 5,000 devices, 4,950 report, 30 are silent, 12 are refused, and 8 have never connected.'],
+  [
+    [4950, 30, 12, 8],
+    'Of 5,000 devices, 4,950 are active, 30 are silent, 12 are being rejected, and 8 have never connected.',
+  ],
   [[1, 0, 0, 0], 'Of 1 device, 1 reports.'],
   [[0, 1, 0, 0], 'Of 1 device, 0 report, and 1 is silent.'],
   [[0, 0, 0, 0], 'No device has connected yet.'],

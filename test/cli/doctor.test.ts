@@ -86,7 +86,7 @@ describe('without a running node', () => {
     expect(code).toBe(1)
     expect(problems.filter(({ subject }) => subject !== 'disk' && subject !== 'open files')).toMatchObject([
       { level: 'warning', subject: 'permissions', advice: `chmod 700 ${data}` },
-      { level: 'error', subject: 'port', message: `another program uses that of tcp://127.0.0.1:${port}` },
+      { level: 'error', subject: 'port', message: `another process is using the port of tcp://127.0.0.1:${port}` },
     ])
     writeFileSync(file, 'logLevle: info\n')
     const broken = await findingsOf(['-c', file, '--data', data])
@@ -244,7 +244,7 @@ tenants: { ${secret('tenant')}: {} }
   const bundle = join(folder, 'support.json')
   const { code, out, err } = await godwit(['doctor', ...args, '--bundle', bundle], { env: variables })
   expect(out).toContain('it runs and accepts clients')
-  expect([code, err]).toEqual([0, expect.stringMatching(/The key of its hashes is [0-9a-f]{32};/)])
+  expect([code, err]).toEqual([0, expect.stringMatching(/Its hash key is [0-9a-f]{32};/)])
   const text = readFileSync(bundle, 'utf8')
   expect(places.length).toBeGreaterThan(15)
   expect(places.filter((one) => text.includes(one))).toEqual([])

@@ -106,7 +106,7 @@ test.for(['godwit.yml', 'Godwit.YAML'])('%s counts as godwit.yaml', async (name)
   await initialized()
   renameSync('godwit.yaml', name)
   expect((await run('users add lamp')).err).toContain(`using ./${name}\nlamp was added`)
-  expect((await run('init')).err).toContain(`${name} exists already`)
+  expect((await run('init')).err).toContain(`${name} already exists`)
   appendFileSync(name, 'limts: {}\n')
   for (const line of ['start', 'config check']) expect((await run(line)).err).toContain('limts')
   expect((await run('config check --data elsewhere')).err).toContain(`to use it, add --config ${name}`)
@@ -142,7 +142,9 @@ test('acl set and the check warn about a rule that probably matches nothing', as
   await initialized()
   expect((await run('acl set deny publish a*b/# --user CN=a,O=b')).err).not.toContain('warning')
   for (const command of ['acl set deny publish a/*/b c,d --user e,f', 'config check'])
-    expect((await run(command)).err).toMatch(/topics.0: \* is no wildcard.*topics.1: .* comma.*who.users: .* comma/s)
+    expect((await run(command)).err).toMatch(
+      /topics.0: \* is not an MQTT wildcard.*topics.1: .* comma.*who.users: .* comma/s,
+    )
 })
 
 test('the check and the start warn about each filter that joins several', { tags: ['slow'] }, async () => {
@@ -181,7 +183,7 @@ test('the documented setup for systemd gives the file the data directory of the 
   const script = /^sudo sed -i '(.*)' \/etc\/godwit\/godwit.yaml$/m.exec(read('docs/guides/deployment.md'))![1]!
   await initialized()
   const { err } = await run('status -c godwit.yaml')
-  expect([err.includes('name that directory with --data'), err.includes('--config')]).toEqual([true, false])
+  expect([err.includes('specify that directory with --data'), err.includes('--config')]).toEqual([true, false])
   expect((await new Program('sed', [script, 'godwit.yaml'], { cwd: process.cwd() }).ended()).out).toContain(
     `\ndata: ${data}\n`,
   )
@@ -233,7 +235,7 @@ test('a broker that uses other files is not changed', { tags: ['slow'] }, async 
       code: 0,
       err: expect.stringContaining('does not use this') as string,
     })
-  expect(broker.err.text).not.toContain('was applied')
+  expect(broker.err.text).not.toContain('applied a change')
 })
 
 test('the command that cluster init prints keeps the configuration', async () => {
@@ -249,7 +251,7 @@ test.each([
   ['tenants:\n  *: { connections: 5 }', '', 'put it in quotes'],
   ['auth: { mosquitto: { acl_file: log } }', 'topic deny\u00a0a\n', 'log:1:1: there is a no-break space'],
   ['auth: { mosquitto: { acl_file: log } }', 'topic deny\ta\n', 'log:1:1: a tab'],
-  ['data: .\nmosquittoDb: log', '', 'mosquitto.db is not imported'],
+  ['data: .\nmosquittoDb: log', '', 'mosquitto.db was not imported'],
 ])('the check explains %j', async (yaml, other, message) => {
   enter(temporaryFolder())
   if (yaml) writeFileSync('godwit.yaml', yaml)
@@ -261,12 +263,13 @@ test.each([
 test('retained ls and export do not hide tenants', async () => {
   const node = await started('tenants: { north: {} }')
   await node.run('retained', 'set', 'weather', 'cold', '--tenant', 'north')
-  for (const name of ['ls', 'export']) expect((await node.run('retained', name)).err).toContain('1 message of tenants')
+  for (const name of ['ls', 'export'])
+    expect((await node.run('retained', name)).err).toContain('1 message belonging to tenants')
   expect((await node.run('retained', 'ls', '$tenant/#')).out).toContain('\n$tenant/north/weather\t')
   expect((await node.run('retained', 'ls', '--tenant', 'north')).out).toContain('\nweather\t')
 })
 
 test('the warning names --data as the reason to leave out a file with log-ins', async () => {
   await initialized()
-  expect((await run('config check --listen tcp://127.0.0.1:0 --data d')).err).toContain('because --data is given')
+  expect((await run('config check --listen tcp://127.0.0.1:0 --data d')).err).toContain('because --data is set')
 })

@@ -42,7 +42,7 @@ test('an inventory gives attributes to devices behind gateways, and adds no user
   expect((await load(file, '--dry-run')).err).toContain('would change the attributes of 2 of 2 devices')
   expect(await listed()).toEqual(before)
   const { code, err } = await load(`${file}boxed;Braga\n`)
-  expect([code, err]).toEqual([0, expect.stringMatching(/only the group from devices.topics.*"boxed" is skipped/s)])
+  expect([code, err]).toEqual([0, expect.stringMatching(/group comes only from devices.topics.*"boxed" is skipped/s)])
   expect((await load(file, '--generate', passwords)).err).toContain('changed the attributes of 0 of 2 devices')
   expect([await listed(), existsSync(passwords)]).toEqual([
     [

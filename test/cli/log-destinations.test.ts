@@ -64,5 +64,5 @@ test('syslog gets each line with its priority', { tags: ['full'] }, async () => 
     () => expect(readFileSync(join(folder, 'logger.out'), 'utf8')).toMatch(/^<30>{"level":"info"/),
     pollTimeoutMs,
   )
-  await command.err.until('nothing is sent to syslog')
+  await command.err.until('nothing is being sent to syslog')
 })

@@ -11,5 +11,5 @@ test('metrics are filtered by name, in each format', async () => {
   expect(await out('godwit_retained_m', '--prometheus')).toMatch(/^# HELP .*\n# TYPE .*\ngodwit_retained_messages 1\n$/)
   expect(JSON.parse(await out('build_info', 'nothing', '--json'))).toMatchObject({ labels: { version }, value: 1 })
   expect((await out('--no-headers')).match(/^\w+/gm)).toEqual((await out('--prometheus')).match(/^\w+/gm))
-  expect(await run(['metrics', '.*'])).toEqual({ code: 4, out: '', err: 'error: no metric has .* in its name\n' })
+  expect(await run(['metrics', '.*'])).toEqual({ code: 4, out: '', err: 'error: no metric name contains .*\n' })
 })

@@ -23,6 +23,6 @@ test('reports an old version before loading anything else', async () => {
   expect(await run(process.execPath, ['--import', preload, main, 'start'])).toEqual({
     code: 1,
     out: '',
-    err: 'error: godwit needs Node.js 20.19 or newer, and this is 18.20.4\n',
+    err: 'error: godwit needs Node.js 20.19 or newer, but this is 18.20.4\n',
   })
 })

@@ -93,7 +93,7 @@ test('the command says that SCRAM accepts only the new password', async () => {
     code: 0,
     err: expect.stringContaining('SCRAM accepts only the new') as unknown,
   })
-  expect(await passwd('only')).toMatchObject({ code: 5, err: expect.stringContaining('only by SCRAM') as unknown })
+  expect(await passwd('only')).toMatchObject({ code: 5, err: expect.stringContaining('only with SCRAM') as unknown })
 })
 
 test.each([

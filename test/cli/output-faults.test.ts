@@ -48,7 +48,7 @@ test('an output that rejects most messages is degraded, and names the command fo
     /^(.*\tplant\/2\t.*is bad\n){2}$/,
   )
   expect(await run('dlq ls --output readings --until 10m --no-headers')).toBe('')
-  expect(await run('dlq ls --since 10', 2)).toContain('an age like 10m')
+  expect(await run('dlq ls --since 10', 2)).toContain('an age such as 10m')
   expect(await run('dlq replay --output readings -t plant/2 --yes')).toBe('2 messages were replayed\n')
   await reaches({ deadLetters: 6 })
   await broker.reload(undefined, { outputs: [scriptedOutput(sink, { fingerprint: 'corrected' })] })

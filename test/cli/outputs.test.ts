@@ -67,7 +67,7 @@ test('ls, show, status and the metrics have the lag; pause, resume and rewind ch
   expect(await run('outputs rewind readings --to 99999 --yes', 5)).toContain('the output ends at offset 4')
   expect(await run('outputs rewind readings --to 2', 2)).toMatch(/sends 2 messages again.*confirm with --yes/)
   expect(await run('outputs rewind readings --to 2 --yes')).toMatch(
-    /sends 2 messages again.*continues at offset 2, with a lag of 2/s,
+    /sends 2 messages again.*resumes at offset 2, with a lag of 2/s,
   )
   await expect.poll(() => sink.payloads, patient).toEqual(['1', '2', '3', '2', '3'])
   for (const verb of ['show', 'pause', 'test', 'rm'])
@@ -104,7 +104,7 @@ test('why names the filter, the error of the destination, and a full buffer', as
   const publisher = await RawClient.connect(broker, 5, { clientId: 'sensor' })
   await publisher.publish('plant/1', 'x'.repeat(2000), { qos: 1, messageId: 1 }).expect('puback')
   await reaches({ isFull: true })
-  expect(await run('why --outputs plant/1')).toContain('\tno\tits buffer is full, so the message is refused')
+  expect(await run('why --outputs plant/1')).toContain('\tno\tits buffer is full, so the message is rejected')
   expect(await run('why sensor plant/1 --from sensor')).toMatch(/^room\tno\t.*readings/m)
   for (const line of ['why', 'why sensor', 'why sensor --outputs a']) await run(line, 2)
 })
@@ -132,8 +132,8 @@ test('a token with the scope read sees no payloads and changes nothing', async (
   const run = shell((args) => godwit([...args, '--admin', admin, '--token-file', join(dirname(file), 'read-token')]))
   for (const line of ['outputs ls', 'outputs show warm', 'why --outputs a']) await run(line)
   for (const line of ['pause warm', 'resume warm', 'rewind warm --to 0 --yes', 'rm warm', 'test warm --topic a'])
-    expect(await run(`outputs ${line}`, 5)).toContain('needs operate')
-  expect(await run('outputs test warm', 5)).toContain('needs inspect')
+    expect(await run(`outputs ${line}`, 5)).toContain('requires operate')
+  expect(await run('outputs test warm', 5)).toContain('requires inspect')
 })
 
 test('an output of a named stream has the filter of the stream', async () => {
@@ -155,7 +155,9 @@ test('any node of a cluster answers for an output', async () => {
   // An output reads a message when it is synced, which may be after its acknowledgement.
   await expect.poll(async () => (await outputs.preview('readings')).preview, patient).toEqual(['row 1'])
   await b.broker.node.close()
-  expect(await outputs.why({ topic: 'plant/1' })).toMatchObject([{ text: 'it waits for node b, which has the output' }])
+  expect(await outputs.why({ topic: 'plant/1' })).toMatchObject([
+    { text: 'it waits for node b, which hosts the output' },
+  ])
 })
 
 const configuration = `
@@ -191,7 +193,7 @@ test('test gives the same result with a running broker and with only a configura
   expect((await broker.run('why', '--outputs', 'plant/7', '--payload', '{"temp":1}')).out).toContain('\tno\twhen:')
   expect((await godwit(['outputs', 'test', 'cold', '--topic', 'a', '--config', broker.file], { env })).code).toBe(4)
   expect((await godwit(['outputs', 'test', 'warm', '--config', broker.file, '--qos', '1'])).err).toContain(
-    'give --topic',
+    'specify --topic',
   )
 })
 

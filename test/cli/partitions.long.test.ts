@@ -11,7 +11,7 @@ test('commands cover the partitions on all nodes', { tags: ['full'], timeout: 12
   const broker = { port: cluster.node('b').ports.client } as TestBroker
   await run('streams add log --filter a/# --filter b/# --partitions 4')
   await run('queues add jobs --filter a/# --partitions 2')
-  expect(await run('streams add log --partitions 2', 5)).toContain('cannot shrink')
+  expect(await run('streams add log --partitions 2', 5)).toContain('cannot be reduced')
   expect(await run('cluster rebalance')).toContain('balanced')
   for (const key of '123456') await publish(broker, `a/${key}`, key)
   expect(await run('streams ls --no-headers')).toMatch(/^log\t\["a\/#","b\/#"\]\t6\t.*\ta,b\t0\n$/)

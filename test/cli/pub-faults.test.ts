@@ -11,7 +11,10 @@ describe('a broker', () => {
   test('that closes the connection without CONNACK', async () => {
     const port = await startScripted((_packet, { socket }) => void socket.end(), 4)
     const { code, err } = await godwit(['pub', '-V', '3.1.1', '-p', String(port), '-t', 'a', '-m', 'x'])
-    expect([code, err]).toEqual([1, expect.stringContaining('closed the connection; it may be unavailable')])
+    expect([code, err]).toEqual([
+      1,
+      expect.stringContaining('closed the connection; it may be temporarily unavailable'),
+    ])
   })
 
   for (const [name, version, code, wanted] of [
@@ -30,7 +33,7 @@ describe('a broker', () => {
       ).toEqual({
         code: 5,
         out: '',
-        err: `error: mqtt://127.0.0.1:${port} refused the connection: ${wanted}\n`,
+        err: `error: mqtt://127.0.0.1:${port} rejected the connection: ${wanted}\n`,
       })
     })
 
@@ -40,7 +43,7 @@ describe('a broker', () => {
       send({ cmd: 'connack', reasonCode: 0x8a, sessionPresent: false, properties })
     })
     const { err } = await godwit(['pub', '-V', '5', '-p', String(port), '-t', 'a', '-m', 'x'])
-    expect(err).toBe(`error: mqtt://127.0.0.1:${port} refused the connection: banned (0x8a): go\\u001b[2J away\n`)
+    expect(err).toBe(`error: mqtt://127.0.0.1:${port} rejected the connection: banned (0x8a): go\\u001b[2J away\n`)
   })
 
   for (const qos of [1, 2])
@@ -55,7 +58,7 @@ describe('a broker', () => {
       expect(await godwit(args, { input: '1\n2\n' })).toEqual({
         code: 5,
         out: '',
-        err: '0 messages were acknowledged before this:\nerror: the broker refused the message: quota exceeded (0x97): full\n',
+        err: '0 messages were acknowledged before this:\nerror: the broker rejected the message: quota exceeded (0x97): full\n',
       })
     })
 
@@ -83,13 +86,13 @@ describe('a broker', () => {
   })
 
   for (const [name, properties, flags, wanted] of [
-    ['QoS 2', { maximumQoS: 1 }, ['-q', '2'], 'this broker accepts QoS 1 at most'],
+    ['QoS 2', { maximumQoS: 1 }, ['-q', '2'], 'this broker supports a maximum QoS of 1'],
     ['retained messages', { retainAvailable: false }, ['-r'], 'this broker does not support retained messages'],
     [
       'room for a large message',
       { maximumPacketSize: 11 },
       [],
-      'a message of 1 bytes: this broker accepts 0 at most (godwit: limits.packetBytes)',
+      'a message of 1 bytes: this broker accepts at most 0 (godwit: limits.packetBytes)',
     ],
     ['topic aliases', {}, ['-D', 'publish', 'topic-alias', '1'], 'cannot publish: Sending Topic Alias out of range'],
   ] as const)
@@ -110,7 +113,7 @@ test('that disconnects the client for a QoS 0 message', async () => {
   })
   const { code, err } = await godwit(['pub', '-p', String(port), '-t', 'a', '-s'], { input: Buffer.alloc(3_000_000) })
   expect(code).toBe(1)
-  expect(err).toMatch(/^error: lost the connection to .*reset; a message of 3000000 bytes may be over its limit .*\n$/)
+  expect(err).toMatch(/^error: lost the connection to .*reset; a message of 3000000 bytes may exceed its limit .*\n$/)
 })
 
 describe('no broker', () => {
@@ -153,7 +156,7 @@ describe('no broker', () => {
   })
 })
 
-const whatFor = 'name a message: -m TEXT, -f FILE, -l (lines of stdin), -s (all of stdin) or -n (nothing)'
+const whatFor = 'specify a message: -m TEXT, -f FILE, -l (lines of stdin), -s (all of stdin) or -n (empty)'
 describe('exits with 2 for invalid combinations of options', () => {
   for (const [args, wanted] of [
     [
@@ -161,24 +164,24 @@ describe('exits with 2 for invalid combinations of options', () => {
       `option '-t, --topic <topic>' argument 'a/#' is invalid. topic name "a/#" contains a wildcard.`,
     ],
     [['-L', 'mqtt://h/a/+', '-m', 'x'], '-L: topic name "a/+" contains a wildcard.'],
-    [['-m', 'x'], 'name a topic: -t TOPIC'],
+    [['-m', 'x'], 'specify a topic: -t TOPIC'],
     [['-t', 'a'], whatFor],
     [['-t', 'a', '-m', 'x', '-n'], `option '-m, --message <text>' cannot be used with option '-n, --null-message'`],
     [
       ['-t', 'a', '-q', '3', '-m', 'x'],
-      `option '-q, --qos <qos>' argument '3' is invalid. It is a whole number from 0 to 2.`,
+      `option '-q, --qos <qos>' argument '3' is invalid. It must be a whole number from 0 to 2.`,
     ],
     [
       ['-t', 'a', '-p', '0', '-m', 'x'],
-      `option '-p, --port <port>' argument '0' is invalid. It is a whole number from 1 to 65535.`,
+      `option '-p, --port <port>' argument '0' is invalid. It must be a whole number from 1 to 65535.`,
     ],
     [
       ['-t', 'a', '-m', 'x', '-V', '6'],
-      `option '-V, --protocol-version <version>' argument '6' is invalid. It is mqttv31, mqttv311 or mqttv5.`,
+      `option '-V, --protocol-version <version>' argument '6' is invalid. It must be mqttv31, mqttv311 or mqttv5.`,
     ],
     [
       ['-t', 'a', '-m', 'x', '-V', '4'],
-      `option '-V, --protocol-version <version>' argument '4' is invalid. It is mqttv31, mqttv311 or mqttv5.`,
+      `option '-V, --protocol-version <version>' argument '4' is invalid. It must be mqttv31, mqttv311 or mqttv5.`,
     ],
     [
       ['-t', 'a', '-m', 'x', '-L', 'mqtt://h', '-h', 'g'],
@@ -186,19 +189,19 @@ describe('exits with 2 for invalid combinations of options', () => {
     ],
     [
       ['-t', 'a', '-m', 'x', '-L', 'http://h'],
-      `option '-L, --url <url>' argument 'http://h' is invalid. Write it like mqtt://127.0.0.1:1883/topic, with mqtt, mqtts, ws or wss.`,
+      `option '-L, --url <url>' argument 'http://h' is invalid. Use the form mqtt://127.0.0.1:1883/topic, with mqtt, mqtts, ws or wss.`,
     ],
     [['-t', 'a', '-m', 'x', '-P', 'p'], 'a password needs a user name: -u'],
-    [['-t', 'a', '-m', 'x', '-c'], '-c needs -i: a session is found by its client id'],
-    [['-t', 'a', '-m', 'x', '--will-retain'], 'a will needs --will-topic'],
-    [['-t', 'a', '-m', 'x', '-L', 'mqtt://h', '--cafile', 'x'], 'mqtt:// does not use TLS: make it mqtts://'],
-    [['-t', 'a', '-m', 'x', '--cafile', 'x', '--key', 'y'], '--cert and --key go together'],
+    [['-t', 'a', '-m', 'x', '-c'], '-c needs -i: a session is identified by its client ID'],
+    [['-t', 'a', '-m', 'x', '--will-retain'], 'a last will needs --will-topic'],
+    [['-t', 'a', '-m', 'x', '-L', 'mqtt://h', '--cafile', 'x'], 'mqtt:// does not use TLS: use mqtts://'],
+    [['-t', 'a', '-m', 'x', '--cafile', 'x', '--key', 'y'], '--cert and --key must be used together'],
     [['-t', 'a', '-m', 'x', '-V', '3.1.1', '-D', 'publish', 'content-type', 'a'], '-D needs -V mqttv5'],
     [
       ['-t', 'a', '-m', 'x', '-D', 'publish', 'content-typ', 'a'],
       `-D: publish has no property "content-typ", only topic-alias, payload-format-indicator, message-expiry-interval, content-type, response-topic, correlation-data, user-property`,
     ],
-    [['-t', 'a', '-m', 'x', '--quiet', '-c'], '-c needs -i: a session is found by its client id'],
+    [['-t', 'a', '-m', 'x', '--quiet', '-c'], '-c needs -i: a session is identified by its client ID'],
     [['-t', 'a', '-m', 'x', '--nonsense'], `unknown option '--nonsense'`],
   ] as const)
     test(args.join(' '), async () => {
@@ -215,7 +218,7 @@ for (const qos of ['0', '1', '2'])
     expect([code, err]).toEqual([
       1,
       expect.stringMatching(
-        /^error: lost the connection to \S+: .*; a message of 200000 bytes may be over its limit \(godwit: limits\.packetBytes\)\n$/,
+        /^error: lost the connection to \S+: .*; a message of 200000 bytes may exceed its limit \(godwit: limits\.packetBytes\)\n$/,
       ),
     ])
   })
@@ -227,7 +230,7 @@ test('a file that exceeds the largest MQTT packet', async () => {
   const { code, err } = await godwit(['pub', '-t', 'a', '-f', file])
   expect([code, err]).toEqual([
     1,
-    `error: cannot read ${file}: it has 3221225472 bytes, and an MQTT packet 268435460 at most\n`,
+    `error: cannot read ${file}: it is 3221225472 bytes, but an MQTT packet is limited to 268435460\n`,
   ])
 })
 

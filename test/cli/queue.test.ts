@@ -82,7 +82,7 @@ describe('peek', () => {
     ])
     const screen = await run(['queue', 'peek', odd, '--limit', '1', '--payload'], { terminal: true })
     expect(screen.out).toMatch(/^POSITION +STATE .* PAYLOAD\n +\d+ +sent +jobs\/1 .* 1\n$/)
-    expect(screen.err).toBe('more messages follow; --limit shows more\n')
+    expect(screen.err).toBe('there are more messages; increase --limit to see them\n')
     const json = await run(['queue', 'peek', odd, '-t', 'jobs/+/x', '--json', '--payload'])
     expect(JSON.parse(`[${json.out.trimEnd().replaceAll('\n', ',')}]`)).toMatchObject([
       { topic: 'jobs/4/x', payload: '4', ageSeconds: expect.any(Number) as number, subscriptionIds: [7] },

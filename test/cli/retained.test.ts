@@ -57,7 +57,7 @@ describe('ls', () => {
     expect(screen.out).toMatch(
       /^TOPIC +BYTES +QOS +AGE +EXPIRES +CLIENT\nlamp\/1\/image +4 B +1 +\d+ s +- +lamp\\u202e\n$/,
     )
-    expect(screen.err).toBe('1 of 3; --limit shows more\n')
+    expect(screen.err).toBe('1 of 3; increase --limit to see more\n')
   })
 
   test.each([
@@ -132,7 +132,7 @@ describe('get and set', () => {
     [['get', 'lamp/+/state'], 4, 'no retained message for "lamp/+/state"'],
     [['set', 'a/+', 'x'], 2, 'wildcard'],
     [['set', 'a', ''], 2, 'empty payload'],
-    [['set', '$SYS/broker/version', 'x'], 5, 'belongs to the broker'],
+    [['set', '$SYS/broker/version', 'x'], 5, 'is reserved for the broker'],
     [['set', 'a', 'x', '--qos', '3'], 2, 'from 0 to 2'],
     [['rm', 'nothing/#'], 4, 'no retained message matches'],
   ])('%j: exit code %d', async (args, code, text) => {
@@ -215,7 +215,7 @@ describe('export and import', () => {
     expect(await run(['retained', 'import', '-'], { input: lines.join('\n') })).toEqual({
       code: 0,
       out: '',
-      err: '1 expired message left out\n1 message without the retain flag left out\n3 messages were imported\n',
+      err: '1 expired message left out\n1 message without the retain flag skipped\n3 messages were imported\n',
     })
     const records = recordsOf((await run(['retained', 'export'])).out)
     expect(records.map(({ topic, payload, properties }) => [topic, payload, properties])).toEqual([
@@ -232,13 +232,13 @@ describe('export and import', () => {
     ['[1]', 'it is not a JSON object'],
     ['{"topic":"a/+","payload":"1"}', 'topic: topic name "a/+" contains a wildcard'],
     ['{"topic":"a","payload":"1","expireAt":"2030-01-01"}', 'Unrecognized key: "expireAt"'],
-    ['{"topic":"a","payload":"?","encoding":"base64"}', 'payload: it is not valid base64'],
-    ['{"topic":"a","payload":""}', 'payload: it is empty, which would delete the message'],
+    ['{"topic":"a","payload":"?","encoding":"base64"}', 'payload: is not valid Base64'],
+    ['{"topic":"a","payload":""}', 'payload: is empty, which would delete the retained message'],
     ['{"topic":"a","payload":"1","qos":3}', 'qos: '],
     ['{"topic":"a","payload":"1","properties":{"responseTopic":"#"}}', 'properties: response topic'],
-    ['{"topic":"$SYS/a","payload":"1"}', 'topic: "$SYS/a" belongs to the broker'],
+    ['{"topic":"$SYS/a","payload":"1"}', 'topic: "$SYS/a" is reserved for the broker'],
     ['{"topic":"a","retain":1,"payloadlen":3,"payload":"\\ufffd"}', ''],
-    ['{"topic":"a","payloadlen":1,"payload":"\\ufffd"}', 'payload: mosquitto_sub has not written all of it'],
+    ['{"topic":"a","payloadlen":1,"payload":"\\ufffd"}', 'payload: mosquitto_sub truncated it'],
   ] as const
 
   test('names each wrong line, and imports nothing, unless --skip-invalid is given', async () => {
@@ -248,7 +248,7 @@ describe('export and import', () => {
     const refused = await run(['retained', 'import', '-'], { input })
     expect([refused.code, node.broker.retained.size]).toEqual([1, 0])
     const [head, ...lines] = refused.err.trimEnd().split('\n')
-    expect(head).toBe('error: nothing was imported, as 10 lines cannot be used:')
+    expect(head).toBe('error: nothing was imported, because 10 lines cannot be used:')
     expect(lines).toHaveLength(faults.length)
     for (const [at, [line, fault]] of faults.entries()) expect(lines[at]).toContain(`stdin:${line}: ${fault}`)
     const dry = await run(['retained', 'import', '-', '--skip-invalid', '--dry-run'], { input })
@@ -264,7 +264,7 @@ describe('export and import', () => {
     expect(await run(['retained', 'import', '-'], { input })).toEqual({
       code: 5,
       out: '',
-      err: '3 messages were imported\nerror: stopped before stdin:4: the limit limits.retainedMessages is reached\n',
+      err: '3 messages were imported\nerror: stopped before stdin:4: limits.retainedMessages has been reached\n',
     })
     expect(node.broker.retained.size).toBe(2)
     expect((await run(['retained', 'set', 'c', '1'])).err).toContain('limits.retainedMessages')

@@ -68,13 +68,13 @@ describe('MQTT 5', () => {
       'refuses the response topic',
       (packet: Packet, { send }: Conversation) =>
         packet.cmd === 'subscribe' && send({ cmd: 'suback', messageId: packet.messageId!, granted: [0x87] }),
-      [5, 'error: the broker refused "answers": not authorized (0x87)\n'],
+      [5, 'error: the broker rejected "answers": not authorized (0x87)\n'],
     ],
     [
       'refuses the request',
       (packet: Packet, { send }: Conversation) =>
         packet.cmd === 'publish' && send({ cmd: 'puback', messageId: packet.messageId!, reasonCode: 0x87 }),
-      [5, 'error: the broker refused the message: not authorized (0x87)\n'],
+      [5, 'error: the broker rejected the message: not authorized (0x87)\n'],
     ],
     [
       'closes the connection',
@@ -116,11 +116,11 @@ test('-W ends with 27 when there is no answer', async () => {
 
 describe('flags that make no sense end with 2', () => {
   for (const [args, wanted] of [
-    [['-t', 'a', '-m', 'x'], 'name the topic of the answer: -e TOPIC'],
-    [['-e', 'a', '-m', 'x'], 'name a topic: -t TOPIC'],
+    [['-t', 'a', '-m', 'x'], 'specify a response topic: -e TOPIC'],
+    [['-e', 'a', '-m', 'x'], 'specify a topic: -t TOPIC'],
     [
       ['-t', 'a', '-e', 'b'],
-      'name a message: -m TEXT, -f FILE, -l (lines of stdin), -s (all of stdin) or -n (nothing)',
+      'specify a message: -m TEXT, -f FILE, -l (lines of stdin), -s (all of stdin) or -n (empty)',
     ],
     [
       ['-e', 'a/#'],

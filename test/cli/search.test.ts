@@ -27,7 +27,7 @@ test('peek and dlq ls search, and say what they could not test', async () => {
 
   await localCalls(() => broker.node.api)(api.streams.add, { name: 'log', topic: 'm/3', payload: 'text' })
   expect(await run('streams peek log --publisher other')).toContain('the publisher of at least 1 message is not known')
-  expect(await run('streams peek log --where payload.n==1')).toContain('at least 5 messages could not be tested')
+  expect(await run('streams peek log --where payload.n==1')).toContain('at least 5 messages could not be evaluated')
   await run('streams peek log --newest --last 1', 2)
 })
 

@@ -79,7 +79,7 @@ describe('godwit sessions kick', () => {
     expect(await run(['kick', '--state', 'offline', '--yes'])).toEqual({
       code: 0,
       out: '',
-      err: 'no session matches\n',
+      err: 'no matching sessions\n',
     })
     await online.expectQuiet()
   })
@@ -95,7 +95,7 @@ describe('godwit sessions kick', () => {
     await online.expectQuiet()
     expect(await run(['kick', '--client', '*'], { terminal: true, input: 'y\n' })).toMatchObject({ code: 0 })
     await online.expectDisconnect(0x98)
-    expect(await run(['kick', '--client', '*'])).toEqual({ code: 0, out: '', err: 'no session matches\n' })
+    expect(await run(['kick', '--client', '*'])).toEqual({ code: 0, out: '', err: 'no matching sessions\n' })
   })
 })
 
@@ -115,7 +115,7 @@ describe('godwit sessions rm', () => {
     const { run, broker } = await node()
     const dry = await run(['rm', '--state', 'offline', '--dry-run'])
     expect(dry).toEqual({ code: 0, out: '', err: '1 session (0 connected, 0 messages) would be deleted\n' })
-    expect(await run(['rm', '--offline-for', '30d', '--yes'])).toMatchObject({ err: 'no session matches\n' })
+    expect(await run(['rm', '--offline-for', '30d', '--yes'])).toMatchObject({ err: 'no matching sessions\n' })
     const { out } = await run(['rm', '--state', 'offline', '--yes', '--json'])
     expect(JSON.parse(out)).toMatchObject({ nodes: [{ node: 'alone', sessions: 1, online: 0, messages: 0 }] })
     expect([...broker.node.broker.sessions.values()].map(({ username }) => username)).toEqual(['ann'])

@@ -42,7 +42,7 @@ test('--faults keeps existing users, and removes those that it has added', { tag
   for (const prefix of ['stored', 'filed']) {
     const { code, err } = await godwit(simulate(node, '--prefix', prefix))
     expect(code).not.toBe(0)
-    expect(err).toContain(`the user "${prefix}-2" exists already: use another --prefix`)
+    expect(err).toContain(`the user "${prefix}-2" already exists: use another --prefix`)
     expect([...users.entries()]).toEqual(before)
   }
 })

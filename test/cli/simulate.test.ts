@@ -53,6 +53,6 @@ test('a broker that does not answer ends the simulation', async () => {
   expect(await godwit(simulate(port, '--timeout 0.1'))).toEqual({
     code: 27,
     out: '',
-    err: 'error: no answer in 0.1 s\n',
+    err: 'error: no response within 0.1 s\n',
   })
 })

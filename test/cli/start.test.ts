@@ -46,7 +46,7 @@ describe('the startup output', () => {
   test.each([
     [{ terminal: true }, /dashboard: http:\S+\/#login=\S+\n/],
     [{ env: { npm_lifecycle_event: 'start' } }, /dashboard: http:\S+\/#login=\S+\n/],
-    [{}, /dashboard: http:[^#]+\/ \(for a log-in link: godwit dashboard --data \S+linked\)\n/],
+    [{}, /dashboard: http:[^#]+\/ \(for a login link: godwit dashboard --data \S+linked\)\n/],
   ])('has a log-in link only on a terminal and with npm start: %j', async (given, line) => {
     const flags = ['--admin', '127.0.0.1:0', '--durability', 'os', '--data', join(folder, 'linked')]
     expect((await started([...anyPort, ...flags], given)).out.text).toMatch(line)
@@ -64,8 +64,8 @@ Try it, in two other terminals:
   godwit sub -p PORT -t 'demo/#' -v
   godwit pub -p PORT -t demo/hello -m hi
 
-Only this machine can connect. To accept clients of other machines without a log-in:
-  give the listeners an address that those can reach, and add --allow-public
+Only this machine can connect. To accept clients from other machines without authentication:
+  listen on an address that they can reach, and add --allow-public
 
 `)
     expect(command.out.text).not.toContain(':0')
@@ -124,7 +124,7 @@ describe('the end', () => {
       await subscriber.err.until('received SUBACK')
       command.signal(signal)
       expect([await command.code, command.exited, command.listening]).toEqual([0, undefined, 0])
-      await subscriber.err.until('server shutting down (0x8b); trying again')
+      await subscriber.err.until('server shutting down (0x8b); retrying')
       subscriber.signal('SIGINT')
       await subscriber.code
     })
@@ -205,7 +205,7 @@ describe('startup errors', () => {
     const { code, out, err } = await godwit(['start', '--listen', url, '--data', 'my data', '--admin', 'off'])
     expect([code, out]).toEqual([1, ''])
     expect(err).toBe(
-      `error: cannot listen on ${url}: another program has this port. Stop it, or choose another port: ` +
+      `error: cannot listen on ${url}: another process is using this port. Stop it, or choose another port: ` +
         `godwit start --listen tcp://127.0.0.1:${port + 1} --data 'my data' --admin off\n`,
     )
   })
@@ -230,8 +230,8 @@ describe('startup errors', () => {
       code: 3,
       out: '',
       err:
-        '--listen: tcp://0.0.0.0:0 is open to other machines, and clients need no log-in (auth, or GODWIT_FIRST_USER). ' +
-        'To open it all the same, add: --allow-public\nerror: a mistake in the configuration\n',
+        '--listen: tcp://0.0.0.0:0 is open to other machines, and clients do not have to authenticate (auth, or GODWIT_FIRST_USER). ' +
+        'To open it anyway, add: --allow-public\nerror: a problem in the configuration\n',
     })
   })
 
@@ -244,7 +244,7 @@ describe('startup errors', () => {
         '--data: must be a directory name, not ""',
         'GODWIT_LISTN: unknown variable, did you mean "GODWIT_LISTEN"?',
         'GODWIT_LOG_LEVEL: must be debug, info, warn, error, silent, not "loud"',
-        'error: 3 mistakes in the configuration\n',
+        'error: 3 problems in the configuration\n',
       ].join('\n'),
     })
   })
@@ -267,7 +267,7 @@ describe('the log', () => {
     await command.code
     const lines = command.err.text.trimEnd().split('\n')
     for (const line of lines) expect(line).toMatch(/^\d\d:\d\d:\d\d (info |warn ) /)
-    const wanted = 'info  disconnecting the clients; a second signal stops the broker at once signal=SIGTERM'
+    const wanted = 'info  disconnecting the clients; a second signal stops the broker immediately signal=SIGTERM'
     expect(lines.map((line) => line.slice(9))).toEqual(expect.arrayContaining([wanted, 'info  stopped']))
   })
 

@@ -17,11 +17,11 @@ describe('status', () => {
   test('on a terminal: drops by reason, and alarms', async () => {
     const { run, ...broker } = await brokerWithQueue()
     const before = (await run(['status'], { terminal: true })).out
-    expect(before).toContain('dropped on alone: offline 1\n')
+    expect(before).toContain('dropped on this node: offline 1\n')
     expect(before).toContain('\nno alarms\n')
     for (let times = 0; times < 4; times++) await RawClient.connect(broker, 5, { clientId: 'twin\u202e' })
     expect((await run(['status'], { terminal: true })).out).toMatch(
-      /alarm on alone: twin\\u202e was taken over 3 times in a minute, by 127\.0\.0\.1:\d+ and 127\.0\.0\.1:\d+\n {2}what to do: .+\n$/,
+      /alarm on this node: twin\\u202e was taken over 3 times in a minute, by 127\.0\.0\.1:\d+ and 127\.0\.0\.1:\d+\n {2}what to do: .+\n$/,
     )
   })
 })

@@ -47,7 +47,7 @@ describe('verify', () => {
     const { code, out, err } = await godwit(['store', 'verify', data])
     expect([code, err]).toEqual([0, ''])
     expect(out.startsWith(`${data}: format 1, store `)).toBe(true)
-    for (const line of ['sessions     4', 'retained     3 messages, 1.0 KiB', 'nothing is damaged'])
+    for (const line of ['sessions     4', 'retained     3 messages, 1.0 KiB', 'no damage found'])
       expect(out).toContain(`${line}\n`)
     expect(out).not.toContain('torn')
   })
@@ -60,10 +60,8 @@ describe('verify', () => {
     expect([code, err]).toEqual([1, ''])
     const told = out.slice(out.indexOf('damaged')).replaceAll(/\d{3,}/g, 'N')
     expect(told).toContain('damaged: 1 place, ')
-    expect(told).toContain(
-      '\n\n  log/N.seg, bytes N to N\n    not as it was written (1 record)\n    lost to "pump/1": 1 message\n',
-    )
-    expect(told).toContain('    lost to "sensor-ü": 1 message\n')
+    expect(told).toContain('\n\n  log/N.seg, bytes N to N\n    corrupt (1 record)\n    lost for "pump/1": 1 message\n')
+    expect(told).toContain('    lost for "sensor-ü": 1 message\n')
     const { report } = await json(['verify'])
     expect(report).toMatchObject({
       sound: false,
@@ -104,7 +102,7 @@ describe('verify', () => {
     expect(report).toMatchObject({ index: { entries: 0 } })
     expect((report.damage as { place: string }[])[0]).toMatchObject({
       place: 'index',
-      what: 'it cannot be read: no meta page of an index at 0; what follows is what the log alone has',
+      what: 'it cannot be read: no meta page of an index at 0; the following results come from the log only',
     })
   })
 
@@ -158,7 +156,7 @@ describe('ls', () => {
     const { code, out, err } = await godwit(['store', 'ls', data])
     expect(code).toBe(1)
     expect(out).toContain('4 sessions, 6 messages queued')
-    expect(err).toContain('lost to "sensor-ü": 1 message\n')
+    expect(err).toContain('lost for "sensor-ü": 1 message\n')
     expect(err).toMatch(/for a complete check, run godwit store verify\n$/)
   })
 })

@@ -38,7 +38,7 @@ test('without a file, users and acl change the store, and ask before clients are
   await lamp.expect('disconnect')
   expect((await run(['users', 'import', files.write('passwd', `fan:${hash}\n`)])).err).toContain('1 user imported')
   expect((await run(['users', 'import', join(files.folder, 'passwd')])).err).toBe(
-    '0 users imported into the store\n1 user already in the store with the same password\n',
+    '0 users imported into the built-in database\n1 user already in the built-in database with the same password\n',
   )
   await run(words('users groups add ops fan'))
   expect(cells((await run(words('users groups ls'))).out)[1]).toEqual(['ops', '2', '1'])

@@ -49,7 +49,7 @@ test('dlq replay sends letters in their order, and keeps those that it cannot se
   const fan = await subscriber(broker, 'fan', 'other')
   expect(await run('dlq replay --all --dry-run')).toBe('4 messages would be replayed\n')
   expect(await run('dlq replay --all --yes', 5)).toMatch(
-    /^2 messages were replayed\nerror: 2 messages stay, the first because message 0 was not sent to lamp: .*no session/,
+    /^2 messages were replayed\nerror: 2 messages remain, the first because message 0 was not sent to lamp: .*no session/,
   )
   expect(letterIds(await run('dlq ls'))).toBe('ID,1,0')
   await run('dlq replay -t lamp/b --to-client fan --yes')

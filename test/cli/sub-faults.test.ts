@@ -4,18 +4,18 @@ import { Godwit, godwit } from './godwit.ts'
 
 describe('a broker that refuses a subscription', () => {
   for (const [name, version, granted, code, out, err] of [
-    ['one filter, 3.1.1', 4, [0x80], 5, '', 'error: the broker refused "a": failure (0x80)\n'],
-    ['one filter, 5', 5, [0x87], 5, '', 'error: the broker refused "a": not authorized (0x87)\n'],
+    ['one filter, 3.1.1', 4, [0x80], 5, '', 'error: the broker rejected "a": failure (0x80)\n'],
+    ['one filter, 5', 5, [0x87], 5, '', 'error: the broker rejected "a": not authorized (0x87)\n'],
     [
       'every filter',
       5,
       [0x87, 0x8f],
       5,
       '',
-      'the broker refused "a": not authorized (0x87)\nerror: the broker refused "b": topic filter invalid (0x8f)\n',
+      'the broker rejected "a": not authorized (0x87)\nerror: the broker rejected "b": topic filter invalid (0x8f)\n',
     ],
-    ['one of two', 5, [0x97, 1], 0, 'x\n', 'the broker refused "a": quota exceeded (0x97)\n'],
-    ['less QoS', 5, [0, 1], 0, 'x\n', '"a" was granted with QoS 0 at most\n'],
+    ['one of two', 5, [0x97, 1], 0, 'x\n', 'the broker rejected "a": quota exceeded (0x97)\n'],
+    ['less QoS', 5, [0, 1], 0, 'x\n', '"a" was granted with a maximum QoS of 0\n'],
   ] as const)
     test(name, async () => {
       const port = await startScripted((packet, conversation) => {
@@ -53,7 +53,7 @@ describe('a lost connection', () => {
       expect(await godwit(['sub', '-V', '5', '-p', String(port), '-t', 'a', '-C', '1'])).toEqual({
         code: 0,
         out: 'back\n',
-        err: `lost the connection to ${url}: ${why}; trying again every second\nconnected to ${url} again\n`,
+        err: `lost the connection to ${url}: ${why}; retrying every second\nreconnected to ${url}\n`,
       })
     })
 
@@ -84,7 +84,7 @@ describe('a lost connection', () => {
         code: 5,
         out: '',
         err:
-          `lost the connection to ${url}: the broker closed the connection; trying again every second\n` +
+          `lost the connection to ${url}: the broker closed the connection; retrying every second\n` +
           `error: lost the connection to ${url}: ${wanted}\n`,
       })
     })
@@ -107,7 +107,7 @@ describe('a lost connection', () => {
   test('Ctrl-C while reconnecting', async () => {
     const port = await flaky(undefined)
     const command = new Godwit(['sub', '-V', '5', '-p', String(port), '-t', 'a'])
-    await command.err.until('trying again')
+    await command.err.until('retrying')
     command.signal('SIGINT')
     expect(await command.code).toBe(130)
   })
@@ -115,7 +115,7 @@ describe('a lost connection', () => {
 
 describe('exits with 2 for invalid combinations of options', () => {
   for (const [args, wanted] of [
-    [[], 'name a topic filter: -t FILTER'],
+    [[], 'specify a topic filter: -t FILTER'],
     [
       ['-t', 'a/#/b'],
       `option '-t, --topic <filter>' argument 'a/#/b' is invalid. "#" must be the whole last level in "a/#/b".`,
@@ -124,11 +124,11 @@ describe('exits with 2 for invalid combinations of options', () => {
     [['-t', 'a', '--json', '-v'], `option '--json' cannot be used with option '-v, --verbose'`],
     [
       ['-t', 'a', '-C', '0'],
-      `option '-C, --count <count>' argument '0' is invalid. It is a whole number from 1 to 4294967295.`,
+      `option '-C, --count <count>' argument '0' is invalid. It must be a whole number from 1 to 4294967295.`,
     ],
     [
       ['-t', 'a', '-W', 'x'],
-      `option '-W, --wait <seconds>' argument 'x' is invalid. It is a number from 0.001 to 2000000.`,
+      `option '-W, --wait <seconds>' argument 'x' is invalid. It must be a number from 0.001 to 2000000.`,
     ],
     [['-t', 'a', '--retain-as-published', '-V', '311'], '--retain-as-published needs -V mqttv5'],
     [

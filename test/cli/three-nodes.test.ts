@@ -99,7 +99,7 @@ const questions: Readonly<Record<string, Answer>> = {
       ['later a 0', 'later b 0', 'later c 0'],
     ],
   },
-  'delayed rm 0 --yes': { code: 2, out: '', err: 'give --node' },
+  'delayed rm 0 --yes': { code: 2, out: '', err: 'specify --node' },
   'retained ls': { rows: [['TOPIC', 'BYTES'], ['rate 2']] },
   'retained get rate': { out: '42' },
   'retained get nothing': { code: 4, out: '', err: 'there is no retained message for "nothing"' },
@@ -173,7 +173,7 @@ async function change([a, b, c]: readonly Node[], lamp: MqttClient): Promise<voi
   for (const node of [a!, c!]) await expect.poll(async () => (await run(node, 'retained get rate')).out).toBe('43')
   expect(await run(c!, 'retained rm rate --yes')).toMatchObject({ code: 0 })
   for (const node of [a!, b!]) await expect.poll(async () => (await run(node, 'retained get rate')).code).toBe(4)
-  expect(await run(a!, 'delayed rm 0 --node b --yes')).toMatchObject({ code: 0, err: 'message 0 is cancelled\n' })
+  expect(await run(a!, 'delayed rm 0 --node b --yes')).toMatchObject({ code: 0, err: 'message 0 was cancelled\n' })
   expect(columns((await run(c!, 'delayed ls')).out, 'NODE').sort()).toEqual(['a', 'c'])
   expect((await run(a!, 'log level warn --component store')).code).toBe(0)
   expect(columns((await run(c!, 'log level --component store')).out, 'LEVEL')).toEqual(['warn', 'warn', 'warn'])
@@ -183,7 +183,7 @@ async function change([a, b, c]: readonly Node[], lamp: MqttClient): Promise<voi
 async function watch([a, b, c]: readonly Node[]): Promise<void> {
   const events = start(a!, 'events --client mover --interval 0.1 --last 1')
   const trace = start(a!, 'trace client mover --interval 0.1')
-  await Promise.all([events.out.until('COUNT'), trace.err.until('following')])
+  await Promise.all([events.out.until('COUNT'), trace.err.until('tracing')])
   await connect(b!, 'mover')
   const mover = await connect(c!, 'mover')
   await mover.subscribeAsync('way', { qos: 1 })
@@ -210,25 +210,25 @@ async function watch([a, b, c]: readonly Node[]): Promise<void> {
 
 /** What commands say about a node that does not answer, with their exit codes. */
 const withoutB: Readonly<Record<string, readonly [code: number, text: string]>> = {
-  'sessions ls': [0, 'node b did not answer: its items are missing'],
-  'sessions ls --node b': [1, 'error: node b did not answer'],
+  'sessions ls': [0, 'node b did not respond: its items are missing'],
+  'sessions ls --node b': [1, 'error: node b did not respond'],
   'sessions show lamp-c': [0, 'lamp-c'],
-  'sessions show sleeper': [1, 'there is no session "sleeper" on the other nodes, and node b did not answer'],
+  'sessions show sleeper': [1, 'there is no session "sleeper" on the other nodes, and node b did not respond'],
   'sessions kick --client sleeper --yes --json': [1, '"unreachable":["b"]'],
-  'sessions kick --client lamp-* --dry-run': [1, 'node b did not answer'],
-  'sessions rm --client sleeper': [1, 'node b did not answer'],
-  'sessions rm --client sleeper --yes': [1, 'node b did not answer: its sessions are unchanged'],
-  'subs match night': [0, 'node b did not answer'],
-  'queue peek sleeper': [1, 'node b did not answer'],
-  'why sleeper night': [1, 'node b did not answer'],
-  'events --no-follow': [0, 'node b does not answer'],
-  'events --no-follow --node b': [1, 'node b did not answer'],
-  'log level info': [0, 'node b does not answer: its level is unchanged'],
-  'log level info --node b': [1, 'node b did not answer'],
+  'sessions kick --client lamp-* --dry-run': [1, 'node b did not respond'],
+  'sessions rm --client sleeper': [1, 'node b did not respond'],
+  'sessions rm --client sleeper --yes': [1, 'node b did not respond: its sessions are unchanged'],
+  'subs match night': [0, 'node b did not respond'],
+  'queue peek sleeper': [1, 'node b did not respond'],
+  'why sleeper night': [1, 'node b did not respond'],
+  'events --no-follow': [0, 'node b is not responding'],
+  'events --no-follow --node b': [1, 'node b did not respond'],
+  'log level info': [0, 'node b is not responding: its level is unchanged'],
+  'log level info --node b': [1, 'node b did not respond'],
   'retained set rate 44': [0, 'rate was set'],
-  status: [0, 'node b does not answer'],
-  top: [0, 'node b does not answer'],
-  'check cluster': [1, '1 of 3 nodes not reachable: b'],
+  status: [0, 'node b is not responding'],
+  top: [0, 'node b is not responding'],
+  'check cluster': [1, '1 of 3 nodes unreachable: b'],
   'cluster status': [0, 'b\tdead'],
 }
 

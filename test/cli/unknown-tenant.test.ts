@@ -36,19 +36,19 @@ test('an import is refused until the configuration has its tenants', async () =>
 test('commands and the broker name a user whose tenant is not configured', async () => {
   const { configure, csv, env, run } = await site()
   expect((await run('users', 'add', 'fan', '--tenant', 'north', '--generate')).err).toContain(fault)
-  expect((await run('config', 'check')).err).toContain(`"fan" cannot log in: ${fault}`)
+  expect((await run('config', 'check')).err).toContain(`"fan" cannot authenticate: ${fault}`)
   const broker = new Godwit(['start', '--listen', 'tcp://127.0.0.1:0'], { env })
   onTestFinished(async () => {
     broker.signal('SIGTERM')
     await broker.code
   })
   await broker.out.until('Try it')
-  expect(broker.err.text).toContain('cannot log in')
+  expect(broker.err.text).toContain('cannot authenticate')
   for (const flags of [[], ['--stored']])
     expect((await run('acl', 'test', 'fan', 'pub', 'a', ...flags)).out).toMatch(/^denied.*\n.*tenant "north"/)
   // The broker has not read this yet.
   configure('tenants: { north: {} }')
-  expect((await run('users', 'import', csv)).err).toContain(`"fan" and 1 more cannot log in: ${fault}`)
+  expect((await run('users', 'import', csv)).err).toContain(`"fan" and 1 more cannot authenticate: ${fault}`)
 })
 
 test.each([
@@ -68,7 +68,11 @@ test.each([
     ]
     const env = { GODWIT_CONFIG: files.write('godwit.yaml', lines.join('\n')), GODWIT_DATA: join(files.folder, 'data') }
     const { code, err } = await godwit(['config', 'check'], { env })
-    expect([code, err.includes(fault), err.includes('not in the section tenants')], err).toEqual([0, warns, warns])
+    expect([code, err.includes(fault), err.includes('not defined in the tenants section')], err).toEqual([
+      0,
+      warns,
+      warns,
+    ])
   },
 )
 

@@ -140,8 +140,8 @@ describe.each(['file', 'store'])('users in the %s', (place) => {
 })
 
 test.each([
-  [[], 'give either a user name'],
-  [['lamp', '--certificate', '--migrated'], 'give either a user name'],
+  [[], 'specify either a user name'],
+  [['lamp', '--certificate', '--migrated'], 'specify either a user name'],
   [['--migrated'], '--migrated needs --certificate'],
   [['lamp', '--certificate', '--dry-run'], '--dry-run needs --migrated'],
 ])('users passwd rejects %j', async (args, message) => {

@@ -54,7 +54,7 @@ describe('the rows of a CSV file', () => {
     ['name,password\na,#NAME?', 2, 'error value'],
     ['name,password\na,NULL', 2, 'a missing value'],
     ['name,password\na,\\N', 2, 'a missing value'],
-    ['name,password\nnan,None', 2, 'the password of "nan" stands for a missing value'],
+    ['name,password\nnan,None', 2, 'the password of "nan" represents a missing value'],
     ['name,tenant\na,NULL', 2, 'a missing value'],
     ['name,groups\na,(null)', 2, 'a missing value'],
     ['name,disabled\na,false\nb,\nc,TRUE', 4, '"c" is marked as disabled'],
@@ -62,7 +62,7 @@ describe('the rows of a CSV file', () => {
     ['name,Account state\na,ok\nb,suspended', 3, '"b" is marked as disabled'],
     ['name,is_active\na,1\nb,0', 3, '"b" is marked as disabled'],
     ['name,Status\na,offline\nb,Disabled', 3, '"b" is marked as disabled'],
-    ['username,clientId\na,only', 1, 'binds no user to a client id'],
+    ['username,clientId\na,only', 1, 'cannot bind a user to a client ID'],
     ['name\nK\ufffdche', 2, 'lost in a conversion'],
     ['name,password\na;planted', 2, 'does not separate its cells by ","'],
     ['name,password\n,planted', 2, 'the name is empty'],
@@ -71,8 +71,8 @@ describe('the rows of a CSV file', () => {
     ['name,password\na,b\nc,"planted\nd,e\n', 3, 'a quote is not closed'],
     ['name,password\na,"planted\nb,c"', 2, 'must be one line'],
     ['name,password\na,$2b$10$planted', 2, 'not a bcrypt hash'],
-    ['name,password_hash\na,planted', 2, 'is no hash'],
-    ['name,password,Salt\na,planted,x', 2, 'is no hash'],
+    ['name,password_hash\na,planted', 2, 'is not a hash'],
+    ['name,password,Salt\na,planted,x', 2, 'is not a hash'],
     ['name,password\na,"planted" ', 2, 'a quote is not closed'],
     ['name,password\na,"plan"ted', 2, 'a quote is not closed'],
     ['name,note\na,"big\nb,"small" one\nc,x', 2, 'a quote is not closed'],
@@ -185,7 +185,7 @@ describe('users import of a CSV file', () => {
       [3, 'never overwritten', 'name\na', '--generate', join(folder, 'devices.txt')],
       [3, 'never overwritten', 'name\na', '--generate', join(folder, 'link')],
       [3, 'cannot be written', 'name\na', '--generate', join(folder, 'missing', 'out.csv')],
-      [2, 'names the users file', 'name\na', '--generate', file],
+      [2, 'points to the users file', 'name\na', '--generate', file],
       [2, 'need a CSV file', `a:${hash}`, '--generate', out],
     ] as const) {
       expect(await run(content, ...flags)).toMatchObject({ code, err: containing(message) })
@@ -241,7 +241,9 @@ describe('users import of a CSV file', () => {
     const csv = (...rows: string[]) => files.write('devices.csv', ['name,group', ...rows].join('\n'))
     const importing = (...args: string[]) => run(['users', 'import', '--stored', ...args])
     expect((await importing(csv(...names, 'ann'), '--generate', out)).err).toContain('"ann" is in a file')
-    expect((await importing(csv(...names), '--generate', out)).err).toContain('1,200 users imported into the store')
+    expect((await importing(csv(...names), '--generate', out)).err).toContain(
+      '1,200 users imported into the built-in database',
+    )
     const [name, password] = readFileSync(out, 'utf8').trim().split('\n').at(-1)!.split(',')
     const device = await connect(name!, password!)
     expect((await run(['users', 'groups', 'ls'])).out).toMatch(/lamps\s+1200/)
@@ -264,7 +266,7 @@ test.for([
     (columns) => `name,${columns}\na,0123abcd`,
   ),
 ])('a hash of another program does not become a password: %j', (text) => {
-  expect(parseCsvUsers(text).faults[0]?.message).toMatch(/no hash that godwit/)
+  expect(parseCsvUsers(text).faults[0]?.message).toMatch(/not a hash that godwit/)
 })
 
 test('quotes in the wrong place are reported, except in a title', () => {

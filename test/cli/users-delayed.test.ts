@@ -37,10 +37,10 @@ test.for(['file', 'store', 'missing'])(
     }
 
     const { err } = await run('users', 'rm', 'lamp', '--yes', ...(kind === 'store' ? ['--stored'] : ['--config', file]))
-    expect(err).toContain('2 delayed messages would not be published, and become dead letters')
+    expect(err).toContain('2 delayed messages would become dead letters instead of being published')
     const alarms = async () => (await run('check', 'alarms')).out
-    await expect.poll(alarms, { timeout: 5000 }).toContain('2 new dead letters of $delayed/lamp (withdrawn)')
-    expect(await alarms()).not.toContain('refused when due')
+    await expect.poll(alarms, { timeout: 5000 }).toContain('2 new dead letters for $delayed/lamp (withdrawn)')
+    expect(await alarms()).not.toContain('rejected when due')
 
     const [watcher] = await logInAt(Number(port), as('door', 'x'))
     await watcher.subscribe('job')

@@ -54,5 +54,5 @@ test('without a running broker, a new user of the file gives a warning if there 
   expect((await add('fan')).err).not.toContain('stored user')
   files.write('store.json', '{}')
   const { code, err } = await add('lamp')
-  expect([code, err]).toEqual([0, expect.stringContaining('warning: the stored users are not known')])
+  expect([code, err]).toEqual([0, expect.stringContaining('warning: cannot check the built-in database')])
 })

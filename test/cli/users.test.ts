@@ -25,7 +25,7 @@ async function opens(name: string, password: string): Promise<boolean> {
 }
 
 const notApplied =
-  'not applied yet: no broker with an admin listener runs on ./godwit-data. It takes effect at the next start, or after godwit config reload, or SIGHUP\n'
+  'not applied yet: no broker with a REST API is running on ./godwit-data. It takes effect at the next start, or after godwit config reload, or SIGHUP\n'
 
 describe('users add', () => {
   test('creates the file, readable only by its owner, with the password from stdin', async () => {
@@ -98,25 +98,25 @@ describe('users add', () => {
       ['add', 'anna'],
       { input: 'x', env: {} },
       2,
-      'name the users file: --file FILE, or --config FILE of a broker that has one',
+      "specify the users file with --file FILE, or the broker's configuration with --config FILE",
     ],
     ['no password', ['add', 'anna'], { input: '\n' }, 2, 'the password is empty'],
     ['two lines', ['add', 'anna'], { input: 'a\nb\n' }, 2, 'the password must be one line'],
     ['no UTF-8', ['add', 'anna'], { input: Buffer.from([255]) }, 2, 'the password is not valid UTF-8'],
-    ['too long', ['add', 'anna'], { input: 'x'.repeat(65_536) }, 2, 'a password has at most 65535 bytes'],
+    ['too long', ['add', 'anna'], { input: 'x'.repeat(65_536) }, 2, 'a password can have at most 65535 bytes'],
     [
       'no name',
       ['add', 'a\u001b'],
       { input: 'x' },
       2,
-      '"a\\u001b" cannot be the name of a user: use 1 to 256 characters, and no control characters',
+      '"a\\u001b" is not a valid user name: use 1 to 256 characters, and no control characters',
     ],
     [
       'no tenant',
       ['add', 'a', '--tenant', ''],
       { input: 'x' },
       2,
-      '"" cannot be the name of a tenant: 1 to 64 letters, digits, ".", "_" and "-"',
+      '"" is not a valid tenant name: 1 to 64 letters, digits, ".", "_" and "-"',
     ],
     ['no such password file', ['add', 'a', '--password-file', '/nowhere'], {}, 1, 'cannot read /nowhere: no such file'],
     [
@@ -133,14 +133,14 @@ describe('users add', () => {
       2,
       'the password contains a character that SCRAM does not allow',
     ],
-    ['passwd of nobody', ['passwd', 'anna'], { input: 'x' }, 4, 'no user is named anna in FILE'],
-    ['rm of nobody', ['rm', 'anna', '--yes'], {}, 4, 'no user is named anna in FILE'],
+    ['passwd of nobody', ['passwd', 'anna'], { input: 'x' }, 4, 'there is no user anna in FILE'],
+    ['rm of nobody', ['rm', 'anna', '--yes'], {}, 4, 'there is no user anna in FILE'],
     [
       'rm, and nobody to ask',
       ['rm', 'there'],
       {},
       2,
-      'Remove there from FILE? This is not a terminal: confirm with --yes',
+      'Remove there from FILE? There is no terminal to prompt on: confirm with --yes',
     ],
     ['ls without a file', ['ls', '--file', '/nowhere'], {}, 3, 'cannot read /nowhere: no such file'],
   ] as const)
@@ -183,7 +183,7 @@ describe('on a terminal', () => {
 
   for (const [name, keys, code, err] of [
     ['Ctrl-U begins anew', 'wrong\u0015right\nright\n', 0, `anna was added\n${notApplied}`],
-    ['not the same', 'secret\nSecret\n', 2, 'error: the two passwords are different\n'],
+    ['not the same', 'secret\nSecret\n', 2, 'error: the passwords do not match\n'],
     ['nothing', '\n', 2, 'error: the password is empty\n'],
     ['Ctrl-C', 'secret\u0003', 130, ''],
   ] as const)
@@ -218,7 +218,7 @@ test('users rm asks for confirmation', async () => {
   expect(await command.code).toBe(5)
   expect(parseUsers(text(), []).size).toBe(1)
   expect((await users(['rm', 'anna', '--yes'])).err).toBe(
-    `anna was removed\n${notApplied}the broker then keeps the sessions of the user for a week, unless you repeat this command\n`,
+    `anna was removed\n${notApplied}the broker then keeps the user's sessions for a week, unless you repeat this command\n`,
   )
   expect(parseUsers(text(), []).size).toBe(0)
 })
@@ -287,7 +287,7 @@ describe('users import', () => {
     expect(await users(['import', bad])).toEqual({
       code: 3,
       out: '',
-      err: `${bad}:1:1: the value for "a" is not a password hash\nerror: nothing was imported, as 1 line cannot be used\n`,
+      err: `${bad}:1:1: the value for "a" is not a password hash\nerror: nothing was imported because 1 line could not be used\n`,
     })
     expect(text()).toBe(before)
     expect((await users(['import', 'test/peers/access/mosquitto-pbkdf2.txt', '--replace'])).code).toBe(0)
@@ -303,7 +303,7 @@ describe('reports each error of an invalid users file without its values, and ch
     ['[]', ['1:1: must be a map with users']],
     ['users: 1', ['1:8: users: must be a map of users']],
     ['users:\n  anna: planted', ['2:9: users.anna: must be a map, written out']],
-    ['users:\n  anna: {}', ['2:9: users.anna: has no password: give it password, scram or certificate: true']],
+    ['users:\n  anna: {}', ['2:9: users.anna: has no password: set password, scram or certificate: true']],
     ['users:\n  anna: { password: planted }', ['2:21: users.anna.password: is not a password hash']],
     ['users:\n  anna: { password: 17 }', ['2:21: users.anna.password: must be text']],
     [`users:\n  anna: { scram: planted, password: ${hash} }`, ['2:18: users.anna.scram: is not a SCRAM verifier']],
@@ -318,7 +318,7 @@ describe('reports each error of an invalid users file without its values, and ch
       ],
     ],
     [`users:\n  anna: { password: ${hash} }\n  anna: { password: ${hash} }`, ['3:3: "anna" is listed twice']],
-    [`users:\n  "": { password: ${hash} }`, ['2:3: no name of a user']],
+    [`users:\n  "": { password: ${hash} }`, ['2:3: the user name is missing']],
     [`users:\n  a: &a { password: ${hash} }\n  b: *a`, ['3:6: users.b: must be a map, written out']],
   ] as const)
     test(wrong.replaceAll(hash, '…'), async () => {
@@ -345,10 +345,10 @@ describe('the file of a configuration', () => {
   })
 
   for (const [text, err] of [
-    ['data: x', 'error: CONFIG names no users file: auth: { users: FILE }\n'],
+    ['data: x', 'error: CONFIG does not specify a users file: add auth: { users: FILE }\n'],
     [
       'auth: { user: x }',
-      'CONFIG:1:9: auth.user: unknown key, did you mean "users"?\nerror: a mistake in the configuration\n',
+      'CONFIG:1:9: auth.user: unknown key, did you mean "users"?\nerror: a problem in the configuration\n',
     ],
   ] as const)
     test(text, async () => {

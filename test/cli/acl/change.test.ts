@@ -37,7 +37,7 @@ test('a new rule decides, is added only once, and keeps CRLF', async () => {
   writeFileSync(file, original.replaceAll('\n', '\r\n'))
   expect((await acl('test', 'ann', 'pub', 'a/b')).code).toBe(0)
   await acl(...set)
-  expect((await acl(...set)).err).toContain('rule 3 is the same')
+  expect((await acl(...set)).err).toContain('rule 3 is identical')
   expect((await acl('test', 'ann', 'pub', 'a/b')).code).toBe(5)
   expect(saved()).not.toMatch(/[^\r]\n/)
 })
@@ -71,8 +71,8 @@ test.each([
 test.each([
   ['set allow publsh a --everybody', 2, 'did you mean "publish"', original],
   ['set allow publish a/#/b --everybody', 2, 'topics: "a/#/b"', original],
-  ['set allow publish a', 2, 'name the clients', original],
-  ['set allow publish a --everybody --user ann', 2, 'name the clients', original],
+  ['set allow publish a', 2, 'specify the clients', original],
+  ['set allow publish a --everybody --user ann', 2, 'specify the clients', original],
   ['set allow publish a --everybody --rule 3', 4, 'no rule 3', original],
   ['rm 1', 2, '--yes', original],
   ['rm 1 --yes', 5, 'last rule', head + first],
@@ -130,7 +130,7 @@ test('lists the lines of an acl_file, with which the last rule can be removed', 
 test('a rule with an address and patterns is added, listed and tested', async () => {
   const who = ['--user', 'ann', '--address', '10.0.0.0/8', '--client-pattern', '^p']
   expect((await acl('set', 'allow', 'publish', '$x', ...who)).code).toBe(0)
-  expect((await acl('ls')).out).toContain('user ann, only with address 10.0.0.0/8 and client id matching /^p/')
+  expect((await acl('ls')).out).toContain('user ann, only with address 10.0.0.0/8 and client ID matching /^p/')
   const ask = (...words: string[]) => acl('test', 'ann', 'pub', '$x', '--client', 'p1', ...words)
   expect((await ask('--address', '10.1.2.3')).code).toBe(0)
   expect((await ask('--address', '11.1.2.3')).code).toBe(5)

@@ -33,8 +33,11 @@ for (const [words, wanted] of [
   ['publish constructor x', 'publish has no property "constructor"'],
   ['publish content-type', 'publish content-type needs a value'],
   ['publish user-property a', 'publish user-property needs a name and a value'],
-  ['publish topic-alias 0', 'publish topic-alias is a whole number from 1 to 65535, not "0"'],
-  ['publish topic-alias 1e3', 'publish topic-alias is a whole number from 1 to 65535, not "1e3"'],
-  ['publish payload-format-indicator 2', 'publish payload-format-indicator is a whole number from 0 to 1, not "2"'],
+  ['publish topic-alias 0', 'publish topic-alias must be a whole number from 1 to 65535, not "0"'],
+  ['publish topic-alias 1e3', 'publish topic-alias must be a whole number from 1 to 65535, not "1e3"'],
+  [
+    'publish payload-format-indicator 2',
+    'publish payload-format-indicator must be a whole number from 0 to 1, not "2"',
+  ],
 ] as const)
   test(words, () => expect(() => parseProperties(words.split(' '), allowed)).toThrow(wanted))

@@ -145,8 +145,8 @@ describe('flags of Mosquitto that are not supported name an alternative', () => 
     [['--psk', '12ab', '--psk-identity', 'me'], /^error: --psk: .* not supported: use --cert FILE --key FILE, or -u /],
     [['--tls-engine', 'tpm2'], /^error: --tls-engine: .* not supported: use a key in a file, --key FILE/],
     [['--keyform', 'engine'], /^error: --keyform: .* not supported: use a key in a file/],
-    [['-S'], /^error: -S: SRV lookups are not supported: name the broker with -h HOST -p PORT/],
-    [['--mptcp'], /^error: --mptcp: .* not supported: leave this out/],
+    [['-S'], /^error: -S: SRV lookups are not supported: specify the broker with -h HOST -p PORT/],
+    [['--mptcp'], /^error: --mptcp: .* not supported: omit this option/],
     [['--version'], /^error: --version: .* not supported .*: use "godwit version"/],
   ] as const)
     test(args.join(' '), async () => {
@@ -163,15 +163,15 @@ describe('flags that do not fit together end with 2', () => {
     [['--unix', 'x', '--cafile', 'y'], '--cafile cannot be used with --unix, which does not use TLS'],
     [
       ['--ciphers', 'x'],
-      '--ciphers needs TLS: turn it on with --cafile, --capath, --tls-use-os-certs or -L mqtts://HOST',
+      '--ciphers needs TLS: enable it with --cafile, --capath, --tls-use-os-certs or -L mqtts://HOST',
     ],
     [
       ['--proxy', 'http://h'],
-      `option '--proxy <url>' argument 'http://h' is invalid. Write it like socks5h://127.0.0.1:1080 or socks5h://user:password@host:1080.`,
+      `option '--proxy <url>' argument 'http://h' is invalid. Use the form socks5h://127.0.0.1:1080 or socks5h://user:password@host:1080.`,
     ],
     [
       ['-A', 'eth0'],
-      `option '-A, --bind-address <address>' argument 'eth0' is invalid. It is an IP address of this machine.`,
+      `option '-A, --bind-address <address>' argument 'eth0' is invalid. It must be an IP address of this machine.`,
     ],
     [['-V', '311', '-x', '9'], '-x needs -V mqttv5'],
   ] as const)

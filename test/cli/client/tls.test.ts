@@ -44,7 +44,7 @@ test('refuses an untrusted certificate', async () => {
 test('refuses a certificate for another host, unless --insecure is given', async () => {
   const { port } = await startTls(others.pem)
   const args = ['pub', '-p', String(port), '--cafile', others.cert, ...message]
-  const err = `error: cannot connect to mqtts://127.0.0.1:${port}: its certificate is for another host name\n`
+  const err = `error: cannot connect to mqtts://127.0.0.1:${port}: its certificate does not match the host name\n`
   expect(await godwit(args)).toEqual({ code: 1, out: '', err })
   expect(await godwit([...args, '--insecure'])).toEqual(ok)
   // `--insecure` accepts another host name, but not an unknown authority.
@@ -55,7 +55,7 @@ test('sends a client certificate', async () => {
   const { port } = await startTls({ ...ours.pem, ca: ours.pem.cert, requestCert: true, rejectUnauthorized: true })
   const args = ['pub', '-p', String(port), '--cafile', ours.cert, ...message]
   const url = `mqtts://127.0.0.1:${port}`
-  const why = 'it asks for a certificate: --cert FILE --key FILE'
+  const why = 'it requires a client certificate: --cert FILE --key FILE'
   expect(await godwit(args)).toEqual({ code: 1, out: '', err: `error: cannot connect to ${url}: ${why}\n` })
   expect(await godwit([...args, '--cert', ours.clientCert, '--key', ours.clientKey])).toEqual(ok)
 })
@@ -89,7 +89,7 @@ describe('--capath', () => {
     writeFileSync(join(authorities, 'binary.der'), Buffer.from([0x30, 0x82, 0, 0, 1]))
     symlinkSync('/nowhere/at/all', join(authorities, 'dangling.pem'))
     const args = ['pub', '-p', String(port), '--capath', authorities, ...message]
-    const err = `error: there are no certificates in PEM format in ${authorities}\n`
+    const err = `error: no PEM certificates found in ${authorities}\n`
     expect(await godwit(args)).toEqual({ code: 1, out: '', err })
     copyFileSync(others.cert, join(authorities, 'a.crt'))
     copyFileSync(ours.cert, join(authorities, 'b.pem'))
@@ -149,7 +149,9 @@ describe('the handshake', () => {
   test('--tls-alpn', async () => {
     const several = { ALPNProtocols: ['x-amzn-mqtt-ca', 'mqtt'] }
     expect(await negotiated(several, ['--tls-alpn', 'mqtt'])).toMatch(/ mqtt$/)
-    expect(await negotiated(several, ['--tls-alpn', 'other'])).toBe('it does not have the protocol of --tls-alpn\n')
+    expect(await negotiated(several, ['--tls-alpn', 'other'])).toBe(
+      'it does not support the protocol given with --tls-alpn\n',
+    )
   })
 
   test('--tls-keylog writes the keys', async () => {

@@ -40,7 +40,7 @@ describe('godwit cluster init', () => {
       err: `error: ${directory} already contains a cluster, which was not changed\n`,
     })
     expect((await godwit(['cluster', 'init', folder])).err).toBe(
-      `error: ${folder} is not empty: name a new directory\n`,
+      `error: ${folder} is not empty: specify a new directory\n`,
     )
   })
 
@@ -82,7 +82,7 @@ describe('godwit cluster token', () => {
     test(`refuses --expires "${text}" with exit code 2`, async () => {
       const { code, err } = await godwit(['cluster', 'token', '--cluster', directory, '--expires', text])
       expect(code).toBe(2)
-      expect(err).toContain('It is a time like 90s, 10m, 1h or 7d, up to 30d.')
+      expect(err).toContain('It must be a duration such as 90s, 10m, 1h or 7d, up to 30d.')
     })
 
   test('reads the directory from the environment, or exits with 2', async () => {
@@ -91,7 +91,7 @@ describe('godwit cluster token', () => {
     const { code, err } = await godwit(['cluster', 'token'])
     expect([code, err]).toEqual([
       2,
-      'error: name the directory of the cluster: --cluster DIR (godwit cluster init creates it)\n',
+      'error: specify the cluster directory with --cluster DIR (godwit cluster init creates it)\n',
     ])
   })
 

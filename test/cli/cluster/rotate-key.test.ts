@@ -196,7 +196,7 @@ describe('godwit cluster rotate-key', { timeout: 600_000 }, () => {
           step === 'finish' ? names.filter((name) => name !== missing) : names,
         )
       }
-      expect(await nodes.rotate('finish')).toMatchObject(outcome(5, 'may accept another key: b.'))
+      expect(await nodes.rotate('finish')).toMatchObject(outcome(5, 'may accept a different key: b.'))
       await nodes.expectLinks()
     },
   )
@@ -243,7 +243,7 @@ describe('godwit cluster rotate-key', { timeout: 600_000 }, () => {
     await nodes.take('prepare')
     expect(await prepare(...seed)).toMatchObject(outcome(5, 'so run the command there'))
     await nodes.take('switch')
-    expect(await prepare(...seed)).toMatchObject(outcome(5, 'it uses another key than this directory'))
+    expect(await prepare(...seed)).toMatchObject(outcome(5, 'it uses a different key than this directory'))
     expect(new ClusterDirectory(nodes.backup).rotation).toBeUndefined()
   })
 
@@ -290,7 +290,7 @@ describe('godwit cluster rotate-key', { timeout: 600_000 }, () => {
 
   test('an excluded node cannot renew its certificate at the copy that has issued it', async () => {
     const nodes = await Nodes.start('original')
-    expect(await nodes.rotate('prepare', '--without', 'c')).toMatchObject(outcome(5, 'the step prepare: a, b.'))
+    expect(await nodes.rotate('prepare', '--without', 'c')).toMatchObject(outcome(5, 'the prepare step: a, b.'))
     for (const path of nodes.directories.values()) copyFiles(nodes.path, path)
     await nodes.restart('a')
     await nodes.stop('c')
@@ -314,7 +314,7 @@ describe('godwit cluster rotate-key', { timeout: 600_000 }, () => {
     const { path } = await cluster()
     writeFileSync(join(path, 'rotation.json'), text, { mode: 0o600 })
     const result = await godwit(['cluster', 'rotate-key', 'finish', '--cluster', path])
-    expect(result).toMatchObject(outcome(3, 'rotation.json is damaged'))
+    expect(result).toMatchObject(outcome(3, 'rotation.json is corrupt'))
   })
 })
 
@@ -325,11 +325,11 @@ describe('godwit cluster join', () => {
     const stored = () => readFileSync(join(nodes.data('d'), 'cluster/node.pem'), 'utf8')
     const before = stored()
     const foreign = await nodes.join('d', others.token(), others.running.get('a'))
-    expect(foreign).toMatchObject(failure(3, 'belongs to another cluster'))
+    expect(foreign).toMatchObject(failure(3, 'the token is for a different cluster'))
     const directory = new ClusterDirectory(nodes.path)
     directory.signature = () => new ClusterDirectory(others.path).signature()
     const server = await new TestNode(await identity({ node: 'e', directory }), { directory }).listen()
-    expect(await nodes.join('d', undefined, server)).toMatchObject(failure(5, 'not signed with the key of the cluster'))
+    expect(await nodes.join('d', undefined, server)).toMatchObject(failure(5, 'not signed with the cluster key'))
     expect(stored()).toBe(before)
   })
 
@@ -344,7 +344,7 @@ describe('godwit cluster join', () => {
     ['no-port', 2, 'write it like 127.0.0.1:7001'],
     ['ADDRESS --join-token x', 2, '--node NAME'],
     ['ADDRESS --join-token x --node ../d', 2, 'lowercase letters'],
-    ['ADDRESS', 3, 'contains no store'],
+    ['ADDRESS', 3, 'contains no godwit data'],
   ])('%s: exits with %i, and creates nothing', async (words, code, text) => {
     const { address } = await new TestNode(await identity({ directory: (await cluster()).directory })).listen()
     const data = join(folder(), 'd')

@@ -105,7 +105,7 @@ test('only listeners with the plugin use the database', () => {
       { url: 'tcp://[::1]:5', auth: takeover },
     ].map((listener) => ({ ...listener, rejectControlCharacters: true })),
   )
-  expect(notes).toContain('auth_plugin: the listener on port 4 is left out')
+  expect(notes).toContain('auth_plugin: the listener on port 4 is omitted')
 })
 
 test.each([
@@ -180,6 +180,6 @@ test('--output writes the password to a file that only its owner can read', asyn
   expect((await godwit(['config', 'check', output])).code).toBe(0)
 
   rmSync(output)
-  expect((await run()).err).toContain('sql-password: it exists already')
+  expect((await run()).err).toContain('sql-password: it already exists')
   expect(existsSync(output)).toBe(false)
 })

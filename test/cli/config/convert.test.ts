@@ -138,15 +138,15 @@ test.each([
     `per_listener_settings true;listener 1;password_file @/pw;listener 2;allow_anonymous true;${lines}`,
   )
   expect([code, accessOf(config)]).toEqual([1, { listeners: [open], auth }])
-  expect(err).toContain('port 2 is left out: ')
+  expect(err).toContain('port 2 is omitted: ')
 })
 
 test.each([
   ['listener 0', 'needs the path of a Unix socket'],
-  ['topic a', 'must come after a line with connection'],
+  ['topic a', 'must come after a connection line'],
   ['connection c;topic a', 'needs a line with address'],
   ['plugin_use p', 'no earlier plugin_load'],
-  ['allow_anonymous true;listener 1;listener 2;plugin p.so', '/m.conf:4:1: plugin: the listener on port 1 is left out'],
+  ['allow_anonymous true;listener 1;listener 2;plugin p.so', '/m.conf:4:1: plugin: the listener on port 1 is omitted'],
   ['clientid_prefixes a', 'clientid_prefixes: the listener'],
   ['global_max_clients 9', 'global_max_clients: the listener'],
   ['pasword_file pw', 'unknown option'],
@@ -156,8 +156,8 @@ test.each([
   ['acl_file a;acl_file b', 'already set'],
   ['acl_file a;per_listener_settings true', 'must come before acl_file'],
   ['include_dir @/missing', ':1:1: include_dir: cannot read /missing'],
-  ['listener 1;include_dir @/d;require_certificate true', 'follows a listener of another file'],
-  ['ann:$7$101$secret', 'is not an option'],
+  ['listener 1;include_dir @/d;require_certificate true', 'follows a listener in another file'],
+  ['ann:$7$101$secret', 'is not a Mosquitto option'],
 ])('writes nothing for %s', async (text, message) => {
   write('d/a.conf', 'listener 2')
   const { code, config, err } = await convert(text)
@@ -202,7 +202,7 @@ test('a certificate does not replace a password, and the new file passes config 
     '-o',
     output,
   )
-  expect((await convert('', '-o', output)).err).toContain('it exists already')
+  expect((await convert('', '-o', output)).err).toContain('it already exists')
   const files = { cert, key, ca: cert, ciphers: 'DEFAULT', requestCert: true }
   expect(accessOf(parse(readFileSync(output, 'utf8')))).toEqual({
     listeners: [

@@ -15,11 +15,11 @@ describe('config reload', () => {
     expect(await run('config', 'reload')).toEqual({
       code: 0,
       out: '',
-      err: `read ${file}\nno setting has changed\nthe reload has disconnected 0 clients\n0 subscriptions are no longer allowed\n`,
+      err: `read ${file}\nno setting has changed\nthe reload disconnected 0 clients\n0 subscriptions are no longer allowed\n`,
     })
     write('limits: { hookSeconds: 8 }\nstore: { cacheBytes: 2097152 }')
     const { code, out, err } = await run('config', 'reload')
-    expect([code, err]).toEqual([0, expect.stringContaining('need a restart')])
+    expect([code, err]).toEqual([0, expect.stringContaining('require a node restart')])
     expect(out.split('\n')).toEqual([
       'SETTING\tBEFORE\tAFTER\tTAKES EFFECT',
       'limits.hookSeconds\t5\t8\tat a reload',
@@ -40,7 +40,7 @@ describe('config reload', () => {
     const { write, run, command, file } = await started('logLevel: info', { GODWIT_DURABILITY: '' })
     write(`logLevel: info\n${line}`)
     await run('config', 'reload')
-    const warnings = command.err.text.split('\n').filter((text) => text.includes('at the next start'))
+    const warnings = command.err.text.split('\n').filter((text) => text.includes('only after a restart'))
     expect(warnings).toEqual([expect.stringContaining(`"${key}"`)])
     expect((await run('config', 'diff', file)).out).toContain(`\n${key}\t`)
   })
@@ -123,7 +123,7 @@ test('config reload reports a tenant without settings, and removed users', async
   expect((await run('config', 'reload')).out).toContain('tenants.north\t-\t{}')
   writeFileSync(join(file, '../passwd'), passwordLine('deb', 'x'))
   expect((await run('config', 'reload')).err).toContain(
-    'has removed 1 user, with 0 sessions on this node\n  dev\ndisabled, and deleted after a week',
+    'reload removed 1 user, with 0 sessions on this node\n  dev\ndisabled, and deleted after a week',
   )
 })
 
@@ -135,10 +135,13 @@ test('config reload names the stored outputs that it stops, and partitions that 
   expect((await run('outputs', 'add', 'o', definition)).code).toBe(0)
   expect((await run('config', 'reload')).err).not.toContain('warning')
   for (const [text, warning] of [
-    [hook.replace(' c:', ' d:'), /stored output o is blocked: .*c is not in the section connectors, which has d/],
-    [hook.replace('http', 'mqtt'), /stored output o is blocked: .*of the kind bridge/],
-    [`${hook}\noutputs: { o: { filter: b, to: topic, topic: "'c'" } }`, /output o: .*the stored one is not used/],
-    [`${hook}\nstreams: { s: { partitions: 2 } }`, /streams.s.partitions: .*cannot shrink, and stays 4/],
+    [
+      hook.replace(' c:', ' d:'),
+      /stored output o is blocked: .*c is not defined in the connectors section, which defines d/,
+    ],
+    [hook.replace('http', 'mqtt'), /stored output o is blocked: .*of kind bridge/],
+    [`${hook}\noutputs: { o: { filter: b, to: topic, topic: "'c'" } }`, /output o: .*the stored one is ignored/],
+    [`${hook}\nstreams: { s: { partitions: 2 } }`, /streams.s.partitions: .*cannot be reduced, and remains 4/],
     [`${hook}\nqueues: { q: { filter: 'a, b' } }`, /queues.q.filter: .*comma/],
   ] as const) {
     write(text)
@@ -150,8 +153,8 @@ test('config reload and the log say that a removed queue or stream still collect
   const { run, write, command } = await started('queues: { q: {}, kept: {} }\nstreams: { s: { partitions: 2 } }')
   write('queues: { kept: {} }')
   expect((await run('config', 'reload')).err.match(/^warning.*/gm)).toEqual([
-    expect.stringMatching(/streams.s: .*still collects.*godwit streams rm/),
-    expect.stringMatching(/queues.q: .*still collects.*godwit queues rm/),
+    expect.stringMatching(/streams.s: .*keeps collecting.*godwit streams rm/),
+    expect.stringMatching(/queues.q: .*keeps collecting.*godwit queues rm/),
   ])
-  expect(command.err.text.match(/still collects/g)).toHaveLength(2)
+  expect(command.err.text.match(/keeps collecting/g)).toHaveLength(2)
 })

@@ -16,7 +16,7 @@ durabilityByTopic: [{ filter: sesame/#, durability: os }]`)
   const bundle = join(dirname(file), 'bundle.json')
   const { err } = await run('doctor', '-c', file, '--bundle', bundle, '--listen', 'ws://127.0.0.1:0/sesame')
   const hash = (name: string): string =>
-    createHmac('sha256', /hashes is (\w+)/.exec(err)![1]!)
+    createHmac('sha256', /hash key is (\w+)/.exec(err)![1]!)
       .update(name)
       .digest('hex')
       .slice(0, 16)

@@ -32,7 +32,7 @@ export const examples: Readonly<Record<string, Example>> = {
       acl_file /etc/mosquitto/acl`,
     access: 'users',
   },
-  'Debian, with only a listener': { conf: debian, included: 'listener 1883', access: 'nobody', says: ['refuses all'] },
+  'Debian, with only a listener': { conf: debian, included: 'listener 1883', access: 'nobody', says: ['rejects all'] },
   'Debian, with TLS and WebSocket': {
     conf: debian,
     included: `password_file /etc/mosquitto/passwd
@@ -88,7 +88,7 @@ export const examples: Readonly<Record<string, Example>> = {
       protocol http_api
       http_dir /usr/share/mosquitto/dashboard`,
     access: 'everybody',
-    says: [':4:1: protocol: the listener on port', 'is left out'],
+    says: [':4:1: protocol: the listener on port', 'is omitted'],
   },
   'Docker, with volumes': {
     conf: `${docker}
@@ -300,6 +300,6 @@ export const examples: Readonly<Record<string, Example>> = {
       bridge_require_ocsp true
       topic # out 1`,
     access: 'everybody',
-    says: [':6:1: bridge_require_ocsp: the bridge cloud is left out'],
+    says: [':6:1: bridge_require_ocsp: the bridge cloud is omitted'],
   },
 }

@@ -101,7 +101,7 @@ test.each(Object.entries(examples))('%s', { tags: ['full'] }, async (_, example)
   for (const text of says) expect(output).toContain(text)
   expect(output).not.toContain('bridge secret')
   if (access === 'refused')
-    return expect([await broker.code, output]).toEqual([3, expect.stringContaining('a mistake in')])
+    return expect([await broker.code, output]).toEqual([3, expect.stringContaining('a problem in')])
   expect(output).toContain('godwit sub')
   const allowed = [
     await publishes(broker),
@@ -162,7 +162,7 @@ test('a reload does not leave out an open listener', async () => {
   const text = readFileSync(conf, 'utf8').replace(/^password_file.*/, 'allow_anonymous true')
   writeFileSync(conf, `${text}mount_point a/`)
   broker.signal('SIGHUP')
-  await broker.err.until('now removed or left out')
+  await broker.err.until('has been removed or omitted')
   expect(await publishes(broker)).toBe(false)
 })
 
