@@ -215,7 +215,7 @@ test.each([
   ['updateUser', { name: 'lamp', password: null }, 'password: is required unless the user has certificate: true'],
   ['updateUser', { name: 'bare', certificate: false }, 'password: is required unless the user has certificate: true'],
   ['updateUser', { name: 'lamp', password: null, certificate: true, keepOld: '1d' }, 'keepOld: requires password'],
-  ['addUser', { name: 'new', generatePassword: false }, 'password: is required'],
+  ['addUser', { name: 'new', generatePassword: false }, 'password: is missing'],
 ] as const)('the admin API refuses %s with %j', async (route, body, message) => {
   const { node } = await storingBroker()
   await node.stored.change({

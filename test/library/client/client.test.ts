@@ -337,7 +337,7 @@ describe('consume', () => {
       throw error
     }
     const { worker, jobs } = await manualWorker(client, { timeoutSeconds: 0.001, onError })
-    await Promise.all([expect(worker.done).rejects.toThrow('more than 0.001 seconds'), publish('a')])
+    await Promise.all([expect(worker.done).rejects.toThrow('longer than 0.001 seconds'), publish('a')])
     expect(jobs[0]!.signal.aborted).toBe(true)
   })
 
@@ -379,9 +379,9 @@ describe('consume', () => {
     ['needs MQTT 5', { protocolVersion: 4 }, 'jobs', {}],
     ['clean: false', { clean: false, clientId: 'a' }, 'jobs', {}],
     ['0x8f: $queue/none does not exist', {}, 'none', {}],
-    ['the name of a queue', {}, '$queue/jobs', {}],
-    ['no topic filter', {}, 'new', { filter: 'a/#/b' }],
-    ['cannot have "from"', {}, 'jobs', { from: 'earliest' } as ConsumeOptions],
+    ['a queue name', {}, '$queue/jobs', {}],
+    ['not a valid topic filter', {}, 'new', { filter: 'a/#/b' }],
+    ['cannot include "from"', {}, 'jobs', { from: 'earliest' } as ConsumeOptions],
     ['concurrency', {}, 'jobs', { concurrency: 0 }],
     ['timeoutSeconds', {}, 'jobs', { timeoutSeconds: Infinity }],
   ])('refuses each time: %s', async (text, connect, name, options) => {

@@ -23,7 +23,7 @@ test.each([
   ['queues: { a: }', 'queues.a: must be a map with settings'],
   ['queues: { a: { filtr: x } }', 'did you mean "filter"?'],
   ['queues: { a: { filter: $share/g/x } }', 'must not be a shared subscription'],
-  ['queues: { a: { filter: $tenant/north/x } }', "must not refer to a tenant's topics"],
+  ['queues: { a: { filter: $tenant/north/x } }', 'must not name topics of tenants'],
   ['queues: { a: { priorities: true, lastValue: true } }', 'cannot be combined with priorities'],
   ['queues: { a: { key: "level:0" } }', 'queues.a.key: must be topic, levels[N]'],
   ['streams: { a: { key: "levels[-1]" } }', 'not "levels[-1]"'],

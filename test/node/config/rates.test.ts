@@ -38,7 +38,7 @@ describe('reports errors', () => {
       'rates: { user: { bytesPerSecond: 0 } }',
       `${at('34', '.user.bytesPerSecond')}must be a number of bytes per second or a size like 500M, from 1 to 1T, not 0`,
     ],
-    ['rates: { user: { bytesBurst: 5 } }', `${at('30', '.user.bytesBurst')}5: needs bytesPerSecond beside it`],
+    ['rates: { user: { bytesBurst: 5 } }', `${at('30', '.user.bytesBurst')}5: also requires bytesPerSecond`],
   ] as const)
     test(file, () => expect(errorText({ file })).toBe(wanted))
 })
