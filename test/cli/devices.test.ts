@@ -142,8 +142,8 @@ test.each([
     [4950, 30, 12, 8],
     'Of 5,000 devices, 4,950 are active, 30 are silent, 12 are being rejected, and 8 have never connected.',
   ],
-  [[1, 0, 0, 0], 'Of 1 device, 1 reports.'],
-  [[0, 1, 0, 0], 'Of 1 device, 0 report, and 1 is silent.'],
+  [[1, 0, 0, 0], 'Of 1 device, 1 is active.'],
+  [[0, 1, 0, 0], 'Of 1 device, 0 are active, and 1 is silent.'],
   [[0, 0, 0, 0], 'No device has connected yet.'],
 ] as const)('the counts %j are a sentence', ([active, silent, refused, unseen], sentence) => {
   const states = { active, silent, refused, 'never-seen': unseen }

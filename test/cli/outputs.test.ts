@@ -65,9 +65,9 @@ test('ls, show, status and the metrics have the lag; pause, resume and rewind ch
   await run('outputs resume readings')
   await reaches({ state: 'running', lagMessages: 0 })
   expect(await run('outputs rewind readings --to 99999 --yes', 5)).toContain('the output ends at offset 4')
-  expect(await run('outputs rewind readings --to 2', 2)).toMatch(/sends 2 messages again.*confirm with --yes/)
+  expect(await run('outputs rewind readings --to 2', 2)).toMatch(/resends 2 messages\..*confirm with --yes/)
   expect(await run('outputs rewind readings --to 2 --yes')).toMatch(
-    /sends 2 messages again.*resumes at offset 2, with a lag of 2/s,
+    /resends 2 messages\..*resumes at offset 2, with a lag of 2/s,
   )
   await expect.poll(() => sink.payloads, patient).toEqual(['1', '2', '3', '2', '3'])
   for (const verb of ['show', 'pause', 'test', 'rm'])
@@ -201,7 +201,7 @@ test('a rewind past unsent messages says so before and after, and counts them', 
   const { broker, run, reaches } = await start()
   await run('outputs pause readings')
   await publish(broker, 'plant/1', '1', '2', '3')
-  expect(await run('outputs rewind readings --to 0', 2)).not.toContain('skip')
+  expect(await run('outputs rewind readings --to 0', 2)).toContain('? This does not resend or skip any messages. ')
   expect(await run('outputs rewind readings --to 2', 2)).toContain('skips 2 unsent messages')
   for (const to of ['latest', '2999-01-01'])
     expect(await run(`outputs rewind readings --to ${to}`, 2)).toContain('skips 3 unsent messages')
