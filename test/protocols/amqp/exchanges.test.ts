@@ -55,7 +55,7 @@ test.for<[string, (channel: TestChannel) => unknown, RegExp | undefined]>([
   ['binding to the default exchange', bind({ exchange: '' }), /^403/],
   ['binding the exclusive queue of another connection', bind({ queue: 'theirs' }), /^405/],
   ['a wrong x-match', bind({ exchange: 'amq.match', arguments: tableOf({ 'x-match': 'some' }) }), /^406 .*x-match/],
-  ['large arguments', bind({ arguments: tableOf({ a: 'a'.repeat(5000) }) }), /^406 .*at most/],
+  ['large arguments', bind({ arguments: tableOf({ a: 'a'.repeat(5000) }) }), /^406 .*must not exceed/],
   ['a key for the topic of a queue', bind({ exchange: 'amq.topic', routingKey: '$queue.#' }), /^403/],
   ['a key for a shared subscription', bind({ exchange: 'amq.topic', routingKey: '$share' }), /^403/],
   ['a key for the topics of tenants', bind({ exchange: 'amq.topic', routingKey: '$tenant.#' }), /^403/],

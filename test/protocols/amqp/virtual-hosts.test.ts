@@ -44,7 +44,7 @@ test('new virtual hosts stay within the total limits and those of "*"', () => {
   server.broker.parts.connectionShares.limits.maxConnections = 4
   const declare = (virtualHost: string): Topology => new Topology(connect({ virtualHost }).channel()).queue('q')
   for (const name of ['/a', '/b', '/c']) declare(name)
-  expect(() => declare('/a')).toThrow(/^530 .*may have 1 connections/)
+  expect(() => declare('/a')).toThrow(/^530 .*is limited to 1 connections/)
   expect(() => declare('/d')).toThrow(/clientQueues/)
   expect(() => declare('/e')).toThrow(/^530 .*maxConnections/)
 })

@@ -49,5 +49,5 @@ test.each([
   const limit = { 'x-max-length': '2', 'x-overflow': 'reject-publish' }
   cluster.subscriber(q, { ...subscribe, ...limit, 'prefetch-count': '1' })
   cluster.fill(q, 'a', send).subscriber(q)
-  expect(() => cluster.fill(q, 'bcdefg', send)).toThrow('refused')
+  expect(() => cluster.fill(q, 'bcdefg', send)).toThrow('rejected')
 })
