@@ -198,8 +198,8 @@ describe('the listener of a queue', () => {
       return topic === 'jobs/bad' ? Promise.reject(new Error('no such order')) : Promise.resolve()
     })
     await expect.poll(async () => JSON.stringify(await broker.deadLetters.list())).toContain('no such order')
+    await expect.poll(async () => (await broker.queues.peek('jobs')).items).toEqual([])
     expect(got.items.toSorted()).toEqual(['jobs/bad', 'jobs/bad', 'jobs/good'])
-    expect((await broker.queues.peek('jobs')).items).toEqual([])
   })
 
   test('holds only as many jobs as it runs, and keeps them beyond `ackSeconds`', async () => {
