@@ -203,5 +203,8 @@ test("a wrong password is recorded without a stranger's certificate", async () =
   const { visit, shows } = await start({ requestCert: 'optional' })
   await visit(valid)
   await visit(strangers['self-signed and expired'], { username: 'lamp', password: 'wrong' })
-  await shows({ reason: expect.stringMatching(/wrong password$/) as string, remedy: remedies.password })
+  await shows({
+    reason: 'authentication failed: wrong password (users file or built-in database)',
+    remedy: remedies.password.replace('USER', 'lamp'),
+  })
 })

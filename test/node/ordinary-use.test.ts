@@ -31,7 +31,11 @@ const setUps: Record<string, (files: AuthFiles, tls: boolean) => Flags | Promise
     await godwit(['init', files.folder])
     await files.users({ home: { password: 'secret', groups: ['admins'] } })
     const listener = "  - { url: 'tls://127.0.0.1:8883', tls: { cert: cert.pem, key: key.pem } }\n"
-    if (tls) writeFileSync(config, readFileSync(config, 'utf8').replace('  # For other machines:\n', listener))
+    if (tls)
+      writeFileSync(
+        config,
+        readFileSync(config, 'utf8').replace('  # To accept connections from other machines:\n', listener),
+      )
     return { config }
   },
   'with a mosquitto.conf': (files, tls) => {

@@ -172,7 +172,7 @@ test('one wrong entry refuses the whole change, and the message names the field'
     ],
     [withUser('b', user('x', { oldPasswordUntil: 'used' })), 'oldPasswordUntil: needs oldPassword'],
     [withUser('b', user('x', { groups: ['\n'] })), 'groups: each must be'],
-    [withUser('b', user('x', { tenant: 'south' })), 'tenant: "south" is not in'],
+    [withUser('b', user('x', { tenant: 'south' })), 'tenant: "south" is not listed under'],
     [{ ...lamp, rules: [['r', { ...rule, topics: ['a/#/b'] }]] }, 'topics.0: '],
     [{ ...lamp, rules: [['r', { ...rule, who: {} }]] }, 'who: must name a client'],
   ] satisfies [AccessChanges, string][])
