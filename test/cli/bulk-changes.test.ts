@@ -113,7 +113,7 @@ test.each([
     expect(await importing('x', flags, refusing)).toMatchObject({ code: 0, err: containing('0 users imported') })
   expect(await importing('y', ['--replace'], refusing)).toMatchObject({
     code: 5,
-    err: containing('Import 1 user, and'),
+    err: containing('Import 1 user and'),
   })
   expect(await importing('y', ['--replace'])).toMatchObject({ code: 0, err: containing('1 user imported') })
 })

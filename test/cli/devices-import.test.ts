@@ -90,8 +90,8 @@ test('an edited export changes the attributes of each device, and says what it s
   expect(code).toBe(0)
   for (const text of [
     'users are unchanged',
-    'firmware stays 2.0',
-    'imei stays 0044',
+    'firmware remains 2.0',
+    'imei remains 0044',
     'device "gone" is not in the registry',
   ])
     expect(err).toContain(text)
