@@ -45,7 +45,7 @@ export function pubCommand(io: Io): Command {
 }
 
 const help = `
-The exit code is 0 when every message was sent (QoS 0) or acknowledged (QoS 1 and 2), and 5 when the broker rejected one.
+The exit code is 0 when every message was sent (QoS 0) or acknowledged (QoS 1 and 2), and 5 if the broker rejected one.
 A broker reports a denied topic only with MQTT 5 and QoS 1 or 2.`
 
 async function publish(flags: PubFlags, io: Io): Promise<void> {

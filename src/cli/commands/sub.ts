@@ -51,14 +51,11 @@ export function subCommand(io: Io): Command {
     )
     .option('-q, --qos <qos>', 'QoS: 0, 1 or 2 (default: 0; queues and consumer groups: 1)', qos)
     .option('-R, --no-stale', 'do not show retained messages')
-    .option(
-      '--retained-only',
-      'show only retained messages; exit at the end-of-retained marker, or else at the first non-retained message',
-    )
+    .option('--retained-only', 'show only retained messages; exit at their end marker or any other message')
     .option('--remove-retained', 'delete each retained message received from the broker')
     .option('--retain-as-published', 'show the retain flag as the publisher set it (mqttv5)')
     .addOption(
-      new Option('--retain-handling <when>', 'when the broker sends retained messages (mqttv5)').choices(
+      new Option('--retain-handling <when>', 'when to get retained messages (mqttv5)').choices(
         Object.keys(retainHandling),
       ),
     )

@@ -33,11 +33,11 @@ export function outputFlags(command: Command): Command {
 
 export const formatHelp = `
 Format: %t topic, %p payload, %x and %X payload in hexadecimal (%.2:x in groups: 18:83), %l payload size, %q QoS,
-  %f and %d payload as a 4-byte or 8-byte floating-point number, %r retain flag, %m packet ID, %I and %U time of arrival,
+  %f and %d payload as a 4- or 8-byte floating-point number, %r retain flag, %m packet ID, %I and %U time of arrival,
   @Y @m @d @H @M @S @N and other parts of it, as in strftime, %j and %J JSON with the payload as text or as JSON,
   %A %C %D %E %F %P %R %S properties (mqttv5), %% \\n \\t \\0. Widths as in printf: %-20t, %5l.
 
-On a terminal, control characters in messages are printed as escapes such as \\u001b. Piped output keeps the original bytes.`
+On a terminal, control characters in messages are printed as escapes such as \\u001b. Piped output is unchanged.`
 
 /** What to write for a message. */
 export type Printer = (message: ReceivedMessage) => Buffer | string

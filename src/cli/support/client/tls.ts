@@ -38,7 +38,7 @@ export function tlsFlags(command: Command): Command {
     .option('--tls-version <version>', 'minimum TLS version to accept: tlsv1.3, tlsv1.2 or tlsv1.1', tlsVersion)
     .option('--ciphers <list>', 'ciphers to offer, in OpenSSL format')
     .option('--tls-alpn <protocol>', 'ALPN protocol to request, for a port that serves several protocols')
-    .option('--tls-keylog <file>', 'append TLS session keys to this file, so that Wireshark can decrypt the traffic')
+    .option('--tls-keylog <file>', 'append TLS session keys to this file, for decrypting traffic in Wireshark')
     .option('--no-tls', 'do not use TLS, even with port 8883 or an mqtts URL')
 }
 
