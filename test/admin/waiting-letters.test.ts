@@ -35,8 +35,8 @@ test('the counts follow a replay, a removal, a restart and the expiry, without r
   expect(await counts()).toEqual(['2', '1'])
   expect(await alarms()).toEqual([
     '3 new dead letters for $queue/jobs (too-many-attempts), 2 waiting',
-    '1 new dead letter for$queue/jobs@north (too-many-attempts), 1 waiting',
-    '1 new dead letter forgroup b of $stream/jobs (too-many-attempts), 1 waiting',
+    '1 new dead letter for $queue/jobs@north (too-many-attempts), 1 waiting',
+    '1 new dead letter for group b of $stream/jobs (too-many-attempts), 1 waiting',
   ])
 
   await broker.node.close()
