@@ -21,7 +21,7 @@ describe('status', () => {
     expect(before).toContain('\nno alarms\n')
     for (let times = 0; times < 4; times++) await RawClient.connect(broker, 5, { clientId: 'twin\u202e' })
     expect((await run(['status'], { terminal: true })).out).toMatch(
-      /alarm on this node: twin\\u202e was taken over 3 times in a minute, by 127\.0\.0\.1:\d+ and 127\.0\.0\.1:\d+\n {2}what to do: .+\n$/,
+      /alarm on this node: twin\\u202e was taken over 3 times in a minute, by 127\.0\.0\.1:\d+ and 127\.0\.0\.1:\d+\n {2}what to do: .+\n\nNODE +PUBLISHED /,
     )
   })
 })
