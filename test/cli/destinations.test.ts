@@ -145,5 +145,6 @@ test('positions without a zone are in local time', () => {
     ['2030-01-05 09:00', 5, 9],
   ] as const)
     expect(parsePosition(text, now)).toBe(new Date(2030, 0, day, hour).toISOString())
-  for (const text of ['25:00', '2030-02-30', '99999999d', '-1', '']) expect(() => parsePosition(text)).toThrow('It must be')
+  for (const text of ['25:00', '2030-02-30', '99999999d', '-1', ''])
+    expect(() => parsePosition(text)).toThrow('It must be')
 })
