@@ -146,7 +146,7 @@ async function openNode(
   const restored = (): Promise<void> => {
     // The rest of the start runs once, unless other nodes send their state.
     if (!config.cluster) useCompilers(false)
-    // V8 applies the headroom at a major collection, and `shrinkYoungGeneration` causes one unless the heap is large.
+    // V8 applies the headroom at a major collection, and `shrinkYoungGeneration` causes one.
     if (!io.sharesProcess) fitHeadroomTo(config.memory?.limitBytes ?? 0)
     return shrinkYoungGeneration()
   }

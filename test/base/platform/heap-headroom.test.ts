@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import { headroomPercent, leavesGarbage } from '../../../src/base/platform/process/process.ts'
+import { headroomPercent } from '../../../src/base/platform/process/process.ts'
 import { MiB } from '../../../src/base/util/units.ts'
 
 test.each([
@@ -21,15 +21,3 @@ test.each([
     expect(headroomPercent(heap * MiB, limit * MiB, hasStandIn)).toBe(percent)
   },
 )
-
-test.each([
-  [40, 16_384, false],
-  [255, 16_384, false],
-  [256, 1024, true],
-  [257, 1024, false],
-  [1600, 8192, true],
-  [1600, 4096, false],
-  [1600, undefined, false],
-])('a start with a heap of %i MiB and a limit of %s MiB leaves its garbage: %s', (heap, limit, leaves) => {
-  expect(leavesGarbage(heap * MiB, limit && limit * MiB)).toBe(leaves)
-})

@@ -82,26 +82,13 @@ export function tuneForStandIn(): () => void {
 /** Node.js 24 lets the young generation take 128 MiB. With a lower memory limit, a full node has no room for that. */
 const minMemoryForYoungGrowthBytes = 768 * MiB
 
-/** From this size on, `freeMemory` is a noticeable part of a start: it marks and compacts the whole heap two or three times. */
-const largeHeapBytes = 256 * MiB
-/** The garbage of a start may stay if the memory limit is so many times the size of the heap. */
-const spareMemoryFactor = 4
-
-/** Whether a start leaves its garbage to V8, which collects it in the background, and shrinks the young generation when idle. */
-export function leavesGarbage(bytes: number, limitBytes: number | undefined): boolean {
-  return limitBytes !== undefined && bytes >= largeHeapBytes && bytes * spareMemoryFactor <= limitBytes
-}
-
-/**
- * Lets V8's young generation grow while a start reads its state.
- * @returns a function that ends the growth, and shrinks it at once unless the start `leavesGarbage`
- */
-export function growYoungGeneration(limitBytes: number | undefined): () => Promise<void> {
-  const endGrowth = (limitBytes ?? Infinity) >= minMemoryForYoungGrowthBytes ? allowYoungGrowth() : undefined
-  return async () => {
+/** Lets V8's young generation grow while a start reads its state. @returns a function that shrinks it at once */
+export function growYoungGeneration(limitBytes = Infinity): () => Promise<void> {
+  const endGrowth = limitBytes >= minMemoryForYoungGrowthBytes ? allowYoungGrowth() : undefined
+  return () => {
     endGrowth?.()
     adjustHeadroom()
-    if (!leavesGarbage(heapBytes(), limitBytes)) await freeMemory()
+    return freeMemory()
   }
 }
 
