@@ -325,7 +325,7 @@ describe('godwit cluster join', () => {
     const stored = () => readFileSync(join(nodes.data('d'), 'cluster/node.pem'), 'utf8')
     const before = stored()
     const foreign = await nodes.join('d', others.token(), others.running.get('a'))
-    expect(foreign).toMatchObject(failure(3, 'the token is for a different cluster'))
+    expect(foreign).toMatchObject(failure(3, 'belongs to another cluster'))
     const directory = new ClusterDirectory(nodes.path)
     directory.signature = () => new ClusterDirectory(others.path).signature()
     const server = await new TestNode(await identity({ node: 'e', directory }), { directory }).listen()
