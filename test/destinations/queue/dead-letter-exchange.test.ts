@@ -88,9 +88,9 @@ test('a cycle without a rejection ends, and the other queues of the exchange get
 
 test.each<[string, NonNullable<QueueDefinition['deadLetterExchange']>]>([
   ['there is no queue', { exchange: '', routingKey: 'missing' }],
-  ['no queue takes', { exchange: 'missing' }],
+  ['no queue accepts', { exchange: 'missing' }],
   ['$queue/full is full', { exchange: '', routingKey: 'full' }],
-  ['in a cycle', { exchange: '' }],
+  ['would loop', { exchange: '' }],
   ['cannot begin with "$"', { exchange: 'amq.topic', routingKey: '$queue.other' }],
 ])('godwit keeps a letter that goes nowhere: %s', (why, deadLetterExchange) => {
   const server = new QueueBroker({ q: { messageTtlMs: 0, deadLetterExchange }, full: { maxMessages: 0 }, other: {} })
