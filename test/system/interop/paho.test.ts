@@ -32,5 +32,7 @@ for (const [at, version] of ['3.1', '3.1.1', '5'].entries())
         err: '',
         lines: [...scenarios, ...(version === '5' ? ['properties'] : []), 'done'],
       })
-      expect(program.err.text).not.toMatch(/"level":"(warn|error)"/)
+      // The bursts outpace Python, so the broker applies backpressure, and rightly raises this alarm if it checks at that moment.
+      const log = program.err.text.split('\n').filter((line) => !line.includes('"alarm":"slow-clients"'))
+      expect(log.join('\n')).not.toMatch(/"level":"(warn|error)"/)
     })
