@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # After `npm ci`: bash deploy/debian/build.sh [DIRECTORY [ARCHITECTURE]] writes godwit_VERSION_ARCHITECTURE.deb, and prints its path.
-# The package contains Node.js, because that of Debian 12 is too old. It is the one that runs this script. With an ARCHITECTURE (amd64
-# or arm64), the script downloads Node.js from nodejs.org or NODEJS_ORG_MIRROR, and npm the native dependencies for it.
+# The package contains Node.js, because Debian 12's is too old. It bundles the Node.js that runs this script. With an ARCHITECTURE (amd64
+# or arm64), the script downloads Node.js from nodejs.org or NODEJS_ORG_MIRROR, and npm downloads the native dependencies.
 # DEB_REVISION (default: 1), DEBFULLNAME and DEBEMAIL set the revision and the maintainer.
 set -euo pipefail
 umask 022
@@ -82,11 +82,11 @@ Section: net
 Priority: optional
 Description: MQTT broker for IoT fleets
  Supports MQTT 3.1, 3.1.1 and 5.0, and stores sessions, queues and retained
- messages on disk. Contains Node.js $node_version.
+ messages on disk. Includes Node.js $node_version.
 CONTROL
 (cd "$tree" && find usr lib -type f -exec md5sum {} + >DEBIAN/md5sums)
 
 package=$output/godwit_${version}_$architecture.deb
-# The default of Ubuntu is zstd, which Debian 11 cannot unpack.
+# Ubuntu defaults to zstd, which Debian 11 cannot unpack.
 dpkg-deb -Z"${DPKG_DEB_COMPRESSOR_TYPE:-xz}" --root-owner-group --build "$tree" "$package" >&2
 echo "$package"

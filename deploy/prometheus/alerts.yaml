@@ -8,10 +8,10 @@ groups:
         for: 1m
         labels: { severity: critical }
         annotations:
-          summary: '{{ $labels.instance }} does not answer'
+          summary: '{{ $labels.instance }} is not responding'
           description: >-
-            Prometheus cannot scrape the node. Check that the process runs (systemctl status godwit) and read the end of
-            its log. If clients can connect, the admin listener or the token is the cause: the page "Targets" of
+            Prometheus cannot scrape the node. Check that the process is running (systemctl status godwit), and read the
+            end of its log. If clients can connect, the problem is the REST API or the API token: the Targets page in
             Prometheus shows the error.
 
       - alert: GodwitDiskNearlyFull
@@ -21,11 +21,11 @@ groups:
         for: 10m
         labels: { severity: warning }
         annotations:
-          summary: 'The disk of {{ $labels.instance }} is nearly full'
+          summary: 'The disk on {{ $labels.instance }} is nearly full'
           description: >-
-            {{ $value | humanize1024 }}B are free, or nothing will be in 4 hours at this rate. A full disk stops all
-            messages that must be stored. Find what grows: godwit_store_log_bytes is the part of the broker, which
-            consists mostly of messages for offline clients. Remove files or old sessions, or enlarge the volume.
+            {{ $value | humanize1024 }}B are free. That is less than 1 GB, or will run out within 4 hours at this rate.
+            When the disk is full, messages that must be stored are rejected. godwit_store_log_bytes shows the broker's
+            usage, which is mostly messages for offline clients. Delete files or old sessions, or enlarge the volume.
 
       - alert: GodwitDataLost
         expr: godwit_store_lost_messages_total > 0
@@ -33,8 +33,9 @@ groups:
         annotations:
           summary: '{{ $labels.instance }} has lost {{ $value }} stored messages'
           description: >-
-            Parts of the log were damaged. The log of the broker names the clients; the damaged parts are in the folder
-            "quarantine" of the data directory. Check the disk (smartctl, dmesg) and replace it if it reports errors.
+            Parts of the write-ahead log were damaged. The broker's log names the affected clients, and the damaged data
+            is in the quarantine subdirectory of the data directory. Check the disk (smartctl, dmesg), and replace it if
+            it reports errors.
 
       - alert: GodwitCommitsSlow
         expr: >-
@@ -43,41 +44,41 @@ groups:
         for: 10m
         labels: { severity: warning }
         annotations:
-          summary: 'The disk of {{ $labels.instance }} is slow'
+          summary: 'The disk on {{ $labels.instance }} is slow'
           description: >-
-            1 % of the commits take longer than {{ $value | humanizeDuration }}, and publishers wait that long for their
-            acknowledgements. Look for other programs that write to this disk (iostat -x), or use a faster one.
+            1% of commits take longer than {{ $value | humanizeDuration }}, which delays acknowledgements to publishers.
+            Look for other processes that write to this disk (iostat -x), or use a faster disk.
 
       - alert: GodwitEventLoopDelayed
         expr: godwit_event_loop_delay_p99_seconds > 0.1
         for: 5m
         labels: { severity: warning }
         annotations:
-          summary: '{{ $labels.instance }} responds slowly'
+          summary: '{{ $labels.instance }} is responding slowly'
           description: >-
-            The event loop is late by {{ $value | humanizeDuration }}. Check the load of the machine, and
-            rate(godwit_event_loop_active_seconds_total[5m]): near 1 the broker itself is the limit. Then move clients to
-            another node, or limit those that send the most (rates).
+            The event loop delay is {{ $value | humanizeDuration }}. Check the machine's load. If
+            rate(godwit_event_loop_active_seconds_total[5m]) is near 1, the broker itself is the bottleneck: move
+            clients to another node, or set rate limits (rates) for the busiest publishers.
 
       - alert: GodwitQueuesGrow
         expr: godwit_queued_messages > 10000 and delta(godwit_queued_messages[1h]) > 0.2 * godwit_queued_messages
         for: 30m
         labels: { severity: warning }
         annotations:
-          summary: 'Queues of {{ $labels.instance }} grow'
+          summary: 'The message backlog on {{ $labels.instance }} is growing'
           description: >-
-            {{ $value | humanize }} messages wait for their subscribers, over 20 % more than an hour ago. Usually clients
-            with persistent sessions are offline. Reconnect them, or remove sessions that nobody needs.
+            {{ $value | humanize }} messages are waiting for subscribers, over 20% more than an hour ago. Usually,
+            clients with persistent sessions are offline. Reconnect them, or delete sessions that are no longer needed.
 
       - alert: GodwitLogInsFail
         expr: sum by (job, instance) (rate(godwit_denied_log_ins_total[5m])) > 1
         for: 10m
         labels: { severity: warning }
         annotations:
-          summary: 'Many log-ins fail on {{ $labels.instance }}'
+          summary: 'Many authentication failures on {{ $labels.instance }}'
           description: >-
-            {{ $value | humanize }} log-ins a second are denied. Either devices have an old password or token, or somebody
-            guesses passwords. The audit log has the addresses and users.
+            {{ $value | humanize }} authentication attempts per second are failing. Either devices have an outdated
+            password or token, or someone is guessing passwords. The audit log lists the addresses and users.
 
   # One rule for each kind of alarm that `godwit status` shows.
   - name: godwit-alarms
@@ -86,51 +87,51 @@ groups:
         expr: godwit_alarms{kind="disk"} > 0
         labels: { severity: critical }
         annotations:
-          summary: '{{ $labels.instance }} refuses messages: its disk is full'
+          summary: '{{ $labels.instance }} is rejecting messages because its disk is full'
           description: >-
-            Messages that must be stored are refused, and so are new persistent sessions. Free space on the volume of
-            the data directory; the broker continues by itself within seconds.
+            Messages that must be stored and new persistent sessions are rejected. Free up space on the data directory's
+            volume; the broker recovers automatically within seconds.
 
       - alert: GodwitReplicaUnreachable
         expr: godwit_alarms{kind="replica"} > 0
         for: 1m
         labels: { severity: critical }
         annotations:
-          summary: 'The replica of {{ $labels.instance }} is not reachable or not current'
+          summary: 'The replica of {{ $labels.instance }} is unreachable or not up to date'
           description: >-
-            Messages that must be stored are refused, or kept on one disk only. Run godwit replica status for the last
-            error of the database; the broker continues by itself when the database answers.
+            Messages that must be stored are rejected, or stored on the local disk only. godwit replica status shows the
+            last database error; the broker recovers automatically when the database responds.
 
       - alert: GodwitLogInDatabaseFailing
         expr: godwit_alarms{kind="log-in-database"} > 0
         for: 1m
         labels: { severity: critical }
         annotations:
-          summary: 'The database of {{ $labels.instance }} cannot check log-ins'
+          summary: 'The authentication database of {{ $labels.instance }} is failing'
           description: >-
-            Only clients that have logged in within the last day can connect. godwit status shows the error of the
-            database; the broker continues by itself when the database answers.
+            Only database users that authenticated within the last day can connect. godwit status shows the database
+            error; the broker recovers automatically when the database responds.
 
       - alert: GodwitMemoryShort
         expr: godwit_alarms{kind="memory"} > 0
         for: 1m
         labels: { severity: critical }
         annotations:
-          summary: '{{ $labels.instance }} is short of memory'
+          summary: '{{ $labels.instance }} is low on memory'
           description: >-
-            godwit_memory_step shows what is refused. godwit_queued_bytes, godwit_retained_bytes and godwit_held_bytes
-            show what needs the memory. Raise memory.limitBytes if the machine has more.
+            godwit_memory_step shows what is being rejected. godwit_queued_bytes, godwit_retained_bytes and
+            godwit_held_bytes show what is using the memory. Raise memory.limitBytes if the machine has more.
 
       - alert: GodwitClusterLinkDown
         expr: godwit_alarms{kind="node-down"} > 0
         for: 1m
         labels: { severity: critical }
         annotations:
-          summary: '{{ $labels.instance }} does not reach another node'
+          summary: '{{ $labels.instance }} cannot reach another node'
           description: >-
-            Messages for that node wait on this one; godwit status names it. Check that it runs, and that the cluster
-            port is open between both machines. If it will not return, follow the advice of godwit status. With a
-            replica, restore the node and do not evict it, because an eviction drops messages.
+            Messages for that node are queued on this one; godwit status names it. Check that it is running, and that
+            the cluster port is open between the two machines. If it will not come back, follow the advice in godwit
+            status. With a replica, restore the node instead of evicting it, because an eviction drops messages.
 
       - alert: GodwitNodeDisplaced
         expr: godwit_alarms{kind="node-displaced"} > 0
@@ -146,16 +147,16 @@ groups:
         for: 1m
         labels: { severity: critical }
         annotations:
-          summary: '{{ $labels.instance }} and another node differ in their log-ins or permissions'
+          summary: '{{ $labels.instance }} and another node have different authentication or permissions'
           description: >-
-            Clients can do at one node what the other refuses; godwit status names the nodes and settings. Give all
-            nodes the same configuration and files, and reload them.
+            One node allows what the other denies; godwit status names the nodes and settings. Give all nodes the same
+            configuration and files, and reload them.
 
       - alert: GodwitDrainFailed
         expr: godwit_alarms{kind="drain-failed"} > 0
         labels: { severity: critical }
         annotations:
-          summary: '{{ $labels.instance }} accepts no clients, because its drain has failed'
+          summary: '{{ $labels.instance }} is not accepting clients because its drain failed'
           description: >-
             godwit status shows what could not be moved. Fix the cause and run godwit cluster drain again, or restart the
             node to cancel the drain.
@@ -167,7 +168,7 @@ groups:
         annotations:
           summary: 'A queue or stream that is configured on {{ $labels.instance }} has no node'
           description: >-
-            Its consumers get no messages; godwit status names it. Start its node, or correct the key "node" in the
+            Its consumers receive no messages; godwit status names it. Start its node, or correct the "node" key in the
             configuration and reload.
 
       - alert: GodwitMessagesDropped
@@ -176,8 +177,8 @@ groups:
         annotations:
           summary: '{{ $labels.instance }} has dropped acknowledged messages'
           description: >-
-            godwit status names the client, queue or node, the reason and the remedy. godwit_dropped_messages_total has
-            the numbers by reason.
+            godwit status names the client, queue or node, the reason and the fix. godwit_dropped_messages_total counts
+            the messages by reason.
 
       - alert: GodwitReaderOvertaken
         expr: godwit_alarms{kind="overtaken"} > 0
@@ -185,41 +186,41 @@ groups:
         annotations:
           summary: 'Retention on {{ $labels.instance }} has removed messages that a reader had not read'
           description: >-
-            godwit status names the stream and the reader. Start the reader or make it faster, raise the limits of the
-            stream, or remove a group that nobody uses.
+            godwit status names the stream and the reader. Start or speed up the reader, raise the stream's limits, or
+            remove a consumer group that nobody uses.
 
       - alert: GodwitOutputFull
         expr: godwit_alarms{kind="output-full"} > 0
         labels: { severity: critical }
         annotations:
-          summary: 'The buffer of an output of {{ $labels.instance }} is full'
+          summary: 'An output buffer on {{ $labels.instance }} is full'
           description: >-
-            Messages for it are refused. godwit outputs ls shows the output and its last error. Repair or resume it, or
-            raise its maxBytes and reload.
+            Messages for the output are rejected. godwit outputs ls shows the output and its last error. Fix or resume
+            it, or raise its maxBytes and reload.
 
       - alert: GodwitOutputBlocked
         expr: godwit_alarms{kind="output-blocked"} > 0
         labels: { severity: critical }
         annotations:
-          summary: 'An output of {{ $labels.instance }} is blocked'
+          summary: 'An output on {{ $labels.instance }} is blocked'
           description: >-
-            Its messages wait on disk. godwit outputs show NAME has the error, such as a wrong password or a missing
-            column. Correct the target, or the configuration and reload.
+            Its messages are buffered on disk. godwit outputs show NAME shows the error, such as a wrong password or a
+            missing column. Fix the target, or fix the configuration and reload.
 
       - alert: GodwitOutputFailing
         expr: godwit_alarms{kind="output-failing"} > 0
         labels: { severity: warning }
         annotations:
-          summary: 'The target of an output of {{ $labels.instance }} keeps failing'
+          summary: 'An output target of {{ $labels.instance }} keeps failing'
           description: >-
-            Its messages wait on disk. godwit outputs show NAME has the last error. Start the target, or check the
-            network; the output continues by itself.
+            The output's messages are buffered on disk. godwit outputs show NAME shows the last error. Start the target,
+            or check the network; the output resumes automatically.
 
       - alert: GodwitOutputDegraded
         expr: godwit_alarms{kind="output-degraded"} > 0
         labels: { severity: warning }
         annotations:
-          summary: 'An output of {{ $labels.instance }} skips or rejects most messages'
+          summary: 'An output on {{ $labels.instance }} skips or rejects most messages'
           description: >-
             godwit outputs ls shows the output and the reason. godwit dlq ls --output NAME lists the rejected messages.
 
@@ -227,25 +228,25 @@ groups:
         expr: godwit_alarms{kind="output-impaired"} > 0
         labels: { severity: warning }
         annotations:
-          summary: 'A part of an output or bridge of {{ $labels.instance }} does not work'
+          summary: 'An output or bridge on {{ $labels.instance }} is only partly working'
           description: >-
-            For example, the remote broker has refused a subscription, or no message has a field that the output reads.
-            godwit outputs show NAME has the warning.
+            For example, the remote broker has rejected a subscription, or the output reads a field that no message
+            contains. godwit outputs show NAME shows the warning.
 
       - alert: GodwitOutputFilling
         expr: godwit_alarms{kind="output-filling"} > 0
         labels: { severity: warning }
         annotations:
-          summary: 'The buffer of an output of {{ $labels.instance }} is nearly full'
+          summary: 'An output buffer on {{ $labels.instance }} is nearly full'
           description: >-
-            godwit_output_lag_bytes shows which one. Repair or resume the output, make its target faster, or raise
-            its maxBytes and reload.
+            godwit_output_lag_bytes shows which one. Fix or resume the output, speed up its target, or raise its
+            maxBytes and reload.
 
       - alert: GodwitOutputRemoved
         expr: godwit_alarms{kind="output-removed"} > 0
         labels: { severity: warning }
         annotations:
-          summary: '{{ $labels.instance }} has unsent messages of an output that is no longer configured'
+          summary: '{{ $labels.instance }} has unsent messages for an output that is no longer configured'
           description: >-
             godwit outputs ls shows it. Configure it again to send the messages, or delete them with godwit outputs rm
             NAME.
@@ -256,39 +257,38 @@ groups:
         annotations:
           summary: '{{ $labels.instance }} has new dead letters'
           description: >-
-            List them with godwit dlq ls, remove the cause, and then use godwit dlq replay or godwit dlq rm.
+            List them with godwit dlq ls, fix the cause, and then use godwit dlq replay or godwit dlq rm.
 
       - alert: GodwitConsumerStalled
         expr: godwit_alarms{kind="stalled"} > 0
         labels: { severity: warning }
         annotations:
-          summary: 'A consumer on {{ $labels.instance }} does not acknowledge its messages'
+          summary: 'A consumer on {{ $labels.instance }} is not acknowledging its messages'
           description: >-
-            godwit status names it. Restart or disconnect it; if a consumer of a queue needs more time, raise
-            ackSeconds.
+            godwit status names it. Restart or disconnect it; if a queue consumer needs more time, raise ackSeconds.
 
       - alert: GodwitTransactionOpen
         expr: godwit_alarms{kind="transaction-open"} > 0
         labels: { severity: warning }
         annotations:
-          summary: 'A Kafka transaction holds back the readers of a stream on {{ $labels.instance }}'
+          summary: 'A Kafka transaction is blocking stream readers on {{ $labels.instance }}'
           description: >-
-            godwit streams transactions lists it. Restart its producer, or end it with godwit streams abort.
+            godwit streams transactions lists it. Restart its producer, or abort it with godwit streams abort.
 
       - alert: GodwitQueuesFillDisk
         expr: godwit_alarms{kind="disk-filling"} > 0
         labels: { severity: warning }
         annotations:
-          summary: 'Queues and streams are filling the disk of {{ $labels.instance }}'
+          summary: 'Queues and streams are filling the disk on {{ $labels.instance }}'
           description: >-
-            Their messages will be refused; godwit status names the largest one. Limit its size or age, consume its
-            messages, or enlarge the volume.
+            Their messages will be rejected when the space runs out; godwit status names the largest one. Limit its size
+            or age, consume its messages, or enlarge the volume.
 
       - alert: GodwitLimitReached
         expr: godwit_alarms{kind="limit"} > 0
         labels: { severity: warning }
         annotations:
-          summary: 'A shared limit of {{ $labels.instance }} is nearly reached, or refuses requests'
+          summary: 'A shared limit on {{ $labels.instance }} is nearly reached, or is rejecting requests'
           description: >-
             godwit status names the limit and the user. Raise the limit and reload, or remove what is no longer needed.
 
@@ -297,10 +297,10 @@ groups:
         for: 1m
         labels: { severity: warning }
         annotations:
-          summary: 'The database of {{ $labels.instance }} answers slowly'
+          summary: 'The replica database of {{ $labels.instance }} is responding slowly'
           description: >-
-            Acknowledgements wait for its commits. Check the load and the disk of the database, its synchronous
-            standby, and the network.
+            Slow commits delay acknowledgements. Check the database's load, disk and synchronous standby, and the
+            network.
 
       - alert: GodwitNoFailover
         expr: godwit_alarms{kind="no-failover"} > 0
@@ -316,7 +316,7 @@ groups:
         for: 1m
         labels: { severity: warning }
         annotations:
-          summary: '{{ $labels.instance }} keeps messages for sessions that a node has lost'
+          summary: '{{ $labels.instance }} is keeping messages for sessions that a node has lost'
           description: >-
             A node was evicted or has returned without its data. Clients receive the messages when they reconnect and
             subscribe again. godwit status shows when the remaining messages become dead letters.
@@ -335,16 +335,16 @@ groups:
         expr: godwit_alarms{kind="devices-silent"} > 0
         labels: { severity: warning }
         annotations:
-          summary: 'An unusual part of a group of devices has fallen silent, as {{ $labels.instance }} reports'
+          summary: 'An unusually large part of a device group has gone silent (reported by {{ $labels.instance }})'
           description: >-
-            godwit status names the group, and godwit devices ls --state silent lists the devices. Check what they
-            share, such as a network or a firmware. All nodes of a cluster report the same devices.
+            godwit status names the group, and godwit devices ls --state silent lists the devices. Check what they have
+            in common, such as a network or a firmware version. All nodes of a cluster report the same devices.
 
       - alert: GodwitDeviceCertificates
         expr: godwit_alarms{kind="device-certificates"} > 0
         labels: { severity: warning }
         annotations:
-          summary: 'Certificates of devices expire soon or have expired, as {{ $labels.instance }} reports'
+          summary: 'Device certificates expire soon or have expired (reported by {{ $labels.instance }})'
           description: >-
             godwit devices ls --certificate-expiring lists the devices. Renew their certificates, and remove retired
             devices with godwit devices rm. All nodes of a cluster report the same devices.
@@ -353,7 +353,7 @@ groups:
         expr: godwit_alarms{kind="command-stopped"} > 0
         labels: { severity: warning }
         annotations:
-          summary: 'A command for devices has stopped after too many failures, as {{ $labels.instance }} reports'
+          summary: 'A device command has stopped after too many failures (reported by {{ $labels.instance }})'
           description: >-
             godwit status names the command, and godwit commands show ID --status failed lists the answers. All nodes
             of a cluster report the same command.
@@ -362,18 +362,18 @@ groups:
         expr: godwit_alarms{kind="command-stalled"} > 0
         labels: { severity: warning }
         annotations:
-          summary: 'A command with a limit of failures stands still, as {{ $labels.instance }} reports'
+          summary: 'A device command with a failure limit is stalled (reported by {{ $labels.instance }})'
           description: >-
-            godwit status names the command, and says how to continue it. godwit commands show ID lists the devices
-            that have it and have not succeeded.
+            godwit status names the command, and says how to resume it. godwit commands show ID lists the devices that
+            have received it but have not succeeded.
 
       - alert: GodwitUsersMissing
         expr: godwit_alarms{kind="users-missing"} > 0
         labels: { severity: warning }
         annotations:
-          summary: 'Users have disappeared from a file of {{ $labels.instance }}, and will be deleted after a week'
+          summary: 'Users have disappeared from a file on {{ $labels.instance }}, and will be deleted after a week'
           description: >-
-            godwit status names the file. Put the right file back, and reload. If the users were removed on purpose,
+            godwit status names the file. Restore the correct file, and reload. If the users were removed on purpose,
             run godwit users rm --missing.
 
       - alert: GodwitSettingsDiffer
@@ -381,7 +381,7 @@ groups:
         for: 10m
         labels: { severity: warning }
         annotations:
-          summary: '{{ $labels.instance }} and another node differ in their settings, or have one Kafka address'
+          summary: '{{ $labels.instance }} and another node have different settings, or advertise the same Kafka address'
           description: >-
             godwit status names the nodes and settings. Give all nodes the same configuration and files, and reload
             them. Each node needs its own value of listeners[].advertise.
@@ -398,32 +398,34 @@ groups:
         expr: godwit_alarms{kind="takeover-loop"} > 0
         labels: { severity: warning }
         annotations:
-          summary: 'A client id on {{ $labels.instance }} is taken over repeatedly'
+          summary: 'A client ID on {{ $labels.instance }} is taken over repeatedly'
           description: >-
-            godwit status names the id and the addresses. If these are several clients, give each its own id. If it is one
-            device that sleeps or reconnects without closing its connection, let it disconnect first.
+            godwit status names the client ID and the addresses. If these are several clients, give each its own client
+            ID. If it is one device that sleeps or reconnects without closing its connection, make it disconnect first.
 
       - alert: GodwitClientsSlow
         expr: godwit_alarms{kind="slow-clients"} > 0
         for: 1m
         labels: { severity: warning }
         annotations:
-          summary: 'Clients of {{ $labels.instance }} are too slow for their messages'
+          summary: 'Clients on {{ $labels.instance }} cannot keep up with their messages'
           description: >-
-            They delay publishers and lose messages; godwit top lists them. Make them faster, or divide their messages
-            with a shared subscription.
+            They cause backpressure on publishers and lose messages; godwit top lists them. Speed them up, or spread the
+            load with a shared subscription.
 
       - alert: GodwitCertificateExpires
         expr: godwit_alarms{kind="certificate"} > 0
         for: 1m
         labels: { severity: warning }
         annotations:
-          summary: 'A certificate of {{ $labels.instance }} expires soon, or its renewal is faulty'
-          description: godwit status names the file and what to do. Clients will refuse the certificate once it has expired.
+          summary: 'A certificate on {{ $labels.instance }} expires soon, or its renewal has a problem'
+          description: >-
+            godwit status names the file and the fix. Clients will reject the certificate once it has expired.
 
       - alert: GodwitCertificateExpired
         expr: godwit_alarms{kind="certificate-expired"} > 0
         labels: { severity: critical }
         annotations:
-          summary: 'A certificate of {{ $labels.instance }} has expired'
-          description: Clients or other nodes cannot connect. godwit status names the file and what to do.
+          summary: 'A certificate on {{ $labels.instance }} has expired'
+          description: >-
+            Clients or other nodes cannot connect. godwit status names the file and the fix.

@@ -1,4 +1,4 @@
-# An example: Prometheus for three nodes of godwit.
+# Example Prometheus configuration for three godwit nodes.
 global:
   scrape_interval: 15s
 
@@ -7,7 +7,7 @@ rule_files:
 
 scrape_configs:
   - job_name: godwit
-    # A copy of the file that admin.tokens names with the scope "metrics".
+    # A copy of the API token file that has the "metrics" scope in admin.tokens.
     authorization:
       credentials_file: godwit-token
     static_configs:

@@ -1,11 +1,11 @@
-# Three nodes with a replica in PostgreSQL, and Prometheus and Grafana. The service "setup" creates all secrets.
+# Three nodes with a PostgreSQL replica, plus Prometheus and Grafana. The "setup" service creates all secrets.
 #
 #   docker compose up -d
 #   docker compose exec a godwit users add ann
 #   for node in a b c; do docker compose exec $node godwit config reload; done
 #   docker compose exec a cat /secrets/grafana-password   # for the user admin
 #
-# MQTT has the ports 1883 to 1885, Prometheus 9090 and Grafana 3000. This is no setup for production: the database has no standby.
+# Ports: 1883 to 1885 for MQTT, 9090 for Prometheus, 3000 for Grafana. Not for production: the database has no standby.
 name: godwit-cluster
 
 x-restricted: &restricted
@@ -61,7 +61,7 @@ services:
     environment:
       POSTGRES_USER: godwit
       POSTGRES_PASSWORD_FILE: /secrets/replica-password
-    # By TCP, because the temporary server of the first start answers on the Unix socket.
+    # Uses TCP, because the temporary server during the first start responds on the Unix socket.
     healthcheck:
       test: [CMD, pg_isready, --host, 127.0.0.1, --username, godwit]
       interval: 2s

@@ -1,12 +1,12 @@
 listeners:
   - url: tcp://0.0.0.0:1883
 
-# Every client must log in. Without "permissions", each user may use all topics.
+# Every client must authenticate. Without "permissions", every user can access all topics.
 auth:
   users: /secrets/users.yaml
 
 # During a temporary problem, new connections are closed without an error code,
-# because some clients, such as mqtt.js, never try again after a code.
+# because some clients, such as mqtt.js, stop reconnecting when they receive one.
 temporaryRefusals: close
 
 cluster:

@@ -1,6 +1,6 @@
 apiVersion: v2
 name: godwit
-description: A cluster of godwit, an MQTT broker for IoT fleets
+description: Deploys a cluster of godwit, an MQTT broker for IoT fleets
 type: application
 version: 0.8.0
 appVersion: 0.8.0

@@ -1,7 +1,7 @@
 {{/* A StatefulSet cannot create pods if its name has more than 52 characters. */}}
 {{- define "godwit.name" -}}
 {{- if regexMatch "^[0-9]" .Release.Name -}}
-{{- fail (printf "the release name %s must begin with a letter, because the names of the Services begin with it" .Release.Name) -}}
+{{- fail (printf "the release name %s must begin with a letter, because Service names start with it" .Release.Name) -}}
 {{- end -}}
 {{- contains "godwit" .Release.Name | ternary .Release.Name (printf "%s-godwit" .Release.Name) | replace "." "-" | trunc 52 | trimSuffix "-" -}}
 {{- end }}
@@ -50,11 +50,11 @@ a key was written, so it refuses each key that may be such a result, unless lite
 {{- if and (kindIs "string" $key) (not (has $key $.literal)) -}}
 {{- $advice := printf "Write the key in quotes. If you mean %q, also add it to literalKeys" $key -}}
 {{- if eq $key "true" -}}
-{{- fail (printf "%s has the key \"true\", which Helm also makes of y, yes and on. %s" $.path $advice) -}}
+{{- fail (printf "%s has the key \"true\", and Helm converts the keys y, yes and on to that. %s" $.path $advice) -}}
 {{- else if eq $key "false" -}}
-{{- fail (printf "%s has the key \"false\", which Helm also makes of n, no and off. %s" $.path $advice) -}}
+{{- fail (printf "%s has the key \"false\", and Helm converts the keys n, no and off to that. %s" $.path $advice) -}}
 {{- else if regexMatch `^(-?(0|[1-9][0-9]*)(\.[0-9]*[1-9])?(e[-+][0-9]+)?|-?\.inf|\.nan)$` $key -}}
-{{- fail (printf "%s has the key %q, and Helm rewrites keys that are numbers, such as 010 to 8 and 1.10 to 1.1. %s" $.path $key $advice) -}}
+{{- fail (printf "%s has the key %q, and Helm rewrites numeric keys, such as 010 to 8 and 1.10 to 1.1. %s" $.path $key $advice) -}}
 {{- end -}}
 {{- end -}}
 {{- include "godwit.checkKeys" (dict "value" $inner "path" (printf "%s.%v" $.path $key) "literal" $.literal) -}}

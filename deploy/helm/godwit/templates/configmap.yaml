@@ -1,5 +1,5 @@
 {{- if not (or .Values.config.auth .Values.firstUser .Values.config.allowPublic) }}
-{{- fail "clients would need no log-in: set config.auth, firstUser, or config.allowPublic=true" }}
+{{- fail "clients could connect without authentication: set config.auth, firstUser, or config.allowPublic=true" }}
 {{- end }}
 {{- include "godwit.checkKeys" (dict "value" .Values.config "path" "config" "literal" (.Values.literalKeys | default list)) }}
 apiVersion: v1

@@ -19,7 +19,7 @@ spec:
     {{- end }}
     {{- end }}
 ---
-# Gives each node a name in DNS, which the others need before it is ready.
+# Gives each node a DNS name, which the other nodes need before it is ready.
 apiVersion: v1
 kind: Service
 metadata:

@@ -70,7 +70,7 @@ spec:
             - { name: GODWIT_CLUSTER_FRESH_AFTER_SECONDS, value: '30' }
             {{- end }}
             {{- end }}
-            # A node waits for an answer from these addresses, so they must exist.
+            # A node waits for a response from these addresses, so they must exist.
             - { name: GODWIT_CLUSTER_JOIN, value: '{{ $name }}-0.{{ $domain }}:7001{{ if ne (int .Values.replicaCount) 1 }},{{ $name }}-1.{{ $domain }}:7001{{ end }}' }
           ports:
             - { name: cluster, containerPort: 7001 }
@@ -113,7 +113,7 @@ spec:
           emptyDir: {}
         - name: config
           configMap: { name: {{ $name }} }
-        # 288 is the mode 0440: the broker refuses secrets that all users can read.
+        # 288 is the mode 0440: the broker rejects world-readable secrets.
         - name: files
           secret: { secretName: {{ .Values.secrets.files | quote }}, defaultMode: 288 }
         - name: cluster-secret

@@ -58,7 +58,7 @@ test('the chart passes helm lint, and has the version of the broker', async (con
 
 test.for([
   ['image.repository=', 'set image.repository'],
-  ['config.auth=null', 'clients would need no log-in'],
+  ['config.auth=null', 'clients could connect without authentication'],
   ['config.listeners[0].url=tcp://0.0.0.0', 'tcp://0.0.0.0 needs a port'],
   ['config.listeners[0].url=tcp://127.0.0.1:1883', 'the Service cannot reach'],
   ['permissions[0].effect=allow', 'permissions'],
