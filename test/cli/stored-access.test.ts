@@ -48,6 +48,18 @@ test('without a file, users and acl change the store, and ask before clients are
   ])
 })
 
+test('acl test with a file points to --stored for a user that the files do not have', async () => {
+  const { run, files } = await storingBroker()
+  await run(words('users add lamp --generate --group lamps'))
+  await run(words('acl set allow subscribe l/# --group lamps'))
+  const check = (line: string) => run([...words(`acl test ${line}`), '-c', join(files.folder, 'godwit.yaml')])
+  const hint: unknown = expect.stringContaining('If lamp is in the built-in database, add --stored')
+  expect(await check('lamp sub l/1')).toMatchObject({ code: 5, err: hint })
+  expect(await check('lamp sub l/1 --json')).toMatchObject({ code: 5, err: hint })
+  expect(await check('lamp sub l/1 --stored')).toMatchObject({ code: 0, err: '' })
+  expect(await check('ann sub l/1')).toMatchObject({ code: 5, err: '' })
+})
+
 test('defs copies stored users, rules and bans, and prunes only the parts that a file has', async () => {
   const [from, to] = [await storingBroker(), await storingBroker()]
   await from.run(words('users add lamp --group lamps'), { input: 'secret' })

@@ -143,7 +143,10 @@ function removeCommand(io: Io): Command {
 
 const help = `
 The filter may be a shared subscription: $share/GROUP/FILTER. The exit code is 0 when the action is allowed, 5 when it
-is denied, and 3 when the rules contain an error.`
+is denied, and 3 when the rules contain an error.
+
+With a configuration file, the command reads only files. Add --stored to ask the running broker, which also knows the
+users, groups and rules in the built-in database.`
 
 function testCommand(io: Io): Command {
   return storeFlags(new Command('test'))

@@ -112,7 +112,17 @@ export function testAccess(question: Question, flags: AclTestFlags, io: Io): boo
   )
   if (flags.json) printRecord(io, { ...answerRecord(question, subject, answer) })
   else showAnswer(question, answer, io)
+  if (mayBeStored(question.user, config))
+    note(
+      io,
+      `note: this result is based on the files only. If ${escapeControls(question.user)} is in the built-in database, add --stored to include its groups and the stored rules`,
+    )
   return answer.allowed
+}
+
+function mayBeStored(user: string, config: Config | undefined): boolean {
+  const auth = config?.auth
+  return user !== '' && auth?.stored === true && !auth.users?.users.has(user) && !auth.mosquitto?.has(user)
 }
 
 export function showAnswer(
