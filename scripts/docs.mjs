@@ -34,7 +34,7 @@ const optionSets = {
   'Admin options': ['status', 'sessions ls', 'cluster evict'],
   'List options': ['subs ls', 'queues ls', 'dlq ls'],
   'Session filters': ['sessions ls', 'sessions kick', 'sessions rm'],
-  'TLS and log-in options': ['pub', 'simulate', 'conformance'],
+  'TLS and authentication options': ['pub', 'simulate', 'conformance'],
   'Client options': ['pub', 'sub', 'rr'],
   'Benchmark options': ['bench pub', 'bench conn'],
   'Options for stored entries': ['users add', 'acl ls', 'defs export'],
@@ -106,11 +106,16 @@ function repeatsKey(row, section) {
 }
 
 function mosquittoPage() {
-  const titles = { global: 'General', security: 'Log-in and permissions', listener: 'Listeners', bridge: 'Bridges' }
+  const titles = {
+    global: 'General',
+    security: 'Authentication and authorization',
+    listener: 'Listeners',
+    bridge: 'Bridges',
+  }
   const sections = Object.entries(optionRows).map(([scope, rows]) => {
     const cells = rows.map(([names, effect, note]) => [
       names.split(' ').map(code).join(', '),
-      effect === 'restricts' ? 'left out' : effect,
+      effect === 'restricts' ? 'omitted' : effect,
       plain(note),
     ])
     return `## ${titles[scope]}\n\n${table(['Option', 'Result', 'In godwit'], cells)}`

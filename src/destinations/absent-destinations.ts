@@ -359,7 +359,7 @@ export class AbsentDestinations implements DestinationBacklog {
     const node = directory.nodesOf(address)[0]!
     const absences: Absence[] = []
     const known = { address, filters, node, exists: true }
-    const why = `${address} does not have this filter yet: its node ${node} is not reachable`
+    const why = `${address} does not have this filter yet: its node ${node} is unreachable`
     const isUnsubscribed = this.#context.cluster.missedBy(node, filters)
     if (isUnsubscribed) absences.push({ ...known, why, isMissed: ({ topic }) => isUnsubscribed(topic) })
     else if (this.#awaitsSubscription(address, node)) absences.push({ ...known, why: undefined })

@@ -181,9 +181,10 @@ export function filtersOf(address: string, definition: Definition): readonly str
   return [partitionTopic(address)]
 }
 
-/** For a queue or stream that the file does not have. It has no name, because the remedies of alarms have none. */
-export function keptUntilDeleted(kind: Definition['kind']): string {
-  return `the ${kind} is not in the configuration, but remains and keeps collecting messages until you delete it (godwit ${kind}s rm NAME)`
+/** For a queue or stream that the file does not have. @param address omitted for the remedy of an alarm, which has no names */
+export function keptUntilDeleted(kind: Definition['kind'], address?: string): string {
+  const name = address?.slice(address.indexOf('/') + 1) ?? 'NAME'
+  return `the ${kind} is not in the configuration, but remains and keeps collecting messages until you delete it (godwit ${kind}s rm ${name})`
 }
 
 export function noSuchDestination(address: string): MqttError {

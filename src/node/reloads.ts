@@ -225,7 +225,7 @@ export class Reloads implements ConfigurationControl {
     }
     for (const [address, { kind }] of this.#current.destinations ?? [])
       if (!next.destinations?.has(address))
-        problems.unshift({ source: keyOf(address), message: keptUntilDeleted(kind) })
+        problems.unshift({ source: keyOf(address), message: keptUntilDeleted(kind, address) })
     if (next.hooks && this.#first.hooks && next.hooks.digest !== this.#first.hooks.digest)
       problems.unshift({ source: 'hooks', message: 'the module has changed; the change takes effect after a restart' })
     const enabled = enabledUsersWarning(this.#current, next)

@@ -218,7 +218,7 @@ export interface StoreReplica {
 }
 
 const diskFull = noCapacity('the disk is full', remedies.diskFull)
-export const replicaUnreachable = noCapacity('the replica is not reachable', remedies.replicaUnreachable)
+export const replicaUnreachable = noCapacity('the replica is unreachable', remedies.replicaUnreachable)
 
 /** The refusal of what a full store cannot take. */
 export function fullStore({ replica }: Pick<Store, 'replica'>): Refusal {

@@ -9,7 +9,7 @@ import type { Store } from './port.ts'
 export const takeoverWaitMs = 45_000
 
 /** Why a request gets neither a confirmation nor a refusal. Its record is in the log, and counts when the database returns. */
-export const outcomeUnknown = 'the replica is not reachable: the last requests may or may not take effect'
+export const outcomeUnknown = 'the replica is unreachable: the last requests may or may not take effect'
 
 /** Ends a connection without an answer to its open requests. DISCONNECT cannot carry the code 0x88 of CONNACK. */
 export function outageError(isConnected: boolean): MqttError {

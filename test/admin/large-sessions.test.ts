@@ -124,5 +124,5 @@ test('the commands put the largest session first, and say what they leave out', 
   const [head, first] = list.out.split('\n').map((line) => line.split('\t'))
   expect([first![0], Number(first![head!.indexOf('TOTAL')]) > 2 ** 20]).toEqual(['large', true])
   const shown = await godwit(['sessions', 'show', 'large', '--data', data])
-  expect(shown.out).toContain('2 subscriptions; "godwit subs ls --client ID" lists all')
+  expect(shown.out).toContain('2 subscriptions; "godwit subs ls --client large" lists all')
 })

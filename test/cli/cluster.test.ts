@@ -407,7 +407,7 @@ describe('the address of the node', () => {
 
   test('if invalid: exits with 2', async () => {
     const { code, err } = await cluster(['status', '--admin', '18083'])
-    expect([code, err]).toEqual([2, 'error: --admin: "18083": no address: write it like 127.0.0.1:7001\n'])
+    expect([code, err]).toEqual([2, 'error: --admin: "18083": expected HOST:PORT, such as 127.0.0.1:7001\n'])
   })
 
   for (const [name, answer] of [

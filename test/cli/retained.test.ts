@@ -215,7 +215,7 @@ describe('export and import', () => {
     expect(await run(['retained', 'import', '-'], { input: lines.join('\n') })).toEqual({
       code: 0,
       out: '',
-      err: '1 expired message left out\n1 message without the retain flag skipped\n3 messages were imported\n',
+      err: '1 expired message skipped\n1 message without the retain flag skipped\n3 messages were imported\n',
     })
     const records = recordsOf((await run(['retained', 'export'])).out)
     expect(records.map(({ topic, payload, properties }) => [topic, payload, properties])).toEqual([
@@ -255,7 +255,7 @@ describe('export and import', () => {
     expect([dry.code, node.broker.retained.size]).toEqual([0, 0])
     const { code, err } = await run(['retained', 'import', '-', '--skip-invalid'], { input })
     expect([code, node.broker.retained.size]).toEqual([0, 1])
-    expect(err).toMatch(/10 lines left out\n2 messages were imported\n$/)
+    expect(err).toMatch(/10 lines skipped\n2 messages were imported\n$/)
   })
 
   test('stops at the limit of retained messages, and names the line', async () => {

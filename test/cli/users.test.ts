@@ -305,7 +305,7 @@ describe('reports each error of an invalid users file without its values, and ch
     ['users:\n  anna: planted', ['2:9: users.anna: must be a map, written out']],
     ['users:\n  anna: {}', ['2:9: users.anna: has no password: set password, scram or certificate: true']],
     ['users:\n  anna: { password: planted }', ['2:21: users.anna.password: is not a password hash']],
-    ['users:\n  anna: { password: 17 }', ['2:21: users.anna.password: must be text']],
+    ['users:\n  anna: { password: 17 }', ['2:21: users.anna.password: must be a string']],
     [`users:\n  anna: { scram: planted, password: ${hash} }`, ['2:18: users.anna.scram: is not a SCRAM verifier']],
     [
       `users:\n  anna: { password: ${hash}, groups: g, tenant: [] }`,

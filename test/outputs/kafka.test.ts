@@ -16,9 +16,9 @@ test.each<[object, string]>([
   [{ to: 'kafka://host,/a' }, 'to: must be a URL like kafka://'],
   [{ to: 'kafka://host:99999/a' }, 'to: must be a URL like kafka://'],
   [{ to: 'kafka://ann:s3cret@host/a' }, 'to: must not contain a user or password'],
-  [{ to, username: 'ann' }, 'username: needs passwordFile'],
-  [{ to, sasl: 'PLAIN' }, 'sasl: needs username'],
-  [{ to, passwordFile: 'secret' }, 'passwordFile: needs username'],
+  [{ to, username: 'ann' }, 'username: requires "passwordFile"'],
+  [{ to, sasl: 'PLAIN' }, 'sasl: requires "username"'],
+  [{ to, passwordFile: 'secret' }, 'passwordFile: requires "username"'],
   [{ to, ca: 'secret' }, 'ca: has no effect'],
   [{ to, compression: 'zstd' }, 'compression: must be none, gzip'],
 ])('%j is refused', (settings, expected) => {

@@ -24,6 +24,7 @@ import { displacementAlarm } from './displacements.ts'
 import { failedDrainAlarms } from './failed-drain.ts'
 import { InheritedAlarms } from './inherited.ts'
 import { LimitAlarms } from './limits.ts'
+import { filledAlarmRemedy } from '../api/alarm-remedy.ts'
 import { logInDatabaseAlarms } from './log-in-database.ts'
 import { LossAlarms } from './losses.ts'
 import { lostSessionAlarms } from './lost-sessions.ts'
@@ -151,7 +152,12 @@ export class Alarms {
       if (!before.has(id))
         this.#throttles
           .get(alarm)!
-          .log(id, (more) => log.warn({ alarm, reason, ...names, text, remedy, ...more }, 'alarm raised'))
+          .log(id, (more) =>
+            log.warn(
+              { alarm, reason, ...names, text, remedy: remedy && filledAlarmRemedy(remedy, names), ...more },
+              'alarm raised',
+            ),
+          )
     return [...this.#active.values()]
   }
 

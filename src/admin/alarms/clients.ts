@@ -34,8 +34,8 @@ export class ClientAlarms {
     if (full > 0)
       yield {
         alarm: 'slow-clients',
-        text: `${full} clients cannot keep up with their messages: see godwit top`,
-        remedy: 'speed them up, or spread the load with a shared subscription',
+        text: `${counted(full, 'client')} cannot keep up with incoming messages: see godwit top`,
+        remedy: 'speed up the slow clients, or spread the load with a shared subscription',
       }
   }
 

@@ -172,7 +172,7 @@ export class LossAlarms {
   }
 }
 
-/** A remedy has no names, because the bundle of `godwit doctor` contains it. */
+/** A remedy has no names: `filledAlarmRemedy` inserts them for display. */
 function listFlag({ source = '' }: AlarmNames): string {
   const [, kind] = /^\$(queue|stream|output)\//.exec(source) ?? []
   return kind === undefined ? '' : ` --${kind} NAME`

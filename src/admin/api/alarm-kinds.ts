@@ -1,4 +1,5 @@
-// The dashboard uses this file too, so it imports nothing.
+// The dashboard uses this file too, so it imports nothing that needs Node.js.
+import { filledAlarmRemedy, type RemedyNames } from './alarm-remedy.ts'
 
 type Severity = 'warning' | 'critical'
 
@@ -73,16 +74,12 @@ interface Reported {
   readonly text: string
   readonly severity?: Severity | undefined
   readonly reason?: string | undefined
-  readonly names?:
-    | {
-        readonly [Name in 'client' | 'command' | 'tenant' | 'group' | 'source' | 'node' | 'output']?: string | undefined
-      }
-    | undefined
+  readonly names?: RemedyNames | undefined
   readonly remedy?: string | undefined
   readonly since?: string | undefined
 }
 
-/** An alarm, and the node that has it. */
+/** An alarm, and the node that has it. Its remedy contains the names. */
 export interface NodeAlarm extends Reported {
   readonly node: string
   readonly severity: Severity
@@ -122,5 +119,6 @@ export function alarmsOf(status: {
 function ofNode(node: string, alarm: Reported): NodeAlarm {
   const kind = Object.hasOwn(alarmKinds, alarm.alarm) ? alarmKinds[alarm.alarm as AlarmKind] : undefined
   const severity = alarm.severity ?? kind?.severity ?? 'warning'
-  return { ...alarm, node, severity, summary: kind?.summary ?? alarm.alarm }
+  const remedy = alarm.remedy && filledAlarmRemedy(alarm.remedy, alarm.names)
+  return { ...alarm, ...(remedy && { remedy }), node, severity, summary: kind?.summary ?? alarm.alarm }
 }

@@ -156,7 +156,7 @@ const summary = counts.extend({
     .array(counts.extend({ value: z.string().nullable().describe('Null: the devices without one.') }))
     .optional()
     .describe('The counts for the 100 most frequent values.'),
-  otherValues: counted.optional().describe('Values that `by` leaves out.'),
+  otherValues: counted.optional().describe('Values that `by` omits.'),
 })
 
 export type AttributeValues = Readonly<Record<string, string | null>>

@@ -1,3 +1,4 @@
+import { pastedArgument } from '../../base/message/pasted-argument.ts'
 import { explain } from '../../peers/access/rules/explain.ts'
 import { ClientPermissions, QueuingPermissions } from '../../peers/access/rules/permissions.ts'
 import { banTargetText } from '../../peers/access/bans/bans.ts'
@@ -273,7 +274,8 @@ function* deliveryChecks(
   yield sessionCheck(broker, session)
   if (filters.length === 0) return yield* unsubscribedChecks(session, message, consumed)
   const named = filters.map(([filter, packed]) => subscriptionText(session, filter, packed)).join(', ')
-  const found = omitted === 0 ? named : `${named}, and ${omitted} more, which "godwit subs ls --client ID" lists`
+  const client = pastedArgument(clientIdOf(session.clientId)) ?? 'ID'
+  const found = omitted === 0 ? named : `${named}, and ${omitted} more, which "godwit subs ls --client ${client}" lists`
   yield { check: 'subscriptions', result: 'ok', found }
   const conditions = filters.flatMap(([filter]) => session.propertyFilters?.conditions.get(filter)?.properties ?? [])
   if (session.excludes(message)) {

@@ -1,3 +1,4 @@
+import { pastedArgument } from './pasted-argument.ts'
 import { ownText } from './own-text.ts'
 import { remedies } from './remedies.ts'
 
@@ -15,15 +16,6 @@ const placeholders = /\b(?:TOPIC|ADDRESS|USER|CLIENT)\b/g
 /** Other remedies may contain names, and a name may look like a placeholder. */
 const templates = new Set<string>(Object.values(remedies).filter((text) => text.search(placeholders) >= 0))
 
-/** Keeps a remedy within the 400 characters that the device registry stores, so that no command is cut. */
-const maxValueChars = 96
-
-/**
- * A leading hyphen would be read as an option. Quotes and backslashes cannot be escaped safely, because the JSON log escapes them
- * again, and shells differ. Invisible characters would hide what the command does.
- */
-const unsafe = /^-|['"\\\u2018-\u201f\p{C}\p{Zl}\p{Zp}]/u
-
 /** In a rule, `%c` and `%u` would match other topics. Delayed and transactional messages are authorized by their final topic. */
 const notForRules = /%[cu]|^\$(?:delayed|tx|share)(?:\/|$)/
 
@@ -33,7 +25,9 @@ const notForRules = /%[cu]|^\$(?:delayed|tx|share)(?:\/|$)/
  */
 export function filledRemedy(remedy: string, values: RemedyValues): string {
   if (!templates.has(remedy)) return remedy
-  return ownText(remedy.replace(placeholders, (placeholder) => argumentOf(valueOf(placeholder, values)) ?? placeholder))
+  return ownText(
+    remedy.replace(placeholders, (placeholder) => pastedArgument(valueOf(placeholder, values)) ?? placeholder),
+  )
 }
 
 function valueOf(placeholder: string, { topic = '', user, client, tenant }: RemedyValues): string | undefined {
@@ -51,9 +45,4 @@ function ruleTopic(topic: string, tenant: string | undefined): string {
   const filter = topic.replace(/^\$share\/[^/]+\//, '')
   const root = `$tenant/${tenant}/`
   return tenant !== undefined && filter.startsWith(root) ? filter.slice(root.length) : filter
-}
-
-function argumentOf(value: string | undefined): string | undefined {
-  if (!value || value.length > maxValueChars || unsafe.test(value)) return undefined
-  return /^[\w./-]+$/.test(value) ? value : `'${value}'`
 }

@@ -13,7 +13,7 @@ const printedUrl = /^(?:http|tcp|mqtt):\/\/([^/]*)(?:\/.*)?$/i
 /** Parses `127.0.0.1:7001`, `[::1]:7001` or `http://127.0.0.1:18083`. @returns an error message for an invalid address */
 export function parseHostPort(text: string): HostPort | string {
   const [, host, portText] = shape.exec(printedUrl.exec(text)?.[1] ?? text) ?? []
-  if (host === undefined) return 'no address: write it like 127.0.0.1:7001'
+  if (host === undefined) return 'expected HOST:PORT, such as 127.0.0.1:7001'
   const port = Number(portText)
   if (port > 65_535) return `port ${port} is above 65535`
   if (!host.startsWith('[')) return { host, port }

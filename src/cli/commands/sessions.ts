@@ -1,4 +1,5 @@
 import { type Command, Option } from 'commander'
+import { pastedArgument } from '../../base/message/pasted-argument.ts'
 import { api } from '../../admin/api/index.ts'
 import { queueUseText } from '../../admin/api/queue-text.ts'
 import type { OfNodes } from '../../admin/api/route.ts'
@@ -149,7 +150,11 @@ function rowsOf(session: SessionDetails): readonly FieldRow[] {
     ['rate limit', rates.join(', ') || undefined],
     ['subscriptions', `${countText(session.subscriptions)} of ${countText(limits.subscriptions)}`],
     ...session.filters.map((one) => ['subscription', `${one.filter} (${optionsText(one)})`] as const),
-    ['not shown', omitted && `${countText(omitted.filters)} subscriptions; "godwit subs ls --client ID" lists all`],
+    [
+      'not shown',
+      omitted &&
+        `${countText(omitted.filters)} subscriptions; "godwit subs ls --client ${pastedArgument(session.client) ?? 'ID'}" lists all`,
+    ],
     ...session.disconnects.map(({ at, address, reason }) => ['disconnect', `${at} ${address}: ${reason}`] as const),
   ]
   return fields.filter((field): field is FieldRow => field[1] !== undefined)

@@ -450,7 +450,7 @@ export class FeedLink implements Consumer {
       this.refusal = new MqttError(
         Reason.unspecifiedError,
         'MQTT-3.9.3',
-        `node ${this.node} is not reachable; subscribe again`,
+        `node ${this.node} is unreachable; subscribe again`,
       )
     this.close()
     this.changed(true)

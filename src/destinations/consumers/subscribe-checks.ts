@@ -47,7 +47,7 @@ export const reservedFilter = new MqttError(
 const mayNotCreate = new MqttError(
   Reason.notAuthorized,
   'MQTT-3.9.3',
-  'no permission to subscribe to the filter after the name; leave it out to read an existing queue or stream',
+  'no permission to subscribe to the filter after the name; omit the filter to read an existing queue or stream',
   { remedy: remedies.subscribe },
 )
 const invalidFilter = new MqttError(Reason.topicFilterInvalid, 'MQTT-3.9.3', 'the filter is not valid')

@@ -168,7 +168,7 @@ export class Creation {
     if (definition !== undefined) hosted.update({ definition, ...this.#own.partitions.originOf(address) })
     else if (wasInFile) hosted.update({ origin: 'api' })
     if (wasInFile && hosted.state.origin !== origin && partitionIndex(address) === 0)
-      this.#parts.host.log.warn({ address }, keptUntilDeleted(hosted.state.definition.kind))
+      this.#parts.host.log.warn({ address }, keptUntilDeleted(hosted.state.definition.kind, address))
   }
 
   #declareConfigured(address: string, definition: Definition): void {

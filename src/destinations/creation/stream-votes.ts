@@ -206,7 +206,7 @@ export class StreamVotes {
       return `node ${former[0]} has deleted it, and must create it until all nodes know that`
     const creators = this.#creators.get(address) ?? []
     const absent = creators.find((node) => this.#parts.cluster.isMember(node) && !reached.includes(node))
-    if (absent !== undefined) return `node ${absent} is not reachable, and may have created it`
+    if (absent !== undefined) return `node ${absent} is unreachable, and may have created it`
     if (isNamed && !creators.includes(anyMajority)) return undefined
     return this.#parts.voters.whyNoMajority(reached, address === admission ? 'admission' : 'creation')
   }

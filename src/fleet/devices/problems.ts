@@ -36,8 +36,7 @@ export function repeatedFault(
   if (command && earlier[1] && earlier[1].atMs >= command.sinceMs)
     return {
       detail: `the device repeatedly disconnects without acknowledging command ${command.id}`,
-      remedy:
-        'make the device read and acknowledge its messages before it sleeps, and check that the command fits into its MQTT buffer; godwit commands cancel ID withdraws the command',
+      remedy: `make the device read and acknowledge its messages before it sleeps, and check that the command fits into its MQTT buffer; godwit commands cancel ${command.id} withdraws the command`,
     }
   return undefined
 }

@@ -143,7 +143,7 @@ export function bridgeOf(name: string, values: BridgeValues, sources: EntrySourc
   const out = [...rules('out'), ...both]
   const incoming = [...rules('in'), ...both].map(reversed)
   if ([values.out, values.in, values.both].every((list) => !list?.length)) entry.wrong([], 'set out, in or both')
-  if (passwordFile !== undefined && username === undefined) entry.wrong('passwordFile', 'needs username')
+  if (passwordFile !== undefined && username === undefined) entry.wrong('passwordFile', 'requires "username"')
   if (values.password !== undefined && (username === undefined || passwordFile !== undefined))
     entry.wrong('password', 'requires username, and cannot be combined with passwordFile')
   if (stateTopic !== undefined) checked(entry, 'stateTopic', () => parseTopicName(localText(stateTopic)))

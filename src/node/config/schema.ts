@@ -345,7 +345,7 @@ export const fields = {
         'data directory. Without a data directory, the REST API is enabled only if this is set.',
     ),
     publicUrl: publicUrl.describe(
-      'URL at which browsers reach the admin listener through a reverse proxy, such as `https://example.com/godwit/`.',
+      'URL at which browsers reach the dashboard and the REST API through a reverse proxy, such as `https://example.com/godwit/`.',
     ),
   },
 }

@@ -516,7 +516,7 @@ export class Replicator implements StoreReplica {
     const effect = this.refuses
       ? 'messages that must be stored are rejected'
       : 'messages are stored on the local disk only'
-    host.log.error({ node, err: this.#counts.lastFault }, `the replica is not reachable: ${effect}`)
+    host.log.error({ node, err: this.#counts.lastFault }, `the replica is unreachable: ${effect}`)
     this.#store.progress()
   }
 }

@@ -341,7 +341,7 @@ describe('godwit cluster join', () => {
   })
 
   test.each([
-    ['no-port', 2, 'write it like 127.0.0.1:7001'],
+    ['no-port', 2, 'expected HOST:PORT'],
     ['ADDRESS --join-token x', 2, '--node NAME'],
     ['ADDRESS --join-token x --node ../d', 2, 'lowercase letters'],
     ['ADDRESS', 3, 'contains no godwit data'],

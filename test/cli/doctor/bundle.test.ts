@@ -45,5 +45,5 @@ test('unknown findings, metrics and settings reveal no text', () => {
     bundledFinding({ level: 'error', subject: 'anna', message: 'anna is slow', advice: 'tell anna' }, hash),
     ...bundledSample('godwit_new{reason="anna",user="a\\",le=\\"anna"} 1', hash),
     ...bundledSetting({ key: 'bridges.anna.port', value: 1, source: 'anna.yaml:1' }, hash),
-  ]).toEqual([{ level: 'error', subject: 'hash', message: '(left out)' }, 'godwit_new{reason="hash",user="hash"} 1'])
+  ]).toEqual([{ level: 'error', subject: 'hash', message: '(omitted)' }, 'godwit_new{reason="hash",user="hash"} 1'])
 })

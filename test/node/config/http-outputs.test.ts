@@ -18,7 +18,7 @@ test.each<[object, string]>([
   [{ to: hook, headersFile: 'token' }, 'token:1: must be a header like'],
   [{ to: hook, tokenFile: 'odd' }, 'tokenFile: must be a header of printable ASCII'],
   [{ to: hook, tokenFile: 'token', username: 'a' }, 'authorization is set twice'],
-  [{ to: hook, passwordFile: 'token' }, 'passwordFile: needs username'],
+  [{ to: hook, passwordFile: 'token' }, 'passwordFile: requires "username"'],
   [{ to: hook, ca: 'token' }, 'ca: token contains no'],
   [{ to: hook, body: 'payload.' }, 'is not a valid expression'],
   [{ to: 'influxdb://db' }, 'to: must be a URL like influxdb://'],

@@ -70,7 +70,7 @@ describe('reports errors', () => {
     ],
     [
       rule('topics: [$share/g/a]'),
-      `${at('5:14', '.0.topics.0')}"$share/g/a": a rule applies to topics, and "shared" is an action: leave out $share/<group>/`,
+      `${at('5:14', '.0.topics.0')}"$share/g/a": a rule applies to topics, and "shared" is an action: omit $share/<group>/`,
     ],
     [rule('who: ann'), `${at('3:10', '.0.who')}${whoIs}, not "ann"`],
     [rule('who: {}'), `${at('3:10', '.0.who')}{}: must name a client`],

@@ -228,7 +228,7 @@ const clusterCases: readonly [Given, string][] = [
   [
     { flags: { ...whole, join: ['10.0.0.1', '10.0.0.2:0', '10.0.0.3:65536', '[10.0.0.4]:1'] } },
     [
-      '--join: "10.0.0.1": no address: write it like 127.0.0.1:7001',
+      '--join: "10.0.0.1": expected HOST:PORT, such as 127.0.0.1:7001',
       '--join: "10.0.0.2:0": port 0 is not allowed here: other machines must know the port',
       '--join: "10.0.0.3:65536": port 65536 is above 65535',
       '--join: "[10.0.0.4]:1": [10.0.0.4] is not an IPv6 address',

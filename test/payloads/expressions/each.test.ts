@@ -110,7 +110,7 @@ test.each<[object, RegExp]>([
   [{ ...kinds.webhook, each: 'topic' }, /each.*list or map, not of type string/],
   [{ to: kinds.influxdb.to, each: 'payload', lines: 'text' }, /each.*cannot be combined with lines/],
   [{ ...kinds.influxdb, fields: { v: 1 }, lines: 'text' }, /fields.*cannot be combined with lines/],
-  [{ to: kinds.influxdb.to, precision: 's' }, /precision.*needs lines/],
+  [{ to: kinds.influxdb.to, precision: 's' }, /precision.*requires "lines"/],
 ])('%j is refused', (settings, message) => expect(() => load(outputGiven(settings))).toThrow(message))
 
 test('without each, a measurement may be named like its variables', async () => {

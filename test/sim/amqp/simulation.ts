@@ -28,7 +28,7 @@ class Run<Site extends TestCluster> {
       keeps: { segmentBytes: 16_384, checkpointBytes: random.pick([4096, 65_536]), cacheBytes: 8192, reserveBytes: 0 },
       networkConditions: { latencyMs: [1, 5], syncMs: [1, random.pick([2, 20])], spikeProbability: 0.01 },
       logged: ({ level, message, fields }, { name }) => {
-        if (level === 'error' && 'err' in fields && !message.startsWith('the replica is not reachable'))
+        if (level === 'error' && 'err' in fields && !message.startsWith('the replica is unreachable'))
           this.#errors.push(`${name}: ${message}: ${String(fields.err)}`)
         if (level !== 'debug') print?.(`  ${name}: ${message} ${JSON.stringify(fields)}`)
       },

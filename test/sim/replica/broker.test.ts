@@ -336,5 +336,5 @@ test('a slow link that makes progress is not an outage', () => {
   site.database.bytesPerMs = 50
   const id = client.publish('large', 'x'.repeat(500_000), 1, { retain: true })
   site.until(() => client.hasAck(id), 30_000)
-  expect(JSON.stringify(site.machine('a').log)).not.toContain('not reachable')
+  expect(JSON.stringify(site.machine('a').log)).not.toContain('is unreachable')
 })

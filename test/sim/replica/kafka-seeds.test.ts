@@ -22,7 +22,7 @@ function run(Clients: WorkloadClass, seed: number, print?: (line: string) => voi
     destinations: Clients.destinations,
     withBroker: kafkaOf,
     logged: ({ level, message, fields }, { name }) => {
-      const isOutage = message.startsWith('the replica is not reachable')
+      const isOutage = message.startsWith('the replica is unreachable')
       if (level === 'error' && 'err' in fields && !isOutage) errors.push(fields.err)
       if (level !== 'debug') site.print?.(`${name}: ${message} ${JSON.stringify(fields)}`)
     },

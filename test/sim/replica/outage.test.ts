@@ -223,7 +223,7 @@ test('the admin API says that a change applies, and then refuses messages like t
   const waiting = publish('first')
   site.run(answerMs)
   await expect(waiting).rejects.toMatchObject({ status: 503, code: 'not-stored' })
-  expect(await publish('second')).toMatchObject({ accepted: 0, stopped: { reason: 'the replica is not reachable' } })
+  expect(await publish('second')).toMatchObject({ accepted: 0, stopped: { reason: 'the replica is unreachable' } })
   expect(broker.inject({ topic: 'stored', payload: Buffer.from('third'), qos: 1, retain: false })).toBe(false)
   cut.clear()
   site.run(2000)

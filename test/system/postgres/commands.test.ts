@@ -84,7 +84,7 @@ test('classes, an outage and a replacement are reported', slow, async () => {
   await until('unreachable')
   expect(await retain('b')).toMatchObject({
     reasonCode: 0x97,
-    properties: { reasonString: 'the replica is not reachable' },
+    properties: { reasonString: 'the replica is unreachable' },
   })
   expect(await run('status')).toContain('\treplica\tunreachable')
   expect(await run('metrics replica --prometheus')).toContain('godwit_replica_state{state="unreachable"} 1')

@@ -112,7 +112,7 @@ test.each(['reject', 'continue'])(
     await load.start()
     const { err } = broker.program
     link.cut()
-    await err.until('the replica is not reachable')
+    await err.until('the replica is unreachable')
     if (whenUnreachable === 'continue') await load.progress()
     link.restore()
     await err.until('the replica is reachable again')

@@ -74,8 +74,8 @@ test(
     await ui.inspect('overview-dead-node', 'no history from node c')
     await shows(ui.main, 'Results are incomplete. No response from node c.')
     if (bySize(false, true)) {
-      await shows(ui.card('Active alarms'), /node c is not reachable What to do: .* on node a, b/)
-      expect(await ui.card('Active alarms').getByText('node c is not reachable').count()).toBe(1)
+      await shows(ui.card('Active alarms'), /node c is unreachable What to do: .* on node a, b/)
+      expect(await ui.card('Active alarms').getByText('node c is unreachable').count()).toBe(1)
     }
     await ui
       .card('Active alarms')

@@ -33,7 +33,7 @@ export function Command({ query }: PageProps): VNode {
         <>
           <Summary command={command} />
           <Stages command={command} />
-          <Card title="Status" actions={<span class="total">{countsText(command.reasons)}</span>}>
+          <Card title="Status" actions={<span class="total">{reasonsText(command)}</span>}>
             <StateBar
               meanings={meanings}
               counts={{ total: command.total, states: command.statuses }}
@@ -178,9 +178,12 @@ function Summary({ command }: { command: CommandItem }): VNode {
 }
 
 /** Such as "480 offline, 5 held back". A line does not break after a number. */
-function countsText(counts: Readonly<Partial<Record<string, number>>>): string {
-  return Object.entries(counts)
-    .flatMap(([name, count]) => (count ? [`${number(count)}\u00a0${name === 'rate' ? 'held back' : words(name)}`] : []))
+function reasonsText({ reasons, devicesPerMinute, stopAfterFailures, maxInProgress, paused }: CommandItem): string {
+  // The reason `rate` also covers a full stage and a pause.
+  const isOnlyRate = devicesPerMinute !== undefined && (stopAfterFailures ?? maxInProgress) === undefined && !paused
+  const heldBack = isOnlyRate ? 'held back by the rate limit' : 'held back'
+  return Object.entries(reasons)
+    .flatMap(([name, count]) => (count ? [`${number(count)}\u00a0${name === 'rate' ? heldBack : words(name)}`] : []))
     .join(', ')
 }
 

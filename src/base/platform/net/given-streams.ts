@@ -42,7 +42,7 @@ export function checkGivenStream(stream: GivenStream, request: GivenRequest | un
     request !== undefined &&
     (typeof request !== 'object' || request === null || (request.headers && !request.socket))
   )
-    throw new TypeError('request: must be the IncomingMessage of node:http, or be left out')
+    throw new TypeError('request: must be the IncomingMessage of node:http, or be omitted')
 }
 
 export function serveGivenStream(

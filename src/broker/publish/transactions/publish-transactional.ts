@@ -53,7 +53,7 @@ const failures = new Map<TransactionOutcome, MqttError>([
   ],
   [
     TransactionOutcome.noCapacity,
-    error(Reason.quotaExceeded, 'a queue or the disk is full, or the replica is not reachable: commit again later'),
+    error(Reason.quotaExceeded, 'a queue or the disk is full, or the replica is unreachable: commit again later'),
   ],
   [TransactionOutcome.forbidden, error(Reason.notAuthorized, 'aborted: a message may no longer be published')],
   [
@@ -68,7 +68,7 @@ const failures = new Map<TransactionOutcome, MqttError>([
     TransactionOutcome.storeFull,
     error(
       Reason.quotaExceeded,
-      'aborted: the disk is full, the replica is not reachable, or the fair-share quota of limits.transactionBytesTotal is used up',
+      'aborted: the disk is full, the replica is unreachable, or the fair-share quota of limits.transactionBytesTotal is used up',
     ),
   ],
 ])

@@ -29,7 +29,7 @@ export async function storedBesideFiles(flags: DefsFlags, io: Io): Promise<Defin
   }
   if (!(await findsBroker(flags, io.env))) {
     const { data = '' } = await located(flags, io.env)
-    return existsSync(data) ? leftOut(`no broker with an admin listener runs on ${data}`) : {}
+    return existsSync(data) ? leftOut(`no broker with the REST API enabled is running on ${data}`) : {}
   }
   try {
     const stored = await readStored(await storeCalls(flags, io))
@@ -73,7 +73,7 @@ export async function compare(file: string, flags: DefsFlags, io: Io): Promise<C
   if (!namesStore(flags) && !(await findsBroker(flags, io.env)))
     throw new CliError(
       Exit.failure,
-      `${sections.join(', ')}: these sections need a running broker with an admin listener`,
+      `${sections.join(', ')}: these sections need a running broker with the REST API enabled`,
     )
   const call = await storeCalls(flags, io)
   // An export of a store without outputs lacks their section.
@@ -114,7 +114,7 @@ async function compareRabbitmq(
   if (!namesStore(flags) && !(await findsBroker(flags, io.env)))
     throw new CliError(
       Exit.failure,
-      'RabbitMQ definitions need a running broker with an AMQP and an admin listener: run godwit start first',
+      'RabbitMQ definitions need a running broker with an AMQP listener and the REST API: run godwit start first',
     )
   const call = await storeCalls(flags, io)
   return { files, call, ...(await planImport(file, files, call)) }

@@ -15,7 +15,7 @@ const subjects =
 const plainMessages = [
   /^(it is valid|no limit|it runs and accepts clients|there is a link to every other node)$/,
   /^no configuration file was read; the flags and variables are valid$/,
-  /^no node with an admin listener runs on this directory$/,
+  /^no broker with the REST API enabled is using this data directory$/,
   /^the limit of this shell allows [\d,]+ connections$/,
   /^(memory\.limitBytes is [\d.]+ [KMGT]?i?B, but )?(only )?[\d.]+ [KMGT]?i?B are (available|free)$/,
   /^a durable write takes [\d.]+ ms$/,
@@ -28,7 +28,7 @@ export function bundledFinding({ level, subject, message, redacted }: Finding, h
   return {
     level,
     subject: subjects.test(subject) ? subject : hash(subject),
-    message: redacted ?? (isPlain ? message : '(left out)'),
+    message: redacted ?? (isPlain ? message : '(omitted)'),
   }
 }
 

@@ -40,7 +40,7 @@ export async function runDoctor(flags: DoctorFlags, io: Io): Promise<void> {
   if (config) findings.push(...(await configurationFindings(config)))
   findings.push(...(await machineFindings(config, data, client !== undefined)))
   if (client) findings.push(...(await nodeFindings(client)))
-  else if (config) findings.push(ok('node', 'no node with an admin listener runs on this directory'))
+  else if (config) findings.push(ok('node', 'no broker with the REST API enabled is using this data directory'))
   io.stdout.write(flags.json ? jsonLines(findings.map(shown)) : rowsText(findings, columns, flags, io))
   if (flags.bundle !== undefined) {
     const key = await writeBundle(flags.bundle, { findings, config, client, flags, env: io.env })

@@ -1,3 +1,4 @@
+import { pastedArgument } from '../../../base/message/pasted-argument.ts'
 import { browserUrl, dashboardUrl } from '../../../admin/dashboard/link.ts'
 import type { Config } from '../../../node/config/config.ts'
 import { hostPortText } from '../../../base/util/host-port.ts'
@@ -26,7 +27,8 @@ export function startScreen(node: RunningNode, config: Config, io: Io, startWith
   // pub and sub cannot use a pre-shared key.
   const withoutKey = addresses.filter((_, at) => !config.listeners[at]?.tls?.psk || config.listeners[at].tls.cert)
   const ofMqtt = withoutKey.filter((address) => isForMqtt(address) && !proxied.includes(address.port))
-  const target = brokerFlags(ofMqtt, certificate) + (logIns ? ' -u USER -P PASSWORD' : '')
+  const user = pastedArgument(config.firstUser?.name) ?? 'USER'
+  const target = brokerFlags(ofMqtt, certificate) + (logIns ? ` -u ${user} -P PASSWORD` : '')
   const lines = [
     `godwit ${version}`,
     '',

@@ -59,7 +59,7 @@ function usersFileIn(config: string): string {
   if (file === undefined && parsed.values.auth?.stored)
     throw new CliError(
       Exit.failure,
-      `the users of ${config} are in the built-in database: start that broker with an admin listener`,
+      `the users of ${config} are in the built-in database: start that broker with the REST API enabled`,
     )
   if (file === undefined)
     throw new CliError(Exit.config, `${config} does not specify a users file: add auth: { users: FILE }`)

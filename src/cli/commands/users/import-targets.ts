@@ -67,7 +67,7 @@ async function brokerOfFile(flags: ImportUsersFlags, io: Io): Promise<ApiCall> {
     if (node.admin === undefined && (await readAdminUrl(node.data)) === undefined)
       throw new CliError(
         Exit.failure,
-        `they are kept by the broker, not in the users file, and no broker with an admin listener is running on ${node.data}. Start it, and import the file again`,
+        `they are kept by the broker, not in the users file, and no broker with the REST API enabled is running on ${node.data}. Start it, and import the file again`,
       )
     const client = await AdminClient.of(node, io.env)
     return (route, input) => client.call(route, input)

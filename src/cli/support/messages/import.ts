@@ -144,9 +144,9 @@ function report(file: LineFile, totals: ImportTotals, done: string, progress: Pr
   progress.end()
   if (faultCount > 0) {
     for (const line of problems(file, faults, faultCount)) note(io, line)
-    note(io, `${plural(faultCount, 'line')} left out`)
+    note(io, `${plural(faultCount, 'line')} skipped`)
   }
-  if (expired > 0) note(io, `${plural(expired, 'expired message')} left out`)
+  if (expired > 0) note(io, `${plural(expired, 'expired message')} skipped`)
   if (skipped > 0) note(io, `${plural(skipped, 'message')} without the retain flag skipped`)
   note(io, `${plural(accepted, 'message')} ${done}`)
   if (noRecipient > 0) note(io, `${plural(noRecipient, 'message')} had no recipient: nothing subscribes to the topic`)

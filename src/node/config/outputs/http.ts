@@ -82,7 +82,7 @@ export function targetOf(
   for (const [name, value] of parseHeaders(text, wrongLine)) addSecret('headersFile', name, value)
   const token = tokenFile && entry.secret('tokenFile', tokenFile)?.trim()
   if (token) addSecret('tokenFile', 'authorization', `${scheme} ${token}`)
-  if (username === undefined && passwordFile !== undefined) entry.wrong('passwordFile', 'needs username')
+  if (username === undefined && passwordFile !== undefined) entry.wrong('passwordFile', 'requires "username"')
   if (username !== undefined) {
     const password = (passwordFile && entry.secret('passwordFile', passwordFile)) ?? ''
     addSecret('username', 'authorization', `Basic ${Buffer.from(`${username}:${password}`).toString('base64')}`)

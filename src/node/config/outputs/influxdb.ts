@@ -63,7 +63,7 @@ export const influxdbKind = outputKind({
     if (!url) return undefined
     const target = targetOf(url, url.href, 'Token', values, entry)
     const { lines, measurement = JSON.stringify(entry.name) } = values
-    if (lines === undefined && values.precision !== undefined) entry.wrong('precision', 'needs lines')
+    if (lines === undefined && values.precision !== undefined) entry.wrong('precision', 'requires "lines"')
     if (lines !== undefined && entry.each) entry.wrong('each', 'cannot be combined with lines')
     for (const key of ['measurement', 'fields', 'integers', 'timestamp'] as const)
       if (lines !== undefined && values[key] !== undefined) entry.wrong(key, 'cannot be combined with lines')

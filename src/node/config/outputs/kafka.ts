@@ -47,8 +47,8 @@ export const kafkaKind = outputKind({
       if (url === undefined) return undefined
       brokers.push({ host: url.hostname.replace(/^\[|\]$/g, ''), port: Number(url.port || 9092) })
     }
-    if (username && !passwordFile) entry.wrong('username', 'needs passwordFile')
-    if (!username && (passwordFile || sasl)) entry.wrong(sasl ? 'sasl' : 'passwordFile', 'needs username')
+    if (username && !passwordFile) entry.wrong('username', 'requires "passwordFile"')
+    if (!username && (passwordFile || sasl)) entry.wrong(sasl ? 'sasl' : 'passwordFile', 'requires "username"')
     const password = (passwordFile && entry.secret('passwordFile', passwordFile)) ?? ''
     const authorities = authoritiesOf(scheme === 'kafkas', ca, entry)
     const tls: DialTls = {

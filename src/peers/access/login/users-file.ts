@@ -315,7 +315,8 @@ const known = new Set<unknown>([
 /** Checks a field of a user and adds it to `found`. @returns an error text */
 function addField(found: ParsedUserFields, name: unknown, value: unknown): string | undefined {
   if (name === 'password' || name === 'oldPassword' || name === 'scram') {
-    const read = typeof value !== 'string' ? 'must be text' : name === 'scram' ? parseVerifier(value) : parseHash(value)
+    const read =
+      typeof value !== 'string' ? 'must be a string' : name === 'scram' ? parseVerifier(value) : parseHash(value)
     if (typeof read === 'string') return `.${name}: ${read}`
     Object.assign(found, { [name]: read })
   } else if (name === 'oldPasswordUntil') {

@@ -252,7 +252,7 @@ export function granted(verdicts: number): number {
  */
 export function checkTopic(text: string): string {
   if (parseFilter(text).group !== undefined || text.startsWith('$share/'))
-    throw new Error('a rule applies to topics, and "shared" is an action: leave out $share/<group>/')
+    throw new Error('a rule applies to topics, and "shared" is an action: omit $share/<group>/')
   for (const level of levelsOf(text))
     if (hasPlaceholder(level) && level.length > 2)
       throw new Error(`%c and %u must fill a whole level, unlike in "${level}"`)

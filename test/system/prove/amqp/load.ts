@@ -23,7 +23,7 @@ interface Client {
 }
 
 /** A correct client is closed only because a node stops, or a node or the replica cannot be reached, and its consumers are never cancelled. */
-const outage = /^(320|506) |^404 .*\bnode\b|^406 .*the replica is not reachable/
+const outage = /^(320|506) |^404 .*\bnode\b|^406 .*the replica is unreachable/
 const mostUnconfirmed = 50
 const mostRoutes = 200
 const mostLateQueues = 4

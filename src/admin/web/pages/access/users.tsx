@@ -29,7 +29,7 @@ const columns: Column<User>[] = [
   { head: 'Groups', cell: (row) => row.groups.join(', '), wide: true },
   { head: 'Tenant', cell: (row) => row.tenant ?? undefined, wide: true, isOptional: true },
   {
-    head: 'Log-in',
+    head: 'Authentication',
     cell: (row) =>
       [
         row.disabled && 'disabled',

@@ -68,7 +68,7 @@ export function grantsOf(
     const narrowed = ofTopics.filter((one) => !matchesEverything(one[kind]))
     for (const { exchange, [kind]: pattern } of narrowed)
       warn(
-        `the topic permission "${pattern}" cannot be converted, so it cannot ${kind} the exchange "${exchange}" or future ones; allow its keys with ${advice(kind === 'write' ? 'publish' : 'subscribe', [exchangeFilter(exchange).replace('#', 'KEY')])}`,
+        `the topic permission "${pattern}" cannot be converted, so the user has no ${kind} access to the exchange "${exchange}" or to exchanges created later; allow its routing keys with ${advice(kind === 'write' ? 'publish' : 'subscribe', [exchangeFilter(exchange).replace('#', 'KEY')])}`,
       )
     if (test(anyName) && narrowed.length === 0)
       return configure(anyName)
@@ -83,7 +83,7 @@ export function grantsOf(
 
   /** @param topics those that the user lacks for it; none: it has lost nothing */
   const cannot = (what: string, actions: string, topics: readonly string[]): void => {
-    if (topics.length > 0) warn(`cannot ${what}; to accept that, run ${advice(actions, topics)}`)
+    if (topics.length > 0) warn(`cannot ${what}; to allow it anyway, run ${advice(actions, topics)}`)
   }
   const wholeExchanges = (test: Test): string[] =>
     test(anyName) ? [`${exchangePrefix}#`] : own.filter(test).map(exchangeFilter)
@@ -96,49 +96,51 @@ export function grantsOf(
   const mayBind = consumed.length > 0 && queueTopics((name) => configure(name) && !write(name)).length === 0
 
   cannot(
-    'consume from queues that it may not configure, because a consumer can also delete its queue',
+    'consume from queues without the configure permission, because in godwit a consumer can also delete its queue',
     'subscribe',
     queueTopics((name) => read(name) && !configure(name)),
   )
   cannot(
-    `${sends ? 'delete queues that it may not read, or declare them as exclusive' : 'declare or delete queues that it may not read'}, because that would let it consume`,
+    `${sends ? 'delete queues or declare exclusive queues' : 'declare or delete queues'} without the read permission, because in godwit that also allows consuming`,
     'subscribe',
     queueTopics((name) => configure(name) && !read(name)),
   )
   if (!sends)
     cannot(
-      'delete imported streams or their imported bindings, because that would let it publish to them',
+      'delete imported streams or their imported bindings, because in godwit that also allows publishing to them',
       'publish',
       [...queues].flatMap(([name, topic]) => (topic.startsWith('$stream/') && consumes(name) ? topic : [])),
     )
   if (sends && !configure(anyName))
     cannot(
-      'use the default exchange for queues that it may not configure, also for replies and dead letters, because a publisher can also declare its queue',
+      'use the default exchange for queues without the configure permission, even for replies and dead letters, because in godwit a publisher can also declare its queue',
       'publish',
       allQueues,
     )
   if ((sends || writable.length > 0) && !generatedNames.every(consumes))
-    cannot('use direct reply-to, because that would let it declare server-named queues', 'subscribe,receive', [
-      generatedQueues,
-    ])
+    cannot(
+      'use direct reply-to, because in godwit that also allows declaring server-named queues',
+      'subscribe,receive',
+      [generatedQueues],
+    )
   cannot(
-    'delete exchanges that it may not write, or create those that it cannot bind to, because that would let it publish',
+    'delete exchanges without the write permission, or create exchanges that it cannot bind to, because in godwit that also allows publishing',
     'publish',
     wholeExchanges((name) => configure(name) && !write(name)),
   )
   const passingOn = [
     ...(consumed.length > 0 ? ['the dead-letter exchange of a new queue without x-dead-letter-routing-key'] : []),
-    ...(wholeExchanges(configure).length > 0 ? ['the alternate of a new exchange'] : []),
+    ...(wholeExchanges(configure).length > 0 ? ['the alternate exchange of a new exchange'] : []),
   ]
   if (passingOn.length > 0)
     cannot(
-      `use an exchange that it may not configure as ${passingOn.join(' or as ')}, because that would let it delete the exchange`,
+      `use an exchange without the configure permission as ${passingOn.join(' or as ')}, because in godwit that also allows deleting the exchange`,
       'publish',
       wholeExchanges((name) => write(name) && !configure(name)),
     )
   if (!mayBind && (queueTopics(write).length > 0 || writable.length > 0))
     cannot(
-      'create or remove bindings, because that would let it read or change more than before',
+      'create or remove bindings, because in godwit that would grant more access than the user had in RabbitMQ',
       'subscribe',
       readable,
     )
@@ -198,7 +200,7 @@ function testsOf(
     const effect = found
       ? 'applies only to the imported queues and exchanges'
       : 'cannot be evaluated, and allows nothing'
-    warn(`the pattern "${pattern}" ${effect}; allow further names with ${command}`)
+    warn(`the pattern "${pattern}" ${effect}; allow other names with ${command}`)
     return (name) => name !== anyName && found?.has(name) === true
   }
   return { configure: testOf(permission.configure), write: testOf(permission.write), read: testOf(permission.read) }

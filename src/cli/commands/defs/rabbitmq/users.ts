@@ -152,7 +152,7 @@ function accessOf(
   const denials = denyingRules(user, own, present)
   const rules = [...own, ...foreignDenial(permission, context, warn)]
   if (typeof denials === 'string')
-    return { rules, whyDisabled: `the rule "${denials}" would give it more than RabbitMQ did` }
+    return { rules, whyDisabled: `the rule "${denials}" would grant more access than the user had in RabbitMQ` }
   rules.push(...denials)
   if (permission === undefined) return { rules, whyDisabled: 'it has no permissions' }
   if (context.target.hasAclFile) return { rules, whyDisabled: 'the acl_file would let it subscribe to every topic' }
