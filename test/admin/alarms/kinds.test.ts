@@ -343,7 +343,8 @@ test.each(kindNames)(
     // These two commands take a name that the alarm does not have.
     expect(filled.replace(/users (check|passwd) NAME/, '')).not.toMatch(/godwit [a-z -]+ (ID|NAME|NODE)\b/)
 
-    expect((await run('status')).out).toContain(`: ${text}\n  what to do: ${filled}\n`)
+    // A terminal wraps long lines.
+    expect((await run('status')).out.replace(/\s+/g, ' ')).toContain(`: ${text} what to do: ${filled} `)
 
     const check = await run('check', 'alarms')
     expect([check.code, check.out]).toEqual([isCritical ? 2 : 1, expect.stringContaining(`: ${text}; ${filled}\n`)])
