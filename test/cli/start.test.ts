@@ -81,12 +81,6 @@ Only this machine can connect. To accept clients from other machines without aut
     expect(pair(command).sub.join(' ')).toMatch(/^sub -p \d+ -t demo\/# -v$/)
   })
 
-  test('names the first user in the example, but not its password', async () => {
-    const env = { GODWIT_FIRST_USER: 'ann', GODWIT_FIRST_PASSWORD: 'first-secret' }
-    const command = await started(['--listen', 'tcp://127.0.0.1:0', '--data', join(folder, 'first-user')], { env })
-    expect(pair(command).pub.join(' ')).toContain(' -u ann -P PASSWORD ')
-  })
-
   test('has a placeholder for credentials in the example if clients must authenticate', async () => {
     const file = join(folder, 'log-ins.yaml')
     const passwords = fileURLToPath(new URL('../peers/access/mosquitto-pbkdf2.txt', import.meta.url))
@@ -98,6 +92,8 @@ Only this machine can connect. To accept clients from other machines without aut
     expect(pair(command).pub.join(' ')).toMatch(/^pub -p \d+ -u USER -P PASSWORD -t demo\/hello -m hi$/)
     expect(command.out.text).not.toContain('everybody')
     expect(command.out.text).toContain('add a tls:// listener')
+    const withFirstUser = await started(['--config', file], { env: { GODWIT_FIRST_USER: 'u1' } })
+    expect(withFirstUser.out.text, withFirstUser.err.text).toContain(' -u u1 -P PASSWORD ')
   })
 
   const secure = (url: string): string => {
