@@ -186,6 +186,7 @@ export class Broker implements BrokerSide {
   #reportLosses(): void {
     const { ledger, warnings, events, deadLetters, packetTrace } = this.parts
     ledger.keepLetter = (loss, key, message) => deadLetters.lost(loss, key, message)
+    ledger.doubtsRules = () => deadLetters.rulesMismatch() !== undefined
     ledger.listener = (loss, clientId, message, isKept = false) => {
       if (loss === 'queue-full') warnings.queueFull(clientId, message, isKept)
       if (loss === 'retained-full') warnings.notRetained(message!)

@@ -82,6 +82,8 @@ export class Ledger {
   listener: LossListener | undefined = undefined
   /** Makes a dead letter of a copy for a session, if the configuration asks for that. */
   keepLetter: ((loss: MessageLoss, key: string, message: Message | undefined) => boolean) | undefined = undefined
+  /** Whether this node's ACL rules may be out of date, so that a denial may be a mistake. */
+  doubtsRules = (): boolean => false
   /** For alarms: called for each lost copy, and with its publisher for a withdrawn message. */
   onLoss:
     | ((
@@ -99,6 +101,16 @@ export class Ledger {
   lose(loss: MessageLoss, subscriber: LosingSubscriber, message: Message | undefined, share?: string): void {
     if (this.keepLetter?.(loss, subscriber.clientId, message) === true)
       return this.countLetter(loss, subscriber, message!)
+    this.#countLoss(loss, subscriber, message, share)
+  }
+
+  /** Counts a new copy that the ACL rules deny. That is their purpose, so it is no dead letter unless they are in doubt. */
+  withhold(subscriber: LosingSubscriber, message: Message): void {
+    if (this.doubtsRules()) this.lose('not-allowed', subscriber, message)
+    else this.#countLoss('not-allowed', subscriber, message)
+  }
+
+  #countLoss(loss: MessageLoss, subscriber: LosingSubscriber, message: Message | undefined, share?: string): void {
     this.lost[loss]++
     ;(subscriber.losses ??= lossCounts())[loss]++
     if (message !== undefined) this.topics.of(message.topic).lost[loss]++

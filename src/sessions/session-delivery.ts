@@ -144,7 +144,7 @@ export abstract class SessionDelivery extends SessionRights implements LocalSubs
     const { ledger } = this.context
     ledger.copies++
     this.copies++
-    if (!this.mayReceive(message.topic)) return this.#drop('not-allowed', message)
+    if (!this.mayReceive(message.topic)) return this.#withhold(message)
     // A hook may have delayed the message [MQTT-3.3.2-5].
     if (message.expiresAtMs !== Infinity && message.expiresAtMs <= this.context.now())
       return this.#drop('expired', message)
@@ -249,6 +249,11 @@ export abstract class SessionDelivery extends SessionRights implements LocalSubs
   #exceeds(outbox: Outbox, { persistent }: Message): boolean {
     if (this.context.limits.overflow !== 'reject') return false
     return (persistent && outbox.keepUntilAcked) || !outbox.isMemoryOverrun
+  }
+
+  #withhold(message: Message): false {
+    this.context.ledger.withhold(this, message)
+    return false
   }
 
   #drop(loss: MessageLoss, message: Message): false {

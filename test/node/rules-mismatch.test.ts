@@ -16,7 +16,7 @@ function configWith({ topic = 'readings/#', group = 'backends', more = {} } = {}
   const permissions = [
     { effect: 'allow', who: 'everybody', actions: ['publish'], topics: ['#'] },
     { effect: 'allow', who: 'everybody', actions: ['subscribe', 'receive'], topics: ['$dlq/#'] },
-    { effect: 'allow', who: { groups: ['backends'] }, actions: ['subscribe', 'receive'], topics: [topic] },
+    { effect: 'allow', who: { groups: ['backends'] }, actions: ['subscribe', 'shared', 'receive'], topics: [topic] },
   ]
   const users = JSON.stringify({ users: { ann: { password: hash, groups: [group] } } })
   return parseConfig({ auth: { users: '/users.yaml' }, permissions, ...more }, { '/users.yaml': users })
@@ -170,4 +170,38 @@ test.for([[['a', 'b', 'c']], [['a']]])('a revocation on all of %j discards the b
   for (const node of names!) s.use(node, stale.rules)
   expect([s.connect('a').texts, s.letters('a'), alarms()]).toEqual([[], [], []])
   expect(s.partsOf('a').ledger.lost['not-allowed']).toBe(texts.length)
+})
+
+const withPolicy = (topic: string): Config => configWith({ topic, more: { deadLetters: {} } })
+
+test.for([
+  ['an offline client', () => {}],
+  ['a connected client', (s: Scene) => void s.connect('a')],
+  [
+    'a shared subscription',
+    (s: Scene) => {
+      const client = s.connect('a')
+      s.cluster.subscribe(client, '$share/g/readings/#')
+    },
+  ],
+] as const)(
+  'a new message that the rules withhold from %s is counted, without a letter or alarm',
+  ([name, prepare]) => {
+    const s = scene('a', ['a'])
+    const alarms = s.watch('a')
+    prepare(s)
+    s.use('a', withPolicy('readings/2'))
+    s.publish()
+    expect([s.letters('a'), alarms()]).toEqual([[], []])
+    expect(s.partsOf('a').ledger.lost['not-allowed']).toBe(texts.length * (name === 'a shared subscription' ? 2 : 1))
+    s.cluster.audit()
+  },
+)
+
+test('with deadLetters, a backlog that a rule change discards is kept', () => {
+  const s = scene('a', ['a'])
+  s.publish()
+  s.use('a', withPolicy('status/#'))
+  expect(s.connect('a').texts).toEqual([])
+  expect(s.letters('a')).toMatchObject(texts.map(() => ({ reason: 'not-allowed', client: 'backend' })))
 })

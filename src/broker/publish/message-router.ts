@@ -299,7 +299,7 @@ export class MessageRouter {
       if (group.peek(message.topic) !== undefined) continue
       if (this.#clustered && cluster.forwarding.move(message, durability, group.name)) continue
       ledger.copies++
-      ledger.lose('not-allowed', { clientId: group.name }, message)
+      ledger.withhold({ clientId: group.name }, message)
     }
   }
 
