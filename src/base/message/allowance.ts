@@ -10,5 +10,12 @@ export interface Allowance {
   lend(messages: number, bytes: number): void
   /** Its user has sent batches above the rate, on this connection or another one. */
   hasLoan(): boolean
+  /**
+   * Before a takeover: lets a paused client's last packets through.
+   * @param then called later, when the connection has closed or its time is up
+   */
+  finish(then: () => void): void
+  /** The client is paused for its rate, and `finish` has not been called. */
+  readonly canFinish: boolean
   end(): void
 }

@@ -93,7 +93,8 @@ export class ConnectHandshake {
     else holdWhileConnected<void>(client, (given) => (answer = given), then)
   }
 
-  #claimSession(request: ConnectRequest): void {
+  /** @param hasWaited for the connection that has the session now */
+  #claimSession(request: ConnectRequest, hasWaited = false): void {
     const { client, packet } = request
     const { cluster, peers, memory, sessions } = this.#parts
     const sessionId = peers.sessionIdOf(client)
@@ -102,6 +103,14 @@ export class ConnectHandshake {
       return memory.refuse(client)
     if (this.#lacksReplica(sessionId, packet))
       return client.fail(errorOf({ ...replicaUnreachable, reason: Reason.serverUnavailable }, 'MQTT-3.2.2'))
+    const holder = sessions.get(sessionId)?.connection
+    // A throttled client may have left already, with its last messages and its DISCONNECT still unread.
+    if (!hasWaited && holder?.allowance?.canFinish && holder.hasUnreadInput)
+      return holdWhileConnected<void>(
+        client,
+        (answer) => holder.allowance!.finish(answer),
+        () => this.#claimSession(request, true),
+      )
     if (cluster.alone) this.#openSession(request, sessionId, 0)
     else this.#fetchSession(request, sessionId)
   }

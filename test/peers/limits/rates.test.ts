@@ -2,6 +2,7 @@ import { describe, expect, test } from 'vitest'
 import type { Rates } from '../../../src/peers/limits/rates/throttle.ts'
 import { Reason } from '../../../src/base/message/reason.ts'
 import { join } from '../../conformance/kit.ts'
+import { connectPacket } from '../../support/raw.ts'
 import { startBroker } from '../../support/broker.ts'
 import { InProcessBroker } from '../../support/in-process-broker.ts'
 
@@ -68,6 +69,31 @@ describe('with `slow`, the broker', () => {
     server.advance(1200)
     expect(server.broker.sessions.online).toBe(0)
     expect(server.broker.ledger.published).toBe(20)
+  })
+
+  test.for(['before', 'after'])(
+    'handles the last packets of a client whose end is read %s its next CONNECT',
+    (when) => {
+      const server = new InProcessBroker({ rates: slow })
+      const will = { topic: 'will', payload: Buffer.from('x'), qos: 0, retain: false } as const
+      const old = server.client('fast', { will }).send(...frames(30))
+      const leave = () => old.send(...frames(30), { cmd: 'disconnect' }).close()
+      if (when === 'before') leave()
+      const again = server.open().send(connectPacket(5, { clientId: 'fast' }))
+      if (when === 'after') leave()
+      server.advance(300)
+      expect([server.broker.ledger.published, again.connection.state]).toEqual([60, 'connected'])
+    },
+  )
+
+  test('takes over from a throttled client that stays, after a second and a limited amount of its input', () => {
+    const server = new InProcessBroker({ rates: slow })
+    const old = server.client('fast').send(...frames(30))
+    const again = server.open().send(connectPacket(5, { clientId: 'fast' }))
+    for (let count = 0; count < 100; count++) old.publish('a', Buffer.alloc(16_384))
+    server.advance(1300)
+    expect([old.closed, again.connection.state]).toEqual([true, 'connected'])
+    expect(server.broker.ledger.published).toBeLessThan(50)
   })
 
   test('keeps the debt after a reconnect, also with a clean start', () => {

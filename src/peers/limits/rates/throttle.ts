@@ -1,7 +1,7 @@
 import { type MessageRate, type MessageRateLimits, MessageRates } from './message-rates.ts'
 import type { Allowance } from '../../../base/message/allowance.ts'
 import type { Message } from '../../../base/message/message.ts'
-import type { Timed, TimingWheel } from '../../../sessions/wheel.ts'
+import type { Timed, Timer, TimingWheel } from '../../../sessions/wheel.ts'
 import { checkClient, type Peer } from '../../connections/peer.ts'
 import type { MemoryParts } from '../memory.ts'
 import type { Tenants } from '../tenants.ts'
@@ -61,6 +61,9 @@ export class Throttle {
 /** How often a held client is checked for a closed socket. */
 const checkMs = 1000
 
+/** What a connection may use above its rate before it is taken over. A client that keeps sending gains no more than this. */
+const beforeTakeover = { bytes: 256 * 1024, ms: 1000 }
+
 /**
  * The token bucket of one client.
  *
@@ -76,6 +79,8 @@ class ClientRate implements Allowance, Timed {
   readonly #slows: boolean
   readonly #parts: ThrottleParts
   #held = false
+  /** Set by `finish`. The timer lets the next connection continue. */
+  #takeover: { bytesLeft: number; readonly timer: Timer } | undefined = undefined
   /** Times that the client was held, and refused messages. */
   #slowed = 0
   #refused = 0
@@ -121,19 +126,38 @@ class ClientRate implements Allowance, Timed {
     if (!this.#held) return
     const waitMs = this.#client.ended ? 0 : this.#rate.waitMs(nowMs)
     if (waitMs > 0) return this.#wait(nowMs, waitMs)
-    this.#held = false
-    this.#client.release()
+    this.#release()
+  }
+
+  get canFinish(): boolean {
+    return this.#held && this.#takeover === undefined
+  }
+
+  finish(then: () => void): void {
+    const { wheel, now } = this.#parts
+    const timer = wheel.at(now() + beforeTakeover.ms, () => {
+      this.#takeover = undefined
+      then()
+    })
+    this.#takeover = { bytesLeft: beforeTakeover.bytes, timer }
+    this.#release()
   }
 
   end(): void {
+    const { wheel, now } = this.#parts
     this.#rate.release()
-    this.#parts.wheel.cancel(this)
+    wheel.cancel(this)
+    // Not at once, because the closing connection still has its session.
+    if (this.#takeover) wheel.schedule(this.#takeover.timer, now())
     if (this.#slowed + this.#refused > 0)
       this.#parts.log.info(
         { client: this.#client.clientId, slowed: this.#slowed, refused: this.#refused },
         'exceeded its rate limit',
       )
-    if (!this.#held) return
+    if (this.#held) this.#release()
+  }
+
+  #release(): void {
     this.#held = false
     this.#client.release()
   }
@@ -143,7 +167,8 @@ class ClientRate implements Allowance, Timed {
     const nowMs = this.#parts.now()
     const waitMs = this.#rate.spend(bytes, nowMs, messages)
     // After a disconnect only a few packets remain to be handled, so they are not delayed.
-    if (waitMs > 0 && !this.#held && !this.#client.ended) this.#hold(nowMs, waitMs)
+    if (waitMs <= 0 || this.#held || this.#client.ended) return
+    if (this.#takeover === undefined || (this.#takeover.bytesLeft -= bytes) < 0) this.#hold(nowMs, waitMs)
   }
 
   #countSlowed(): void {
