@@ -122,7 +122,11 @@ export class NodeStoredOutputs implements OutputStore {
   }
 
   warningsOf(definition: StoredDefinition): Pick<StoredOutput, 'warnings'> {
-    const found = filterWarnings({ [definition.filter === undefined ? 'bridges' : 'outputs']: { definition } })
+    // The configuration is not known here, so `presence` is not reported as missing.
+    const found = filterWarnings({
+      presence: true,
+      [definition.filter === undefined ? 'bridges' : 'outputs']: { definition },
+    })
     return found.length === 0 ? {} : { warnings: found.map(([path, text]) => `${path.slice(1).join('.')}: ${text}`) }
   }
 

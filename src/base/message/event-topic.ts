@@ -2,7 +2,9 @@
 // The list of devices publishes to `$events/silent/ID` and `$events/active/ID`, and commands to `$events/command/ID`.
 
 export const eventLevel = '$events'
-const deviceEventPrefixes = ['silent', 'active', 'command'].map((event) => `${eventLevel}/${event}/`)
+export const presenceEvents: readonly string[] = ['connected', 'disconnected']
+export const deviceEvents: readonly string[] = ['silent', 'active', 'command']
+const deviceEventPrefixes = deviceEvents.map((event) => `${eventLevel}/${event}/`)
 
 /** Whether a topic, without the prefix of a tenant, is that of an event about a device. */
 export function isDeviceEvent(topic: string): boolean {

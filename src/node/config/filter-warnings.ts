@@ -1,4 +1,5 @@
 import { plainKey } from '../../admin/api/destination-settings.ts'
+import { deviceEvents, eventLevel, presenceEvents } from '../../base/message/event-topic.ts'
 import { DeviceTopic, nameLevel, nameLevels } from '../../fleet/devices/gateways/device-topic.ts'
 import { filtersOverlap } from '../../outputs/bridges/settings.ts'
 import type { KeyPath } from './readings.ts'
@@ -44,11 +45,27 @@ export function filterWarnings(written: unknown, remedy?: string): [KeyPath, str
   )
   return [
     ...ofFilters,
+    ...eventWarnings(written),
     ...prefixWarnings(written),
     ...keyWarnings(written),
     ...attributeWarnings(written),
     ...nameWarnings(written),
   ]
+}
+
+/** Finds outputs that wait for events which the broker does not publish. */
+function eventWarnings(written: unknown): [KeyPath, string][] {
+  const { presence = false } = (written ?? {}) as { presence?: unknown }
+  return textsAt(written, ['outputs', '*', 'filter'], []).flatMap(([path, filter]): [KeyPath, string][] => {
+    if (filter.split('/')[0] !== eventLevel) return []
+    const matches = (events: readonly string[]): boolean =>
+      events.some((event) => filtersOverlap(filter, `${eventLevel}/${event}/+`))
+    if (matches(deviceEvents)) return []
+    if (matches(presenceEvents))
+      return presence === false ? [[path, 'the broker publishes these events only with presence: true']] : []
+    const known = [...presenceEvents, ...deviceEvents].map((event) => `${eventLevel}/${event}/#`).join(', ')
+    return [[path, `it matches none of the broker's events: ${known} (the first two need presence: true)`]]
+  })
 }
 
 /** A name at the end of a pattern would take in the levels of commands. */

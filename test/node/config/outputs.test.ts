@@ -1,6 +1,7 @@
 import { expect, onTestFinished, test } from 'vitest'
 import { bundledSetting } from '../../../src/cli/commands/doctor/bundle-fields.ts'
 import { type Config, loadConfig } from '../../../src/node/config/config.ts'
+import { filterWarnings } from '../../../src/node/config/filter-warnings.ts'
 import { outputWarnings } from '../../../src/node/config/outputs.ts'
 import { settingsOf } from '../../../src/node/config/settings.ts'
 import { createBroker } from '../../../src/index.ts'
@@ -54,6 +55,23 @@ test('a reload notices a change of a secret file', () => {
 test('warns of a stream or tenant that is not configured, and of a broker without a store', () => {
   const warnings = outputWarnings(load(`durability: memory\noutputs: { o: { stream: s, tenant: t, ${hook} } }`))
   expect(warnings.map(([path]) => path.join('.'))).toEqual(['outputs.o', 'outputs.o.stream', 'outputs.o.tenant'])
+})
+
+test.for([
+  ['$events/disconnected/#', '', 'presence: true'],
+  ['$events/connected/m1', 'presence: false', 'presence: true'],
+  ['$events/client_disconnected', 'presence: true', '$events/disconnected/#'],
+  ['$events/disconnected', 'presence: true', '$events/disconnected/#'],
+  ['$events/disconnected/#', 'presence: true', undefined],
+  ['$events/silent/#', '', undefined],
+  ['$events/+/m1', '', undefined],
+  ['$events/#', '', undefined],
+  ['events/disconnected/#', '', undefined],
+] as const)('the filter %s with "%s" gets the advice %s', ([filter, setting, advice]) => {
+  const { file } = load(`${setting}\noutputs: { o: { filter: '${filter}', to: 'http://127.0.0.1/' } }`)
+  expect(filterWarnings(file!.written)).toEqual(
+    advice === undefined ? [] : [[['outputs', 'o', 'filter'], expect.stringContaining(advice)]],
+  )
 })
 
 const secret = 'S3cretS3cretS3cretS3cretS3cretS3cret'
