@@ -72,19 +72,14 @@ export class PackedMap {
     return this.#find(key) !== none
   }
 
-  /**
-   * @param isLoading the keys come in the order of `keys`, as from a checkpoint. A full shard then grows to the size of its predecessor
-   * at once. Small steps would allocate nine times the memory, and V8 marks its whole heap after each 64 MiB of new buffers.
-   */
-  set(key: string, value: string, isLoading = false): void {
+  set(key: string, value: string): void {
     const at = this.#find(key)
     const shard = (this.#shards[this.#shardNumber] ??= new Shard())
     const { liveBytes } = shard
     if (at === none) this.#size++
     else shard.remove(at)
     const length = this.#packer.pack(value)
-    const predecessor = isLoading && this.#shardNumber > 0 ? this.#shards[this.#shardNumber - 1] : undefined
-    shard.add(this.#label, this.#packer.packed, length, predecessor)
+    shard.add(this.#label, this.#packer.packed, length)
     this.#entryBytes += shard.liveBytes - liveBytes
     this.#lastKey = undefined
   }
@@ -229,10 +224,10 @@ class Shard {
     return sorted(places)
   }
 
-  /** Adds the key in `keyBuffer`, which must be missing. @param model if the shard is full, it gets room for as much as this one has */
-  add(label: number, value: Uint8Array, valueLength: number, model: Shard = this): void {
+  /** Adds the key in `keyBuffer`, which must be missing. */
+  add(label: number, value: Uint8Array, valueLength: number): void {
     const size = lengthsAt + varintBytes(keyLength) + varintBytes(valueLength) + keyLength + valueLength
-    if (this.#end + size + overrunBytes > this.#bytes.length) this.#compact(size, model)
+    if (this.#end + size + overrunBytes > this.#bytes.length) this.#compact(size)
     const bytes = this.#bytes
     const start = this.#end
     this.#view.setUint16(start + labelAt, label, true)
@@ -269,9 +264,9 @@ class Shard {
   }
 
   /** Drops the removed entries, and fits the buffer and the number of chains to the others. */
-  #compact(addedBytes: number, model: Shard = this): void {
+  #compact(addedBytes: number): void {
     const old = this.#bytes
-    const needed = Math.max(this.liveBytes + addedBytes, model.liveBytes) + overrunBytes
+    const needed = this.liveBytes + addedBytes + overrunBytes
     // Entries that only change need no new buffer.
     const fits = old.length >= needed * (1 + sparePart / 2) && old.length <= needed * (1 + 1.5 * sparePart)
     const bytes = fits ? old : Buffer.allocUnsafeSlow(Math.ceil(needed * (1 + sparePart)))
@@ -282,7 +277,7 @@ class Shard {
     if (!fits) this.#view = new DataView(bytes.buffer, bytes.byteOffset, bytes.length)
     this.#end = this.liveBytes
     let shift = hashBits
-    while (shift > 0 && maxChainLength << (labelBits - shift) < Math.max(this.#count, model.#count)) shift--
+    while (shift > 0 && maxChainLength << (labelBits - shift) < this.#count) shift--
     if (!hasGaps && shift === this.#shift) return
     if (shift !== this.#shift) this.#heads = new Int32Array(1 << (labelBits - shift))
     this.#shift = shift

@@ -125,7 +125,6 @@ export class StoredTable implements Table<unknown> {
   load(reader: RecordReader, isIndexed: boolean): void {
     const key = reader.text()
     if (reader.u8() === 0) this.rows.delete(key)
-    else if (this.rows instanceof PackedMap) this.rows.set(key, textCodec.read(reader), isIndexed)
     else this.rows.set(key, this.#codec.read(reader))
     if (!isIndexed) this.markDirty(key)
     else if (this.rows instanceof NodeRows) this.rows.markIndexed(key)

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import fc from 'fast-check'
-import { expect, test, vi } from 'vitest'
+import { expect, test } from 'vitest'
 import { bucketCount, bucketOf } from '../../../src/base/util/bucket-map.ts'
 import { PackedMap } from '../../../src/base/util/packed-map.ts'
 import { overrunBytes, TextPacker } from '../../../src/base/util/text-packer.ts'
@@ -140,21 +140,4 @@ test('changed and deleted entries leave no garbage, and `bytes` follows the memo
   for (let at = 0; at < count / 4; at++) map.delete(`device-${at}`)
   expect(map.bytes).toBe(0)
   expect(map.allocatedBytes).toBeLessThan(20_000)
-})
-
-test('loading allocates little more than it keeps, also for a later checkpoint', () => {
-  const map = new PackedMap(0x5eed)
-  const all = Array.from({ length: 100_000 }, (_, at) => at)
-  const checkpoints = [all.slice(0, 50_000), all.slice(50_000)]
-  const allocate = vi.spyOn(Buffer, 'allocUnsafeSlow')
-  try {
-    for (const devices of checkpoints)
-      for (const at of devices.sort((a, b) => bucketOf(`device-${a}`) - bucketOf(`device-${b}`)))
-        map.set(`device-${at}`, rowOf(at), true)
-    expect(allocate.mock.calls.reduce((sum, [bytes]) => sum + bytes, 0)).toBeLessThan(2.5 * map.allocatedBytes)
-  } finally {
-    allocate.mockRestore()
-  }
-  expect(Math.abs(map.bytes / map.allocatedBytes - 1)).toBeLessThan(0.1)
-  for (const at of all) assert.equal(map.get(`device-${at}`), rowOf(at))
 })
