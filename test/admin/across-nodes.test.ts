@@ -4,7 +4,7 @@ import type { OtherNodes } from '../../src/admin/cluster/across-nodes.ts'
 import { AdminApi } from '../../src/admin/http/api.ts'
 import { openApi } from '../../src/admin/http/openapi.ts'
 import { selectPage } from '../../src/admin/pages.ts'
-import { missing } from '../../src/admin/http/problem.ts'
+import { AdminProblem, missing } from '../../src/admin/http/problem.ts'
 import type { Route } from '../../src/admin/http/route.ts'
 import { sameSecret } from '../../src/base/platform/http/server.ts'
 import { recordedLog } from './kit.ts'
@@ -188,4 +188,17 @@ test('the OpenAPI document describes each route with its parameters', () => {
       { name: 'node' },
     ],
   })
+})
+
+test('a problem of another node keeps its further fields', async () => {
+  const failing = route({
+    method: 'GET',
+    path: '/v1/sum',
+    summary: 'Sum',
+    scope: 'read',
+    answer: z.object({}),
+    handle: () => Promise.reject(new AdminProblem(400, 'malformed', 'no', {}, { refused: [1] })),
+  })
+  const { ask } = threeNodes({ a: {}, c: {} }, false, [failing])
+  expect(await ask('GET', '/v1/sum?node=c')).toMatchObject({ status: 400, refused: [1] })
 })

@@ -1,4 +1,6 @@
 import { expect, test } from 'vitest'
+import type { Accepted } from '../../src/admin/api/messages.ts'
+import type { AdminProblem } from '../../src/admin/http/problem.ts'
 import { QueueAdmin } from '../../src/admin/sessions/queue.ts'
 import { adminServices } from '../../src/admin/services.ts'
 import { SessionAdmin } from '../../src/admin/sessions/sessions.ts'
@@ -61,7 +63,9 @@ test('messages that the client may not receive, or that are not valid, are refus
   broker.node.broker.sessions.get('reader')!.rights = { receives, receivesAll: () => false } as never
   const payload = '1'
   const messages = [{ topic: 'a', payload }, { topic: 'a/#', payload }, { payload }, { topic: 'b', payload: 1 }, 7]
-  const answer = await queue.add({ id: 'reader' }, [...messages, { topic: 'secret', payload }], skipInvalid)
+  const adding = queue.add({ id: 'reader' }, [...messages, { topic: 'secret', payload }], skipInvalid)
+  await expect(adding).rejects.toMatchObject({ status: 400 })
+  const answer = await adding.catch((problem: AdminProblem) => problem.fields as Accepted)
   expect([answer.accepted, answer.refused.map(({ index }) => index)]).toEqual([0, [1, 2, 3, 4, 5]])
   expect(answer.refused.at(-1)!.reason).toBe('topic: the client is not authorized to receive "secret"')
   await expect(queue.list({ id: 'reader' }, { from: 0, filter: '$share/g/a' }, 1, false)).rejects.toThrow('filter: ')

@@ -73,7 +73,11 @@ const refused = z.object({ index: int.describe('Position in `messages`.'), reaso
 export const accepted = z.object({
   accepted: int,
   expired: int.describe('Messages that had expired, and were skipped.'),
-  refused: z.array(refused).describe('Invalid messages.'),
+  refused: z
+    .array(refused)
+    .describe(
+      'Invalid messages. Without `dryRun` or `skipInvalid`, they cause status 400, whose body also has this list.',
+    ),
   stopped: refused.optional().describe('The first message that did not fit. No later message was accepted.'),
 })
 

@@ -42,7 +42,13 @@ export type PeerRequest = ForwardedRequest & { readonly body: string }
 /** What a node answers to another one: `value`, or a problem. */
 export interface PeerAnswer {
   readonly value?: unknown
-  readonly problem?: { readonly status: number; readonly code: string; readonly detail: string }
+  readonly problem?: {
+    readonly status: number
+    readonly code: string
+    readonly detail: string
+    /** Absent from 0.8.0 and older. */
+    readonly fields?: Record<string, unknown> | undefined
+  }
 }
 
 type Input = Parameters<Route['handle']>[0]
@@ -111,7 +117,7 @@ export class AcrossNodes {
     // This node has accepted the parameter.
     if (problem?.detail.startsWith('this path has no parameter'))
       throw new AdminProblem(problem.status, problem.code, `node ${node} runs an older release: ${problem.detail}`)
-    if (problem) throw new AdminProblem(problem.status, problem.code, problem.detail)
+    if (problem) throw new AdminProblem(problem.status, problem.code, problem.detail, {}, problem.fields)
     return value
   }
 }
@@ -172,7 +178,10 @@ async function peerAnswer(answer: () => Promise<unknown>): Promise<PeerAnswer> {
     return { value: await answer() }
   } catch (error) {
     const problem = knownProblem(error)
-    if (problem) return { problem: { status: problem.status, code: problem.code, detail: problem.message } }
+    if (problem)
+      return {
+        problem: { status: problem.status, code: problem.code, detail: problem.message, fields: { ...problem.fields } },
+      }
     return { problem: { status: 500, code: 'failed', detail: 'this is a bug in godwit; see its log' } }
   }
 }

@@ -1,6 +1,6 @@
 import { ChannelKind } from '../../coordination/port/channel.ts'
 import { NodeCalls, type NodeCallsContext, servingJson } from '../../coordination/port/node-calls.ts'
-import { anything, number, object, optional, string } from '../../coordination/port/wire/shapes.ts'
+import { anything, number, object, optional, record, string } from '../../coordination/port/wire/shapes.ts'
 import type { ClusterNode } from '../../cluster/cluster.ts'
 import type { OtherNodes, PeerAnswer, PeerRequest, RequestSender } from './across-nodes.ts'
 
@@ -15,7 +15,14 @@ const adminCall = {
   }),
   response: object<PeerAnswer>({
     value: anything,
-    problem: optional(object<NonNullable<PeerAnswer['problem']>>({ status: number, code: string, detail: string })),
+    problem: optional(
+      object<NonNullable<PeerAnswer['problem']>>({
+        status: number,
+        code: string,
+        detail: string,
+        fields: optional(record(anything)),
+      }),
+    ),
   }),
 }
 

@@ -2,6 +2,7 @@ import findMyWay from 'find-my-way'
 import { z } from 'zod'
 import type { AdminEvent } from '../../peers/access/audit.ts'
 import { type ApiCall, httpRequestOf } from '../api/index.ts'
+import { paths } from '../api/paths.ts'
 import { includes, type Scope } from '../api/scopes.ts'
 import type { Bytes, Log } from '../../base/host.ts'
 import type { HttpAnswer, HttpRequest, OpenHttpRequest } from '../../base/platform/http/server.ts'
@@ -294,7 +295,11 @@ function scopeOf({ route: { scope, payloadScope, contentFilters }, query }: Foun
   return contentFilters?.some((name) => query.has(name)) && !includes(needed, 'inspect') ? 'inspect' : needed
 }
 
-const noSuchPath = new AdminProblem(404, 'not-found', 'this path does not exist')
+const noSuchPath = new AdminProblem(
+  404,
+  'not-found',
+  `this path does not exist; GET ${paths.openApi.read.path} lists all paths`,
+)
 const methods = ['GET', 'POST', 'PUT', 'DELETE'] as const
 
 function bytesOf(body: object | undefined): Bytes {

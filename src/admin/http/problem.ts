@@ -38,8 +38,26 @@ export function parseField<T>(field: string, parse: () => T): T {
   }
 }
 
-/** Without it, zod creates an error for each element of a list. Its types offer the option only to `validate`. */
-const untilFirstIssue: z.core.ParseContextInternal<z.core.$ZodIssue> = { abortEarly: true }
+const typeNames: Partial<Record<string, string>> = {
+  string: 'a string',
+  number: 'a number',
+  int: 'an integer',
+  boolean: 'true or false',
+  array: 'an array',
+  tuple: 'an array',
+  object: 'an object',
+  record: 'an object',
+}
+
+/** @returns undefined: zod's own message applies */
+function issueText(issue: z.core.$ZodRawIssue): string | undefined {
+  if (issue.input === undefined) return 'is required'
+  const type = issue.code === 'invalid_type' ? typeNames[issue.expected] : undefined
+  return type && `must be ${type}`
+}
+
+/** Without `abortEarly`, zod creates an error for each element of a list. Its types offer the option only to `validate`. */
+const untilFirstIssue: z.core.ParseContextInternal<z.core.$ZodIssue> = { abortEarly: true, error: issueText }
 
 /** Checks a value of a request. @throws AdminProblem that names the field */
 export function checkedBy<Schema extends z.ZodType>(schema: Schema, value: unknown): z.output<Schema> {

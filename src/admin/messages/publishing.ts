@@ -81,6 +81,7 @@ interface Acceptance<T> {
 /**
  * Reads all messages of a request, and then accepts them in their order. Serves other clients in between, and resolves
  * when the messages are on disk.
+ * @throws AdminProblem if a message is invalid, unless an option asks for a list of such messages
  */
 export async function acceptAll<T>(
   services: StoreAndClock,
@@ -102,7 +103,8 @@ export async function acceptAll<T>(
     }
     if (slices.isOver()) await slices.next()
   }
-  if (dryRun || (refused.length > 0 && !skipInvalid)) return { accepted: 0, expired, refused }
+  if (dryRun) return { accepted: 0, expired, refused }
+  if (refused.length > 0 && !skipInvalid) throw noneAccepted({ accepted: 0, expired, refused })
   let accepted = 0
   let stopped: RefusedMessage | undefined
   let last: Lsn = 0
@@ -120,6 +122,12 @@ export async function acceptAll<T>(
   }
   await untilDurable(services, last)
   return { accepted, expired, refused, ...(stopped && { stopped }) }
+}
+
+/** The problem includes the fields of the answer, because clients of 0.8.0 read them. */
+function noneAccepted(answer: Accepted): AdminProblem {
+  const { index, reason } = answer.refused[0]!
+  return new AdminProblem(400, 'malformed', `no message was accepted: messages.${index}: ${reason}`, {}, answer)
 }
 
 /** `whenDurable` of the store or the `AckGate` as a promise. @param lsn 0: nothing was written */

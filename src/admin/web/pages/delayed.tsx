@@ -70,8 +70,7 @@ async function removeAll({ filter, client }: Values, dryRun: boolean) {
 
 async function schedule({ topic, delay, payload = '' }: Values): Promise<string> {
   const message = { topic: `$delayed/${secondsOf('Delay', delay)}/${topic}`, payload, qos: 1 }
-  const { refused, stopped } = await call(api.messages.publish, { messages: [message] })
-  const problem = refused[0] ?? stopped
-  if (problem) throw new Error(`The message was not accepted: ${problem.reason}`)
+  const { stopped } = await call(api.messages.publish, { messages: [message] })
+  if (stopped) throw new Error(`The message was not accepted: ${stopped.reason}`)
   return `The message will be published to ${topic} in ${delay}.`
 }

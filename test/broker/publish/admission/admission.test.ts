@@ -53,7 +53,7 @@ describe('an invalid address', () => {
 
   test.each([...invalid, '$tx/1/door/a'])('%s is refused by the admin API and the library', async (topic) => {
     const { broker } = (await new Site('rules').start()).broker.node
-    const options = { dryRun: false, skipInvalid: false }
+    const options = { dryRun: false, skipInvalid: true }
     const answer = await publishAll(adminServices(broker), [{ topic, payload: '' }], options)
     expect(answer).toMatchObject({ accepted: 0, refused: [{ reason: expect.stringMatching(/^topic: /) as string }] })
     const publish = () => broker.inject({ topic, payload, qos: 1, retain: false })
