@@ -2,6 +2,7 @@ import { once } from 'node:events'
 import { createServer } from 'node:http'
 import type { AddressInfo } from 'node:net'
 import { expect, onTestFinished, test, vi } from 'vitest'
+import { reasonSentence, recipientReasons } from '../../src/fleet/commands/states.ts'
 import { PasswordPool } from '../../src/base/platform/passwords/password-pool.ts'
 import { blockingHasher } from '../../src/base/platform/passwords/password-work.ts'
 import type { CommandItem } from '../../src/admin/api/commands.ts'
@@ -80,7 +81,7 @@ test('sends, shows, lists and cancels a command, and sends it again where it has
     '1',
     'd/%c/set',
     'all devices',
-    '1 succeeded, 1 unconfirmed, 1 not sent',
+    '1 succeeded, 1 unconfirmed, 1 not sent (FAILED includes not sent)',
     '-',
   ])
   expect(JSON.parse((await run('send', '--failed-in', id, ...off, '--json')).out)).toMatchObject({ total: 1 })
@@ -385,6 +386,38 @@ test.each([
   expect(await run('send', ...ids, flag, 'fw', ...rollout)).toMatchObject({ code: 0 })
   expect(stopped()).toBe(Number(isResumable))
   expect((await run('resume', 'fw')).code === 0).toBe(isResumable)
+})
+
+test('a stopped rollout is reported as stopped, and a retry warns of the devices that it leaves out', async () => {
+  const { run, pump, acknowledge, stopped } = await fleet()
+  const rollout = [...off, '--answer-topic', 'r', '--succeeds-if', 'payload.ok', '--stop-after-failures', '1']
+  const id = (await run('send', 'pump', 'deaf', 'lamp', '--name', 'fw', ...rollout)).out.trim()
+  await acknowledge()
+  pump.publish('r', '{"ok":false}')
+  await expect.poll(stopped).toBe(1)
+  const shown = (await run('show', 'fw')).out
+  expect(shown).toMatch(/^stopped at\t.*^reason\t1 device: the answer does not meet the success condition$/ms)
+  expect(shown).not.toContain('cancelled at')
+  expect((await run('show', 'fw', '--status', 'failed')).out).toContain('\tthe answer does not meet the success')
+  const [, row] = cells((await run('ls')).out)
+  expect([row![7], row![10]]).toEqual(['3', '2 not sent, 1 failed (FAILED includes not sent)'])
+  const warning = async (...ids: string[]) =>
+    /leaves out [^.]*/.exec((await run('send', ...ids, '--failed-in', 'fw', ...rollout, '--dry-run')).err)?.[0]
+  expect([await warning(), await warning('pump')]).toEqual([undefined, undefined])
+  expect((await run('send', 'pump', 'deaf', '--failed-in', 'fw', ...rollout)).err).toMatch(
+    new RegExp(`ends the stopped rollout "fw" .* leaves out 1 device .* --remaining-in ${id}`),
+  )
+  expect((await run('resume', 'fw')).err).toMatch(new RegExp(`continued by another command.* --remaining-in ${id}`))
+})
+
+test.each([
+  ['rate', { stopped: true }, 'the rollout stopped at its failure limit before reaching the device'],
+  ['rate', { stopped: false }, recipientReasons.rate],
+  ['offline', { stopped: true }, recipientReasons.offline],
+  ['error-answer', { succeedsIf: 'a', failsIf: 'b' }, 'the answer meets the failure condition'],
+  ['error-answer', {}, recipientReasons['error-answer']],
+] as const)('the reason %s of a command with %j reads: %s', (reason, command, text) => {
+  expect(reasonSentence(reason, command)).toBe(text)
 })
 
 test('a narrow terminal shows whole IDs', async () => {

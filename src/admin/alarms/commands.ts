@@ -12,7 +12,7 @@ export function commandAlarms(stopped: readonly Command[]): AlarmCause[] {
       `see godwit commands show ${command.id} --status failed`,
     remedy: command.control?.isRevocable
       ? 'fix the cause and run godwit commands resume ID, or end the rollout with godwit commands cancel ID'
-      : 'fix the cause, and continue with godwit commands send --remaining-in ID; godwit commands cancel ID only clears the alarm',
+      : 'fix the cause, and continue with godwit commands send --remaining-in ID --topic TOPIC -m MESSAGE; godwit commands cancel ID only clears the alarm',
   }))
 }
 

@@ -28,6 +28,14 @@ export function isContinuation(to: Links): boolean {
   return fields.some((field) => to[field] !== undefined)
 }
 
+/** The recipients that a resume would reach. */
+interface Unreached {
+  /** True: the command was never sent to the recipient. */
+  readonly recipients: RecipientMap<boolean>
+  /** Those to which it was never sent, and which the selection does not include. */
+  left: number
+}
+
 /** Applies `failedIn` and `remainingIn` to the devices of one selection. */
 export class Continuation {
   /** The IDs of the commands that the selection names. */
@@ -39,8 +47,8 @@ export class Continuation {
   readonly #candidates: RecipientMap<true>[] = []
   /** The recipients that a related command has reached or will reach, with that command. */
   readonly #taken = new RecipientMap<Command>()
-  /** The related commands that have stopped themselves, with the recipients that a resume would reach. */
-  readonly #stopped = new Map<Command, RecipientMap<true>>()
+  /** The related commands that have stopped themselves. */
+  readonly #stopped = new Map<Command, Unreached>()
   readonly #replaced = new Set<Command>()
   #skipped = 0
   #skippedFor: Command | undefined
@@ -71,7 +79,11 @@ export class Continuation {
       this.#skippedFor ??= other
       return false
     }
-    for (const [command, remaining] of this.#stopped) if (remaining.get(device)) this.#replaced.add(command)
+    for (const [command, unreached] of this.#stopped) {
+      const isUnsent = unreached.recipients.get(device)
+      if (isUnsent !== undefined) this.#replaced.add(command)
+      if (isUnsent) unreached.left--
+    }
     return true
   }
 
@@ -85,12 +97,23 @@ export class Continuation {
 
   warnings({ stopAfter }: CommandDraft): string[] {
     const limited = stopAfter ? undefined : this.#sources.find((source) => source.stopAfter)
-    if (limited === undefined) return this.skipped
+    const warnings = [...this.skipped, ...this.#leftBehind()]
+    if (limited === undefined) return warnings
     const limit = `${limited.stopAfter!.amount}${limited.stopAfter!.isPercent ? '%' : ''}`
     return [
-      ...this.skipped,
+      ...warnings,
       `Command ${labelOf(limited)} has a failure limit of ${limit}, but this command has none, so failures will not stop it. To keep the limit, add --stop-after-failures ${limit} (stopAfterFailures).`,
     ]
+  }
+
+  /** `takeOver` clears the alarm of a stopped command, so nothing else reports the devices that still lack it. */
+  #leftBehind(): string[] {
+    return [...this.#stopped]
+      .filter(([command, { left }]) => left > 0 && this.#replaced.has(command))
+      .map(
+        ([command, { left }]) =>
+          `This command ends the stopped rollout ${labelOf(command)} and clears its alarm, but leaves out ${counted(left, 'device')} that the rollout did not reach. To reach the rest, send another command with --remaining-in ${command.id} (remainingIn).`,
+      )
   }
 
   /** Call it just before the command is accepted. @throws AdminProblem if a related command was resumed during the selection */
@@ -123,13 +146,16 @@ export class Continuation {
       // `failedIn` with another topic sends something else to the failed devices, such as a request for their logs.
       const isSameUpdate = linksOf(command).remainingIn || [source.topic, this.#topic].includes(command.topic)
       if (!isSameUpdate) continue
-      const remaining = command.stop === 'new' ? new RecipientMap<true>() : undefined
-      if (remaining) this.#stopped.set(command, remaining)
+      const unreached = command.stop === 'new' ? { recipients: new RecipientMap<boolean>(), left: 0 } : undefined
+      if (unreached) this.#stopped.set(command, unreached)
       // `source` may be the retry for a device that has failed in an earlier command.
       const isFree = conditions[command.id > source.id ? field : 'failedIn']
       yield* commands.visit(command, (name, progress) => {
         // A resume also repeats the command for a device that has not acknowledged it.
-        if (progress.state === 'cancelled') remaining?.set(name, true)
+        if (unreached && progress.state === 'cancelled') {
+          unreached.recipients.set(name, isRemaining(progress))
+          if (isRemaining(progress)) unreached.left++
+        }
         if (command !== source) {
           if (!isFree(progress)) this.#taken.set(name, command)
         } else if (conditions[field](progress)) candidates.set(name, true)

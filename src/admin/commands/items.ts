@@ -3,7 +3,7 @@ import type { CommandItem, RecipientItem } from '../api/commands.ts'
 import type { Command, CommandAnswer, Progress } from '../../fleet/commands/command.ts'
 import type { Commands } from '../../fleet/commands/commands.ts'
 import { causeOf, statusOf } from '../../fleet/commands/outcomes.ts'
-import { recipientReasons } from '../../fleet/commands/states.ts'
+import { reasonSentence } from '../../fleet/commands/states.ts'
 import type { DeviceName } from '../../fleet/devices/device.ts'
 import type { Devices } from '../../fleet/devices/devices.ts'
 import { timeText } from '../../base/platform/host.ts'
@@ -55,10 +55,11 @@ export function recipientItem(
   progress: Progress,
   answer: CommandAnswer | undefined,
   devices: Pick<Devices, 'problemOf'>,
-  { createdMs }: Command,
+  { createdMs, stop, succeedsIf, failsIf }: Command,
 ): RecipientItem {
   const { state, result, atMs } = progress
   const reason = causeOf(progress)
+  const context = { stopped: stop !== undefined, succeedsIf, failsIf }
   const rejectedSinceMs = reason === 'answer-rejected' ? createdMs : reason === 'connection-rejected' ? 0 : undefined
   const problem =
     result === 'open' || rejectedSinceMs !== undefined
@@ -71,7 +72,7 @@ export function recipientItem(
     status: statusOf(progress),
     state,
     result,
-    ...(reason !== undefined && { reason, detail: recipientReasons[reason] }),
+    ...(reason !== undefined && { reason, detail: reasonSentence(reason, context) }),
     ...(problem && { problem: `${problem.reason}; ${problem.remedy}` }),
     since: timeText(atMs),
     ...(answer && {

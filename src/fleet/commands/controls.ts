@@ -31,14 +31,15 @@ export class Controls {
 
   pause(id: string): string | undefined {
     const stored = this.#unfinished(id)
-    const fault = stored ? this.#faultOfNodes() : 'it has finished or was cancelled'
+    const fault = stored ? this.#faultOfNodes() : this.#endingOf(id)
     if (stored && !fault) this.catalog.change(stored, { control: { ...this.#next(stored), isPaused: true } })
     return fault
   }
 
   resume(id: string): string | undefined {
     const stored = this.#unfinished(id)
-    if (stored === undefined) return 'it has finished or was cancelled; send a new command with --remaining-in'
+    if (stored === undefined)
+      return `${this.#endingOf(id)}; to reach any remaining devices, send a new command with --remaining-in ${id}`
     if (!this.stateOf(id).resumable) return 'it is neither paused nor stopped'
     const { stop, control: before } = stored.header!
     const fault = this.#faultOfNodes()
@@ -60,6 +61,15 @@ export class Controls {
     const stored = this.catalog.byId.get(id)
     const prospect = stored?.header?.cancelledMs === undefined ? 'open' : 'revocable'
     return stored?.isInUse && stored.has(prospect, this.circumstances) ? stored : undefined
+  }
+
+  /** Why `#unfinished` finds nothing. The header does not record what has made a stop final. */
+  #endingOf(id: string): string {
+    const { stop, cancelledMs, expiresMs = Infinity } = this.catalog.byId.get(id)?.header ?? {}
+    if (stop === 'handled')
+      return 'it stopped at its failure limit, and was then continued by another command or cancelled'
+    if (stop === undefined && cancelledMs !== undefined) return 'it was cancelled'
+    return this.circumstances.wall() < expiresMs ? 'it has finished' : 'it has expired'
   }
 
   #isAtLimit(stored: StoredCommand): boolean {

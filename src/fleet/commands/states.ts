@@ -45,6 +45,22 @@ export const recipientReasons = {
 } as const
 export type RecipientReason = keyof typeof recipientReasons
 
+/** The `read` scope hides both conditions. */
+interface ReasonContext {
+  readonly stopped?: boolean | undefined
+  readonly succeedsIf?: string | undefined
+  readonly failsIf?: string | undefined
+}
+
+/** Two reasons have several causes, and the command tells which one applies. */
+export function reasonSentence(reason: RecipientReason, { stopped, succeedsIf, failsIf }: ReasonContext): string {
+  if (reason === 'rate' && stopped) return 'the rollout stopped at its failure limit before reaching the device'
+  if (reason === 'error-answer' && failsIf !== undefined) return 'the answer meets the failure condition'
+  if (reason === 'error-answer' && succeedsIf !== undefined) return 'the answer does not meet the success condition'
+  // A broker of a later release may know more reasons.
+  return recipientReasons[reason] ?? reason
+}
+
 /**
  *   open          the state can still advance
  *   succeeded     the device has acknowledged the command; or has answered it, if the command expects an answer

@@ -65,7 +65,7 @@ export function restore(backup: string, flags: RestoreFlags, io: Io): Promise<vo
 function commandsWarning(count: number): string {
   return (
     `warning: the backup has ${plural(count, 'open command')}, which the broker cancels at startup. ` +
-    'To continue one, use godwit commands send --remaining-in ID; some of those devices may have received it after the backup'
+    'To continue one, repeat its godwit commands send with --remaining-in ID as the selection; some of those devices may have received it after the backup'
   )
 }
 

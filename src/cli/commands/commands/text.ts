@@ -1,8 +1,8 @@
 import type { CommandItem, RecipientItem } from '../../../admin/api/commands.ts'
 import { formatDuration } from '../../../admin/api/units.ts'
 import {
+  reasonSentence,
   type RecipientReason,
-  recipientReasons,
   recipientResults,
   recipientStates,
 } from '../../../fleet/commands/states.ts'
@@ -13,7 +13,7 @@ import { countText, plural } from '../../support/text.ts'
 
 /** A terminal shows the status in place of the states and results. Scripts rely on the order of the columns of 0.7.0. */
 export function commandColumns(isForScreen: boolean): readonly Column<CommandItem>[] {
-  const status: Column<CommandItem> = { head: 'STATUS', plain: statusText }
+  const status: Column<CommandItem> = { head: 'STATUS', plain: isForScreen ? statusText : statusBesideResults }
   const name = identifiers('NAME', (command: CommandItem) => command.name)
   const results = recipientResults.map((result) =>
     numbers(result.toUpperCase(), ({ results }: CommandItem) => results[result]),
@@ -29,6 +29,12 @@ export function commandColumns(isForScreen: boolean): readonly Column<CommandIte
     identifiers('TO', ({ selection }) => selection),
     ...(isForScreen ? [] : [status, name]),
   ]
+}
+
+/** The column FAILED counts the result `failed`, which covers two statuses. */
+function statusBesideResults(command: CommandItem): string {
+  const notSent = (command as Partial<CommandItem>).statuses?.['not-sent']
+  return `${statusText(command)}${notSent ? ' (FAILED includes not sent)' : ''}`
 }
 
 /** See `commandColumns`. */
@@ -97,7 +103,7 @@ export function detailRows(command: CommandItem, isForScreen: boolean): readonly
     ['rate', devicesPerMinute === undefined ? undefined : `${plural(devicesPerMinute, 'device')} per minute`],
     ['created', command.created],
     ['expires', command.expires],
-    ['cancelled at', command.cancelled ?? undefined],
+    [command.stopped ? 'stopped at' : 'cancelled at', command.cancelled ?? undefined],
     ['devices', String(command.total)],
     ...countedStates.map((state) => [state, String(states[state])] as const),
     ...reasonLines(command).map((line) => ['reason', line] as const),
@@ -145,12 +151,12 @@ function countsText(counts: Record<string, number>): string {
     .join(', ')
 }
 
-/** `15 devices: the device is not connected`, for each reason. A broker of a later release may know more reasons. */
-export function reasonLines({ reasons }: CommandItem): string[] {
-  return Object.entries(reasons)
+/** `15 devices: the device is not connected`, for each reason. */
+export function reasonLines(command: CommandItem): string[] {
+  return Object.entries(command.reasons)
     .filter(([, count]) => count > 0)
     .sort(([, a], [, b]) => b - a)
-    .map(([reason, count]) => `${plural(count, 'device')}: ${recipientReasons[reason as RecipientReason] ?? reason}`)
+    .map(([reason, count]) => `${plural(count, 'device')}: ${reasonSentence(reason as RecipientReason, command)}`)
 }
 
 const barWidth = 20

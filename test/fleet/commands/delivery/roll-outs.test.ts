@@ -254,7 +254,7 @@ describe('pause and resume', () => {
     plant.advance(ending === 'expiry' ? 60_000 : 3000)
     expect([commands.pauseStateOf(command).resumable, isOver.mock.calls.length]).toEqual([false, 1])
     expect([commands.resume(command.id), commands.pause(command.id)].join()).toMatch(
-      /^it has finished.*,it has finished/,
+      ending === 'expiry' ? /^it has expired;.*,it has expired$/ : /^it stopped .*cancelled;.*,it stopped .*cancelled$/,
     )
   })
 
