@@ -175,6 +175,13 @@ export abstract class SessionDelivery extends SessionRights implements LocalSubs
     else this.#drop('too-large', message)
   }
 
+  /** Counts a denied message from another queue of this client. It is part of a backlog, so it can become a dead letter. */
+  discardDenied(message: Message): void {
+    this.context.ledger.copies++
+    this.copies++
+    this.#drop('not-allowed', message)
+  }
+
   /** Whether the user properties of a message fail the conditions of the subscriptions. */
   excludes(message: Message): boolean {
     return this.propertyFilters?.excludes(message) === true

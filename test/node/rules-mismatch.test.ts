@@ -176,7 +176,7 @@ const withPolicy = (topic: string): Config => configWith({ topic, more: { deadLe
 
 test.for([
   ['an offline client', () => {}],
-  ['a connected client', (s: Scene) => void s.connect('a')],
+  ['a connected client', (s: Scene): void => void s.connect('a')],
   [
     'a shared subscription',
     (s: Scene) => {

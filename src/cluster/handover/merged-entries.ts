@@ -42,12 +42,7 @@ function append(
   isLimited: boolean,
   { parts }: HandoverContext,
 ): void {
-  // The message was queued already, so a denial discards a backlog, which can become dead letters.
-  if (!session.mayReceive(message.topic)) {
-    parts.ledger.copies++
-    session.copies++
-    return parts.ledger.lose('not-allowed', session, message)
-  }
+  if (!session.mayReceive(message.topic)) return session.discardDenied(message)
   const qos = entry & Entry.qos2 ? 2 : 1
   message.persistent = parts.store.hasDisk
   const delivery = new MergedDelivery(session).add(
