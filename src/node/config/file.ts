@@ -16,7 +16,7 @@ import { isMosquittoConf } from './mosquitto/options.ts'
 import { shown, type Problem } from './problem.ts'
 import { keysAt, type FileConfig } from './schema.ts'
 import { hidden, isPath, isSecretName, mayBeSecret, minSecretLength, yamlFault } from './secrets.ts'
-import { didYouMean } from './suggest.ts'
+import { unknownKeyHint } from './unknown-key.ts'
 import { commentFault, typingFaults } from '../../base/platform/text/typed-yaml.ts'
 import { ambiguousNumbers, checkValues, keepHeaderTexts, valueAt } from './readings.ts'
 
@@ -93,10 +93,9 @@ function parseYaml(source: string, text: string, problems: Problem[]): ParsedFil
       const hint = hintFor(value, text.slice(offset, offset + 80))
       return [{ ...where(issue.path), message: issueText(issue, value, takesSecret(issue.path, values)) + hint }]
     }
-    const known = keysAt(issue.path)
     return issue.keys.map((key) => {
       const path = [...issue.path, key]
-      const hint = didYouMean(key, known)
+      const hint = unknownKeyHint(issue.path, key)
       // In `{ … }`, a value without a key, or the rest of one after a comma, is a key without a value.
       const isValue = (valueAt(values, path) ?? null) === null && (hint === '' || /\W/.test(key))
       return {

@@ -13,8 +13,8 @@ export class ExpressionError extends Error {
   override readonly name = 'ExpressionError'
 
   /** @param at index in the source */
-  constructor(why: string, at: number) {
-    super(`${why} (column ${at + 1})`)
+  constructor(why: string, at: number, hint = '') {
+    super(`${why} (column ${at + 1})${hint}`)
   }
 }
 
@@ -56,8 +56,18 @@ export function parse(source: string): ASTNode {
   try {
     return environment().parse(source).ast
   } catch (error) {
-    throw invalid(error as LibraryError)
+    throw invalid(error as LibraryError, syntaxHint(source))
   }
+}
+
+const operators: Readonly<Record<string, string>> = { AND: '&&', OR: '||', NOT: '!' }
+
+/** For the syntax of SQL and of templates, which people know from the rule engines of other brokers. */
+function syntaxHint(source: string): string {
+  const code = source.replace(/'[^']*'|"[^"]*"/g, "''")
+  if (code.includes('${')) return "; instead of ${…}, join quoted text and values with +, as in 'alarms/' + client"
+  const word = /(?<![\w.])(?:and|or|not)\b/i.exec(code)?.[0]
+  return word === undefined ? '' : `; use ${operators[word.toUpperCase()]} instead of ${word}`
 }
 
 /** The library keeps one byte of each character of a bytes literal, where CEL has its UTF-8. */
@@ -82,8 +92,8 @@ export function checkTypes(source: string): string {
   return type ?? 'dyn'
 }
 
-function invalid({ summary, message, range }: LibraryError): ExpressionError {
-  return new ExpressionError((summary ?? message).replace('Namespace.', '.'), range?.start ?? 0)
+function invalid({ summary, message, range }: LibraryError, hint = ''): ExpressionError {
+  return new ExpressionError((summary ?? message).replace('Namespace.', '.'), range?.start ?? 0, hint)
 }
 
 export type CelFunction = (...values: unknown[]) => unknown
