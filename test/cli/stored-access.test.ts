@@ -1,8 +1,10 @@
 import { join } from 'node:path'
 import { expect, test } from 'vitest'
+import { AuthFiles } from '../support/auth.ts'
+import { RawClient } from '../support/raw.ts'
 import { temporaryFolder } from '../support/broker.ts'
 import { hash, storingBroker } from '../support/stored-access.ts'
-import { cells } from './administered.ts'
+import { cells, startAdministered } from './administered.ts'
 import { godwit } from './godwit.ts'
 
 const words = (line: string): string[] => line.split(' ')
@@ -57,7 +59,25 @@ test('acl test with a file points to --stored for a user that the files do not h
   expect(await check('lamp sub l/1')).toMatchObject({ code: 5, err: hint })
   expect(await check('lamp sub l/1 --json')).toMatchObject({ code: 5, err: hint })
   expect(await check('lamp sub l/1 --stored')).toMatchObject({ code: 0, err: '' })
-  expect(await check('ann sub l/1')).toMatchObject({ code: 5, err: '' })
+  expect((await check('ann sub l/1')).err).toContain('The broker also has stored rules: add --stored')
+})
+
+test('the remedy for an anonymous client names --anonymous', async () => {
+  const { permissions } = new AuthFiles().config(
+    'permissions: [{ effect: allow, who: everybody, actions: [publish], topics: [a] }]',
+  )
+  const broker = await startAdministered({ config: { permissions } })
+  const client = await RawClient.connect(broker, 5, { clientId: 'wall' })
+  await client.publish('b', 'x', { qos: 1, messageId: 1 }).expect('puback')
+  expect((await broker.run(words('events --no-follow --json'))).out).toContain('acl set allow publish b --anonymous ')
+})
+
+test('acl ls with a file says when the broker also has stored rules', async () => {
+  const { run, files } = await storingBroker()
+  const list = () => run(['acl', 'ls', '-c', join(files.folder, 'godwit.yaml')])
+  expect((await list()).err).not.toContain('stored rules')
+  await run(words('acl set allow subscribe,receive l/# --user ann'))
+  expect(await list()).toMatchObject({ code: 0, err: 'the broker also has stored rules: --stored lists them too\n' })
 })
 
 test('defs copies stored users, rules and bans, and prunes only the parts that a file has', async () => {

@@ -7,6 +7,8 @@ export interface RemedyValues {
   /** A topic or a topic filter. */
   readonly topic?: string | undefined
   readonly user?: string | undefined
+  /** The client has connected without a user name. Otherwise, a missing `user` is merely unknown. */
+  readonly isAnonymous?: boolean | undefined
   readonly client?: string | undefined
   readonly tenant?: string | undefined
 }
@@ -25,8 +27,9 @@ const notForRules = /%[cu]|^\$(?:delayed|tx|share)(?:\/|$)/
  */
 export function filledRemedy(remedy: string, values: RemedyValues): string {
   if (!templates.has(remedy)) return remedy
+  const template = values.isAnonymous && !values.user ? remedy.replace('--user USER', '--anonymous') : remedy
   return ownText(
-    remedy.replace(placeholders, (placeholder) => pastedArgument(valueOf(placeholder, values)) ?? placeholder),
+    template.replace(placeholders, (placeholder) => pastedArgument(valueOf(placeholder, values)) ?? placeholder),
   )
 }
 

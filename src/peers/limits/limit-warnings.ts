@@ -89,7 +89,7 @@ export class LimitWarnings {
       // `not-allowed` is also the reason for a message that does not match the consumer's filter, which has its own event.
       const isDenied = session.rights?.receives(topic) === false
       const remedy = isDenied
-        ? filledRemedy(remedies.receive, { topic: topic.shown, user: session.username })
+        ? filledRemedy(remedies.receive, { topic: topic.shown, user: session.username, isAnonymous: !session.username })
         : undefined
       if (remedy !== undefined) {
         const text = 'a consumer has no permission to receive the topic of a message in its queue or stream'

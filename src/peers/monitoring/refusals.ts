@@ -1,6 +1,6 @@
 import type { Peer } from '../connections/peer.ts'
 import type { Clock, Log, PeerCertificate, RejectedCertificate } from '../../base/host.ts'
-import { filledRemedy } from '../../base/message/filled-remedy.ts'
+import { filledRemedy, type RemedyValues } from '../../base/message/filled-remedy.ts'
 import { cutText } from '../../base/message/own-text.ts'
 import { MqttError, Reason, reasonName, type Refusal } from '../../base/message/reason.ts'
 import { remedyFor } from '../../base/message/remedies.ts'
@@ -32,7 +32,7 @@ interface RefusalParts {
 type PublishProblem = MessageProblem | 'invalid-records'
 
 /** Who is refused. */
-type Party = Pick<RefusalReport, 'client' | 'user' | 'tenant' | 'remote'>
+type Party = Pick<RefusalReport, 'client' | 'user' | 'tenant' | 'remote'> & Pick<RemedyValues, 'isAnonymous'>
 
 /** A site of a few hundred devices can be refused at once, and each of them needs its line. */
 const linesPerMinute = { total: 1000, perGroup: 20 }
@@ -163,7 +163,8 @@ export class Refusals {
   #partyOf(peer: Peer): Party {
     const { clientId, username, topicPrefix, remote } = peer
     const isKnown = peer.isIdentified === true || (username !== undefined && this.#parts.hasUser(peer, username))
-    return { client: clientId, user: isKnown ? username : undefined, tenant: topicPrefix?.tenant, remote }
+    const isAnonymous = isKnown && !username
+    return { client: clientId, user: isKnown ? username : undefined, isAnonymous, tenant: topicPrefix?.tenant, remote }
   }
 
   #log(throttle: LogThrottle | undefined, report: RefusalReport, { reason, clause }: Refusal): void {
@@ -195,17 +196,18 @@ function refusalOf(error: Error | undefined): Refusal | undefined {
 
 function reportOf(party: Party, refusal: Refusal, packet?: RefusalReport['packet'], ownTopic?: string): RefusalReport {
   const { reason, message, facts } = refusal
+  const { tenant, isAnonymous } = party
   const user = facts?.user ?? party.user
   const topic = ownTopic ?? facts?.topic
   const client = party.client || (facts?.client ?? '')
   return {
     client: cutText(client, maxText),
     user: user && cutText(user, maxText),
-    tenant: party.tenant,
+    tenant,
     remote: party.remote,
     packet,
     topic: topic && cutText(topic, maxText),
     detail: cutText(facts?.detail ?? message, 2 * maxText),
-    remedy: filledRemedy(facts?.remedy ?? remedyFor(reason), { topic, user, client, tenant: party.tenant }),
+    remedy: filledRemedy(facts?.remedy ?? remedyFor(reason), { topic, user, client, tenant, isAnonymous }),
   }
 }

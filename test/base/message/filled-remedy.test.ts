@@ -8,6 +8,7 @@ import { Refusals } from '../../../src/peers/monitoring/refusals.ts'
 test.each<[keyof typeof remedies, RemedyValues, string]>([
   ['publish', { topic: 'lamps/7', user: 'ann' }, 'allow publish lamps/7 --user ann '],
   ['publish', { topic: 'lamps/7' }, 'allow publish lamps/7 --user USER '],
+  ['publish', { topic: 'lamps/7', isAnonymous: true }, 'allow publish lamps/7 --anonymous '],
   ['publish', { topic: '', user: '' }, 'allow publish TOPIC --user USER '],
   ['publish', { topic: 'USER', user: 'ann' }, 'allow publish USER --user ann '],
   ['publish', { topic: 'lamps/%u' }, 'allow publish TOPIC '],

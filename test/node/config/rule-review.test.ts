@@ -65,6 +65,7 @@ test.each<[string[], RegExp, Setting?]>([
     /is not an MQTT wildcard; use \+/,
   ]),
   [['allow publish a/%u anonymous'], /no user name/],
+  [['allow subscribe a/+ anonymous', 'allow subscribe,receive a/%u everybody'], /anonymous clients without receive/],
   [['allow publish a clientIds:lamp-*'], /names cannot contain wildcards/],
   [['allow publish a users:pannel'], /who.users: there is no user "pannel", did you mean "panel"\?/],
   [['allow publish a users:zacharias'], /or add the user/],

@@ -24,6 +24,7 @@ import { note, usageError, type Io } from '../../support/io.ts'
 import { jsonLines, printRecord, rowsText, type Column } from '../../support/output.ts'
 import { readTextFile } from '../../support/read-file.ts'
 import { escapeControls } from '../../support/terminal.ts'
+import { hasStoredRules } from './review.ts'
 
 interface Rules {
   /** The policy of `permissions` comes before that of an acl_file. */
@@ -52,7 +53,7 @@ function readRules({ config: name, aclFile }: AclFlags, { env }: Io): Rules {
 }
 
 /** `godwit acl ls`. */
-export function listRules(flags: AclListFlags, io: Io): void {
+export async function listRules(flags: AclListFlags, io: Io): Promise<void> {
   const { policies, config } = readRules(flags, io)
   const numbered = config?.permissions?.length ?? 0
   const search = flags.search?.toLowerCase()
@@ -63,7 +64,9 @@ export function listRules(flags: AclListFlags, io: Io): void {
     .flatMap((statement, at) => (isFound(statement) ? rowOf(statement, at < numbered ? at + 1 : null) : []))
     .slice(0, flags.limit)
   io.stdout.write(flags.json ? jsonLines([{ rules }]) : rowsText(rules, columns, flags, io))
-  if (policies.length === 0) note(io, 'there are no rules, so everything is allowed')
+  if (config && (await hasStoredRules(config, flags, io)))
+    note(io, 'the broker also has stored rules: --stored lists them too')
+  else if (policies.length === 0) note(io, 'there are no rules, so everything is allowed')
   for (const { externalSource } of policies)
     if (externalSource) note(io, `the rules from ${externalSource} are not listed`)
 }
@@ -85,7 +88,7 @@ const columns: readonly Column<ReturnType<typeof rowOf>>[] = [
 ]
 
 /** Prints whether a client may do something, and which rule decides. @returns whether it is allowed */
-export function testAccess(question: Question, flags: AclTestFlags, io: Io): boolean {
+export async function testAccess(question: Question, flags: AclTestFlags, io: Io): Promise<boolean> {
   const { policies, config } = readRules(flags, io)
   const { groups = [], tenant, ...limits } = config?.auth?.users?.users.get(question.user) ?? {}
   const subject = {
@@ -116,6 +119,11 @@ export function testAccess(question: Question, flags: AclTestFlags, io: Io): boo
     note(
       io,
       `note: this result is based on the files only. If ${escapeControls(question.user)} is in the built-in database, add --stored to include its groups and the stored rules`,
+    )
+  else if (config && (await hasStoredRules(config, flags, io)))
+    note(
+      io,
+      'note: this result is based on the files only. The broker also has stored rules: add --stored to include them',
     )
   return answer.allowed
 }

@@ -13,7 +13,7 @@ import { reviewContextOf, type StoredEntries } from '../../../node/config/rule-r
 import { type ReviewContext, RuleReview } from '../../../node/config/rule-review/review.ts'
 import { attempt } from '../../../base/util/attempt.ts'
 import { ImportFolder } from '../../../base/platform/files/import-files.ts'
-import { AdminClient } from '../../support/admin/client.ts'
+import { AdminClient, type AdminFlags } from '../../support/admin/client.ts'
 import { type Io, note } from '../../support/io.ts'
 import { escapeControls } from '../../support/terminal.ts'
 import { defaultsFrom } from '../config/location.ts'
@@ -43,15 +43,30 @@ export async function storedEntriesOf(config: Config, env: Io['env']): Promise<S
   const hasRules = permissions !== undefined || [auth, ...(listenerAuth?.values() ?? [])].some((one) => one?.acl)
   if (file === undefined || !hasRules) return unread
   try {
-    // The data directory is named, so that no context leads to another broker.
-    const client = await AdminClient.of({ ...defaultsFrom(file.name, {}, env), data }, env)
-    const call: ApiCall = (route, input) => client.call(route, input, limitMs)
+    const call = await callsTo(file.name, data, env)
     const [users, rules] = await Promise.all([usersIn(call, true), rulesIn(call, true)])
     return { users: users.items, rules: rules.items.map(ruleOf), isComplete: users.isComplete }
   } catch {
     // The broker does not run, or its token is not readable.
     return { ...unread, isComplete: cluster === undefined && attempt(() => new ImportFolder(data).hasStore) === false }
   }
+}
+
+/** Whether the running broker with this configuration has stored rules. This is for a hint, so a failure gives false. */
+export async function hasStoredRules({ file, data }: Config, flags: AdminFlags, { env }: Io): Promise<boolean> {
+  if (file === undefined) return false
+  try {
+    const call = await callsTo(file.name, flags.data ?? data, env)
+    return (await call(api.access.rules, { limit: 1, stored: true })).items.length > 0
+  } catch {
+    return false
+  }
+}
+
+async function callsTo(configFile: string, data: string, env: Io['env']): Promise<ApiCall> {
+  // The data directory is named, so that no context leads to another broker.
+  const client = await AdminClient.of({ ...defaultsFrom(configFile, {}, env), data }, env)
+  return (route, input) => client.call(route, input, limitMs)
 }
 
 /** Warns of the mistakes in the rule at `index` of the rules that a configuration file is about to have. */

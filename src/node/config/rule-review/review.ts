@@ -150,7 +150,9 @@ export class RuleReview {
     const index = this.#index(true)
     return (on === undefined ? filters : [on.split('/')]).some((filter) => {
       const gives = (other: Entry): boolean =>
-        (other.statement.actions & Act[needed]) !== 0 && overlaps(levelsFor(other.pattern, client), filter)
+        (other.statement.actions & Act[needed]) !== 0 &&
+        !(client.kind === 'anonymous' && needsUserName(other.pattern)) &&
+        overlaps(levelsFor(other.pattern, client), filter)
       // The clients of a rule that allows both actions, as that for administrators does, gain nothing by this rule.
       const givesSome = (other: Entry): boolean =>
         gives(other) && this.#mayShare(client, other.statement.who) && !allowsAll(other.statement, action, own)
@@ -291,6 +293,10 @@ function levelsFor({ levels, placeholders }: Pattern, { kind, name }: Client): T
   const placeholder = kind === 'user' ? '%u' : kind === 'client id' ? '%c' : undefined
   if (placeholder === undefined || placeholders.length === 0 || /[+#/]/.test(name)) return levels
   return levels.map((level) => level.split(placeholder).join(name))
+}
+
+function needsUserName({ text, placeholders }: Pattern): boolean {
+  return placeholders.length > 0 && text.includes('%u')
 }
 
 function allowsAll({ actions, patterns }: Statement, action: Action, levels: TopicLevels): boolean {
