@@ -19,7 +19,8 @@ describe('config reload', () => {
     })
     write('limits: { hookSeconds: 8 }\nstore: { cacheBytes: 2097152 }')
     const { code, out, err } = await run('config', 'reload')
-    expect([code, err]).toEqual([0, expect.stringContaining('require a node restart')])
+    expect([code, err]).toEqual([0, expect.stringContaining('require a node restart:\n  store.cacheBytes\n')])
+    expect(err).toContain('1 changed setting is now in effect\n')
     expect(out.split('\n')).toEqual([
       'SETTING\tBEFORE\tAFTER\tTAKES EFFECT',
       'limits.hookSeconds\t5\t8\tat a reload',

@@ -62,11 +62,18 @@ function settingsIn(file: string): readonly Setting[] {
   return settingsWithSecrets(loadAsStart(flags, {}), { flags, env: {} }, false)
 }
 
-const changeColumns: readonly Column<ConfigChange & { readonly restart: boolean }>[] = [
+interface ChangeRow extends ConfigChange {
+  readonly restart: boolean
+  readonly isApplied?: boolean
+}
+
+const whenText = ({ restart }: ChangeRow): string => (restart ? 'at the next start' : 'at a reload')
+
+const changeColumns: readonly Column<ChangeRow>[] = [
   { head: 'SETTING', plain: ({ key }) => key },
   { head: 'BEFORE', plain: ({ before }) => valueText(before) },
   { head: 'AFTER', plain: ({ after }) => valueText(after) },
-  { head: 'TAKES EFFECT', plain: ({ restart }) => (restart ? 'at the next start' : 'at a reload') },
+  { head: 'TAKES EFFECT', plain: whenText, shown: (row) => (row.isApplied ? 'now' : whenText(row)) },
 ]
 
 /** `godwit config reload`. @throws CliError with exit code 3 when the configuration is invalid */
@@ -89,13 +96,15 @@ export async function reload(flags: AdminFlags & ShowFlags, io: Io): Promise<voi
   if (flags.json) return printJson(io, report)
   const { changes, restart, disconnected, clients, subscriptions, deleted } = report
   const rows = [
-    ...changes.map((change) => ({ ...change, restart: false })),
+    ...changes.map((change) => ({ ...change, restart: false, isApplied: !dryRun })),
     ...restart.map((change) => ({ ...change, restart: true })),
   ]
   if (rows.length > 0) io.stdout.write(rowsText(rows, changeColumns, flags, io))
   for (const file of report.files ?? []) note(io, `read ${escapeControls(file)}`)
   const would = dryRun ? 'would ' : ''
   if (rows.length === 0) note(io, `no setting ${dryRun ? 'would change' : 'has changed'}`)
+  if (!dryRun && changes.length > 0)
+    note(io, `${plural(changes.length, 'changed setting')} ${changes.length === 1 ? 'is' : 'are'} now in effect`)
   if (deleted) {
     const what = `${plural(deleted.users, 'user')}, with ${plural(deleted.sessions, 'session')} on this node`
     note(io, `the reload ${dryRun ? 'would remove' : 'removed'} ${what}`)
@@ -109,7 +118,16 @@ export async function reload(flags: AdminFlags & ShowFlags, io: Io): Promise<voi
   if (clients.length > 0) note(io, someOf(clients, disconnected))
   const are = subscriptions === 1 ? 'is' : 'are'
   note(io, `${plural(subscriptions, 'subscription')} ${dryRun ? 'would no longer be' : `${are} no longer`} allowed`)
-  if (!dryRun && restart.length > 0) note(io, 'some changes require a node restart')
+  if (!dryRun && restart.length > 0) {
+    note(io, 'these changes are not in effect yet, because they require a node restart:')
+    note(
+      io,
+      someOf(
+        restart.map(({ key }) => key),
+        restart.length,
+      ),
+    )
+  }
   for (const warning of report.warnings ?? []) note(io, `warning: ${escapeControls(warning)}`)
 }
 
