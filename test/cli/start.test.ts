@@ -212,6 +212,16 @@ describe('startup errors', () => {
     )
   })
 
+  test('the suggested port is not that of the REST API', async () => {
+    const port = await listen(createServer())
+    const flags = ['--listen', `tcp://127.0.0.1:${port}`, '--data', 'my data', '--admin', `127.0.0.1:${port + 1}`]
+    const env = { GODWIT_ADMIN_TOKEN_FILE: join(folder, 'token') }
+    writeFileSync(env.GODWIT_ADMIN_TOKEN_FILE, 'a'.repeat(43), { mode: 0o600 })
+    expect((await godwit(['start', ...flags], { env })).err).toContain(
+      `godwit start --listen tcp://127.0.0.1:${port + 2} `,
+    )
+  })
+
   test('an address of another machine', async () => {
     const { code, err } = await godwit(['start', '--listen', 'tcp://192.0.2.1:1883', '--allow-public'])
     expect([code, err]).toEqual([1, 'error: cannot listen on tcp://192.0.2.1:1883: this machine has no such address\n'])

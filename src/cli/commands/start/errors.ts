@@ -62,12 +62,16 @@ function listenFault(error: unknown, config: Config, startWith: StartWith): unkn
   return new CliError(isFile ? Exit.data : Exit.failure, `cannot listen on ${url}: ${why}`)
 }
 
-function portTaken(url: string, { listeners, allowPublic, file }: Config, startWith: StartWith): string {
+function portTaken(
+  url: string,
+  { listeners, admin, cluster, allowPublic, file }: Config,
+  startWith: StartWith,
+): string {
   if (file?.converted) return 'another process is using this port. If it is Mosquitto, stop it first'
   const words = 'another process is using this port. Stop it, or choose another port'
   // A new port does not say which listener's certificates and log-ins it gets.
   if (listeners.some(({ tls, authName }) => tls ?? authName)) return words
-  const used = new Set(listeners.map(({ port }) => port))
+  const used = new Set([...listeners, admin, cluster?.listen].map((address) => address?.port))
   const listen = listeners.map((listener) => {
     let { port } = listener
     if (listener.url === url) while (used.has(port)) port = (port % 65_535) + 1
