@@ -35,6 +35,7 @@ export function overviewOf(parts: OverviewParts): NodeOverview {
     waitingLetters: broker.parts.deadLetters.waiting(),
     rates: broker.rates.read(),
     messages: accountOfNode(ledger),
+    ...(ledger.unmatchedSys > 0 && { unmatchedSys: ledger.unmatchedSys }),
     ...forwardingField(cluster),
     ...(unlinked.length > 0 && { unlinked }),
     ...(sockets && { listeners: sockets.engines, threads: sockets.threads }),

@@ -70,13 +70,13 @@ const situations: readonly Situation[] = [
   {
     name: 'another filter',
     answer: 'no',
-    text: 'none of its 1 subscriptions matches plant/1',
+    text: 'its only subscription does not match plant/1',
     prepare: (hand) => subscriber(hand, 'plant/2', 1),
   },
   {
     name: 'a wildcard does not match "$"',
     answer: 'no',
-    text: 'none of its 1',
+    text: 'its only subscription',
     message: { topic: '$x/1' },
     prepare: (hand) => subscriber(hand, '#', 1),
   },

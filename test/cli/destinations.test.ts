@@ -26,7 +26,7 @@ test('queues creates, changes, shows, purges and deletes a queue', async () => {
   expect(lastColumn(await run('queues peek jobs --limit 1'))).toBe('CONSUMER,worker')
   expect(await run('metrics')).toContain('godwit_source_inflight_messages\tsource=$queue/jobs\t3')
   expect(await run('why worker job/a')).toContain('stored in $queue/jobs for this client or another consumer')
-  expect((await broker.run(['why', 'worker', 'other'])).out).toContain('none of its 1 subscriptions matches')
+  expect((await broker.run(['why', 'worker', 'other'])).out).toContain('its only subscription does not match')
   expect(await broker.node.api.call('GET', '/v1/subscriptions')).toMatchObject({ total: 1 })
   expect(await run('subs match job/a')).toMatch(/\$queue\/jobs.*online/)
   expect(await run('queue peek jobs', 4)).toContain('see godwit queues')

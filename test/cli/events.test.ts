@@ -17,7 +17,7 @@ test('events: in a pipe, on a terminal and as JSON, with filters', async () => {
     ['alone', 'disconnected', 'lamp\\u202e', 'disconnected', '1'],
   ])
   const screen = await run(['events', '--no-follow', '--type', 'disconnected'], { terminal: true })
-  expect(screen.out).toMatch(/^\d\d:\d\d:\d\d alone disconnected lamp\\u202e from 127.0.0.1:\d+: disconnected\n$/)
+  expect(screen.out).toMatch(/^\d\d:\d\d:\d\d disconnected lamp\\u202e from 127.0.0.1:\d+: disconnected\n$/)
   const json = await run(['events', '--no-follow', '--json', '--client', 'lamp\u202e', '--last', '1'])
   expect(JSON.parse(json.out)).toMatchObject({ schemaVersion: 1, node: 'alone', type: 'disconnected', count: 1 })
   expect((await run(['events', '--no-follow', '--client', 'lamp'])).out.split('\n')).toHaveLength(2)

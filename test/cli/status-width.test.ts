@@ -85,6 +85,17 @@ describe.each([
   })
 })
 
+test('status on a terminal omits unread $SYS messages, shows dead letters, and does not call a node alone', () => {
+  const [busy] = busyCluster(false, false).overview.nodes
+  const messages = { ...busy!.messages, published: 59, refused: 0, unmatched: 58, deadLetters: 150 }
+  const status = { nodes: [{ ...busy!, node: 'alone', messages, unmatchedSys: 58 }] }
+  const wide = { ...flags, wide: true } as const
+  const text = screenOf(status, wide, { stdout: { isTTY: true, columns: 200 } } as Io)
+  expect(text).toMatch(/^NODE +PUBLISHED +REFUSED +UNMATCHED .* DEAD-LETTERED\nthis node +1 +0 +0 .* 150$/m)
+  expect(text).not.toContain('alone')
+  expect(screenOf(status, wide, { stdout: {} } as Io)).toContain('\tDROPPED\nalone\t59\t0\t58\t')
+})
+
 test('cluster status does not claim "no alarms" when it cannot read them', () => {
   const text = clusterScreen(busyCluster(false, false).status, new Error('timed out'), flags, io)
   expect(text).toMatch(/-134 +self +- +- +- +1,000,000/)

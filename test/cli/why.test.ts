@@ -29,7 +29,7 @@ describe('why', () => {
     const { run } = await brokerWithQueue()
     const nobody = await run(['why', 'lmap', 'plant/light'])
     expect(nobody).toMatchObject({ code: 4, err: '' })
-    expect(cells(nobody.out).at(-1)?.[2]).toContain('no: no node has a session for lmap')
+    expect(cells(nobody.out).at(-1)?.[2]).toContain('no: lmap has no session')
     expect((await run(['why', 'lamp', 'plant/light', '--from', 'swich'])).code).toBe(4)
   })
 

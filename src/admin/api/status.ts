@@ -110,6 +110,7 @@ export const nodeOverview = z.object({
   waitingLetters: int.optional().describe('Dead letters currently waiting on this node.'),
   rates: rates.describe('Per second, over the last minute.'),
   messages: nodeAccount,
+  unmatchedSys: int.optional().describe('The part of `messages.unmatched` that the broker published to `$SYS`.'),
   forwarding: z
     .object({
       waiting: int.describe('Messages queued here for unreachable nodes.'),

@@ -318,7 +318,8 @@ function unsubscribedChecks(session: Session, message: Message, consumed: readon
   if (consumed.length > 0)
     return [...consumed, receivePermission(session, message), ...sizeChecks(session, message, message.qos)]
   const count = subscriptions.size
-  const found = count === 0 ? 'it has no subscriptions' : `none of its ${count} subscriptions matches ${topic.shown}`
+  const mismatch = count === 1 ? 'its only subscription does not match' : `none of its ${count} subscriptions matches`
+  const found = count === 0 ? 'it has no subscriptions' : `${mismatch} ${topic.shown}`
   return [{ check: 'subscriptions', result: 'no', found, change: 'subscribe to a filter that matches' }]
 }
 

@@ -49,7 +49,7 @@ const columns: readonly Column<DeadLetterItem>[] = [
   { head: 'ID', plain: ({ id }) => id, right: true },
 ]
 
-const detail = shortened<DeadLetterItem>('DETAIL', (letter) => letter.detail)
+const detail: Column<DeadLetterItem> = { head: 'DETAIL', plain: (letter) => letter.detail ?? '-' }
 const worker = shortened<DeadLetterItem>('WORKER', (letter) => letter.worker)
 
 const listHelp = `

@@ -80,7 +80,7 @@ function sentence(event: ShownEvent): string {
   const times = count === 1 ? '' : ` (${count} times)`
   const time = clockText(at)
   const advice = remedy === undefined ? '' : `; remedy: ${remedy}`
-  return `${time} ${node} ${type.padEnd(12)} ${who}${from}${details.length > 0 ? ': ' : ''}${details.join(': ')}${times}${advice}`
+  return `${time} ${node === 'alone' ? '' : `${node} `}${type.padEnd(12)} ${who}${from}${details.length > 0 ? ': ' : ''}${details.join(': ')}${times}${advice}`
 }
 
 const columns: readonly Column<ShownEvent>[] = [

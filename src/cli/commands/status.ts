@@ -3,7 +3,16 @@ import { alarmsOf } from '../../admin/api/alarm-kinds.ts'
 import { api } from '../../admin/api/index.ts'
 import type { BrokerStatus } from '../../admin/api/status.ts'
 import { adminCommand, callAdmin, type AdminFlags } from '../support/admin/client.ts'
-import { type Column, isForScreen, numbers, printJson, rowsText, showFlags, type ShowFlags } from '../support/output.ts'
+import {
+  type Column,
+  isForScreen,
+  nodeText,
+  numbers,
+  printJson,
+  rowsText,
+  showFlags,
+  type ShowFlags,
+} from '../support/output.ts'
 import { type Io, note } from '../support/io.ts'
 import { bytesText, countText, durationText, plural, sum } from '../support/text.ts'
 import { escapeControls } from '../support/terminal.ts'
@@ -26,6 +35,8 @@ over has stopped or failed, and its row describes the stand-in that another node
 CLIENTS, SESSIONS, SUBSCRIPTIONS, RETAINED and QUEUED are current values, and rates cover the last minute.
 The other figures are totals since the node started. COPIES includes the messages that were already queued at startup.
 QUEUED excludes messages in queues and streams. Messages for other nodes are listed below the table.
+On a terminal, PUBLISHED and UNMATCHED exclude the broker's own $SYS messages that had no subscriber.
+DROPPED excludes dead letters; if there are any, a terminal shows them as DEAD-LETTERED.
 With --wide, the totals add up as follows:
   PUBLISHED = REFUSED + UNMATCHED (no subscriber) + messages with subscribers
   COPIES    = DELIVERED + QUEUED + DROPPED + dead letters (one copy of a message per subscriber)`
@@ -58,7 +69,11 @@ export function screenOf(status: BrokerStatus, flags: StatusFlags, io: Io): stri
   const details = isWide
     ? [...general, ...replicaColumns(nodes)]
     : [uptime, clients, messagesIn, messagesOut, ...replicaColumns(nodes).slice(0, 1)]
-  const totals = isWide ? messages : [published, delivered, queued, refused, dropped]
+  const hasLetters = io.stdout.isTTY === true && nodes.some((node) => node.messages.deadLetters)
+  const totals = [
+    ...(isWide ? messages : [published, delivered, queued, refused, dropped]),
+    ...(hasLetters ? [deadLettered] : []),
+  ]
   const parts = [
     rowsText(nodes, [...lead, ...details], flags, io) +
       [...nodes.flatMap(standInNote).map((text) => `${text}\n`), ...(isWide ? nodes.map(enginesLine) : [])].join(''),
@@ -73,11 +88,6 @@ export function screenOf(status: BrokerStatus, flags: StatusFlags, io: Io): stri
 /** Wraps the sentences to the width of the terminal. Tables fit already. */
 export function wrapped(text: string, io: Io): string {
   return text.replace(/.+\n/g, (line) => table([[line.trimEnd()]], { width: widthOf(io.stdout) }))
-}
-
-/** The name of a node in a sentence. A broker without a cluster reports the name `alone`. */
-export function nodeText(node: string): string {
-  return node === 'alone' ? 'this node' : escapeControls(node)
 }
 
 /** The number of nodes whose own process has answered. */
@@ -148,16 +158,23 @@ const general: readonly Column<Overview>[] = [
   numbers('BYTES OUT/S', ({ rates }) => Math.round(rates.bytesOut), bytesText),
 ]
 
-const published = numbers<Overview>('PUBLISHED', (node) => node.messages.published)
+/** On a terminal, the statistics that the broker publishes for nobody would look like misrouted traffic. */
+function trafficColumn(head: string, field: 'published' | 'unmatched'): Column<Overview> {
+  const shown = (node: Overview): string => countText(node.messages[field] - (node.unmatchedSys ?? 0))
+  return { head, plain: (node) => node.messages[field], shown, right: true }
+}
+
+const published = trafficColumn('PUBLISHED', 'published')
 const refused = numbers<Overview>('REFUSED', (node) => node.messages.refused)
 const delivered = numbers<Overview>('DELIVERED', (node) => node.messages.delivered)
 const queued = numbers<Overview>('QUEUED', (node) => node.messages.queued)
 const dropped = numbers<Overview>('DROPPED', (node) => sum(Object.values(node.messages.dropped), (count) => count))
+const deadLettered = numbers<Overview>('DEAD-LETTERED', (node) => node.messages.deadLetters ?? 0)
 
 const messages: readonly Column<Overview>[] = [
   published,
   refused,
-  numbers('UNMATCHED', ({ messages: { unmatched } }) => unmatched),
+  trafficColumn('UNMATCHED', 'unmatched'),
   numbers('COPIES', ({ messages: { copies } }) => copies),
   delivered,
   queued,

@@ -86,7 +86,7 @@ async function explanationOf(
     return { ...answer, recent }
   } catch (error) {
     if (!(error instanceof AdminRefusal) || error.error !== 'no-such-session') throw error
-    const missing = `no node has a session for ${client}`
+    const missing = `${client} has no session`
     const change = `connect it, or specify its gateway if it has one; "godwit events --client ${client}" shows rejected attempts`
     return { checks: [{ check: 'session', result: 'no', found: missing, change }], recent: [] }
   }
@@ -126,7 +126,7 @@ function textOf({ node, checks, recent }: NodeExplanation, { answer, text }: Ver
   const earlier = recent.map(({ state, text: what, at }) => {
     return ['', at === undefined ? '' : clockText(at), state, escapeControls(what)]
   })
-  const where = node === undefined ? '' : `on node ${escapeControls(node)}\n`
+  const where = node === undefined || node === 'alone' ? '' : `on node ${escapeControls(node)}\n`
   const past =
     earlier.length === 0 ? '' : `\nrecent messages on this topic:\n${table(earlier, { width: widthOf(stdout) })}`
   return `${where}${table(rows, { width: widthOf(stdout) })}${past}\n${escapeControls(text)}\n`

@@ -26,12 +26,19 @@ export function isForScreen({ json, csv }: Omit<ShowFlags, 'headers'>, { stdout 
   return stdout.isTTY === true && !json && !csv
 }
 
+/** The name of a node for a person to read. A broker without a cluster reports the name `alone`. */
+export function nodeText(node: string): string {
+  return node === 'alone' ? 'this node' : escapeControls(node)
+}
+
 /** The name of a field stands for a column with its value: `tokenFile` has the head `TOKEN FILE`. */
 export type Column<Row> = (keyof Row & string) | ColumnFormat<Row>
 
 export function formatOf<Row>(column: Column<Row>): ColumnFormat<Row> {
   if (typeof column !== 'string') return column
-  return { head: column.replace(/[A-Z]/g, ' $&').toUpperCase(), plain: (row) => (row[column] ?? '') as string }
+  const plain = (row: Row): string => (row[column] ?? '') as string
+  const head = column.replace(/[A-Z]/g, ' $&').toUpperCase()
+  return column === 'node' ? { head, plain, shown: (row) => nodeText(plain(row)) } : { head, plain }
 }
 
 interface ColumnFormat<Row> {
@@ -124,5 +131,9 @@ export function rowsText<Row>(rows: readonly Row[], given: readonly Column<Row>[
 
 /** For rows that are a name and its value. The items of a list are separated by spaces. */
 export function pairColumns(nameHead = '', valueHead = ''): Column<readonly [string, unknown]>[] {
-  return [nameHead, valueHead].map((head, at) => ({ head, plain: (row) => [row[at]].flat().join(' ') }))
+  const plain = ([, value]: readonly [string, unknown]): string => [value].flat().join(' ')
+  return [
+    { head: nameHead, plain: ([name]) => name },
+    { head: valueHead, plain, shown: (row) => (row[0] === 'node' ? nodeText(plain(row)) : plain(row)) },
+  ]
 }

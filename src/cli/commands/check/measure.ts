@@ -5,6 +5,7 @@ import { dayMs } from '../../../base/util/units.ts'
 import { parseEndpoint } from '../../support/client/endpoint.ts'
 import { AdminClient, callAdmin, type AdminFlags } from '../../support/admin/client.ts'
 import { CliError, Exit, type Io } from '../../support/io.ts'
+import { nodeText } from '../../support/output.ts'
 import { bytesText, plural, sum } from '../../support/text.ts'
 import type { CheckMeasurement } from './result.ts'
 import { type Sample, samplesOf } from '../../support/admin/samples.ts'
@@ -45,7 +46,8 @@ export async function alarms(flags: AdminFlags & { readonly ignore?: string[] },
   const active = alarmsOf(status).filter(({ alarm }) => !flags.ignore?.includes(alarm))
   const kinds = [...new Set(active.map(({ alarm }) => alarm))].join(', ')
   const details = active.map(
-    ({ alarm, node, text, remedy }) => `${alarm} on ${node}: ${text}${remedy === undefined ? '' : `; ${remedy}`}`,
+    ({ alarm, node, text, remedy }) =>
+      `${alarm} on ${nodeText(node)}: ${text}${remedy === undefined ? '' : `; ${remedy}`}`,
   )
   const text = active.length === 0 ? 'no alarms' : `${plural(active.length, 'alarm')} (${kinds}): ${active[0]!.text}`
   return { text, details, name: 'alarms', value: active.length, unit: '', state: active[0]?.severity ?? 'ok' }

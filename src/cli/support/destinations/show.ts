@@ -19,6 +19,7 @@ import {
   type Column,
   isForScreen,
   jsonLines,
+  nodeText,
   numbers,
   rowsText,
   shortened,
@@ -50,7 +51,7 @@ const columns: readonly Column<SourceSummary>[] = [
   ...countColumns,
   'state',
   'origin',
-  { head: 'NODE', plain: ({ node }) => node, shown: (row) => row.node + partitionsText(row) },
+  { head: 'NODE', plain: ({ node }) => node, shown: (row) => nodeText(row.node) + partitionsText(row) },
   lettersColumn,
 ]
 

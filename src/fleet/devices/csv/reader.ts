@@ -118,7 +118,10 @@ export function* readCsvUsers(text: string, needsUsers = false, limits = unlimit
   if (named === undefined) return { users: [], ...(yield* devicesOf(header, body, faults, warnings)), faults, warnings }
   const columns = { ...named, certificate: certificateColumn(header, body) }
   if (furtherPlaces(header, columns).length > 0)
-    warnings.unshift({ line: header.line, message: `users are named by "${header.cells[columns.name]!.text.trim()}"` })
+    warnings.unshift({
+      line: header.line,
+      message: `note: the user names are read from the column "${header.cells[columns.name]!.text.trim()}"`,
+    })
   const hasHashes = header.cells.some(({ text }) => hashHeading.test(text))
   const users = new Map<string, UserRow>()
   for (const row of body) {
