@@ -53,7 +53,7 @@ export async function diff(
       : changesOf(settingsIn(before), settingsIn(after))
   if (changes.length === 0) return note(io, 'no differences')
   const rows = changes.map((change) => ({ ...change, restart: needsRestart(change.key) }))
-  printRows(rows, changeColumns, flags, io)
+  printRows<ChangeRow>(rows, changeColumns, flags, io)
   throw new CliError(Exit.failure, '')
 }
 
@@ -99,7 +99,7 @@ export async function reload(flags: AdminFlags & ShowFlags, io: Io): Promise<voi
     ...changes.map((change) => ({ ...change, restart: false, isApplied: !dryRun })),
     ...restart.map((change) => ({ ...change, restart: true })),
   ]
-  if (rows.length > 0) io.stdout.write(rowsText(rows, changeColumns, flags, io))
+  if (rows.length > 0) io.stdout.write(rowsText<ChangeRow>(rows, changeColumns, flags, io))
   for (const file of report.files ?? []) note(io, `read ${escapeControls(file)}`)
   const would = dryRun ? 'would ' : ''
   if (rows.length === 0) note(io, `no setting ${dryRun ? 'would change' : 'has changed'}`)
