@@ -47,6 +47,8 @@ export class RollOutChecker {
   #restarts: readonly (readonly number[])[] = [[]]
   /** When a node first showed a turn for each device. It may have been used, so it takes a place in its stage. */
   readonly #reservedMs = new Map<UpdatedDevice, number>()
+  /** The devices that a node has shown with a turn although they had the update, because a crash lost the record of the copy. */
+  readonly #unrecorded = new Set<UpdatedDevice>()
   /** When the nodes have confirmed a pause that still holds. */
   #pausedMs = Infinity
   #resumes = 0
@@ -198,6 +200,7 @@ export class RollOutChecker {
       for (const [index, [device, outcome]] of this.#outcomesAt(machine).entries()) {
         const { state, reason } = outcome
         if (!this.#reservedMs.has(device) && this.#isReservedAt(machine, index)) this.#reservedMs.set(device, nowMs)
+        if (device.hasUpdate && this.#isReservedAt(machine, index)) this.#unrecorded.add(device)
         const isOut = reason === 'no-answer' || (reason === 'no-acknowledgement' && state === 'sent')
         if (!isOut || this.#timedOut.has(device)) continue
         this.#timedOut.add(device)
@@ -273,6 +276,9 @@ export class RollOutChecker {
         ...new Set([firstCopyMs, firstCopyMs < calmSinceMs ? lastCopyMs : firstCopyMs]),
       ])
       .concat([...this.#lostCopiesMs.values()], this.#unusedTurnsMs)
+    // That turn is also spent if the device's response arrives first, so that no copy is sent.
+    for (const { lastCopyMs, answeredMs } of this.#unrecorded)
+      if (lastCopyMs < calmSinceMs && answeredMs < Infinity) turnsMs.push(answeredMs)
     return (
       pauseStartMs > Math.max(this.#acceptedMs, calmSinceMs, ...turnsMs) &&
       turnsMs.filter((atMs) => atMs > sinceMs - 60_000).length < perMinute

@@ -16,3 +16,7 @@ test('a leader that returns from a network split does not return a turn that ano
 test('a message that passes the repeat of a paused command does not fail the device', () => {
   expect(() => new RollOutSimulation(15, 1, 'unidentified').run()).not.toThrow()
 })
+
+test('a turn from before a stop is not used after an immediate resume', () => {
+  expect(() => new RollOutSimulation(1_831_141_066, 1, 'mixed').run()).not.toThrow()
+})

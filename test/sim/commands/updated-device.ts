@@ -170,6 +170,8 @@ export class UpdatedDevice extends ConnectingDevice {
   }
 
   #answer(connection: Connection): void {
+    // The device may have died since it scheduled this response.
+    if (this.isDead) return
     const text = JSON.stringify({ job: 7, state: this.firmware.fate === 'works' ? 'done' : 'failed' })
     this.#site.log(`${this.name} answers ${text}`)
     this.answeredMs = Math.min(this.answeredMs, this.#site.nowMs)

@@ -22,7 +22,7 @@ class Line {
   readonly waiting = new Map<number, Parameters<Wake>>()
   /** These need no room in the bound, so they must not wait behind others. */
   readonly reserved = new Set<number>()
-  readonly granted = new Map<number, { readonly turn: Turn; untilMs: number }>()
+  readonly granted = new Map<number, { readonly turn: Turn; readonly revision: number; untilMs: number }>()
   /** Those that have not had a first reply. */
   readonly unanswered = new Set<number>()
   /** Unused turns, until the leader has taken them back. */
@@ -48,7 +48,8 @@ export class Turns {
     if (!isPaced(command) && !isPaused) return true
     const line = this.#lines.get(command) ?? new Line()
     this.#lines.set(command, line)
-    if (!isPaused && line.granted.delete(index)) return true
+    // A resume can restart the stages, so an earlier turn expires unused.
+    if (!isPaused && line.granted.get(index)?.revision === revisionOf(command)) return line.granted.delete(index)
     if (!isPaused && !line.waiting.has(index) && line.waiting.size < batchSize) {
       line.unanswered.add(index)
       this.#askSoon(command, line)
@@ -92,12 +93,13 @@ export class Turns {
       if (untilMs <= clock.now() && granted.delete(index)) returned.push(turn)
     if (waiting.size + granted.size + returned.length === 0) return void this.#lines.delete(command)
     const asked = [...line.unanswered]
+    const revision = revisionOf(command)
     commands.admissions.ask({ id: command.id, wanted: this.#wanted(command, line), returned }, (reply) => {
       const turns = reply ?? []
       line.isAsking = false
       if (reply) line.returned = []
       for (const turn of turns) {
-        granted.set(turn[0], { turn, untilMs: waiting.has(turn[0]) ? clock.now() + turnMs : -Infinity })
+        granted.set(turn[0], { turn, revision, untilMs: waiting.has(turn[0]) ? clock.now() + turnMs : -Infinity })
         this.#release(line, turn[0])
       }
       for (const index of asked)
@@ -127,4 +129,8 @@ export class Turns {
     waiting.delete(index)
     if (waiter) this.#wake(...waiter)
   }
+}
+
+function revisionOf({ control }: Command): number {
+  return control?.revision ?? 0
 }
