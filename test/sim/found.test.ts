@@ -141,6 +141,25 @@ test('acknowledges a clean start after the end of the old session is on disk', (
   }
 })
 
+test('acknowledges the deletion of a retained message after an earlier deletion is on disk', () => {
+  for (let seed = 0; seed < 10; seed++) {
+    const simulation = faultFreeSimulation({ seed, syncMs: 1000 })
+    const [first, second] = ['a', 'b'].map((id) => connectClient(simulation, simulation.client({ id })))
+    first!.publish(publishOptions('t', { retain: true }))
+    simulation.settle()
+    first!.publish(publishOptions('t', { retain: true, payloadBytes: 0 }))
+    while (simulation.broker.retained.peek('t') !== undefined) simulation.run(1)
+    second!.publish(publishOptions('t', { retain: true, payloadBytes: 0 }))
+    while (simulation.history.publications.at(-1)!.ackedSeq === Infinity) simulation.run(1)
+    simulation.crash('power')
+    simulation.restart()
+    const reader = connectClient(simulation, simulation.client({ id: 'reader' }))
+    subscribe(simulation, reader, subscribeOptions('t'))
+    simulation.settle()
+    expect(deliveriesOn(reader, 't')).toEqual([])
+  }
+})
+
 const anyClient = { id: '', username: undefined, tenant: undefined, remote: '', version: 5 } as const
 const nothing = { topic: '', payload: new Uint8Array(), qos: 0, retain: false, will: false } as const
 

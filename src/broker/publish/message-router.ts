@@ -414,7 +414,7 @@ export class MessageRouter {
     const { retained, cluster } = this.#parts
     if (this.#clustered && !cluster.retained.retains(message)) return false
     // An empty payload removes the retained message [MQTT-3.3.1-6, -7].
-    if (message.payloadLength === 0) return retained.clear(message.topic, message.stamp)
+    if (message.payloadLength === 0) return this.#clearRetained(message)
     // A retained message keeps its stamp, but not its origin.
     const { commandMs } = message.origin
     if (commandMs !== 0 && !this.#clustered) message.stamp = { ms: commandMs, count: 0, node: '' }
@@ -426,6 +426,16 @@ export class MessageRouter {
     if (tenant) tenant.refused++
     this.#reportUnretained(message, publisher)
     return false
+  }
+
+  /**
+   * The topic may be empty only because of an earlier deletion that is not on disk yet, so an acknowledged deletion always gets a record.
+   * A full disk keeps its reserve for deletions that free space.
+   * @returns true if the deletion needs a record
+   */
+  #clearRetained({ topic, stamp, qos }: Message): boolean {
+    const { retained, store } = this.#parts
+    return retained.clear(topic, stamp) || (qos > 0 && !store.full)
   }
 
   /**
