@@ -41,6 +41,8 @@ export class RollOutChecker {
   readonly #byName: ReadonlyMap<string, UpdatedDevice>
   /** The devices that a node has shown as out of time. */
   readonly #timedOut = new Set<UpdatedDevice>()
+  /** The devices whose older result a node has shown as an unconfirmed response. That is a result, which counts as unknown. */
+  readonly #unconfirmed = new Set<UpdatedDevice>()
   /** The failures and unknown outcomes that the operator has accepted by resuming. */
   #accepted = 0
   /** The `restarts` of `stageAfter`. A crash or another node can undo a resume, so there may be several possibilities. */
@@ -179,7 +181,10 @@ export class RollOutChecker {
     // A node may have decided on a timeout just before its crash, and no node shows a timeout that the sender has not set.
     const mayBeHidden = this.#site.calmSinceMs > this.#acceptedMs || answerWithinSeconds === Infinity
     const hasEnded = (one: UpdatedDevice): boolean =>
-      one.answeredMs < Infinity || this.#timedOut.has(one) || (mayBeHidden && this.#mayBeOverdue(one))
+      one.answeredMs < Infinity ||
+      this.#unconfirmed.has(one) ||
+      this.#timedOut.has(one) ||
+      (mayBeHidden && this.#mayBeOverdue(one))
     const reached = this.#devices.filter((one) => one.hasUpdate).length
     const ended = this.#devices.filter(hasEnded).length
     const start = Math.min(...this.#restarts.map((restarts) => stageAfter(this.#plan, reached, restarts)[0]))
@@ -201,6 +206,7 @@ export class RollOutChecker {
         const { state, reason } = outcome
         if (!this.#reservedMs.has(device) && this.#isReservedAt(machine, index)) this.#reservedMs.set(device, nowMs)
         if (device.hasUpdate && this.#isReservedAt(machine, index)) this.#unrecorded.add(device)
+        if (device.hasSentBuffered && outcome.result === 'unconfirmed') this.#unconfirmed.add(device)
         const isOut = reason === 'no-answer' || (reason === 'no-acknowledgement' && state === 'sent')
         if (!isOut || this.#timedOut.has(device)) continue
         this.#timedOut.add(device)
