@@ -27,6 +27,7 @@ const planMs = soonMs + 1000
 export class MovableDelayed implements MovableState {
   readonly nouns = ['delayed message', 'delayed messages'] as const
   readonly limits = 'limits.delayedMessages and limits.delayedBytes'
+  readonly hasDueTimes = true
   readonly #parts: MovableMessagesParts
   /** The numbers of the messages to move, the next one last. */
   #plan: number[] = []

@@ -1,4 +1,4 @@
-import { expect } from 'vitest'
+import { expect, test } from 'vitest'
 import { searchSeeds } from '../../support/search.ts'
 import { simulateCluster, simulateCrashes, simulateFailovers } from './simulation.ts'
 
@@ -10,3 +10,7 @@ for (const [faults, simulate] of [
   searchSeeds(`AMQP clients lose no confirmed message in ${faults}`, [1, 10], (seed, print) => {
     expect(simulate(seed, print)).toBeGreaterThan(0)
   })
+
+test('a drain to a node whose clock is slightly ahead ends no delay early', () => {
+  expect(simulateCluster(1_152_723_521, undefined)).toBeGreaterThan(0)
+})

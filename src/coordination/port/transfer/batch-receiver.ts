@@ -71,7 +71,9 @@ export class BatchReceiver {
     const { store, cluster, clock } = this.#parts
     const movable = this.#kinds.get(kind)
     const receipt = this.#receipts.get(from)
-    const shiftMs = steadyShift(clock.now() + store.offsetMs - storeMs, receipt)
+    // It includes the latency, so it is never too small.
+    const measuredMs = clock.now() + store.offsetMs - storeMs
+    const shiftMs = Math.max(steadyShift(measuredMs, receipt), movable?.hasDueTimes ? Math.ceil(measuredMs) : -Infinity)
     if (receipt?.id !== id) {
       // A sender has one batch at a time, and a delivery follows a sync.
       if (type === 'deliver' && receipt) this.closed(from, receipt.id)

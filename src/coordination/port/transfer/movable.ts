@@ -40,6 +40,8 @@ export interface MovableState {
   /** The settings that limit it. */
   readonly limits: string
   left(): number
+  /** The times of the items may move later, but never earlier. */
+  readonly hasDueTimes?: boolean
   /** The items that can be moved now. The first ones are written, and then none or all of those are removed. */
   next(): Iterable<MovableItem>
   /**
