@@ -28,11 +28,10 @@ import type { BrokerSide, ForwardedMessage } from '../coordination/port/cluster-
 import { ClientBans } from './connect/client-bans.ts'
 import { Revocation } from './connect/revocation.ts'
 import type { BrokerServices } from '../peers/broker-services.ts'
-import type { ClientObserver } from '../peers/monitoring/client-observer.ts'
 import type { Feature } from './feature.ts'
 import { readStats } from '../peers/statistics/stats.ts'
 import type { BrokerCoreOptions, BrokerSettings } from './options.ts'
-import { type BrokerParts, createParts } from './parts.ts'
+import { type BrokerParts, createParts, type FleetParts } from './parts.ts'
 import { Presence } from './presence/presence.ts'
 import { PublishPort, type PublishRules } from './publish/publish-port.ts'
 import { noRates } from '../peers/limits/rates/throttle.ts'
@@ -105,14 +104,11 @@ export class Broker implements BrokerSide {
   #sysDueMs: number
   #isStopped = false
 
-  /** @param observe creates the observer, before the fields of the broker are set */
-  constructor(
-    options: BrokerCoreOptions,
-    observe?: (parts: BrokerServices, broker: Broker) => ClientObserver & Feature,
-  ) {
+  /** @param createFleet is called before the fields of the broker are set */
+  constructor(options: BrokerCoreOptions, createFleet?: (parts: BrokerServices, broker: Broker) => FleetParts) {
     this.#options = options
     const parts = (this.parts = createParts(options, this.#sessionEffects(options), this, (all) =>
-      observe?.(all, this),
+      createFleet?.(all, this),
     ))
     const { clock, store, sessions, limits, topics, wheel } = parts
     this.sessions = sessions
@@ -178,7 +174,7 @@ export class Broker implements BrokerSide {
       extendDeadlines: (peer, seconds) => isMqttClient(peer) && this.consuming.feedsOf(peer)?.extend(seconds) === true,
       isPacking: () => this.destinations.packings.isBusy,
       withdrawal: (by) => this.revocation.withdrawal(by),
-      reservesCertificates: () => this.parts.clientObserver?.reservesCertificates === true,
+      reservesCertificates: () => this.parts.sparkplug?.isOn === true,
       reservesEvents: () => this.#presence.isOn,
     }
   }

@@ -42,7 +42,7 @@ export interface MqttParts extends BrokerParts, Pick<Broker, 'peers' | 'publishi
  * Handles the events of all MQTT connections. Each event runs to completion.
  *
  *   CONNECT ─▶ `ConnectHandshake`     SUBSCRIBE ─▶ `SubscribeHandler`     PUBLISH ─▶ `PublishPort`
- *   PUBACK, PUBREC ─▶ the queue or stream that has sent the message, or else the session; then `CommandDelivery`
+ *   PUBACK, PUBREC ─▶ the queue or stream that has sent the message, or else the session; then `CommandOrdering`
  */
 export class MqttHandler implements ConnectionEvents<Session> {
   readonly context: ConnectionContext<Session>
@@ -59,7 +59,7 @@ export class MqttHandler implements ConnectionEvents<Session> {
   readonly #publishing: PublishPort
   readonly #packetTrace: Tracing
   readonly #consuming: ConsumerRegistry
-  readonly #observer: MqttParts['clientObserver']
+  readonly #commandOrdering: MqttParts['commandOrdering']
 
   constructor(parts: MqttParts, createSender?: ConnectionContext<Session>['createSender']) {
     const { limits, topics, turn, pace, clock } = (this.parts = parts)
@@ -70,7 +70,7 @@ export class MqttHandler implements ConnectionEvents<Session> {
     this.#publishing = parts.publishing
     this.#packetTrace = parts.packetTrace
     this.#consuming = parts.consuming
-    this.#observer = parts.clientObserver
+    this.#commandOrdering = parts.commandOrdering
     parts.sessions.listeners.onUnacknowledged = (key, messages) => parts.warnings.unacknowledged(key, messages)
     this.context = {
       events: this,
@@ -137,7 +137,7 @@ export class MqttHandler implements ConnectionEvents<Session> {
   publish(from: Client, message: Message, packetId: number, isRepeated: boolean): void {
     if (message.payloadLength >= hugeMessageBytes) this.parts.memory.countGarbage(2 * message.payloadLength)
     if (message.qos === 2 && this.#answerDuplicate(from, message, packetId, isRepeated)) return
-    if (isRepeated) this.#observer?.repeated(message)
+    if (isRepeated) this.parts.sparkplug?.setDuplicate(message)
     this.#publishing.publish(from, message, packetId)
   }
 
@@ -170,10 +170,10 @@ export class MqttHandler implements ConnectionEvents<Session> {
   puback(from: Client, packetId: number, reason: number, reasonString?: string): void {
     if (this.#packetTrace.active) this.#packetTrace.acknowledged(from, 'PUBACK', packetId, reason)
     // The refusal of a command is its outcome, and no loss of a message.
-    const isRefusedCommand = reason >= 0x80 && this.#observer?.holds(from, packetId) === true
+    const isRefusedCommand = reason >= 0x80 && this.#commandOrdering?.holds(from, packetId) === true
     if (this.#consuming.feedsOf(from)?.puback(packetId, reason, reasonString) !== true)
       from.session!.puback(packetId, isRefusedCommand ? Reason.success : reason)
-    if (this.#observer?.readsMessages === true) this.#observer.acknowledged(from, packetId, reason)
+    this.#commandOrdering?.acknowledged(from, packetId, reason)
   }
 
   pubrec(from: Client, packetId: number, reason: number, reasonString?: string): void {
@@ -181,7 +181,7 @@ export class MqttHandler implements ConnectionEvents<Session> {
     if (this.#consuming.feedsOf(from)?.pubrec(packetId, reason, reasonString) === true) return
     // PUBREL also answers an unknown packet id, so that the client can finish its exchange.
     const lsn = from.session!.pubrec(packetId, reason)
-    if (reason >= 0x80) return this.#observer?.wake(from)
+    if (reason >= 0x80) return this.#commandOrdering?.wake(from)
     // PUBREL waits until PUBREC is on disk: else a crash would send the message again after the client has forgotten its packet id.
     const answer = lsn < 0 ? Reason.packetIdNotFound : Reason.success
     this.parts.gate.sendWhenDurable(from, Math.max(0, lsn), pubrel, packetId, answer)
@@ -190,7 +190,7 @@ export class MqttHandler implements ConnectionEvents<Session> {
   pubcomp(from: Client, packetId: number): void {
     if (this.#packetTrace.active) this.#packetTrace.acknowledged(from, 'PUBCOMP', packetId, 0)
     from.session!.pubcomp(packetId)
-    this.#observer?.wake(from)
+    this.#commandOrdering?.wake(from)
     this.#consuming.feedsOf(from)?.wake()
   }
 
@@ -211,7 +211,7 @@ export class MqttHandler implements ConnectionEvents<Session> {
 
   drained(from: Client): void {
     from.session?.drained()
-    this.#observer?.wake(from)
+    this.#commandOrdering?.wake(from)
     this.#consuming.feedsOf(from)?.wake()
   }
 
@@ -221,7 +221,7 @@ export class MqttHandler implements ConnectionEvents<Session> {
     // Computes the permissions for the will while the identity of the client is still known.
     void from.session?.rights
     // The observer needs the identity of the client too.
-    this.#observer?.closed(from, error)
+    this.parts.clientObserver?.closed(from, error)
     this.#consuming.closed(from, error)
     const reason = error?.message ?? 'disconnected'
     const report = this.parts.peers.closed(from, error)

@@ -69,6 +69,9 @@ export interface BrokerParts extends BrokerServices, Omit<RouterParts, keyof Bro
   readonly watchdogs: Map<Peer, Watchdog>
 }
 
+/** All that the broker knows of the fleet. */
+export type FleetParts = Pick<BrokerParts, 'clientObserver' | 'commandOrdering' | 'sparkplug'>
+
 function defaultDurabilityPolicy({ highestDurability }: Store): DurabilityPolicy {
   return { durability: highestDurability, rules: new DurabilityRules([]), overflow: 'drop-newest' }
 }
@@ -82,7 +85,7 @@ export function createParts(
   options: BrokerCoreOptions,
   effects: SessionEffects,
   later: Pick<Broker, 'publishing' | 'destinations' | 'admission'>,
-  observe: (parts: BrokerServices) => BrokerParts['clientObserver'],
+  createFleet: (parts: BrokerServices) => FleetParts | undefined,
 ): BrokerParts {
   const { host, store, cluster, hooks, observer } = options
   const { clock, log, random } = host
@@ -254,7 +257,8 @@ export function createParts(
     throttle: new Throttle(options.rates ?? noRates, { wheel, ledger, events, log, tenants, now }),
     warnings: new LimitWarnings({ log, clock, events, sessions, retained, tenants, memory }),
     clientObserver: undefined,
+    commandOrdering: undefined,
+    sparkplug: undefined,
   }
-  parts.clientObserver = observe(parts)
-  return parts
+  return Object.assign(parts, createFleet(parts))
 }

@@ -46,7 +46,7 @@ type SubscribeParts = Pick<
   | 'hookRunner'
   | 'memory'
   | 'warnings'
-  | 'clientObserver'
+  | 'commandOrdering'
 >
 
 /** One filter of a SUBSCRIBE, until its reason code is known. */
@@ -136,7 +136,7 @@ export class SubscribeHandler {
       if (this.#unconfirmed.get(session) === answer.lsn) this.#unconfirmed.delete(session)
       session.releaseRetained()
       for (const start of answer.starts) start()
-      this.#parts.clientObserver?.ready(client)
+      this.#parts.commandOrdering?.ready(client)
     }
     if (answer.wait !== undefined) gate.sendWhenConfirmed(from, 0, answer.wait, () => {})
     // After SUBACK the client must get what is published on other nodes, so SUBACK waits until they know the subscription.

@@ -12,7 +12,10 @@ export class FleetBroker extends Broker {
 
   constructor(options: FleetBrokerOptions) {
     let fleet!: Fleet
-    super(options, (parts, broker) => (fleet = new Fleet(parts, broker, options)))
+    super(options, (parts, broker) => {
+      fleet = new Fleet(parts, broker, options)
+      return { clientObserver: fleet, commandOrdering: fleet.delivery, sparkplug: fleet.births }
+    })
     this.fleet = fleet
     this.devices = fleet.devices
     this.commands = fleet.commands

@@ -7,7 +7,7 @@ import type { Feature } from '../broker/feature.ts'
 import type { BrokerSettings } from '../broker/options.ts'
 import { isForDestination, isReserved } from '../broker/publish/admission/address.ts'
 import type { BrokerServices } from '../peers/broker-services.ts'
-import { type Client, isMqttClient } from '../peers/connections/mqtt-client.ts'
+import { isMqttClient } from '../peers/connections/mqtt-client.ts'
 import type { Peer } from '../peers/connections/peer.ts'
 import type { CertificateRefusal } from '../peers/monitoring/certificate-refusal.ts'
 import type { ClientObserver } from '../peers/monitoring/client-observer.ts'
@@ -83,25 +83,13 @@ export class Fleet implements ClientObserver, Feature {
   }
 
   get readsMessages(): boolean {
-    return this.devices.readsMessages || this.delivery.isActive || this.commands.maySend
-  }
-
-  get reservesCertificates(): boolean {
-    return this.births.isOn
+    return this.devices.readsMessages || this.delivery.isActive
   }
 
   connected(peer: Peer): void {
     if (peer.listener.isProgram) return
     if (isMqttClient(peer)) this.devices.connected(peer)
     else this.devices.sourceConnected(peer)
-  }
-
-  ready(client: Client): void {
-    this.delivery.ready(client)
-  }
-
-  wake(client: Client): void {
-    this.delivery.wake(client)
   }
 
   refused(peer: Peer, report: RefusalReport, reason: Reason): void {
@@ -127,41 +115,10 @@ export class Fleet implements ClientObserver, Feature {
     this.devices.closed(peer, reason, error, command)
   }
 
-  /** An answer needs no permission, because it concerns only a command that the client has. */
-  takes(from: Peer, message: Message): boolean {
-    if (message.topic.shown !== reservedAnswerTopic) return false
-    this.delivery.published(from, message)
-    return true
-  }
-
-  late(message: Message): void {
-    this.births.setLate(message)
-  }
-
-  repeated(message: Message): void {
-    this.births.setDuplicate(message)
-  }
-
-  withheld(from: Peer | undefined, topic: Topic): void {
-    this.births.withheld(from, topic)
-  }
-
   published(from: Peer | undefined, message: Message): void {
     if (this.devices.readsMessages) this.devices.published(from, message)
     if (this.delivery.isActive || (this.devices.readsMessages && this.commands.hasOpenOrLate))
       this.delivery.published(from, message)
-  }
-
-  commandMsOf(message: Message): number {
-    return this.commands.maySend ? this.delivery.newer.commandMsOf(message) : 0
-  }
-
-  holds(client: Client, packetId: number): boolean {
-    return this.delivery.holds(client, packetId)
-  }
-
-  acknowledged(client: Client, packetId: number, reason: number): void {
-    if (this.delivery.isActive) this.delivery.acknowledged(client, packetId, reason)
   }
 
   hasRunFor(durationMs: number, pastMs: number): boolean {

@@ -29,6 +29,7 @@ import type { ClientIdentities } from './access/authorization/identities.ts'
 import type { LimitWarnings } from './limits/limit-warnings.ts'
 import type { Limits } from './limits/limits.ts'
 import type { MemoryGuard } from './limits/memory.ts'
+import type { CommandOrdering } from './connections/command-ordering.ts'
 import type { ClientObserver } from './monitoring/client-observer.ts'
 import type { Observer } from './monitoring/observer.ts'
 import type { Throttle } from './limits/rates/throttle.ts'
@@ -38,6 +39,7 @@ import type { Tracing } from './monitoring/trace.ts'
 import type { Watchdog } from './limits/watchdog.ts'
 import type { Formats } from '../payloads/formats/formats.ts'
 import type { Refusals } from './monitoring/refusals.ts'
+import type { SparkplugTracker } from './monitoring/sparkplug-tracker.ts'
 
 /** The parts of a broker that its handlers share. A handler picks the members that it uses. */
 export interface BrokerServices {
@@ -49,10 +51,13 @@ export interface BrokerServices {
   readonly cluster: Cluster
   readonly hooks: Hooks
   readonly observer: Observer
-  readonly clientObserver: ClientObserver | undefined
   readonly limits: Limits & Pick<DurabilityPolicy, 'overflow'>
   readonly durabilityPolicy: DurabilityPolicy
   readonly formats: Formats
+  // From the fleet, if the broker has one.
+  readonly clientObserver: ClientObserver | undefined
+  readonly commandOrdering: CommandOrdering | undefined
+  readonly sparkplug: SparkplugTracker | undefined
   // The state of the broker.
   readonly sessions: Sessions
   readonly stored: StoredSessions

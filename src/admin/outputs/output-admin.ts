@@ -139,7 +139,7 @@ export class OutputAdmin {
   async #publishIncoming(name: string, message: Message): Promise<void> {
     const { publishing, parts } = this.#broker
     message.origin = { ...noOrigin, output: name, client: bridgeClientId(name) }
-    parts.clientObserver?.late(message)
+    parts.sparkplug?.setLate(message)
     const result = publishing.submit('bridge', message)
     if (result instanceof MqttError) throw new AdminProblem(409, 'full', result.message)
     await untilDurable(parts, parts.store.sync())

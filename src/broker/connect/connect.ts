@@ -225,7 +225,7 @@ export class ConnectHandshake {
     client.sender.stream.keepAliveAgreed?.(client.keepAliveSeconds)
     client.session!.attach(client, receiveMaximum)
     if (present) this.#parts.consuming.resume(client)
-    this.#parts.clientObserver?.ready(client)
+    this.#parts.commandOrdering?.ready(client)
     if (client.state === 'connected') this.#parts.presence.connected(client)
   }
 }

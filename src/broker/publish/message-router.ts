@@ -30,7 +30,14 @@ export interface RouterParts
     CapacityParts,
     Pick<
       BrokerServices,
-      'now' | 'durabilityPolicy' | 'topics' | 'ledger' | 'packetTrace' | 'activity' | 'clientObserver'
+      | 'now'
+      | 'durabilityPolicy'
+      | 'topics'
+      | 'ledger'
+      | 'packetTrace'
+      | 'activity'
+      | 'clientObserver'
+      | 'commandOrdering'
     > {
   readonly deadLetters: DeadLetters
   readonly mesh: BridgeMesh
@@ -153,20 +160,19 @@ export class MessageRouter {
     outcome: Outcome,
   ): AwaitedStorage {
     const parts = this.#parts
-    const { tree, ledger, publisherOrigins, deadLetters, activity } = parts
+    const { tree, ledger, publisherOrigins, deadLetters, activity, clientObserver, commandOrdering } = parts
     const delivery = this.#delivery
     const clustered = this.#clustered
 
     // Identify.
     if (publisherOrigins.isActive) publisherOrigins.setOriginAndBirth(message)
     const isFurther = (outcome & further) !== 0
-    const observer = parts.clientObserver?.readsMessages === true ? parts.clientObserver : undefined
     if (!isFurther) {
       // Before the next stage, in which a deletion removes the topic from this list again.
       if (activity.active) activity.record(message)
-      observer?.published(publisher?.connection, message)
+      if (clientObserver?.readsMessages === true) clientObserver.published(publisher?.connection, message)
     }
-    if (observer !== undefined) this.#followCommands(message, observer.commandMsOf(message))
+    if (commandOrdering !== undefined) this.#followCommands(message, commandOrdering.commandMsOf(message))
     if (clustered) parts.cluster.forwarding.assignSerial(message)
     const isPersistent = (message.persistent = this.#persists(durability))
     // Read only now, because a Sparkplug birth may have published other messages.
@@ -308,7 +314,7 @@ export class MessageRouter {
   /** Delivers a message that another node has forwarded. See `BrokerSide`. */
   deliverForwarded(forwarded: ForwardedMessage, onUnserved: (group: string) => void): Lsn {
     const { message, durability, plain, groups, awaited } = forwarded
-    const { tree, ledger, packetTrace, absentDestinations, deadLetters, clientObserver } = this.#parts
+    const { tree, ledger, packetTrace, absentDestinations, deadLetters, commandOrdering } = this.#parts
     if (message.topic.name.startsWith(partitionPrefix)) {
       const address = wrappedFor(message)
       return address === undefined ? 0 : this.#partitionCopies.deliverForwarded(forwarded, address, onUnserved)
@@ -319,8 +325,8 @@ export class MessageRouter {
     const isPersistent = (message.persistent = this.#persists(durability))
 
     // Identify. The first node may not know the commands yet, or may run release 0.7.0.
-    if (clientObserver?.readsMessages === true && message.origin.commandMs === 0)
-      this.#followCommands(message, clientObserver.commandMsOf(message))
+    if (commandOrdering !== undefined && message.origin.commandMs === 0)
+      this.#followCommands(message, commandOrdering.commandMsOf(message))
 
     // Retain.
     const retains = message.retain && this.#retainForwarded(forwarded)

@@ -152,15 +152,15 @@ export class PublishPort {
     const missing = sent.origin.routingKeys.length > 1 ? undefined : admission.missingDestination(address)
     if (missing !== undefined) return missing
     const rules: IngressRules = ingresses[ingress]
-    const { clientObserver, fullQueues, cluster } = this.#parts
+    const { sparkplug, fullQueues, cluster } = this.#parts
     if (rules.refusedInDrain ? cluster.draining : rules.whenFull === 'refuse' && cluster.drained)
       return errorOf(noCapacity('this node is being drained; publish on another one'), 'MQTT-4.3.2')
     const message = rules.keepsBrokerProperties ? sent : withoutBrokerProperties(sent)
     this.#textCheck.submitted(ingress, message)
     const durability = router.durabilityOf(address.topic)
-    if (rules.isLate) clientObserver?.late(message)
+    if (rules.isLate) sparkplug?.setLate(message)
     if (address.kind === 'delayed') {
-      if (!rules.isLate) clientObserver?.withheld(undefined, address.topic)
+      if (!rules.isLate) sparkplug?.withheld(undefined, address.topic)
       return this.delayed.submit(message, options?.publisher, durability, rules.whenFull === 'skip')
     }
     assert(address.kind === 'plain', 'only peers have transactions')
@@ -171,7 +171,7 @@ export class PublishPort {
       this.capacity.refusal(message, undefined, durability, true, options?.ignoresShares) ??
       (rules.refusedIfLog && this.laggingLogs.refusal(message, rules.refusedIfLog))
     if (why !== undefined) {
-      if (!rules.isLate) clientObserver?.withheld(undefined, message.topic)
+      if (!rules.isLate) sparkplug?.withheld(undefined, message.topic)
       return errorOf(why, 'MQTT-4.3.2')
     }
     const isOnce = rules.onceFromQos !== undefined && message.qos >= rules.onceFromQos
@@ -193,13 +193,13 @@ export class PublishPort {
 
   #admit(from: Peer, message: Message, id: number): void {
     if (isExtension(message.topic)) return this.#extend(from, message, id)
-    if (this.#parts.clientObserver?.takes(from, message)) {
+    if (this.#parts.commandOrdering?.takeAnswer(from, message)) {
       if (message.qos !== 0) this.receipts.confirm(from, message.qos, id, Reason.success, 'memory', 0)
       return
     }
     const address = this.admission.address('publish', message.topic)
     if (!(address instanceof MqttError) && address.kind !== 'plain')
-      this.#parts.clientObserver?.withheld(from, address.topic)
+      this.#parts.sparkplug?.withheld(from, address.topic)
     if (isTransactional(message.topic)) this.transactional.publish(from, message, id, address)
     else if (address instanceof MqttError) this.receipts.deny(from, message, id, address)
     else if (address.kind === 'delayed') this.delayed.add(from, message, id, address)

@@ -14,10 +14,7 @@ import type { AckSender } from '../../peers/connections/ack-gate.ts'
 import type { RemoteAckCounter } from '../../coordination/port/cluster-port.ts'
 import { remedies } from '../../base/message/remedies.ts'
 
-type ReceiptParts = Pick<
-  BrokerServices,
-  'refusals' | 'ledger' | 'audit' | 'gate' | 'store' | 'memory' | 'clientObserver'
->
+type ReceiptParts = Pick<BrokerServices, 'refusals' | 'ledger' | 'audit' | 'gate' | 'store' | 'memory' | 'sparkplug'>
 
 /** Answers the messages of peers in their order, and counts those that are refused. */
 export class Receipts {
@@ -128,7 +125,7 @@ export class Receipts {
   #count(from: Peer, message: Message, refusal: Refusal, problem: MessageProblem): void {
     const session = from.session!
     from.producer?.refused()
-    this.#parts.clientObserver?.withheld(from, message.topic)
+    this.#parts.sparkplug?.withheld(from, message.topic)
     this.#parts.ledger.refuse(refusal.reason, from.clientId, message, problem)
     this.#parts.refusals.message(from, message.topic.shown, refusal, problem)
     session.published++

@@ -4,6 +4,7 @@
 import type { BrokerServices } from '../../peers/broker-services.ts'
 import { type Peer, peerOf, type PeerSession } from '../../peers/connections/peer.ts'
 import type { AckSender } from '../../peers/connections/ack-gate.ts'
+import type { SparkplugTracker } from '../../peers/monitoring/sparkplug-tracker.ts'
 import { sparkplugFormat } from '../../payloads/formats/formats.ts'
 import type { EdgeNode } from '../../payloads/formats/sparkplug/edge-nodes.ts'
 import {
@@ -47,7 +48,7 @@ const appliesFromAnyone = (edge: EdgeNode, { kind, device }: SparkplugTopic): bo
   kind === 'CMD' || (kind === 'BIRTH' && (device === '' || !edge.births.has('')))
 
 /** Names the metrics of Sparkplug messages, and publishes the certificates of births. */
-export class SparkplugBirths {
+export class SparkplugBirths implements SparkplugTracker {
   /** `formats` has an entry for Sparkplug. */
   isOn = false
   readonly #parts: BrokerServices
@@ -108,12 +109,10 @@ export class SparkplugBirths {
       this.#rebirths.check(message, topic.edge, birth)
   }
 
-  /** The message is about to be published, but was sent earlier. */
   setLate(message: Message): void {
     if (this.isOn) this.#late.add(message)
   }
 
-  /** The message is about to be published, and has the DUP flag. */
   setDuplicate(message: Message): void {
     if (this.isOn) this.#duplicates.add(message)
   }
@@ -149,7 +148,6 @@ export class SparkplugBirths {
     return this.#bridged.leave(client, this.#edgesOf(client))
   }
 
-  /** A message is not published now. @param from undefined: a producer inside the broker */
   withheld(from: Peer | undefined, name: Topic): void {
     const topic = this.isOn ? this.#topicOf(name) : undefined
     const edge = topic && this.#store.edges.all.get(topic.edge)

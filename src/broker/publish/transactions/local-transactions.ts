@@ -50,7 +50,7 @@ export type TransactionalParts = Pick<
   | 'wheel'
   | 'gate'
   | 'publisherOrigins'
-  | 'clientObserver'
+  | 'sparkplug'
 > &
   CommitCapacityParts
 
@@ -378,7 +378,7 @@ export class LocalTransactions {
     const { message, annotation } = copy
     const publish = (): Lsn => {
       const sent = this.#sentBy(message, transaction.current, annotation).keep()
-      this.#context.clientObserver?.late(sent)
+      this.#context.sparkplug?.setLate(sent)
       observer.published?.(sent, clientIdOf(transaction.current.client))
       return steps.router.inject(sent, store.highestDurability, handlings.once)
     }

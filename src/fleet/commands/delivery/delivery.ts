@@ -1,4 +1,5 @@
 import type { BrokerServices } from '../../../peers/broker-services.ts'
+import type { CommandOrdering } from '../../../peers/connections/command-ordering.ts'
 import { type Client, isMqttClient } from '../../../peers/connections/mqtt-client.ts'
 import { checkClient, type Peer } from '../../../peers/connections/peer.ts'
 import type { DeviceName } from '../../devices/device.ts'
@@ -43,7 +44,7 @@ const maxDeniedFilters = 16
  *   first report through a gateway, GatewayCommands ┤
  *   new command ─▶ the clients of its recipients ───┘
  */
-export class CommandDelivery {
+export class CommandDelivery implements CommandOrdering {
   /** A connected device has open commands. A field, because each PUBLISH and PUBACK reads it. */
   isActive = false
   readonly newer: NewerMessages
@@ -83,6 +84,10 @@ export class CommandDelivery {
     parts.sessions.listeners.holdsBack = (client, message) => this.#holdsBack(client, message)
   }
 
+  commandMsOf(message: Message): number {
+    return this.#parts.commands.maySend ? this.newer.commandMsOf(message) : 0
+  }
+
   /** A client has got CONNACK or SUBACK. Packets that it has sent already are handled before it gets a command. */
   ready(client: Client): void {
     const known = this.isActive ? this.#clients.get(client) : undefined
@@ -91,20 +96,25 @@ export class CommandDelivery {
     this.#clientsChanged()
   }
 
-  /** Whether a packet id of the client is in use for a command. */
   holds(client: Client, packetId: number): boolean {
     return this.#clients.get(client)?.holds(packetId) === true
   }
 
-  /** Call it while `isActive`, after the outbox has handled a PUBACK. */
   acknowledged(client: Client, packetId: number, reason: number): void {
+    if (!this.isActive) return
     this.#clients.get(client)?.byPacketId.get(packetId)?.acknowledged(packetId, reason)
     this.wake(client)
   }
 
-  /** The window or the socket of a client may have space again. */
   wake(client: Client): void {
     if (this.isActive) this.#clients.get(client)?.wake()
+  }
+
+  /** An answer needs no permission, because it concerns only a command that the client has. */
+  takeAnswer(from: Peer, message: Message): boolean {
+    if (message.topic.shown !== reservedAnswerTopic) return false
+    this.published(from, message)
+    return true
   }
 
   /** A message of a peer is accepted, and may be an answer. */
