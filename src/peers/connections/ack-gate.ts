@@ -31,6 +31,12 @@ type AnswerChoice = (client: AckRecipient, send: AckSender, flags: number, lsn: 
  *   #highest   one for all clients: waits for the highest one. Later acknowledgements to the same client follow here, to keep their order
  *   #queues    one for each client with an acknowledgement that waits for other nodes, so that other clients do not wait
  *
+ * Invariant: a client's held acknowledgements are, from oldest to newest, in `#lower`, in `#highest`, and in its own queue. A new one
+ * never enters an earlier queue than the one before it, and none is sent while the client has one in an earlier queue.
+ *
+ *   client.heldAcks  = those in #lower + those in #highest + those in its own queue
+ *   client.heldSyncs = those in #highest
+ *
  * When the disk has no space, a waiting message is refused. It is recorded already, and will be delivered.
  * When the replica is not reachable, a waiting client is disconnected, because neither a confirmation nor a refusal would be true.
  */
@@ -49,6 +55,7 @@ export class AckGate {
     this.#store = store
     this.#changeDurability = changeDurability
     store.onProgress(() => {
+      // In this order, because a client's acknowledgements in `#lower` are its oldest.
       this.#lower.release(store)
       this.#highest.release(store)
       if (store.stalled && this.#lower.length + this.#highest.length > 0) this.#answerEarly(answerOnFullDisk)
@@ -104,16 +111,19 @@ export class AckGate {
     const send = sender as AckSender
     // The last node may have confirmed since the caller looked.
     if (wait?.over) return this.sendWhenDurable(client, Math.max(lsn, wait.lsn), send, packetId, reason, durability)
-    client.heldAcks++
+    const heldBefore = client.heldAcks++
     const waits = lsn > 0 && lsn >= acknowledgedTo(this.#store, durability) ? needsDisk : 0
     if (wait !== undefined || this.#queues.size > 0) {
       const queue = this.#queueFor(client, wait)
       if (queue !== undefined) return queue.add({ lsn, send, packetId, reason, durability, wait, next: undefined })
     }
     const isHighest = durability === this.#store.highestDurability
-    if (isHighest || client.heldSyncs > 0) {
-      // It must not overtake the client's acknowledgements in `#lower`. A message without subscribers has no record to sync.
-      const requiredLsn = client.heldAcks - 1 > client.heldSyncs ? Math.max(lsn, this.#lower.last) : lsn
+    const hasEarlierInHighest = client.heldSyncs > 0
+    if (isHighest || hasEarlierInHighest) {
+      // The client has no queue of its own here, so what is not in `#highest` is in `#lower`.
+      const hasEarlierInLower = heldBefore > client.heldSyncs
+      // Its own lsn may not keep it behind those: a message without subscribers has no record to sync.
+      const requiredLsn = hasEarlierInLower ? Math.max(lsn, this.#lower.last) : lsn
       const level = isHighest && waits !== 0 ? needsHighest : 0
       client.heldSyncs++
       this.#highest.add(requiredLsn, client, send, packetId, reason | inHighest | level | waits)
@@ -227,8 +237,8 @@ class AckQueue implements RemoteAckListener {
     for (let held = this.#head; held !== undefined; held = this.#head) {
       if (held.wait?.over === false) return
       assert(client.heldAcks >= this.length, 'each held acknowledgement is counted')
-      // Earlier acknowledgements are still in the shared queues.
-      if (client.heldAcks > this.length) return this.#stopped(this)
+      const hasEarlierInSharedQueues = client.heldAcks > this.length
+      if (hasEarlierInSharedQueues) return this.#stopped(this)
       const answer = this.#kept(held) ? held.send : this.#store.stalled ? held.send.refuse : undefined
       if (answer === undefined) {
         if (held.durability === this.#store.highestDurability) this.#store.requestSync(requiredLsnOf(held))
