@@ -109,7 +109,7 @@ export class PublishPort {
    * @param id for the receipt: 0 to 65,535
    */
   publish(from: Peer, sent: Message, id: number): void {
-    const { tree, hooks, limits } = this.#parts
+    const { limits } = this.#parts
     if (from.state !== 'connected' || sent.publisher !== from.session || from.topicPrefix !== undefined)
       checkOrigin(from, sent)
     if (from.producer !== undefined && !this.#once.readOffset(from, sent, id)) return
@@ -118,17 +118,8 @@ export class PublishPort {
     if ((sent.properties !== undefined || sent.topic.hasDisallowedText) && !this.#textCheck.admits(from, sent))
       return from.fail(disallowedText.with({ topic: sent.topic.shown }))
     const message = sent.properties === undefined ? sent : withoutBrokerProperties(sent)
-    // The usual case, in which all that `Admission` checks is one cached permission.
-    const { topic } = message
-    if (
-      (beginsWithDollar(topic, from.topicPrefix !== undefined) && !this.#isForKnownRecipient(from, topic)) ||
-      hooks.authorizePublish !== undefined ||
-      message.origin.routingKeys.length > 1 ||
-      tree.mayBeSlow(topic) ||
-      !mayPublish(from.session!, message)
-    )
-      this.#admit(from, message, id)
-    else this.#accept(from, message, id)
+    if (this.#takesFastPath(from, message)) this.#accept(from, message, id)
+    else this.#admit(from, message, id)
   }
 
   /** As `publish`, for a message that its protocol has found to be allowed and for nobody. It is counted, and gets its receipt. */
@@ -181,6 +172,26 @@ export class PublishPort {
   /** Whether the message has an id by which a repetition is recognized. */
   isDeduplicated(from: Peer, message: Message): boolean {
     return message.properties !== undefined && this.#once.keyOf(from, message) !== undefined
+  }
+
+  /** The usual case, in which all that `Admission` would check is one cached permission. A denial is left to `#admit`. */
+  #takesFastPath(from: Peer, message: Message): boolean {
+    return (
+      this.#hasPlainAddress(from, message.topic) &&
+      this.#needsOnePermission(message) &&
+      !this.#parts.tree.mayBeSlow(message.topic) &&
+      mayPublish(from.session!, message)
+    )
+  }
+
+  /** Whether the topic needs no parsing, and cannot be reserved. */
+  #hasPlainAddress(from: Peer, topic: Topic): boolean {
+    return !beginsWithDollar(topic, from.topicPrefix !== undefined) || this.#isForKnownRecipient(from, topic)
+  }
+
+  /** Whether the permission for the topic decides alone: there is no hook to ask, and no further routing key. */
+  #needsOnePermission({ origin }: Message): boolean {
+    return this.#parts.hooks.authorizePublish === undefined && origin.routingKeys.length <= 1
   }
 
   /** Whether the topic is that of an exchange, or of a queue with a subscriber on this node, so that only the permission matters. */
