@@ -9,11 +9,18 @@ import { packetIdOf, packetIdCount } from './ring.ts'
 import { type Borrower, LentIds } from './lent-ids.ts'
 import { largeMessageBytes } from './message-memory.ts'
 
-/**
- * Result of `push`, unless it is the sequence number (0 or above) of a message to be stored. `kept`: sent or queued
- * without the store. `refused`: lost. `waits`: cannot be sent at once.
- */
-export const PushResult = { kept: -1, refused: -2, waits: -3 } as const
+/** What has become of a message that was given to an `Outbox`. */
+export const PushResult = {
+  /** Sent or queued as entry `newestSeq`, which the caller must add to the store's next record. */
+  needsRecord: 0,
+  /** Sent or queued without the store. */
+  accepted: 1,
+  /** Dropped, and counted as a loss. */
+  lost: 2,
+  /** Only from `sendNow`: nothing has happened, because the message cannot be sent at once. */
+  mustWait: 3,
+} as const
+export type PushResult = (typeof PushResult)[keyof typeof PushResult]
 
 const { stateBits, gone, waiting, sent, released, qos2, retain: retainBit, shared: sharedBit } = Entry
 
@@ -71,6 +78,11 @@ export class Outbox extends DeliveryQueue {
 
   get pacedWindow(): number {
     return this.#pacedWindow
+  }
+
+  /** The sequence number of the entry that was added last. */
+  get newestSeq(): number {
+    return this.next - 1
   }
 
   /** Messages in flight that are older than one that the client has completed. */
@@ -142,7 +154,6 @@ export class Outbox extends DeliveryQueue {
    * Sends a message, or queues it if others are before it or the window is full. A full queue drops a message according
    * to the overflow policy, and counts the loss.
    * @param keep keep it until it is acknowledged, even if the session is not persistent
-   * @returns its sequence number when the store must be told, else a `PushResult`
    */
   push(
     message: Message,
@@ -152,12 +163,15 @@ export class Outbox extends DeliveryQueue {
     keep: boolean,
     sender: OutboxSender | undefined,
     full = this.isFullFor(qos, message.persistent),
-  ): number {
+  ): PushResult {
     const result = this.sendNow(message, qos, retain, options, keep, sender)
-    return result === PushResult.waits ? this.enqueue(message, qos, retain, options, keep, full) : result
+    return result === PushResult.mustWait ? this.enqueue(message, qos, retain, options, keep, full) : result
   }
 
-  /** First part of `push`: sends the message if nothing is before it and the window is open. */
+  /**
+   * First part of `push`: sends the message if nothing is before it and the window is open.
+   * @param isLent a `Borrower` keeps the message, so the outbox neither stores it nor keeps a copy for the next connection
+   */
   sendNow(
     message: Message,
     qos: 1 | 2,
@@ -165,8 +179,9 @@ export class Outbox extends DeliveryQueue {
     options: DeliveryOptions,
     keep: boolean,
     sender: OutboxSender | undefined,
-  ): number {
-    const stored = this.#isStored(qos, message.persistent)
+    isLent = false,
+  ): PushResult {
+    const stored = !isLent && this.#isStored(qos, message.persistent)
     if (
       sender === undefined ||
       this.cursor !== this.length ||
@@ -177,19 +192,18 @@ export class Outbox extends DeliveryQueue {
       // A QoS 2 message must be durable before it is sent, or a crash could lead to a duplicate.
       (stored && qos === 2)
     )
-      return PushResult.waits
-    const seq = this.next
-    if (!sender.send(message, qos, retain, false, packetIdOf(seq), options.subscriptionIds)) {
+      return PushResult.mustWait
+    if (!sender.send(message, qos, retain, false, packetIdOf(this.next), options.subscriptionIds)) {
       this.context.ledger.lose('too-large', this.owner, message)
-      return PushResult.refused
+      return PushResult.lost
     }
     const slot = this.append(flagsOf(qos, retain, keep) | sent)
     if (stored) this.setStored(slot, message)
     else if (keep) this.setOwnCopy(slot, message, options)
-    else if (this.keepUntilAcked) this.setInMemory(slot, message, options)
+    else if (this.keepUntilAcked && !isLent) this.setInMemory(slot, message, options)
     this.cursor++
     this.unackedCount++
-    return stored ? seq : PushResult.kept
+    return stored ? PushResult.needsRecord : PushResult.accepted
   }
 
   /** Second part of `push`: queues the message. @param full it does not fit */
@@ -200,22 +214,21 @@ export class Outbox extends DeliveryQueue {
     options: DeliveryOptions,
     keep: boolean,
     full: boolean,
-  ): number {
+  ): PushResult {
     const stored = this.#isStored(qos, message.persistent)
     const share = full ? this.shares?.exhausted(this, stored) : undefined
     share?.quota.countRefusal(share.owner)
     if (full && !this.dropOldestFor(message.bytes, stored)) {
       this.context.ledger.lose('queue-full', this.owner, message)
-      return PushResult.refused
+      return PushResult.lost
     }
     this.findPacketId()
-    const seq = this.next
     const slot = this.append(flagsOf(qos, retain, keep) | waiting)
     if (stored) this.setStored(slot, message)
     else this.setInMemory(slot, message, options)
     if (message.expiresAtMs !== Infinity) this.setExpiry(slot, message.expiresAtMs)
     this.waitingCount++
-    return stored ? seq : PushResult.kept
+    return stored ? PushResult.needsRecord : PushResult.accepted
   }
 
   /** Moves `next` past the packet ids that are lent. False: a new message must wait for older ones. */

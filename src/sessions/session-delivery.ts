@@ -203,7 +203,7 @@ export abstract class SessionDelivery extends SessionRights implements LocalSubs
     const isHeld =
       (outbox.lent !== undefined && !outbox.hasUnsent && this.waitsForCommand(message)) ||
       this.retainedFeeds?.outboxEnd !== undefined
-    let seq = outbox.sendNow(
+    let result = outbox.sendNow(
       message,
       qos,
       retain,
@@ -211,17 +211,18 @@ export abstract class SessionDelivery extends SessionRights implements LocalSubs
       group !== undefined,
       isHeld ? undefined : connection?.sender,
     )
-    if (seq === PushResult.waits)
-      seq = this.#enqueue(outbox, message, qos, delivery, retain, isLimited, skipsFullQueues)
+    if (result === PushResult.mustWait)
+      result = this.#enqueue(outbox, message, qos, delivery, retain, isLimited, skipsFullQueues)
+    if (result === PushResult.lost) return false
+    const needsRecord = result === PushResult.needsRecord
     // The entry has the lsn of the next record, so that record must be open before a listener can change a table.
-    if (seq > PushResult.kept) {
+    if (needsRecord) {
       const flags = (qos === 2 ? Entry.qos2 : 0) | (retain ? Entry.retain : 0) | (group ? Entry.shared : 0)
-      this.context.store.recipient(message, this.number, seq, flags, delivery.subscriptionIds, group?.name)
+      this.context.store.recipient(message, this.number, outbox.newestSeq, flags, delivery.subscriptionIds, group?.name)
     }
-    if (seq >= PushResult.kept) this.retainedFeeds?.queued(message, qos)
-    if (seq <= PushResult.kept) return false
-    if (qos === 2 && connection !== undefined) this.context.scheduler.pumpWhenDurable(this)
-    return true
+    this.retainedFeeds?.queued(message, qos)
+    if (needsRecord && qos === 2 && connection !== undefined) this.context.scheduler.pumpWhenDurable(this)
+    return needsRecord
   }
 
   #enqueue(
@@ -232,7 +233,7 @@ export abstract class SessionDelivery extends SessionRights implements LocalSubs
     retain: boolean,
     isLimited: boolean,
     skipsFullQueues = false,
-  ): number {
+  ): PushResult {
     const lacksRoom = isLimited && outbox.lacksRoomFor(qos, message.persistent)
     const isHeld =
       (lacksRoom || (isLimited && outbox.isLongFor(qos, message.persistent))) && this.#holdPublisher(message)
@@ -240,13 +241,13 @@ export abstract class SessionDelivery extends SessionRights implements LocalSubs
     this.adaptWindow(outbox)
     if (lacksRoom && outbox.isOutOfPacketIds) this.#adaptiveWindow?.shortenSilence()
     const expiry = outbox.nextExpiry
-    const seq = outbox.enqueue(message, qos, retain, delivery, delivery.group !== undefined, full)
+    const result = outbox.enqueue(message, qos, retain, delivery, delivery.group !== undefined, full)
     if (outbox.nextExpiry !== expiry) this.context.scheduler.scheduleExpiry(this, outbox.nextExpiry)
     if (this.context.limits.overflow === 'reject' || delivery.group !== undefined)
       this.context.listeners.queueChanged(this)
     if (delivery.group !== undefined && !this.online)
       this.context.listeners.sharedQueued(this.clientId, delivery.group.name)
-    return seq
+    return result
   }
 
   /**
@@ -379,9 +380,8 @@ export abstract class SessionDelivery extends SessionRights implements LocalSubs
     if (outbox.hasUnsent) return outbox.sendAhead(message, qos, options, this.connection!.sender)
     outbox.findPacketId()
     const packetId = packetIdOf(outbox.next)
-    outbox.keepUntilAcked = false
-    outbox.sendNow(message, qos, false, options, false, this.connection?.sender)
-    outbox.keepUntilAcked = this.persistent
+    const isLent = true
+    outbox.sendNow(message, qos, false, options, false, this.connection?.sender, isLent)
     return packetId
   }
 

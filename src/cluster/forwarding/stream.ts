@@ -213,7 +213,7 @@ export class OutgoingStream extends InternalSession implements OutboxSender {
       wait.hold()
       this.#waits.push({ seq, wait })
     }
-    if (pushed === PushResult.kept) return false
+    if (pushed === PushResult.accepted) return false
     this.#record(message, seq, options)
     return true
   }
