@@ -1,6 +1,7 @@
-import { cpSync, mkdirSync, writeFileSync } from 'node:fs'
+import { cpSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { expect, test } from 'vitest'
+import { parse } from 'yaml'
 import { Program, root, temporary } from '../support/program.ts'
 import { suiteNames } from '../support/suites.ts'
 
@@ -76,4 +77,16 @@ test.each([
 test('shows a failed test while its step runs, also after much output', async () => {
   const { out } = ci(['replica'], '"run test:replica") seq 2000; echo " × a door opens"; sleep 600 ;;')
   expect(await out.until('[replica]  × a door opens')).not.toContain('[replica] 1600')
+})
+
+const textOf = (name: string): string => readFileSync(join(root, name), 'utf8')
+
+test('the workflow for pull requests has a job for each part', () => {
+  const parts = /^all=\((.*)\)$/m.exec(textOf('.ci/run'))![1]!.split(' ')
+  expect(parse(textOf('.github/workflows/ci.yml'))).toHaveProperty('jobs.test.strategy.matrix.part', parts)
+})
+
+test('Dependabot watches the default base image of deploy/Dockerfile', () => {
+  const watched = /^FROM (.+)/m.exec(textOf('.github/base-image/Dockerfile'))![1]!
+  expect(textOf('deploy/Dockerfile').split('\n')).toContain(`ARG BASE=${watched}`)
 })

@@ -2,6 +2,7 @@ import { execFile } from 'node:child_process'
 import { readFileSync } from 'node:fs'
 import { promisify } from 'node:util'
 import { expect, test } from 'vitest'
+import { parse } from 'yaml'
 
 interface Sbom {
   readonly bomFormat: string
@@ -46,4 +47,10 @@ test('npm run sbom: lists every production package with its hash, and no develop
   }
   walk(`pkg:npm/${name}@${version}`)
   expect(components.map((one) => one['bom-ref']).filter((ref) => !reached.has(ref))).toEqual([])
+})
+
+test('Dependabot has a group with exactly the bundled libraries', () => {
+  const list = /^const bundled = (\[[^\]]+\])/m.exec(readFileSync('scripts/sbom.mjs', 'utf8'))![1]!
+  const dependabot: unknown = parse(readFileSync('.github/dependabot.yml', 'utf8'))
+  expect(dependabot).toHaveProperty('updates.0.groups.bundled.patterns', parse(list))
 })

@@ -1,0 +1,60 @@
+version: 2
+
+updates:
+  - package-ecosystem: npm
+    directory: /
+    schedule:
+      interval: weekly
+    # A library belongs to the first group that matches. Other major updates get their own pull requests.
+    groups:
+      # These are devDependencies, but users run their code. scripts/sbom.mjs has the same list.
+      bundled:
+        patterns:
+          - '@peculiar/x509'
+          - commander
+          - csv-parse
+          - find-my-way
+          - pino
+          - preact
+          - prom-client
+          - reflect-metadata
+          - socks
+          - uplot
+          - yaml
+          - zod
+        update-types: [minor, patch]
+      installed:
+        dependency-type: production
+        update-types: [minor, patch]
+      tools:
+        dependency-type: development
+        update-types: [minor, patch]
+    ignore:
+      # The next major versions of these do not support Node.js 20.
+      - dependency-name: commander
+        update-types: ['version-update:semver-major']
+      - dependency-name: dependency-cruiser
+        update-types: ['version-update:semver-major']
+      - dependency-name: vitest
+        update-types: ['version-update:semver-major']
+      - dependency-name: '@vitest/*'
+        update-types: ['version-update:semver-major']
+      # Newer types would allow APIs that Node.js 20 lacks.
+      - dependency-name: '@types/node'
+        update-types: ['version-update:semver-major']
+      # dependency-cruiser needs TypeScript 6. The compiler is `typescript-native`.
+      - dependency-name: typescript
+        update-types: ['version-update:semver-major']
+
+  - package-ecosystem: github-actions
+    directory: /
+    schedule:
+      interval: monthly
+    groups:
+      actions:
+        patterns: ['*']
+
+  - package-ecosystem: docker
+    directory: /.github/base-image
+    schedule:
+      interval: monthly
