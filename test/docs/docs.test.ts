@@ -29,7 +29,7 @@ test('the generated reference pages are up to date', async () => {
 
 test('each link leads to an existing file and heading', () => {
   const anchors = new Map(all.map((page) => [page.name, page.anchors]))
-  const rootPages = ['SECURITY.md', 'CHANGELOG.md'].map((name) => ({
+  const rootPages = ['SECURITY.md', 'CHANGELOG.md', 'CONTRIBUTING.md'].map((name) => ({
     name,
     links: matches(textOf(name), /\]\((?![a-z]+:)([^)]+)\)/g),
   }))
