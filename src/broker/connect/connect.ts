@@ -1,7 +1,7 @@
 import type { IConnackPacket } from 'mqtt-packet'
 import type { Host } from '../../base/host.ts'
 import { unsupportedBy } from '../../mqtt/listener-rules.ts'
-import type { ConnectPacket, WillPacket } from '../../mqtt/packets.ts'
+import type { ConnectPacket } from '../../mqtt/packets.ts'
 import { retainedCopiesProperty } from '../../routing/bridge-id.ts'
 import { producerOffsetProperty, producerOffsetVersion } from '../../base/message/producer-offset.ts'
 import { errorOf, MqttError, Reason } from '../../base/message/reason.ts'
@@ -10,25 +10,64 @@ import type { Session } from '../../sessions/session.ts'
 import { Entry, isAlive, type Lsn, skipsWaiting, fullStore, replicaUnreachable } from '../../store/port.ts'
 import type { Client } from '../../peers/connections/mqtt-client.ts'
 import { holdUntilAnswered, holdWhileConnected } from '../../peers/connections/peer.ts'
-import type { SessionDecision } from '../../coordination/port/cluster-port.ts'
+import type { RemoteAckCounter, SessionDecision } from '../../coordination/port/cluster-port.ts'
 import type { Limits } from '../../peers/limits/limits.ts'
 import type { MqttParts } from '../mqtt-handler.ts'
 import { noCapacity, remedies } from '../../base/message/remedies.ts'
 
-/** The CONNECT of a client that has logged in. */
-interface ConnectRequest {
+/**
+ * The steps from CONNECT to CONNACK (MQTT 5.0, 3.1.4), in order. Each step either closes the client or calls `next`, at once or
+ * after a wait. No further packet of the client is handled during a wait.
+ */
+const steps: readonly Step[] = [
+  checkEmptyClientId,
+  identify, // can wait for authentication
+  authorizeWill, // can wait for a hook
+  catchUpWithHolder, // can wait for I/O threads
+  admit,
+  finishThrottledHolder, // can wait for the holder's last packets, and then repeats `admit`
+  fetchSession, // can wait for other nodes
+  openSession, // closes the holder
+  confirmSession, // can wait for the disk and for other nodes
+  accept, // sends CONNACK
+]
+
+type Step = (request: ConnectRequest, next: Next) => void
+type Next = (request: ConnectRequest) => void
+
+/** One CONNECT and the results of its steps. Its holder is the connection that has the session now, on this node. */
+class ConnectRequest {
+  readonly parts: MqttParts
+  readonly takeoverLoops: TakeoverLoops
   readonly client: Client
-  readonly packet: ConnectPacket
-  /** For CONNACK: the last data of an exchange such as SCRAM. */
-  readonly authenticationData: Uint8Array | undefined
+  /** `authorizeWill` adds the tenant's prefix to the topic of the will. */
+  packet: ConnectPacket
+  /** From `identify`, for CONNACK: the last data of an exchange such as SCRAM. */
+  authenticationData: Uint8Array | undefined = undefined
+  /** From `admit`, and again from `fetchSession`. */
+  sessionId = ''
+  /** From `fetchSession`, for a new session; 0 without a cluster. */
+  epoch = 0
+  /** From `openSession`. */
+  opened: OpenedSession | undefined = undefined
+
+  constructor(parts: MqttParts, takeoverLoops: TakeoverLoops, client: Client, packet: ConnectPacket) {
+    this.parts = parts
+    this.takeoverLoops = takeoverLoops
+    this.client = client
+    this.packet = packet
+  }
 }
 
-/**
- * From CONNECT to CONNACK (MQTT 5.0, 3.1.4).
- *
- *   valid, no ban?   ─▶ who is the client? ─▶ will allowed? ─▶ session free, here? ─▶ session opened ─▶ on disk ─▶ CONNACK
- *                       connected-peers.ts    wills.ts         tenant limits, cluster    takeover
- */
+/** What CONNACK says, and what it waits for. */
+interface OpenedSession {
+  readonly present: boolean
+  readonly properties: ConnackProperties
+  readonly lsn: Lsn
+  readonly barrier: RemoteAckCounter | undefined
+}
+
+/** Runs `steps` for each CONNECT. */
 export class ConnectHandshake {
   readonly #parts: MqttParts
   readonly #takeoverLoops: TakeoverLoops
@@ -38,196 +77,231 @@ export class ConnectHandshake {
     this.#takeoverLoops = new TakeoverLoops(parts.host)
   }
 
-  /** Each step either refuses the client or continues with the next step, at once or when an answer has come. */
   connect(client: Client, packet: ConnectPacket): void {
-    if (packet.clientId === '' && packet.version !== 5 && !(packet.version === 4 && packet.clean))
-      return client.fail(
-        new MqttError(Reason.clientIdNotValid, 'MQTT-3.1.3-8', 'an empty client ID requires a clean session'),
-      )
-    this.#parts.peers.identify(client, packet, (authenticationData) => {
-      const request = { client, packet, authenticationData }
-      if (packet.will) this.#authorizeWill(request, packet.will)
-      else this.#locateSession(request)
-    })
+    runSteps(new ConnectRequest(this.#parts, this.#takeoverLoops, client, packet))
   }
+}
 
-  #authorizeWill(request: ConnectRequest, will: WillPacket): void {
-    const { client, packet } = request
-    const unsupported = unsupportedBy(client.listener, will.qos, will.retain)
-    const refuse = (error: MqttError): void => client.fail(error.with({ topic: will.topic }))
-    if (unsupported) return refuse(unsupported)
-    if (will.payload.length > this.#parts.limits.payloadBytes) return refuse(willTooLarge)
-    const { topicPrefix } = client
-    const prefixed = topicPrefix ? { ...will, topic: topicPrefix.topic(will.topic) } : will
-    this.#parts.wills.authorize(client, prefixed, (denied) => {
-      const isTolerated = client.listener.acceptDeniedWills && denied?.reason === Reason.notAuthorized
-      if (denied && !isTolerated) refuse(denied)
-      else this.#locateSession(topicPrefix ? { ...request, packet: { ...packet, will: prefixed } } : request)
-    })
-  }
+/** The steps are linked once, so that a CONNECT allocates no `next` functions. */
+const runSteps = steps.reduceRight<Next>(
+  (next, step) => (request) => step(request, next),
+  () => {},
+)
 
-  // ── owner and node of the session ───────────────────────────────────────────────────────────────────────────────
+// ── the client ───────────────────────────────────────────────────────────────────────────────────────────────────
 
-  #locateSession(request: ConnectRequest): void {
-    const { sessions, peers } = this.#parts
-    const holder = sessions.get(peers.sessionIdOf(request.client))?.connection
-    if (holder) this.#catchUp(request.client, holder, () => this.#claimSession(request))
-    else this.#claimSession(request)
-  }
-
-  /**
-   * I/O threads can report two connections of a client in the wrong order. Before a takeover both are read to their end, so that
-   * the last packets of the old one count, and an attempt that the client has given up does not replace its next one.
-   */
-  #catchUp(client: Client, holder: Client, then: () => void): void {
-    const caughtUp = (): void => {
-      if (--waiting > 0) return
-      const current = this.#parts.sessions.get(this.#parts.peers.sessionIdOf(client))?.connection
-      if (current && client.transport.wasReplacedBy?.(current.transport))
-        client.close(Reason.sessionTakenOver, 'another client connected with this client ID')
-      answer()
-    }
-    let answer: () => void
-    let waiting = [holder, client].filter(({ transport }) => transport.catchUp?.(caughtUp)).length
-    if (waiting === 0) then()
-    else holdWhileConnected<void>(client, (given) => (answer = given), then)
-  }
-
-  /** @param hasWaited for the connection that has the session now */
-  #claimSession(request: ConnectRequest, hasWaited = false): void {
-    const { client, packet } = request
-    const { cluster, peers, memory, sessions } = this.#parts
-    const sessionId = peers.sessionIdOf(client)
-    if (peers.refuses(client, sessionId)) return
-    if (memory.refusesNew && !client.listener.isProgram && sessions.get(sessionId)?.persistent !== true)
-      return memory.refuse(client)
-    if (this.#lacksReplica(sessionId, packet))
-      return client.fail(errorOf({ ...replicaUnreachable, reason: Reason.serverUnavailable }, 'MQTT-3.2.2'))
-    const holder = sessions.get(sessionId)?.connection
-    // A throttled client may have left already, with its last messages and its DISCONNECT still unread.
-    if (!hasWaited && holder?.allowance?.canFinish && holder.hasUnreadInput)
-      return holdWhileConnected<void>(
-        client,
-        (answer) => holder.allowance!.finish(answer),
-        () => this.#claimSession(request, true),
-      )
-    if (cluster.alone) this.#openSession(request, sessionId, 0)
-    else this.#fetchSession(request, sessionId)
-  }
-
-  /** Fetches the session if another node has it. */
-  #fetchSession(request: ConnectRequest, clientId: string): void {
-    const { client, packet } = request
-    const { cluster, peers } = this.#parts
-    const { clean } = packet
-    const { connectNumber, username } = client
-    const noRoom = this.#refuseInCluster(request, clientId)
-    if (noRoom !== undefined) return client.fail(errorOf(noCapacity(noRoom), 'MQTT-3.2.2'))
-    const claimant = peers.needsOwnSession(client) ? { user: username, account: peers.accountOf(client) } : undefined
-    holdWhileConnected<SessionDecision>(
-      client,
-      (answer) => cluster.locateSession({ client, clientId, clean, connectNumber, claimant }, answer),
-      (decision) => {
-        if (!('epoch' in decision)) return client.close(decision.refused, decision.why, decision.options)
-        const sessionId = peers.sessionIdOf(client)
-        // Checked again: another client may have connected with this client id while the answer was awaited.
-        if (!peers.refuses(client, sessionId)) this.#openSession(request, sessionId, decision.epoch)
-      },
+function checkEmptyClientId(request: ConnectRequest, next: Next): void {
+  const { client, packet } = request
+  if (packet.clientId === '' && packet.version !== 5 && !(packet.version === 4 && packet.clean))
+    return client.fail(
+      new MqttError(Reason.clientIdNotValid, 'MQTT-3.1.3-8', 'an empty client ID requires a clean session'),
     )
-  }
+  next(request)
+}
 
-  /** Call it before the session is fetched, because a clean start ends the session by which a device is known. */
-  #refuseInCluster({ client, packet }: ConnectRequest, sessionId: string): string | undefined {
-    const { cluster, sessions, limits } = this.#parts
-    if (client.listener.isProgram || sessions.get(sessionId) !== undefined) return undefined
-    const isClean = Math.min(packet.sessionExpirySeconds, limits.sessionExpirySeconds) === 0
-    const isElsewhere = (): boolean => cluster.handover.sessionsElsewhere(sessionId).creationIds.length > 0
-    return sessions.charges.refuseInCluster(sessionId, client.username, isClean, isElsewhere)
-  }
+/** Validates the client ID, checks the bans and authenticates the client, as for all other protocols. */
+function identify(request: ConnectRequest, next: Next): void {
+  request.parts.peers.identify(request.client, request.packet, (authenticationData) => {
+    request.authenticationData = authenticationData
+    next(request)
+  })
+}
 
-  /** CONNACK would wait for an unreachable replica. An early refusal leaves the session and its present connection as they are. */
-  #lacksReplica(sessionId: string, { sessionExpirySeconds, will }: ConnectPacket): boolean {
-    const { store, sessions, limits } = this.#parts
-    if (store.replica?.refuses !== true) return false
-    const session = sessions.get(sessionId)
-    if (session?.persistent || session?.will || will) return true
-    return Math.min(sessionExpirySeconds, limits.sessionExpirySeconds) > 0
-  }
+function authorizeWill(request: ConnectRequest, next: Next): void {
+  const { parts, client, packet } = request
+  const { will } = packet
+  if (!will) return next(request)
+  const unsupported = unsupportedBy(client.listener, will.qos, will.retain)
+  const refuse = (error: MqttError): void => client.fail(error.with({ topic: will.topic }))
+  if (unsupported) return refuse(unsupported)
+  if (will.payload.length > parts.limits.payloadBytes) return refuse(willTooLarge)
+  const { topicPrefix } = client
+  const prefixed = topicPrefix ? { ...will, topic: topicPrefix.topic(will.topic) } : will
+  parts.wills.authorize(client, prefixed, (denied) => {
+    const isTolerated = client.listener.acceptDeniedWills && denied?.reason === Reason.notAuthorized
+    if (denied && !isTolerated) return refuse(denied)
+    if (topicPrefix) request.packet = { ...packet, will: prefixed }
+    next(request)
+  })
+}
 
-  // ── the session is opened ──────────────────────────────────────────────────────────────────────────────────────
+// ── owner and node of the session ────────────────────────────────────────────────────────────────────────────────
 
-  /** @param epoch for a new session; 0 without a cluster */
-  #openSession({ client, packet, authenticationData }: ConnectRequest, sessionId: string, epoch: number): void {
-    const { limits, sessions, store, gate, cluster, presence } = this.#parts
-    const known = sessions.get(sessionId)
-    const holder = known?.connection
-    // The client id belongs to the client that sent CONNECT last, whichever log-in ends first [MQTT-3.1.4-3].
-    if (holder && holder.connectNumber > client.connectNumber)
-      return client.close(Reason.sessionTakenOver, 'another client connected with this client ID')
-    const expirySeconds = Math.min(packet.sessionExpirySeconds, limits.sessionExpirySeconds)
-    const isNew = packet.clean || !known
-    const mustRecord = store.full && needsRecord(known, packet, expirySeconds)
-    if ((store.stalled && mustRecord) || (store.full && isNew && expirySeconds > 0))
-      return client.fail(errorOf(fullStore(store), 'MQTT-3.2.2'))
-    const noSpace = client.listener.isProgram
-      ? undefined
-      : sessions.refuseSession(sessionId, client.username, packet.will, expirySeconds === 0)
-    if (noSpace !== undefined) return client.fail(errorOf(noCapacity(noSpace), 'MQTT-3.2.2'))
-    if (holder) {
-      this.#parts.events.takenOver(holder, client.remote)
-      this.#takeoverLoops.takenOver(holder, client)
-    }
-    const { session, present, ended } = sessions.open(sessionId, packet.clean, expirySeconds)
-    if (epoch === 0) session.epoch++
-    else if (!present) session.epoch = epoch
-    const recorded = Math.max(this.#assign(session, client, packet, present), presence.opened(client))
-    const lsn = skipsWaiting(store) && !mustRecord && ended === 0 ? 0 : Math.max(recorded, ended)
-    const properties =
-      client.version === 5 ? connackProperties(client, packet, expirySeconds, limits, authenticationData) : {}
-    const wait = presence.barrier(present || !session.persistent ? undefined : cluster.sessionBarrier())
-    this.#reportConnected(client, present)
-    if (wait === undefined && gate.open(client, lsn))
-      return this.#accept(client, present, properties, packet.receiveMaximum)
-    holdUntilAnswered<void>(
-      client,
-      (answer) => gate.sendWhenConfirmed(client, lsn, wait, () => answer()),
-      () => this.#accept(client, present, properties, packet.receiveMaximum),
-    )
+/**
+ * I/O threads can report two connections of a client in the wrong order. Before a takeover both are read to their end, so that
+ * the last packets of the old one count, and an attempt that the client has given up does not replace its next one.
+ */
+function catchUpWithHolder(request: ConnectRequest, next: Next): void {
+  const { client } = request
+  const { sessions, peers } = request.parts
+  const holder = sessions.get(peers.sessionIdOf(client))?.connection
+  if (!holder) return next(request)
+  const caughtUp = (): void => {
+    if (--waiting > 0) return
+    const current = sessions.get(peers.sessionIdOf(client))?.connection
+    if (current && client.transport.wasReplacedBy?.(current.transport))
+      client.close(Reason.sessionTakenOver, 'another client connected with this client ID')
+    answer()
   }
+  let answer: () => void
+  let waiting = [holder, client].filter(({ transport }) => transport.catchUp?.(caughtUp)).length
+  if (waiting === 0) return next(request)
+  holdWhileConnected<void>(
+    client,
+    (given) => (answer = given),
+    () => next(request),
+  )
+}
 
-  /** Gives the session to the client. @returns the position of its record in the store */
-  #assign(session: Session, client: Client, packet: ConnectPacket, present: boolean): Lsn {
-    const { limits, peers, sessions, cluster } = this.#parts
-    session.will = packet.will && this.#parts.wills.accepted(session, client, packet.will)
-    peers.attach(client, session)
-    if (packet.numbersMessages) this.#parts.mesh.addPublisher(session, session.clientId)
-    client.keepAliveSeconds = client.listener.isProgram ? 0 : keepAliveOf(packet, limits)
-    sessions.attach(session, client)
-    if (!present) cluster.handover.began(session)
-    return sessions.record(session)
-  }
+/** Checks the bans of the authenticated client, the owner of the session, the connection limits, memory and the replica. */
+function admit(request: ConnectRequest, next: Next): void {
+  const { client } = request
+  const { peers, memory, sessions } = request.parts
+  const sessionId = peers.sessionIdOf(client)
+  request.sessionId = sessionId
+  if (peers.refuses(client, sessionId)) return
+  if (memory.refusesNew && !client.listener.isProgram && sessions.get(sessionId)?.persistent !== true)
+    return memory.refuse(client)
+  if (lacksReplica(request))
+    return client.fail(errorOf({ ...replicaUnreachable, reason: Reason.serverUnavailable }, 'MQTT-3.2.2'))
+  next(request)
+}
 
-  #reportConnected(client: Client, present: boolean): void {
-    const { host, events, packetTrace } = this.#parts
-    const { clientId: id, remote, version } = client
-    host.log.debug({ client: id, remote, version, present }, 'connected')
-    events.connected(client)
-    if (packetTrace.active) packetTrace.accepted(client, present)
-  }
+/** CONNACK would wait for an unreachable replica. An early refusal leaves the session and its present connection as they are. */
+function lacksReplica({ parts, packet, sessionId }: ConnectRequest): boolean {
+  const { store, sessions, limits } = parts
+  if (store.replica?.refuses !== true) return false
+  const session = sessions.get(sessionId)
+  if (session?.persistent || session?.will || packet.will) return true
+  return Math.min(packet.sessionExpirySeconds, limits.sessionExpirySeconds) > 0
+}
 
-  #accept(client: Client, present: boolean, properties: ConnackProperties, receiveMaximum: number): void {
-    const { watchdogs, host } = this.#parts
-    client.accept(present, properties)
-    // The connection is closed if CONNACK is larger than the client accepts.
-    if (client.state !== 'connected') return
-    this.#parts.clientObserver?.connected(client)
-    watchdogs.get(client)?.connectAccepted(host.clock.now())
-    client.sender.stream.keepAliveAgreed?.(client.keepAliveSeconds)
-    client.session!.attach(client, receiveMaximum)
-    if (present) this.#parts.consuming.resume(client)
-    this.#parts.commandOrdering?.ready(client)
-    if (client.state === 'connected') this.#parts.presence.connected(client)
+/** A throttled holder may have left already, with its last messages and its DISCONNECT still unread. */
+function finishThrottledHolder(request: ConnectRequest, next: Next): void {
+  const holder = request.parts.sessions.get(request.sessionId)?.connection
+  if (!holder?.allowance?.canFinish || !holder.hasUnreadInput) return next(request)
+  holdWhileConnected<void>(
+    request.client,
+    (answer) => holder.allowance!.finish(answer),
+    () => admit(request, next),
+  )
+}
+
+/** Fetches the session if another node has it. */
+function fetchSession(request: ConnectRequest, next: Next): void {
+  const { client, packet, sessionId: clientId } = request
+  const { cluster, peers } = request.parts
+  if (cluster.alone) return next(request)
+  const { clean } = packet
+  const { connectNumber, username } = client
+  const noRoom = refuseInCluster(request)
+  if (noRoom !== undefined) return client.fail(errorOf(noCapacity(noRoom), 'MQTT-3.2.2'))
+  const claimant = peers.needsOwnSession(client) ? { user: username, account: peers.accountOf(client) } : undefined
+  holdWhileConnected<SessionDecision>(
+    client,
+    (answer) => cluster.locateSession({ client, clientId, clean, connectNumber, claimant }, answer),
+    (decision) => {
+      if (!('epoch' in decision)) return client.close(decision.refused, decision.why, decision.options)
+      request.sessionId = peers.sessionIdOf(client)
+      request.epoch = decision.epoch
+      // Checked again: another client may have connected with this client id while the answer was awaited.
+      if (!peers.refuses(client, request.sessionId)) next(request)
+    },
+  )
+}
+
+/** Call it before the session is fetched, because a clean start ends the session by which a device is known. */
+function refuseInCluster({ parts, client, packet, sessionId }: ConnectRequest): string | undefined {
+  const { cluster, sessions, limits } = parts
+  if (client.listener.isProgram || sessions.get(sessionId) !== undefined) return undefined
+  const isClean = Math.min(packet.sessionExpirySeconds, limits.sessionExpirySeconds) === 0
+  const isElsewhere = (): boolean => cluster.handover.sessionsElsewhere(sessionId).creationIds.length > 0
+  return sessions.charges.refuseInCluster(sessionId, client.username, isClean, isElsewhere)
+}
+
+// ── the session is opened ────────────────────────────────────────────────────────────────────────────────────────
+
+/** Checks that there is space for the session, then creates or resumes it and writes its record. */
+function openSession(request: ConnectRequest, next: Next): void {
+  const { parts, client, packet, authenticationData, sessionId, epoch } = request
+  const { limits, sessions, store, cluster, presence } = parts
+  const known = sessions.get(sessionId)
+  const holder = known?.connection
+  // The client id belongs to the client that sent CONNECT last, whichever log-in ends first [MQTT-3.1.4-3].
+  if (holder && holder.connectNumber > client.connectNumber)
+    return client.close(Reason.sessionTakenOver, 'another client connected with this client ID')
+  const expirySeconds = Math.min(packet.sessionExpirySeconds, limits.sessionExpirySeconds)
+  const isNew = packet.clean || !known
+  const mustRecord = store.full && needsRecord(known, packet, expirySeconds)
+  if ((store.stalled && mustRecord) || (store.full && isNew && expirySeconds > 0))
+    return client.fail(errorOf(fullStore(store), 'MQTT-3.2.2'))
+  const noSpace = client.listener.isProgram
+    ? undefined
+    : sessions.refuseSession(sessionId, client.username, packet.will, expirySeconds === 0)
+  if (noSpace !== undefined) return client.fail(errorOf(noCapacity(noSpace), 'MQTT-3.2.2'))
+  if (holder) {
+    parts.events.takenOver(holder, client.remote)
+    request.takeoverLoops.takenOver(holder, client)
   }
+  const { session, present, ended } = sessions.open(sessionId, packet.clean, expirySeconds)
+  if (epoch === 0) session.epoch++
+  else if (!present) session.epoch = epoch
+  const recorded = Math.max(assignSession(request, session, present), presence.opened(client))
+  const lsn = skipsWaiting(store) && !mustRecord && ended === 0 ? 0 : Math.max(recorded, ended)
+  const properties =
+    client.version === 5 ? connackProperties(client, packet, expirySeconds, limits, authenticationData) : {}
+  const barrier = presence.barrier(present || !session.persistent ? undefined : cluster.sessionBarrier())
+  reportConnected(request, present)
+  request.opened = { present, properties, lsn, barrier }
+  next(request)
+}
+
+/** Gives the session to the client. @returns the position of its record in the store */
+function assignSession({ parts, client, packet }: ConnectRequest, session: Session, present: boolean): Lsn {
+  const { limits, peers, sessions, cluster } = parts
+  session.will = packet.will && parts.wills.accepted(session, client, packet.will)
+  peers.attach(client, session)
+  if (packet.numbersMessages) parts.mesh.addPublisher(session, session.clientId)
+  client.keepAliveSeconds = client.listener.isProgram ? 0 : keepAliveOf(packet, limits)
+  sessions.attach(session, client)
+  if (!present) cluster.handover.began(session)
+  return sessions.record(session)
+}
+
+function reportConnected({ parts, client }: ConnectRequest, present: boolean): void {
+  const { host, events, packetTrace } = parts
+  const { clientId: id, remote, version } = client
+  host.log.debug({ client: id, remote, version, present }, 'connected')
+  events.connected(client)
+  if (packetTrace.active) packetTrace.accepted(client, present)
+}
+
+function confirmSession(request: ConnectRequest, next: Next): void {
+  const { client } = request
+  const { gate } = request.parts
+  const { lsn, barrier } = request.opened!
+  if (barrier === undefined && gate.open(client, lsn)) return next(request)
+  holdUntilAnswered<void>(
+    client,
+    (answer) => gate.sendWhenConfirmed(client, lsn, barrier, () => answer()),
+    () => next(request),
+  )
+}
+
+/** Sends CONNACK, and then the queued messages. */
+function accept({ parts, client, packet, opened }: ConnectRequest): void {
+  const { watchdogs, host } = parts
+  const { present, properties } = opened!
+  client.accept(present, properties)
+  // The connection is closed if CONNACK is larger than the client accepts.
+  if (client.state !== 'connected') return
+  parts.clientObserver?.connected(client)
+  watchdogs.get(client)?.connectAccepted(host.clock.now())
+  client.sender.stream.keepAliveAgreed?.(client.keepAliveSeconds)
+  client.session!.attach(client, packet.receiveMaximum)
+  if (present) parts.consuming.resume(client)
+  parts.commandOrdering?.ready(client)
+  if (client.state === 'connected') parts.presence.connected(client)
 }
 
 const willTooLarge = new MqttError(

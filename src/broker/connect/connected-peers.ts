@@ -19,7 +19,7 @@ import type { RefusalReport } from '../../peers/monitoring/events.ts'
  * Admits the clients of all protocols, and frees what they have used.
  *
  *   open ─▶ identify ─▶ refuses? ─▶ attach ─▶ closed
- *           └──────────  logIn  ─────────┘      MQTT has further steps between these: see `ConnectHandshake`
+ *           └──────────  logIn  ─────────┘      MQTT has further steps between these: see `steps` in connect.ts
  */
 export class ConnectedPeers {
   readonly authentication: ClientAuthentication
