@@ -72,3 +72,25 @@ test('CONNACK has no maximum packet size that Paho Python refuses', () => {
   client.send({ cmd: 'connect', protocolVersion: 5, clientId: 'paho' })
   expect(client.takePackets()).toMatchObject([{ properties: { maximumPacketSize: 268_435_455 } }])
 })
+
+test.each([
+  ['takes the session over', false],
+  ['is closed if its client has replaced it', true],
+])('a CONNECT waits until both connections are read to their end, and then %s', (_, wasReplaced) => {
+  const server = new InProcessBroker()
+  const [holder, next] = [server.client('c'), server.open()]
+  const waiting: (() => void)[] = []
+  for (const { connection } of [holder, next]) connection.transport.catchUp = (then) => waiting.push(then) > 0
+  next.connection.transport.wasReplacedBy = () => wasReplaced
+  next.send(connectPacket(5, { clientId: 'c' }))
+  expect(waiting).toHaveLength(2)
+  for (const caughtUp of waiting) {
+    expect([holder.closed, next.closed, next.takePackets()]).toEqual([false, false, []])
+    caughtUp()
+    server.runTurns()
+  }
+  expect([holder.closed, next.closed]).toEqual([!wasReplaced, wasReplaced])
+  const { connection } = wasReplaced ? holder : next
+  expect(connection.state).toBe('connected')
+  expect(server.broker.sessions.get('c')?.connection).toBe(connection)
+})
