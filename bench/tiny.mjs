@@ -13,10 +13,10 @@ for (const name of names)
 
 process.chdir(fileURLToPath(new URL('..', import.meta.url)))
 for (const name of names) {
-  const { runs, node = '', needs = [] } = tinySizes[name]
+  const { runs, needs = [] } = tinySizes[name]
   const missing = needs.filter((need) => !need.isThere()).map((need) => need.name)
   if (missing.length > 0) console.log(`SKIPPED: bench/${name}.mjs, because it needs ${missing.join(' and ')}`)
-  else for (const args of runs) await run(`${node} bench/${name}.mjs ${args}`.trim())
+  else for (const args of runs) await run(`bench/${name}.mjs ${args}`.trim())
 }
 
 async function run(line) {

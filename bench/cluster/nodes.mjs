@@ -5,7 +5,6 @@ import path from 'node:path'
 import { freePorts, pinned, removeFolder, temporaryFolder } from '../support/processes.mjs'
 
 const startMs = 60_000
-const watcher = new URL('watch.mjs', import.meta.url).href
 const running = new Set()
 process.on('exit', () => {
   for (const child of running) child.kill('SIGKILL')
@@ -21,17 +20,12 @@ const unlimited = {
 }
 
 /**
- * @param options.watched whether nodes report the stalls of their event loops (`Node.watched`)
  * @param options.replica the configuration key `replica`
  * @param options.settings the other configuration keys; by default, limits that are never reached
  * @param options.core the core that all nodes are pinned to
  * @returns a cluster whose nodes are all connected
  */
-export async function startCluster(
-  main,
-  names,
-  { watched = false, replica, core, settings = { limits: unlimited } } = {},
-) {
+export async function startCluster(main, names, { replica, core, settings = { limits: unlimited } } = {}) {
   const folder = temporaryFolder()
   const identity = path.join(folder, 'identity')
   const init = spawnSync(process.execPath, [main, 'cluster', 'init', identity], { encoding: 'utf8' })
@@ -47,7 +41,6 @@ export async function startCluster(
       identity,
       data: path.join(folder, name),
       seeds,
-      watched,
       settings: { ...settings, replica },
       core,
     })
@@ -91,8 +84,8 @@ export class Node {
   #ended = Promise.resolve()
   #admin
 
-  constructor(main, name, { port, link, identity, data, seeds, watched, settings, core }) {
-    Object.assign(this, { main, name, port, link, identity, data, seeds, settings, core, isWatched: watched })
+  constructor(main, name, { port, link, identity, data, seeds, settings, core }) {
+    Object.assign(this, { main, name, port, link, identity, data, seeds, settings, core })
   }
 
   get pid() {
@@ -121,9 +114,9 @@ export class Node {
     if (identity) args.push('--cluster', identity, '--node', name, '--cluster-listen', `127.0.0.1:${link}`, ...joins)
     const config = path.join(data, '..', `${name}.yaml`)
     writeFileSync(config, JSON.stringify(this.settings))
-    const stdio = ['ignore', 'pipe', 'pipe', ...(this.isWatched ? ['ipc'] : [])]
-    const watch = this.isWatched ? ['--import', watcher] : []
-    const child = spawn(...pinned(this.core, [process.execPath, ...watch, ...args, '--config', config]), { stdio })
+    const child = spawn(...pinned(this.core, [process.execPath, ...args, '--config', config]), {
+      stdio: ['ignore', 'pipe', 'pipe'],
+    })
     this.#child = child
     running.add(child)
     this.#ended = new Promise((resolve) => child.once('exit', resolve)).finally(() => running.delete(child))
@@ -163,17 +156,6 @@ export class Node {
       if (ms > mostMs) throw new Error(`timeout on node ${this.name}, whose members are ${JSON.stringify(nodes)}`)
       await new Promise((resolve) => setTimeout(resolve, 5))
     }
-  }
-
-  /** @returns { stalls, longestGcMs } since the last call, and { cpuMs } since the start of the node */
-  watched() {
-    const answer = new Promise((resolve) => this.#child.once('message', resolve))
-    this.#child.send('watched')
-    return answer
-  }
-
-  signal(name) {
-    this.#child.kill(name)
   }
 
   async end(signal) {

@@ -1,18 +1,16 @@
 // AMQP 0-9-1 client for a quorum queue of RabbitMQ. See wire.mjs for the interface.
 import { join, payloadBytes, u16, u32, Wire } from './wire.mjs'
 
-export const frames = { method: 1, header: 2, body: 3 }
+const frames = { method: 1, header: 2, body: 3 }
 /** The class id and the method id, with 16 bits each. */
-export const methods = {
+const methods = {
   startOk: 0x0a000b,
   tuneOk: 0x0a001f,
   open: 0x0a0028,
   close: 0x0a0032,
   openChannel: 0x14000a,
   closeChannel: 0x140028,
-  declareExchange: 0x28000a,
   declare: 0x32000a,
-  bind: 0x320014,
   qos: 0x3c000a,
   consume: 0x3c0014,
   publish: 0x3c0028,
@@ -23,10 +21,10 @@ export const methods = {
 }
 const failures = [methods.close, methods.closeChannel, methods.nack]
 const frameEnd = Buffer.from([0xce])
-export const short = (text) => join([text.length], text)
-export const long = (text) => join(u32(text.length), text)
-export const frame = (type, channel, body) => join([type], u16(channel), long(body), frameEnd)
-export const method = (channel, name, ...fields) => frame(frames.method, channel, join(u32(methods[name]), ...fields))
+const short = (text) => join([text.length], text)
+const long = (text) => join(u32(text.length), text)
+const frame = (type, channel, body) => join([type], u16(channel), long(body), frameEnd)
+const method = (channel, name, ...fields) => frame(frames.method, channel, join(u32(methods[name]), ...fields))
 
 export async function create({ port, name }) {
   const wire = await connect(port, {})
@@ -92,7 +90,7 @@ async function connect(port, { ack, body }) {
 }
 
 /** Logs in, and opens channel 1. */
-export async function handshake(wire) {
+async function handshake(wire) {
   await wire.ask(join('AMQP', [0, 0, 9, 1]))
   await wire.ask(method(0, 'startOk', long(''), short('PLAIN'), long('\0guest\0guest'), short('en_US')))
   wire.write(method(0, 'tuneOk', u16(1), u32(131_072), u16(0)))

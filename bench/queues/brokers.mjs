@@ -44,10 +44,10 @@ async function nats(folder) {
   return { ...(await startServer(0, command, port, folder)), queue: endpoint, stream: endpoint }
 }
 
-export async function startRabbitmq(folder, { hasStreams = true } = {}) {
+async function startRabbitmq(folder) {
   const [port, streamPort, epmdPort, nodePort] = await freePorts(4)
   const streams = { plugins: ['rabbitmq_stream'], settings: [`stream.listeners.tcp.1 = 127.0.0.1:${streamPort}`] }
-  const env = rabbitmqEnvironment(folder, { name: 'bench', port, epmdPort, nodePort, ...(hasStreams && streams) })
+  const env = rabbitmqEnvironment(folder, { name: 'bench', port, epmdPort, nodePort, ...streams })
   const epmd = await startServer(0, ['epmd'], epmdPort, folder, undefined, env)
   try {
     const server = await startServer(0, [rabbitmqServer], port, folder, 120_000, env)

@@ -50,12 +50,6 @@ export class Client {
     return this.#answer('suback', messageId)
   }
 
-  unsubscribe(filters) {
-    const messageId = this.#id()
-    this.#send({ cmd: 'unsubscribe', messageId, unsubscriptions: [filters].flat() })
-    return this.#answer('unsuback', messageId)
-  }
-
   /** Publishes with QoS 1. @returns the reason code of PUBACK */
   async publish(topic, payload) {
     const messageId = this.#id()

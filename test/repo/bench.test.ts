@@ -22,6 +22,6 @@ test('the README lists each benchmark, and no other', () => {
 })
 
 test('an unknown benchmark is refused before any runs', async () => {
-  const { code, out, err } = await run(process.execPath, [join(folder, 'tiny.mjs'), 'explorer', 'startupp'])
-  expect([code, out, err]).toEqual([1, '', expect.stringContaining('not "startupp"')])
+  const { code, out, err } = await run(process.execPath, [join(folder, 'tiny.mjs'), 'codec', 'sweeep'])
+  expect([code, out, err]).toEqual([1, '', expect.stringContaining('not "sweeep"')])
 })
