@@ -3,9 +3,8 @@ import { relative, resolve } from 'node:path'
 import { defineConfig } from 'vitest/config'
 import { BaseSequencer, parseCLI, type TestSpecification } from 'vitest/node'
 import { modulesIn } from './test/support/imports.ts'
-import { LeftOutReporter } from './test/support/left-out.ts'
 import { size } from './test/support/size.ts'
-import { hasMark, kindOf, shortKinds, suiteNames, suiteOf, suites, tagSizes } from './test/support/suites.ts'
+import { hasMark, isFast, suiteNames, suiteOf, suites, tagSizes } from './test/support/suites.ts'
 import { pollTimeoutMs, testTimeoutMs } from './test/support/timeouts.ts'
 
 const selectedSuites = (process.env.TEST_SUITE ?? 'core').split(',')
@@ -35,22 +34,26 @@ function isInSelectedSuite(file: string): boolean {
   return selectedSuites.includes(suite) || (suites[suite] ?? []).some((part) => file.includes(part) && isNamed(part))
 }
 
-const isTooLong = (file: string): boolean =>
-  hasMark(file, 'slow') || (suiteOf(file) === 'core' && !shortKinds.includes(kindOf(file)))
+function shouldRun(file: string): boolean {
+  if (!isInSelectedSuite(file)) return false
+  if (isSelected(file)) return true
+  // All tests of such a file have the tag `full`, so a smaller size would import it for nothing.
+  if (hasMark(file, 'full')) return tagSizes.full.includes(size)
+  return size !== 'short' || isFast(file)
+}
 
-const otherSuites = files.filter((file) => !isInSelectedSuite(file))
-const unselected = files.filter((file) => isInSelectedSuite(file) && !isSelected(file))
-/** All tests of these files have the tag `full`, so their import would be wasted. */
-const fullFiles = tagSizes.full.includes(size) ? [] : unselected.filter((file) => hasMark(file, 'full'))
-const mediumFiles = size === 'short' ? unselected.filter((file) => !fullFiles.includes(file) && isTooLong(file)) : []
-const excluded = [...otherSuites, ...mediumFiles, ...fullFiles]
+const excluded = files.filter((file) => !shouldRun(file))
 
 /** In the size `short`, a file that the command line names runs with all its tests. */
 const tags = Object.entries(tagSizes).map(([name, sizes]) => ({
   name,
   skip: !sizes.includes(size) && !(size === 'short' && isNamed('.test.ts')),
 }))
-const skippedTags = tags.filter(({ skip }) => skip).map(({ name }) => name)
+
+/** Ends the output of `npm test`, so that nobody takes the fast tests for all. */
+const fastOnlyNote = {
+  onTestRunEnd: () => void process.stdout.write('These were the fast tests. .ci/run runs all: see test/README.md.\n'),
+}
 
 /** Vitest starts with the largest files. These are small but slow, so start them first to keep all cores busy until the end. */
 const longest = ['.long.test.ts', ...files.filter((file) => hasMark(file, 'first'))]
@@ -86,9 +89,11 @@ export default defineConfig({
     slowTestThreshold: 10_000,
     setupFiles: ['test/support/setup.ts'],
     tags,
-    ...(process.env.npm_lifecycle_event === 'test' && {
-      reporters: ['default', new LeftOutReporter({ skippedTags, mediumFiles, fullFiles, otherSuites })],
-    }),
+    ...(process.env.npm_lifecycle_event === 'test' &&
+      size === 'short' &&
+      filters.length === 0 && {
+        reporters: ['default', fastOnlyNote],
+      }),
     pool: 'forks',
     // Node imports the modules itself. Vite's module runner loads them several times more slowly, and turns each use of an import
     // into a function call. Only coverage reports need it.

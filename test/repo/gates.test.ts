@@ -2,9 +2,8 @@ import { cpSync, existsSync, mkdirSync, readdirSync, readFileSync, writeFileSync
 import { join } from 'node:path'
 import { expect, test } from 'vitest'
 import { parse } from 'yaml'
-import { describeLeftOut } from '../support/left-out.ts'
 import { root, run, temporary } from '../support/program.ts'
-import { hasMark, kindOf, listTests, suiteNames, suiteOf, tagSizes, wholeNodes } from '../support/suites.ts'
+import { hasMark, isFast, listTests, suiteNames, suiteOf, tagSizes, wholeNodes } from '../support/suites.ts'
 
 // Each test must run before a release. The scripts run with a fake npm, which prints its calls and starts no test.
 
@@ -57,9 +56,9 @@ test('a release runs each suite with each tag, and each script of tests, before 
     expect(gated.filter(Boolean).sort(), tag).toEqual(suiteNames.toSorted())
   }
   const called = new Set(['test:release', ...calls.map(({ script }) => script)])
-  // `test:changed` has no tests of its own, and .ci/run is the gate of `test:plugins`.
+  // .ci/run is the gate of `test:plugins`.
   expect(textOf('.ci/run')).toContain(` ${scripts['test:plugins']} `)
-  const others = Object.keys(scripts).filter((name) => /^test:(?!changed$|plugins$)/.test(name) && !called.has(name))
+  const others = Object.keys(scripts).filter((name) => /^test:(?!plugins$)/.test(name) && !called.has(name))
   for (const name of others) expect(suiteNames, name).toContain(suiteOfScript(name))
 })
 
@@ -124,12 +123,14 @@ test('the size of .ci/run leaves out only the files with the tag full', async ()
 
 test('npm test runs unit tests, all clauses of the standard, the smoke tests and the lists', async () => {
   const files = await listed('short', 'core')
-  expect(new Set(files.map(kindOf))).toEqual(new Set(['unit', 'conformance', 'smoke', 'lists']))
-  expect(files).toEqual(expect.arrayContaining(listTests))
+  expect(files.filter((file) => !isFast(file))).toEqual([])
+  expect(files).toEqual(
+    expect.arrayContaining(['test/routing/tree.test.ts', 'test/system/smoke.test.ts', ...listTests]),
+  )
   expect(files).toEqual(expect.arrayContaining(testFiles.filter((file) => file.startsWith('test/conformance/'))))
 })
 
-test('a named folder runs with all kinds of tests, and selects the suite that it belongs to', async () => {
+test('a named folder also runs its slow files, and selects the suite that it belongs to', async () => {
   const expected = testFiles.filter(
     (file) =>
       file.startsWith('test/system/interop/stomp/') || (file.startsWith('test/peers/') && suiteOf(file) === 'core'),
@@ -138,30 +139,15 @@ test('a named folder runs with all kinds of tests, and selects the suite that it
 })
 
 test.each([
-  ['test/routing/tree.test.ts', 'unit'],
-  ['test/cli/users-csv.test.ts', 'integration'],
-  ['test/protocols/kafka/records.test.ts', 'integration'],
-  ['test/system/process/start.test.ts', 'system'],
-])('%s has the kind %s', (file, kind) => {
-  expect([testFiles.includes(file), kindOf(file)]).toEqual([true, kind])
+  ['test/routing/tree.test.ts', true],
+  ['test/cli/users-csv.test.ts', false],
+  ['test/protocols/kafka/records.test.ts', false],
+  ['test/system/process/start.test.ts', false],
+  ['test/sim/sim.test.ts', false],
+])('%s is fast: %s', (file, expected) => {
+  expect([testFiles.includes(file), isFast(file)]).toEqual([true, expected])
 })
 
-test('the modules that make a test an integration test exist', () => {
+test('the modules that start a whole node exist', () => {
   expect(wholeNodes.filter((file) => !existsSync(join(root, file)))).toEqual([])
-})
-
-test('npm test counts what it leaves out, and names the commands', () => {
-  const otherSuites = ['test/system/ui/a.test.ts', 'test/system/faults/b.test.ts', 'test/system/interop/c.long.test.ts']
-  const mediumFiles = ['test/d.test.ts', 'test/sim/e.test.ts', 'test/sim/f.test.ts']
-  const leftOut = { skippedTags: ['slow', 'full'], mediumFiles, fullFiles: ['test/g.test.ts'], otherSuites }
-  const text = describeLeftOut(leftOut, [['slow'], ['slow'], ['slow', 'full'], []])
-  expect(text.replace(/ +/g, ' ').split('\n').slice(1, -2)).toEqual([
-    ' 2 files of the kind sim TEST_SIZE=medium npm test',
-    ' 1 slow files of the kind unit TEST_SIZE=medium npm test',
-    ' 2 tests with the tag slow, in the files that ran TEST_SIZE=medium npm test',
-    ' 1 files with the tag full npm run test:release -- core',
-    ' 1 tests with the tag full, in the files that ran npm run test:release -- core',
-    ' 2 files of the suite peers npm run test:release -- peers',
-    ' 1 files of the suite ui npm run test:release -- ui',
-  ])
 })

@@ -1,9 +1,10 @@
-// The imports between the files of src and test. Vitest finds them only by transforming each module with Vite, which takes much longer.
+// The imports of the files in test. Vitest finds them only by transforming each module with Vite, which takes much longer.
 import { existsSync, readdirSync, readFileSync } from 'node:fs'
 import { posix } from 'node:path'
 
 const root = new URL('../../', import.meta.url)
 const texts = new Map<string, string>()
+const imports = new Map<string, string[]>()
 
 const isModule = (file: string): boolean => /\.(tsx?|mjs)$/.test(file)
 
@@ -33,22 +34,15 @@ export function importsOf(file: string, source = sourceOf(file)): string[] {
   return paths.map(([, path]) => posix.join(file, '..', path!))
 }
 
-/** For each imported file, those of the modules that import it. */
-export function importersAmong(modules: readonly string[], imports = importsOf): Map<string, string[]> {
-  const importers = new Map<string, string[]>()
-  for (const module of modules)
-    for (const imported of imports(module)) {
-      if (!importers.has(imported)) importers.set(imported, [])
-      importers.get(imported)!.push(module)
-    }
-  return importers
-}
-
-/** The given files and all modules that load one of them, each with the number of imports that lead there. */
-export function dependentsOf(files: readonly string[], importers: Map<string, string[]>): Map<string, number> {
-  const distances = new Map(files.map((file) => [file, 0]))
-  for (const [file, distance] of distances)
-    for (const importer of importers.get(file) ?? [])
-      if (!distances.has(importer)) distances.set(importer, distance + 1)
-  return distances
+/** Whether a test imports one of the modules, itself or through helpers in `test`. */
+export function importsAny(test: string, modules: readonly string[]): boolean {
+  const reached = new Set([test])
+  // The loop also visits the files that it adds.
+  for (const file of reached) {
+    if (modules.includes(file)) return true
+    if (!file.startsWith('test/')) continue
+    if (!imports.has(file)) imports.set(file, importsOf(file))
+    for (const imported of imports.get(file)!) reached.add(imported)
+  }
+  return false
 }

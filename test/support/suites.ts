@@ -1,5 +1,5 @@
-// The suites, kinds and tags of the tests. test/README.md describes them, and test/repo/gates.test.ts checks that each has a gate.
-import { dependentsOf, importersAmong, modulesIn, sourceOf } from './imports.ts'
+// Which tests run when. test/README.md describes the choice, and test/repo/gates.test.ts checks that each test runs before a release.
+import { importsAny, sourceOf } from './imports.ts'
 
 /** The parts of a path that put a file into a suite. All other files are in `core`. */
 export const suites: Record<string, readonly string[]> = {
@@ -53,17 +53,14 @@ export const listTests = [
   'test/system/process/loading.test.ts',
 ]
 
-let usersOfNodes: Map<string, number> | undefined
-
-/** Outside the folders that have a kind of their own, a test is a unit test unless it or one of its helpers imports a whole node. */
-export function kindOf(file: string): string {
-  if (file === 'test/system/smoke.test.ts') return 'smoke'
-  if (listTests.includes(file)) return 'lists'
-  const folder = /^test\/(conformance|docs|repo|sim|system)\//.exec(file)?.[1]
-  if (folder !== undefined) return folder
-  usersOfNodes ??= dependentsOf(wholeNodes, importersAmong(modulesIn('test')))
-  return usersOfNodes.has(file) ? 'integration' : 'unit'
+/**
+ * Whether `npm test` runs a file of a selected suite. Of the core tests, it runs the clauses of the standard, the smoke tests, the lists,
+ * and the unit tests, which import no whole node.
+ */
+export function isFast(file: string): boolean {
+  if (hasMark(file, 'slow')) return false
+  if (suiteOf(file) !== 'core') return true
+  if (file.startsWith('test/conformance/') || file === 'test/system/smoke.test.ts' || listTests.includes(file))
+    return true
+  return !/^test\/(docs|repo|sim|system)\//.test(file) && !importsAny(file, wholeNodes)
 }
-
-/** The kinds of tests that run in the size `short`. */
-export const shortKinds = ['unit', 'conformance', 'smoke', 'lists']
