@@ -20,6 +20,8 @@ export class SimulatedClock implements Clock {
   seq = 0
   /** A factor for the period of `every`; values above 1 shorten simulations of long idle times. */
   lazy = 1
+  /** The timers of `every` are never late, so their times do not depend on other events. */
+  isPunctual = false
   /** The total adjustment of the wall clock. */
   setMs = 0
   #nowMs: number
@@ -64,11 +66,8 @@ export class SimulatedClock implements Clock {
     let callOff: () => void
     // Like `setInterval` of Node.js: late at times, and missed ticks are skipped.
     const next = () => {
-      callOff = this.after(
-        periodMs * this.lazy + (this.#random.chance(0.1) ? this.#random.between(0, 5) : 0),
-        run,
-        true,
-      )
+      const lateMs = !this.isPunctual && this.#random.chance(0.1) ? this.#random.between(0, 5) : 0
+      callOff = this.after(periodMs * this.lazy + lateMs, run, true)
     }
     const run = () => {
       next()

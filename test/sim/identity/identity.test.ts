@@ -19,11 +19,16 @@ searchSeeds('a command for devices with fixed ids succeeds without a doubt', [2,
   run(seed, print, { isPlain: true }),
 )
 
-searchSeeds('other client ids change no outcome and no state', [2, 50], async (seed, print) => {
-  // The simulated times of the two runs differ by milliseconds.
+async function compareSpellings(seed: number, print?: (line: string) => void): Promise<void> {
   const usual = await run(seed, undefined, { awaitsCommands: true })
   expect(await run(seed, print, { spelling: misleadingSpelling, awaitsCommands: true })).toEqual(usual)
-})
+}
+
+searchSeeds('other client ids change no outcome and no state', [2, 50], compareSpellings)
+
+test('other client ids change nothing while a node takes over the row of a user', { timeout: 300_000 }, () =>
+  compareSpellings(1_530_504_141),
+)
 
 test.each([
   { seed: 24, isPlain: true, what: 'a device that has missed two copies gets its commands after the pause' },

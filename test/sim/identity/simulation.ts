@@ -63,6 +63,8 @@ export class IdentitySimulation {
       },
     }
     const cluster = (this.#cluster = new TestCluster(scenario.nodes, options, seed))
+    // In compared runs, the nodes must sweep in the same order: the first takes over the row of a user whose nameless client has left.
+    cluster.time.isPunctual = scenario.awaitsCommands
     const ids = (this.#ids = new ClientIds(scenario.spelling))
     const profiles = drawFleet(random, scenario.isPlain)
     this.#clients = profiles.map((profile, number) => new RealClient(profile, number, { cluster, ids, random }))
@@ -106,6 +108,12 @@ export class IdentitySimulation {
     if (this.#scenario.awaitsCommands) this.#cluster.run(listLagMs)
   }
 
+  /** The spelling changes the duration of a connect or selection by milliseconds. Compared runs continue at the same time all the same. */
+  #awaitDelivery(startMs: number): void {
+    const tookMs = this.#scenario.awaitsCommands ? this.#cluster.time.now() - startMs : 0
+    this.#cluster.run(deliveryMs - tookMs)
+  }
+
   #runAll(ms: number): void {
     for (const device of this.#devices) if (!device.isAwake) this.#connect(device)
     this.#cluster.run(1000)
@@ -116,8 +124,9 @@ export class IdentitySimulation {
   #connect(client: RealClient): void {
     const node = this.#random.pick(this.#scenario.nodes)
     this.#log(`${client.name} connects to ${node}`)
+    const startMs = this.#cluster.time.now()
     client.connect(node)
-    if (this.#scenario.awaitsCommands) this.#cluster.run(deliveryMs)
+    if (this.#scenario.awaitsCommands) this.#awaitDelivery(startMs)
     if (this.#random.chance(0.7)) client.report()
   }
 
@@ -160,13 +169,14 @@ export class IdentitySimulation {
     const text = `command ${this.#sent.length} to ${to.devices ? target.name : JSON.stringify(to)}`
     const selected: Device[] = []
     const parts = { clock, commands: broker.commands, scans: new DeviceScans(broker.devices, clock) }
+    const startMs = this.#cluster.time.now()
     const doubts = await this.#until(selectDevices(parts, to, (device) => selected.push(device)))
     this.#log(`${node} sends ${text}: ${selected.map(({ id }) => id).join(', ')} ${JSON.stringify(doubts)}`)
     for (const device of meant) device.missed.set(text, 0)
     const draft = { topic: commandTopic, isSelection: to.devices === undefined, ...doubts }
     // The admin API refuses a command without recipients.
     if (selected.length > 0) this.#sent.push({ text, meant, command: accept(broker, selected, text, draft) })
-    this.#cluster.run(deliveryMs)
+    this.#awaitDelivery(startMs)
     const isPaused = (device: RealClient): boolean => !device.received.has(text) && this.#sharesPause(device)
     if (meant.some(isPaused)) this.#cluster.run(shortPauseMs)
     for (const device of meant) {
