@@ -183,7 +183,7 @@ export function createParts(
       }),
     isRoutable: (letter) => isRoutable({ tree, cluster, partitionRoutes, furtherCopies }, later.destinations, letter),
     publish(letter) {
-      if (!letter.origin.isOfDelayedExchange)
+      if (!letter.origin.amqp?.isOfDelayedExchange)
         skipFullQueues({ fullQueues, tree, cluster, partitionRoutes, furtherCopies }, later.destinations, letter)
       return later.publishing.submit('dead-letter-exchange', letter)
     },

@@ -374,7 +374,7 @@ export class DeadLetters extends StoredMessages {
     if (copy === undefined) return undefined
     const stored = copy.message
     const { origin, publisher, delayed } = letterDetailsOf(copy)
-    const { birth, firstArrival, wasRetained } = origin
+    const { sparkplug, firstArrival, wasRetained } = origin
     const { userProperties = [], ...others } = decodeMessageProperties(stored.properties) ?? {}
     const valueOf = (name: string): string => userProperties.find(([known]) => known === name)?.[1] ?? ''
     // A client that gets the message again learns how often it has failed.
@@ -396,8 +396,8 @@ export class DeadLetters extends StoredMessages {
       ...(valueOf(names.detail) !== '' && { detail: valueOf(names.detail) }),
       ...(valueOf(names.worker) !== '' && { worker: valueOf(names.worker) }),
       ...(publisher && { publisher: publisherFactsIn(publisher) }),
-      ...(isOfOutput(origin) && { publisher: publisherFactsIn(origin), birthNote: birth }),
-      amqpProperties: origin.amqpProperties,
+      ...(isOfOutput(origin) && { publisher: publisherFactsIn(origin), birthNote: sparkplug?.birth }),
+      amqpProperties: origin.amqp?.properties,
       ...(firstArrival && { arrival: { ...firstArrival, retain: wasRetained } }),
       ...(delayed && { delayed }),
       message: copyOf(stored, this.#context.topics.named(tenantPrefix + topic), properties, stored.expiresAtMs),
@@ -568,7 +568,7 @@ function publishedLetter(letter: Message, owner: string, lost: Message): Message
 
 /** Whether this is the origin of a letter whose message an output has rejected. */
 function isOfOutput(origin: Origin): boolean {
-  const isOfExchange = origin.amqpProperties !== undefined || origin.firstExchange !== undefined
+  const isOfExchange = origin.amqp?.properties !== undefined || origin.amqp?.firstExchange !== undefined
   return isOfExchange ? origin.firstArrival !== undefined : origin !== noOrigin
 }
 

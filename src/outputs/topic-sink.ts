@@ -200,9 +200,9 @@ export class TopicSink implements Sink {
         publisher,
       )
       const origin = { ...samePublisher(message.origin), output: name }
-      const { birth, isDeletion } = message.origin
+      const { sparkplug, isDeletion } = message.origin
       // These two describe the payload, so they do not apply to a computed one.
-      copy.origin = computed === undefined ? { ...origin, birth, isDeletion } : origin
+      copy.origin = computed === undefined ? { ...origin, sparkplug, isDeletion } : origin
       return copy
     } catch (error) {
       throw error instanceof MqttError

@@ -357,7 +357,7 @@ export abstract class SessionDelivery extends SessionRights implements LocalSubs
   }
 
   waitsForCommand(message: Message): boolean {
-    const connection = message.origin.commandMs === 0 ? undefined : this.#connected()
+    const connection = message.origin.command === undefined ? undefined : this.#connected()
     return connection !== undefined && this.context.listeners.holdsBack(connection, message)
   }
 

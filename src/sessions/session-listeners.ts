@@ -13,7 +13,7 @@ export class SessionListeners {
   /** A message of a shared subscription (`$share/group/filter`) was queued for an offline session. Its record is still open. */
   sharedQueued = (_key: string, _group: string): void => {}
   /**
-   * A message with `Origin.commandMs` is the next one for a connected client. Its record may be open. True stops the queue at it,
+   * A message with `Origin.command` is the next one for a connected client. Its record may be open. True stops the queue at it,
    * until the listener calls `pump`.
    */
   holdsBack = (_connection: Connection<Session>, _message: Message): boolean => false

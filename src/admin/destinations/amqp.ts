@@ -61,7 +61,7 @@ export function shownBinding({
 }
 
 export function amqpField(message: Message, withProperties: boolean | undefined): Pick<DestinationItem, 'amqp'> {
-  const encoded = message.origin.amqpProperties
+  const encoded = message.origin.amqp?.properties
   if (encoded === undefined) return {}
   if (!withProperties) return { amqp: routeOf(message) }
   const { headers, timestamp, ...others } = decodeContentProperties(encoded)

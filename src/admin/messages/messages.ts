@@ -6,7 +6,7 @@ import { isAboutDeadLetters } from '../../base/message/dead-letter-topic.ts'
 import { decodeContentProperties, encodeContentProperties } from '../../base/message/amqp/content-properties.ts'
 import { decodeTable } from '../../base/message/amqp/field-table.ts'
 import { Message } from '../../base/message/message.ts'
-import { noOrigin, type Origin } from '../../base/message/origin.ts'
+import { noOrigin, type Origin, withAmqp } from '../../base/message/origin.ts'
 import { decodeMessageProperties, encodeMessageProperties } from '../../base/message/message-properties.ts'
 import { MqttError } from '../../base/message/reason.ts'
 import { isTenantTopic } from '../../base/message/tenant-name.ts'
@@ -97,13 +97,13 @@ export function addedMessage(
   return message
 }
 
-/** Leaves out the expiration, which is over or has no effect. @param text `Origin.amqpProperties` in base64 @throws AdminProblem */
+/** Leaves out the expiration, which is over or has no effect. @param text `Origin.amqp.properties` in base64 @throws AdminProblem */
 export function amqpOrigin(text: string): Origin {
   return parseField('amqpProperties', () => {
     const properties = decodeContentProperties(Buffer.from(text, 'base64'))
     if (properties.headers !== undefined) decodeTable(properties.headers)
     const amqpProperties = Uint8Array.from(encodeContentProperties({ ...properties, expiration: undefined }))
-    return { ...noOrigin, amqpProperties }
+    return withAmqp(noOrigin, { properties: amqpProperties })
   })
 }
 

@@ -25,7 +25,7 @@ import { untilDurable } from '../messages/publishing.ts'
 import { Preview, sampleRecord, streamFilters } from './preview.ts'
 import { explainOutput, refusingOutput } from './why.ts'
 import { MqttError } from '../../base/message/reason.ts'
-import { noOrigin, publisherFactsIn } from '../../base/message/origin.ts'
+import { noOrigin, publisherFactsIn, sparkplugPart } from '../../base/message/origin.ts'
 import { refuseStalled, untilStored } from '../full-disk.ts'
 
 /** A preview ends when messages of this size were read. */
@@ -125,7 +125,7 @@ export class OutputAdmin {
     message.origin = {
       ...noOrigin,
       ...publisherFactsIn(added),
-      birth: arrival?.birthNote,
+      sparkplug: sparkplugPart(arrival?.birthNote),
       firstArrival: arrival && { atMs: arrival.atMs, offset: arrival.offset },
       wasRetained: arrival?.retain === true,
     }

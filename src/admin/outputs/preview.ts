@@ -4,7 +4,7 @@ import type { Definition } from '../../destinations/definition.ts'
 import { Message } from '../../base/message/message.ts'
 import { TenantTopicPrefix } from '../../mqtt/tenant-topic-prefix.ts'
 import { type Topic, topicMatches, TopicTable } from '../../base/message/topic.ts'
-import { noOrigin, publisherFactsIn } from '../../base/message/origin.ts'
+import { noOrigin, publisherFactsIn, sparkplugPart } from '../../base/message/origin.ts'
 import type { ConfiguredOutput } from '../../outputs/control.ts'
 import { judge } from '../../outputs/reader/draft.ts'
 import { whyNoValue } from '../../payloads/expressions/expression.ts'
@@ -36,7 +36,7 @@ export function sampleRecord(
   const named = parseField('topic', () => new TopicTable(0).named(prefixed()))
   const payload = payloadOf(sample)
   const message = new Message(named, qos, retain, payload, 0, payload.length, propertiesOf(sample, limits))
-  message.origin = { ...noOrigin, ...publisherFactsIn(sample), birth: sample.birthNote }
+  message.origin = { ...noOrigin, ...publisherFactsIn(sample), sparkplug: sparkplugPart(sample.birthNote) }
   return { message, offset: 0, atMs, decoded: decodedPayload(formats, message), id: () => 'sample' }
 }
 

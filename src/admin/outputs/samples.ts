@@ -73,7 +73,7 @@ export function bufferSamples(output: HostedOutput): DraftSample[] {
     const { topic, qos, retain, origin, payloadLength } = message
     if (payloadLength <= maxPayloadBytes) {
       const { payload = '', encoding = 'utf8', properties } = contentOf(message)
-      const content = { payload, encoding, properties, birthNote: origin.birth }
+      const content = { payload, encoding, properties, birthNote: origin.sparkplug?.birth }
       samples.push({ topic: topic.shown, at: timeText(atMs), ...content, qos, retain, ...publisherFactsIn(origin) })
     }
     return --left > 0

@@ -21,7 +21,7 @@ import { type FullLetter, isOfDelayed, recipientOf, resend } from '../api/resend
 import { removeSelected, selected, type StoredSelector } from './selection.ts'
 import type { MessageFilters } from '../api/search.ts'
 import { MessageTest } from './message-test.ts'
-import { noOrigin } from '../../base/message/origin.ts'
+import { noOrigin, sparkplugPart, withAmqp } from '../../base/message/origin.ts'
 import { sourceOfRecipient } from '../../destinations/letter-counts.ts'
 import { outputOfAddress } from '../../destinations/address.ts'
 import { keyFunction } from '../../destinations/message-key.ts'
@@ -79,7 +79,8 @@ export class DeadLetterAdmin {
 
   #passes(test: MessageTest, id: number, letter: DeadLetter): boolean | Steps<boolean> {
     const { message, publisher, birthNote, amqpProperties, arrival, at } = letter
-    message.origin = { ...noOrigin, ...publisher, birth: birthNote, amqpProperties }
+    const origin = { ...noOrigin, ...publisher, sparkplug: sparkplugPart(birthNote) }
+    message.origin = amqpProperties === undefined ? origin : withAmqp(origin, { properties: amqpProperties })
     return test.matches({ message, offset: id, atMs: arrival?.atMs ?? Date.parse(at) }, () => this.#keyOf(letter))
   }
 

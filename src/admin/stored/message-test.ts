@@ -96,9 +96,9 @@ export class MessageTest {
   }
 }
 
-function hasId({ properties, origin: { amqpProperties } }: Message, id: string): boolean {
+function hasId({ properties, origin: { amqp } }: Message, id: string): boolean {
   if (userPropertyOf(properties, messageIdName) === id) return true
-  return amqpProperties !== undefined && decodeContentProperties(amqpProperties).messageId?.toString() === id
+  return amqp?.properties !== undefined && decodeContentProperties(amqp.properties).messageId?.toString() === id
 }
 
 function conditionOf(source: string): Expression {

@@ -1,7 +1,7 @@
 import { copyBytes, RepeatedCopy } from './bytes.ts'
 import type { Stamp } from './stamp.ts'
 import { type QoS, Topic } from './topic.ts'
-import { amqpOriginOf, noOrigin, type Origin } from './origin.ts'
+import { amqpFactsOf, amqpOriginOf, noOrigin, type Origin } from './origin.ts'
 import type { Publisher } from './publisher.ts'
 
 /**
@@ -113,8 +113,9 @@ export class Message {
     if (origin === this.origin) return
     const rare = (this.#rare ??= new RareFields())
     rare.origin = origin
-    rare.originBytes = (origin.birth?.length ?? 0) + (origin.amqpProperties?.length ?? 0)
-    for (let i = 0; i < origin.routingKeys.length; i++) rare.originBytes += origin.routingKeys[i]!.length
+    const { properties, routingKeys } = amqpFactsOf(origin)
+    rare.originBytes = (origin.sparkplug?.birth.length ?? 0) + (properties?.length ?? 0)
+    for (let i = 0; i < routingKeys.length; i++) rare.originBytes += routingKeys[i]!.length
   }
 
   /** For a new copy of `original` that needs no other part of its origin. */

@@ -19,8 +19,6 @@ export interface PublisherFacts {
 interface RoutingFacts {
   /** The output or bridge that has published it, and does not get it back. Empty: none. */
   readonly output: string
-  /** What its Sparkplug birth says about the message, as JSON. */
-  readonly birth: string | undefined
   /** The destinations that get a copy of their own, for a partition or from a backlog, so that they ignore the message itself. */
   readonly partitioned: readonly string[]
   /** The full queues that do not take it. The node of its publisher has decided that. */
@@ -39,26 +37,51 @@ interface RoutingFacts {
   readonly isOutdated: boolean
   /** A limit has kept it from being retained. */
   readonly isUnretained: boolean
-  /** It is a copy from an earlier part of its stream, which only Kafka consumers get. */
-  readonly isKafkaCopy: boolean
-  /** It ends a Kafka transaction in a stream. Only Kafka consumers get it, as a control batch. */
-  readonly isTransactionMarker: boolean
-  /** It enters a delayed exchange, which takes the time from its header `x-delay`, or leaves one. */
-  readonly isOfDelayedExchange: boolean
+  /** Only in the record of a will: the fingerprint of the certificate of the connection that has left it. */
+  readonly fingerprint: string | undefined
+}
+
+/** What only some messages have: one part for each protocol or feature. A part is undefined if none of its facts applies. */
+export interface OriginParts {
+  readonly amqp: AmqpPart | undefined
+  readonly kafka: KafkaPart | undefined
+  readonly sparkplug: SparkplugPart | undefined
+  readonly command: CommandPart | undefined
+}
+
+/** For a message from an AMQP client, or one that has passed through an exchange. Change it with `withAmqp`. */
+interface AmqpPart {
   /** The properties that an AMQP client has sent, for `decodeContentProperties`. They are in memory of their own. */
-  readonly amqpProperties: Uint8Array | undefined
+  readonly properties: Uint8Array | undefined
   /** The exchange to which it was published, if it has the topic of an alternate exchange or is a further copy. */
   readonly firstExchange: string | undefined
   /** Its routing key, and then those of the headers CC and BCC. Empty: it has only the key of its topic. */
   readonly routingKeys: readonly string[]
   /** For the copy that a key of CC or BCC gets: the topics of the keys before it, whose subscribers have the message. */
   readonly earlierTopics: readonly string[]
-  /** A queue has written the header `x-death` in `amqpProperties`, and no client. */
+  /** A queue has written the header `x-death` in `properties`, and no client. */
   readonly hasDeaths: boolean
-  /** It is newer than the commands for devices whose id has at most this time. 0: none was open on its topic. */
-  readonly commandMs: number
-  /** Only in the record of a will: the fingerprint of the certificate of the connection that has left it. */
-  readonly fingerprint: string | undefined
+  /** It enters a delayed exchange, which takes the time from its header `x-delay`, or leaves one. */
+  readonly isOfDelayedExchange: boolean
+}
+
+/** For a stream entry that only Kafka consumers receive. */
+interface KafkaPart {
+  /** It is a copy from an earlier part of its stream. */
+  readonly isCopy: boolean
+  /** It ends a transaction, and is sent as a control batch. */
+  readonly isTransactionMarker: boolean
+}
+
+interface SparkplugPart {
+  /** What its birth says about the message, as JSON. */
+  readonly birth: string
+}
+
+/** For a message on the topic of an open command. */
+interface CommandPart {
+  /** The message is newer than the commands whose ID has at most this time, in Unix milliseconds. */
+  readonly latestMs: number
 }
 
 /** When and where a message has first reached an output. */
@@ -70,12 +93,12 @@ export interface FirstArrival {
 
 /**
  * What the broker knows about a message besides its packet. It goes with the message to the disk and to other nodes, and
- * clients can neither set nor read it. Many messages share one origin, so a change makes a new one: `{ ...origin, birth }`.
+ * clients can neither set nor read it. Many messages share one origin, so a change makes a new one: `{ ...origin, output }`.
  *
- * A new routing fact needs a field and its default here, and a row in `src/store/records/origin.ts`. For a fact about the
- * publisher, see `PublisherFacts`.
+ * A new fact needs a field and its default here, and a row in `src/store/records/origin.ts`. If it concerns one protocol or
+ * feature, it belongs in one of the `OriginParts`. For a fact about the publisher, see `PublisherFacts`.
  */
-export interface Origin extends PublisherFacts, RoutingFacts {
+export interface Origin extends PublisherFacts, RoutingFacts, OriginParts {
   /** The user that an event or a dead letter is about. See `shareUserOf`. */
   readonly aboutUser: string | undefined
 }
@@ -87,9 +110,8 @@ export const noPublisher: PublisherFacts = {
 
 export const publisherFactNames = Object.keys(noPublisher) as readonly (keyof PublisherFacts)[]
 
-const notRouted: RoutingFacts = {
+const notRouted: RoutingFacts & OriginParts = {
   output: '',
-  birth: undefined,
   partitioned: [],
   refusedBy: [],
   firstArrival: undefined,
@@ -99,20 +121,69 @@ const notRouted: RoutingFacts = {
   isRetainOnly: false,
   isOutdated: false,
   isUnretained: false,
-  isKafkaCopy: false,
-  isTransactionMarker: false,
-  isOfDelayedExchange: false,
-  amqpProperties: undefined,
+  fingerprint: undefined,
+  amqp: undefined,
+  kafka: undefined,
+  sparkplug: undefined,
+  command: undefined,
+}
+
+const noAmqp: AmqpPart = {
+  properties: undefined,
   firstExchange: undefined,
   routingKeys: [],
   earlierTopics: [],
   hasDeaths: false,
-  commandMs: 0,
-  fingerprint: undefined,
+  isOfDelayedExchange: false,
 }
+
+/** The defaults within each part, which are not stored. Undefined: the fact is always stored with its part. */
+export const partDefaults = {
+  amqp: noAmqp,
+  kafka: { isCopy: false, isTransactionMarker: false },
+  sparkplug: { birth: undefined },
+  command: { latestMs: undefined },
+} satisfies { [Name in keyof OriginParts]: Record<keyof NonNullable<OriginParts[Name]>, unknown> }
 
 /** The origin of a message about which nothing is known. Its values are the defaults, which are not stored. */
 export const noOrigin: Origin = { ...noPublisher, aboutUser: undefined, ...notRouted }
+
+export const kafkaCopyOrigin: Origin = { ...noOrigin, kafka: { ...partDefaults.kafka, isCopy: true } }
+
+export const transactionMarkerOrigin: Origin = {
+  ...noOrigin,
+  kafka: { ...partDefaults.kafka, isTransactionMarker: true },
+}
+
+/** A copy of `origin` with these AMQP facts. Its other AMQP facts stay. */
+export function withAmqp(origin: Origin, facts: Partial<AmqpPart>): Origin {
+  return { ...origin, amqp: { ...amqpFactsOf(origin), ...facts } }
+}
+
+/** The AMQP part, or its defaults if the origin has none. */
+export function amqpFactsOf(origin: Origin): AmqpPart {
+  return origin.amqp ?? noAmqp
+}
+
+/** Whether the message has routing keys from the headers CC or BCC. */
+export function hasFurtherKeys({ amqp }: Origin): boolean {
+  return amqp !== undefined && amqp.routingKeys.length > 1
+}
+
+// Consecutive messages often have the same birth or command, and then share the part instead of allocating one each.
+let lastSparkplug: SparkplugPart | undefined
+let lastCommand: CommandPart | undefined
+
+export function sparkplugPart(birth: string | undefined): SparkplugPart | undefined {
+  if (birth === undefined) return undefined
+  if (birth !== lastSparkplug?.birth) lastSparkplug = { birth }
+  return lastSparkplug
+}
+
+export function commandPart(latestMs: number): CommandPart {
+  if (latestMs !== lastCommand?.latestMs) lastCommand = { latestMs }
+  return lastCommand
+}
 
 /** A copy of the facts about the publisher, without the other fields of `source`. A fact that older JSON lacks gets its default. */
 export function publisherFactsIn(source: PublisherFacts): PublisherFacts {
@@ -150,10 +221,13 @@ export function deletesRetained({ origin, retain, payloadLength }: WithOrigin): 
 
 /** The part of its origin that the readers of a queue or a named stream get with a message. */
 export function originInStream(message: WithOrigin): Origin {
-  const { birth, isKafkaCopy } = message.origin
+  const { sparkplug } = message.origin
+  const kafka = message.origin.kafka?.isCopy ? kafkaCopyOrigin.kafka : undefined
   const isDeletion = deletesRetained(message)
   const base = amqpOriginOf(message.origin)
-  return birth === undefined && !isDeletion && !isKafkaCopy ? base : { ...base, birth, isDeletion, isKafkaCopy }
+  return sparkplug === undefined && kafka === undefined && !isDeletion
+    ? base
+    : { ...base, sparkplug, kafka, isDeletion }
 }
 
 /** The facts do not count for the size of a message, so a client with a very long name must not add it to each one. */
@@ -165,7 +239,7 @@ let lastInLog = { base: noOrigin, result: noOrigin }
 
 /** What a queue or a named stream stores: `originInStream`, and the publisher for searches. */
 export function originInLog(message: WithOrigin): Origin {
-  if (message.origin.isTransactionMarker) return message.origin
+  if (message.origin.kafka?.isTransactionMarker) return message.origin
   const base = originInStream(message)
   const { client, user } = message.origin
   if (!isSearchablePublisher(client, user)) return base
@@ -179,13 +253,19 @@ export function originInLog(message: WithOrigin): Origin {
 let lastAmqpOrigin = noOrigin
 
 /** Only what an AMQP client has sent. Each copy of a message for a consumer needs it. `noOrigin`: it came another way. */
-export function amqpOriginOf({ amqpProperties, firstExchange, routingKeys, hasDeaths }: Origin): Origin {
-  if (amqpProperties === undefined && firstExchange === undefined) return noOrigin
-  if (
-    amqpProperties !== lastAmqpOrigin.amqpProperties ||
-    firstExchange !== lastAmqpOrigin.firstExchange ||
-    routingKeys !== lastAmqpOrigin.routingKeys
-  )
-    lastAmqpOrigin = { ...noOrigin, amqpProperties, firstExchange, routingKeys, hasDeaths }
+export function amqpOriginOf({ amqp }: Origin): Origin {
+  if (amqp === undefined) return noOrigin
+  const { properties, firstExchange, routingKeys } = amqp
+  if (properties === undefined && firstExchange === undefined) return noOrigin
+  const last = amqpFactsOf(lastAmqpOrigin)
+  if (properties !== last.properties || firstExchange !== last.firstExchange || routingKeys !== last.routingKeys)
+    lastAmqpOrigin = { ...noOrigin, amqp: withoutRoutingState(amqp) }
   return lastAmqpOrigin
+}
+
+/** `earlierTopics` and `isOfDelayedExchange` matter only until the message has reached its recipients. */
+function withoutRoutingState(amqp: AmqpPart): AmqpPart {
+  const { earlierTopics } = noAmqp
+  if (amqp.earlierTopics === earlierTopics && !amqp.isOfDelayedExchange) return amqp
+  return { ...amqp, earlierTopics, isOfDelayedExchange: false }
 }

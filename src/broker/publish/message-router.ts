@@ -7,7 +7,7 @@ import type { DeadLetters } from '../../destinations/dead-letters.ts'
 import { wrappedFor } from '../../destinations/partitions/envelope.ts'
 import type { PartitionTarget } from '../../destinations/partitions/routes.ts'
 import type { Message } from '../../base/message/message.ts'
-import { publisherFactsIn } from '../../base/message/origin.ts'
+import { amqpFactsOf, commandPart, publisherFactsIn } from '../../base/message/origin.ts'
 import { assert } from '../../base/message/reason.ts'
 import { parseFilter, type Topic } from '../../base/message/topic.ts'
 import type { Delivery, Match } from '../../routing/delivery.ts'
@@ -325,7 +325,7 @@ export class MessageRouter {
     const isPersistent = (message.persistent = this.#persists(durability))
 
     // Identify. The first node may not know the commands yet, or may run release 0.7.0.
-    if (commandOrdering !== undefined && message.origin.commandMs === 0)
+    if (commandOrdering !== undefined && message.origin.command === undefined)
       this.#followCommands(message, commandOrdering.commandMsOf(message))
 
     // Retain.
@@ -333,7 +333,7 @@ export class MessageRouter {
     if (!message.retain && plain) this.#parts.cluster.retained.forwardedUnretained(message)
 
     // Deliver.
-    const isFurther = message.origin.earlierTopics.length > 0
+    const isFurther = amqpFactsOf(message.origin).earlierTopics.length > 0
     const match = isFurther ? this.#parts.furtherCopies.matchOf(message) : tree.match(message.topic)
     let outcome = 0
     if (plain) {
@@ -412,7 +412,7 @@ export class MessageRouter {
     if (commandMs === 0) return
     // An MQTT message gets its publisher only while it has no other origin.
     if (message.firstNode === undefined) this.#parts.publisherOrigins.setOriginForDestination(message)
-    message.origin = { ...message.origin, commandMs }
+    message.origin = { ...message.origin, command: commandPart(commandMs) }
   }
 
   /** False: not retained, because a limit is reached or another node has a newer message for the topic. */
@@ -422,8 +422,8 @@ export class MessageRouter {
     // An empty payload removes the retained message [MQTT-3.3.1-6, -7].
     if (message.payloadLength === 0) return this.#clearRetained(message)
     // A retained message keeps its stamp, but not its origin.
-    const { commandMs } = message.origin
-    if (commandMs !== 0 && !this.#clustered) message.stamp = { ms: commandMs, count: 0, node: '' }
+    const { command } = message.origin
+    if (command !== undefined && !this.#clustered) message.stamp = { ms: command.latestMs, count: 0, node: '' }
     // Messages of other nodes and of the host program have no publisher here. The other node has checked the tenant's limits.
     const tenant = message.publisher?.tenant
     const lacksRoom =

@@ -1,5 +1,6 @@
 import { disallowedText } from '../../base/message/disallowed-text.ts'
 import type { Message } from '../../base/message/message.ts'
+import { hasFurtherKeys } from '../../base/message/origin.ts'
 import { MqttError, Reason, assert, errorOf } from '../../base/message/reason.ts'
 import type { Topic } from '../../base/message/topic.ts'
 import type { Peer, PeerSession } from '../../peers/connections/peer.ts'
@@ -140,7 +141,7 @@ export class PublishPort {
     const { admission, router } = this
     const address = admission.address(ingress, sent.topic)
     if (address instanceof MqttError) return address
-    const missing = sent.origin.routingKeys.length > 1 ? undefined : admission.missingDestination(address)
+    const missing = hasFurtherKeys(sent.origin) ? undefined : admission.missingDestination(address)
     if (missing !== undefined) return missing
     const rules: IngressRules = ingresses[ingress]
     const { sparkplug, fullQueues, cluster } = this.#parts
@@ -191,7 +192,7 @@ export class PublishPort {
 
   /** Whether the permission for the topic decides alone: there is no hook to ask, and no further routing key. */
   #needsOnePermission({ origin }: Message): boolean {
-    return this.#parts.hooks.authorizePublish === undefined && origin.routingKeys.length <= 1
+    return this.#parts.hooks.authorizePublish === undefined && !hasFurtherKeys(origin)
   }
 
   /** Whether the topic is that of an exchange, or of a queue with a subscriber on this node, so that only the permission matters. */

@@ -13,7 +13,7 @@ import { DurabilityCode, PublishReader, PublishWriter } from '../forwarding/publ
 //
 //   entry   the state and the flags of `Entry`, and 0x80 if there are subscription ids
 //
-// The seq of the message is that in the queue of the session. Of its origin, only `commandMs` is sent.
+// The seq of the message is that in the queue of the session. Of its origin, only `command` is sent.
 const withIds = 0x80
 
 export class EntryWriter {
@@ -46,11 +46,11 @@ export class EntryWriter {
       groups: shared === undefined ? [] : [shared],
     }
     this.#publish.write(writer, message, message.qos, false, position, recipients, nowMs)
-    const { commandMs } = message.origin
-    if (commandMs === 0) return
+    const { command } = message.origin
+    if (command === undefined) return
     writer.text(message.firstNode ?? this.#self)
     writer.varint(message.serial)
-    writeOrigin(writer, { ...noOrigin, commandMs })
+    writeOrigin(writer, { ...noOrigin, command })
   }
 }
 

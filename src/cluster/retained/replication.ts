@@ -156,7 +156,7 @@ export class RetainedReplication implements ClusterModule {
 
   /** The stamp for a change that is made here, newer than the stamp of the current message and than the commands on its topic. */
   stampFor({ topic, origin }: Message): Stamp {
-    if (origin.commandMs !== 0) this.#clock.observe({ ms: origin.commandMs, count: 0, node: '' })
+    if (origin.command !== undefined) this.#clock.observe({ ms: origin.command.latestMs, count: 0, node: '' })
     return this.#clock.next(this.#options.retained.stampOf(topic.name))
   }
 

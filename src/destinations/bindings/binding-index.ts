@@ -3,6 +3,7 @@ import { decodeTable, emptyTable, type FieldTable } from '../../base/message/amq
 import { amqpPropertiesOf } from '../../base/message/amqp/mqtt-properties.ts'
 import { routeOfTopic, topicOfRoute } from '../../base/message/amqp/names.ts'
 import type { Message } from '../../base/message/message.ts'
+import { amqpFactsOf } from '../../base/message/origin.ts'
 import type { Topic, TopicTable } from '../../base/message/topic.ts'
 import { FilterIndex } from '../../routing/filter-index.ts'
 import type { HashKey } from '../../routing/path.ts'
@@ -168,7 +169,7 @@ export class BindingIndex {
   /** The addresses of the queues and streams whose bindings take a message, without those behind a hashing exchange. */
   addressesFor(message: Message): ReadonlySet<string> {
     const { topic, properties } = message
-    const { amqpProperties, routingKeys } = message.origin
+    const { properties: amqpProperties, routingKeys } = amqpFactsOf(message.origin)
     const last = this.#last
     if (
       last?.topic === topic &&
@@ -214,7 +215,8 @@ export class BindingIndex {
   #route(message: Message, exists?: QueueTest, isEnd?: (exchange: string) => boolean): Set<string> {
     const { topic, origin } = message
     const { exchange: first, routingKey } = routeOfTopic(topic.shown)
-    const keys = origin.routingKeys.length > 0 ? origin.routingKeys : [routingKey]
+    const { routingKeys } = amqpFactsOf(origin)
+    const keys = routingKeys.length > 0 ? routingKeys : [routingKey]
     const tested = testedMessage(message)
     const addresses = new Set<string>()
     const exchanges = new Set([first])

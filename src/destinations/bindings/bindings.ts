@@ -270,7 +270,7 @@ export class Bindings {
       const topic = topicOfAddress(address)
       if (this.#parts.fullQueues.fullnessOf(topic) === Fullness.none || origin.partitioned.includes(address)) continue
       // A stuck temporary queue must not stop the other queues, and only AMQP and STOMP have `skipFullQueues`.
-      if (origin.amqpProperties !== undefined || this.#destinations.directory.temporary.nodesOf(address).length === 0)
+      if (origin.amqp?.properties !== undefined || this.#destinations.directory.temporary.nodesOf(address).length === 0)
         return topic
     }
     return undefined

@@ -1,7 +1,7 @@
 import { invalidDelay } from '../../base/message/amqp/delay.ts'
 import { mqttExchange, routeOf, routeOfTopic } from '../../base/message/amqp/names.ts'
 import type { Message } from '../../base/message/message.ts'
-import type { Origin } from '../../base/message/origin.ts'
+import { amqpFactsOf, type Origin, withAmqp } from '../../base/message/origin.ts'
 import { MqttError, orRefusal } from '../../base/message/reason.ts'
 import { topicOfAddress } from '../address.ts'
 import type { DestinationParts } from '../context.ts'
@@ -43,7 +43,11 @@ export class DelayedRoutes {
       if (recipients === 'none') continue
       if (Number.isNaN(delayMs)) return invalidDelay
       if (recipients === 'some') return partlyDelayed
-      const copy = this.#copy(sent, `$delayed/0/${sent.topic.shown}`, { ...sent.origin, isOfDelayedExchange: true })
+      const copy = this.#copy(
+        sent,
+        `$delayed/0/${sent.topic.shown}`,
+        withAmqp(sent.origin, { isOfDelayedExchange: true }),
+      )
       return copy ?? 'its routing key has too many words for a delay'
     }
     return undefined
@@ -61,7 +65,7 @@ export class DelayedRoutes {
    */
   passFullQueues(message: Message): void {
     const { fullQueues, furtherCopies } = this.#parts
-    message.origin = { ...message.origin, isOfDelayedExchange: true }
+    message.origin = withAmqp(message.origin, { isOfDelayedExchange: true })
     if (!fullQueues.any) return
     const further = furtherCopies.of(message).flatMap(({ addresses }) => addresses)
     const lacksSpace = [...furtherCopies.addressesByTopic(message), ...further].some(
@@ -84,7 +88,7 @@ export class DelayedRoutes {
     const first = routeOfTopic(topic.shown).exchange
     if (isDelayed(first)) return 'all'
     const ofKeys = this.#parts.furtherCopies
-      .topicsOf(topic, origin.routingKeys)
+      .topicsOf(topic, amqpFactsOf(origin).routingKeys)
       .map((one) => copyOf(message, one, origin))
     const atOnce = [message, ...ofKeys].flatMap((one) =>
       bindings.index.addressesBefore(one, (address) => directory.has(address), isDelayed),
@@ -106,7 +110,7 @@ export class DelayedRoutes {
       chain.add(next)
       const shown = this.#parts.furtherCopies.topicName(tenantPrefix, next, routingKey).slice(tenantPrefix.length)
       if (next === mqttExchange && shown.startsWith('$')) return
-      const copy = this.#copy(sent, shown, { ...sent.origin, firstExchange })
+      const copy = this.#copy(sent, shown, withAmqp(sent.origin, { firstExchange }))
       if (copy !== undefined) yield copy
     }
   }

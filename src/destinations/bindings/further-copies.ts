@@ -1,6 +1,6 @@
 import { encodeName, mqttExchange, routeOf, routeOfTopic, topicOfRoute } from '../../base/message/amqp/names.ts'
 import { Message } from '../../base/message/message.ts'
-import type { Origin } from '../../base/message/origin.ts'
+import { amqpFactsOf, hasFurtherKeys, type Origin, withAmqp } from '../../base/message/origin.ts'
 import type { Topic } from '../../base/message/topic.ts'
 import type { BrokerServices } from '../../peers/broker-services.ts'
 import type { Match } from '../../routing/delivery.ts'
@@ -45,7 +45,7 @@ export class FurtherCopies {
   /** For a message that is published on this node. */
   of(message: Message): readonly FurtherCopy[] {
     const mayHaveCopies =
-      message.origin.routingKeys.length > 1 ||
+      hasFurtherKeys(message.origin) ||
       (this.hasHashes && this.#broker.destinations.bindings.index.mayBeHashed(message.topic))
     return mayHaveCopies && !message.origin.isRetainOnly ? this.#copiesOf(message) : noCopies
   }
@@ -84,7 +84,9 @@ export class FurtherCopies {
     const others = copies.flatMap(({ addresses }) => addresses)
     const { origin } = message
     const refusedBy = origin.refusedBy.filter((address) => !others.includes(address))
-    const hashed = copies.flatMap((copy) => (copy.message.origin.earlierTopics.length === 0 ? copy.addresses : []))
+    const hashed = copies.flatMap((copy) =>
+      amqpFactsOf(copy.message.origin).earlierTopics.length === 0 ? copy.addresses : [],
+    )
     message.origin = { ...origin, refusedBy, partitioned: [...origin.partitioned, ...hashed] }
   }
 
@@ -92,7 +94,7 @@ export class FurtherCopies {
   matchOf(copy: Message): Match<LocalSubscriber> {
     const { tree, topics } = this.#parts
     const served = new Set<LocalSubscriber>()
-    for (const name of copy.origin.earlierTopics) {
+    for (const name of amqpFactsOf(copy.origin).earlierTopics) {
       const topic = topics.named(name)
       for (const { subscriber } of tree.match(topic).deliveries) {
         const isTested = subscriber instanceof HostedDestination && subscriber.bindings.isTesting
@@ -107,8 +109,12 @@ export class FurtherCopies {
   #copiesOf(message: Message): FurtherCopy[] {
     const { topics, fullQueues } = this.#parts
     const { exchange, routingKey } = routeOf(message)
-    const { partitioned, refusedBy, routingKeys: keys } = message.origin
-    const origin = { ...message.origin, firstExchange: exchange, routingKeys: keys.length > 0 ? keys : [routingKey] }
+    const { partitioned, refusedBy } = message.origin
+    const { routingKeys: keys, hasDeaths } = amqpFactsOf(message.origin)
+    const origin = withAmqp(message.origin, {
+      firstExchange: exchange,
+      routingKeys: keys.length > 0 ? keys : [routingKey],
+    })
     // A full queue still gets its copy, in order to count it or to make a dead letter of it.
     const served = new Set([
       ...partitioned.filter((one) => !refusedBy.includes(one)),
@@ -118,13 +124,13 @@ export class FurtherCopies {
     const byKey = [message]
     for (const topic of keys.length > 1 ? this.topicsOf(message.topic, keys) : []) {
       // The default exchange as a dead-letter exchange is permitted by the rules for queues, which do not cover streams.
-      if (origin.hasDeaths && topic.shown.startsWith('$stream/')) continue
+      if (hasDeaths && topic.shown.startsWith('$stream/')) continue
       const copy = copyOf(message, topic, origin)
       const addresses = this.addressesByTopic(copy).filter((address) => !served.has(address))
       if (addresses.length === 0 && routeOfTopic(topic.shown).exchange === '') continue
       copy.origin = {
         ...origin,
-        earlierTopics: byKey.map((earlier) => earlier.topic.name),
+        amqp: { ...amqpFactsOf(origin), earlierTopics: byKey.map((earlier) => earlier.topic.name) },
         partitioned: [...served, ...refusedBy],
         refusedBy: refusedBy.filter((address) => addresses.includes(address)),
       }

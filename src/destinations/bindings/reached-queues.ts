@@ -3,7 +3,7 @@ import { emptyTable, encodeTable, type FieldTable } from '../../base/message/amq
 import type { Route } from '../../base/message/amqp/names.ts'
 import { blindCopyHeader, copyHeader, keysIn } from '../../base/message/amqp/routing-keys.ts'
 import { Message } from '../../base/message/message.ts'
-import { noOrigin } from '../../base/message/origin.ts'
+import { noOrigin, withAmqp } from '../../base/message/origin.ts'
 import type { DestinationParts } from '../context.ts'
 import type { Destinations } from '../destinations.ts'
 import { HostedDestination } from '../hosted-destination.ts'
@@ -39,7 +39,7 @@ export function queuesReached(
       false,
       Buffer.alloc(0),
     )
-    message.origin = { ...noOrigin, amqpProperties, routingKeys }
+    message.origin = withAmqp(noOrigin, { properties: amqpProperties, routingKeys })
     if (isRoutable(parts, destinations, message)) {
       const further = furtherCopies.of(message).flatMap(({ addresses }) => addresses)
       const all = new Set([...furtherCopies.addressesByTopic(message), ...further, ...filteringHere(parts, message)])

@@ -89,7 +89,7 @@ export class OffsetReader {
       const entry = read(range.next)
       if (entry === undefined) return 'disk'
       const { message } = entry
-      if (message.origin.isTransactionMarker) {
+      if (message.origin.kafka?.isTransactionMarker) {
         if (take(entry)) continue
         return 'full'
       }

@@ -304,7 +304,7 @@ export class Dispatcher {
       const entry = member && this.#entryAt(lane, lane.cursor)
       if (entry === undefined) return false
       const { message } = entry
-      if (mayBeCopy && message.origin.isKafkaCopy) {
+      if (mayBeCopy && message.origin.kafka?.isCopy) {
         lane.cursor++
         continue
       }

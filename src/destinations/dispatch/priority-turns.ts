@@ -37,7 +37,8 @@ export class PriorityTurns {
   }
 
   /** Call it before a message is appended. @returns the priority of its lane */
-  admit({ origin: { amqpProperties: sent } }: Message): number {
+  admit({ origin }: Message): number {
+    const sent = origin.amqp?.properties
     const hasPriority = sent !== undefined && (sent[0]! & priorityFlag) !== 0
     if (hasPriority && decodeContentProperties(sent).priority! > highestNormal) return 1
     const marks = this.#marks

@@ -134,7 +134,7 @@ export class KeyCompaction {
   /** The last marker stays, because it takes Kafka consumers to the end of the partition. */
   #removeHidden({ offset, message }: LogEntry): void {
     const bytes = sizeOf(message)
-    if (!message.origin.isTransactionMarker) return this.#remove(offset, bytes)
+    if (!message.origin.kafka?.isTransactionMarker) return this.#remove(offset, bytes)
     if (this.lastMarker) this.#remove(this.lastMarker.offset, this.lastMarker.bytes)
     this.lastMarker = { offset, bytes }
   }

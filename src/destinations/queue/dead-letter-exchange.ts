@@ -3,7 +3,7 @@ import { delayMsOf } from '../../base/message/amqp/delay.ts'
 import { type Death, recordDeath } from '../../base/message/amqp/deaths.ts'
 import { decodeName, encodeName, mqttExchange, routeOf, topicOfRoute } from '../../base/message/amqp/names.ts'
 import { Message } from '../../base/message/message.ts'
-import { noOrigin } from '../../base/message/origin.ts'
+import { amqpFactsOf, noOrigin, withAmqp } from '../../base/message/origin.ts'
 import { MqttError, orRefusal, type Refusal } from '../../base/message/reason.ts'
 import type { MessageLoss } from '../../sessions/losses.ts'
 import { addressOfTopic, shownAddress, topicPrefixOf } from '../address.ts'
@@ -41,8 +41,8 @@ export function publishToExchange(
   const death = { queue, reason, unixSeconds: Math.floor(clock.wall() / 1000) }
   const { properties, cycle } = recordDeath(message, death, clock.now())
   const skipped = cycle.map((one) => `$queue/${encodeName(one)}${address.slice(shown.length)}`)
-  const { routingKeys } = routingKey === undefined ? message.origin : noOrigin
-  const origin = { ...noOrigin, amqpProperties: properties, routingKeys, hasDeaths: true, partitioned: skipped }
+  const { routingKeys } = amqpFactsOf(routingKey === undefined ? message.origin : noOrigin)
+  const origin = withAmqp({ ...noOrigin, partitioned: skipped }, { properties, routingKeys, hasDeaths: true })
   const key = routingKey ?? routeOf(message).routingKey
   const prefix = topicPrefixOf(address)?.text ?? ''
   // Routing may read from the store, which overwrites the payload.
@@ -59,7 +59,7 @@ export function publishToExchange(
     if (routingKeys.length <= 1 && skipped.includes(addressOfTopic(topic.name) ?? '')) return inCycle
     // With QoS 0, a full queue would drop the letter without a refusal.
     const letter = new Message(topic, 1, false, source, payloadStart, payloadEnd, message.properties)
-    letter.origin = next === exchange ? origin : { ...origin, firstExchange: exchange }
+    letter.origin = next === exchange ? origin : withAmqp(origin, { firstExchange: exchange })
     const delayed = delayMs !== 0 && next === exchange ? exchanges.delayed(letter, delayMs) : undefined
     if (typeof delayed === 'string') return { message: delayed }
     if (delayed !== undefined) {

@@ -27,7 +27,7 @@ export function takesTurns({ declared, priorities, lastValue }: QueueDefinition)
 }
 
 export function laneOf({ origin, properties }: Message, { maxPriority = usualTop }: QueueDefinition): number {
-  const sent = origin.amqpProperties && decodeContentProperties(origin.amqpProperties).priority
+  const sent = origin.amqp?.properties && decodeContentProperties(origin.amqp.properties).priority
   const priority = Math.min(sent ?? Math.floor(Number(userPropertyOf(properties, priorityName))), maxPriority)
   if (!(priority > 0)) return 0
   if (priority <= unmerged || maxPriority <= highestTop) return priority

@@ -1,4 +1,5 @@
 import type { Message } from '../../base/message/message.ts'
+import { amqpFactsOf } from '../../base/message/origin.ts'
 import type { MessageLoss } from '../../sessions/losses.ts'
 import type { RecoveredSession } from '../../store/port.ts'
 import { type Attachment, type AttachRequest, type Consumer, Detached } from '../consumer.ts'
@@ -104,7 +105,8 @@ export class WorkQueue extends Destination<QueueDefinition> implements DispatchP
 
   /** A message from another queue or a delayed exchange has no publisher who could send it again, so it becomes a dead letter. */
   override refuse(message: Message): false {
-    const { hasDeaths, isOfDelayedExchange, refusedBy } = message.origin
+    const { refusedBy } = message.origin
+    const { hasDeaths, isOfDelayedExchange } = amqpFactsOf(message.origin)
     const isWanted = this.#deadLettersRefused
     const isLetter = refusedBy.length > 0 ? isWanted || hasDeaths || isOfDelayedExchange : isWanted && this.host.isFull
     if (!isLetter) return super.refuse(message)

@@ -32,7 +32,7 @@ export class OwnKeys {
       const message = log.read(this.#next, true)?.message
       if (message === undefined) continue
       bytes += message.bytes
-      const key = message.origin.isKafkaCopy ? undefined : compactionKeyOf(message, this.#keyOf)
+      const key = message.origin.kafka?.isCopy ? undefined : compactionKeyOf(message, this.#keyOf)
       if (key === undefined || this.#keys.has(key)) continue
       this.#keys.add(key)
       this.#bytes += keyEntryBytes + key.length

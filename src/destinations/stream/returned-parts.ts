@@ -3,7 +3,7 @@ import type { Channel } from '../../coordination/port/channel.ts'
 import { json, type ValueOf } from '../../coordination/port/wire/fields.ts'
 import { byType, number, object, record, string } from '../../coordination/port/wire/shapes.ts'
 import type { Message } from '../../base/message/message.ts'
-import { noOrigin, type Origin } from '../../base/message/origin.ts'
+import { kafkaCopyOrigin } from '../../base/message/origin.ts'
 import type { RecordReader, RecordWriter } from '../../store/records/codec.ts'
 import { MessageReader, writeBody } from '../../store/records/message.ts'
 import { stepsPerRun } from '../../base/util/tasks.ts'
@@ -45,7 +45,6 @@ interface Copying {
 }
 
 const repeatMs = 1000
-const kafkaCopy: Origin = { ...noOrigin, isKafkaCopy: true }
 
 /**
  * A node that returns after its eviction has an earlier part of a stream. MQTT readers and outputs read both parts, but a Kafka partition
@@ -166,7 +165,7 @@ export class ReturnedParts {
       next[id] = reader.varint() + 1
       const message = body.overBody(reader.buffer, reader.at, reader.end).message(topics, -clock.now())
       reader.at = body.payloadEnd
-      message.origin = kafkaCopy
+      message.origin = kafkaCopyOrigin
       message.persistent = store.hasDisk
       if (!keys?.replaces(message)) batch.push(message)
     }

@@ -1,6 +1,6 @@
 import { asBuffer } from '../../base/message/bytes.ts'
 import { Message } from '../../base/message/message.ts'
-import { noOrigin, type Origin } from '../../base/message/origin.ts'
+import { transactionMarkerOrigin } from '../../base/message/origin.ts'
 import type { Topic } from '../../base/message/topic.ts'
 
 /** The end of a transaction in a stream. It is a stored message, because Kafka's clients count its offset only if they get it. */
@@ -12,7 +12,6 @@ export interface TransactionMarker {
 
 /** Positions in the payload. */
 const Field = { producer: 0, epoch: 8, commits: 10, end: 11 } as const
-const origin: Origin = { ...noOrigin, isTransactionMarker: true }
 
 export function markerMessage(topic: Topic, { producer, epoch, commits }: TransactionMarker): Message {
   const payload = Buffer.alloc(Field.end)
@@ -20,11 +19,11 @@ export function markerMessage(topic: Topic, { producer, epoch, commits }: Transa
   payload.writeInt16BE(epoch, Field.epoch)
   payload[Field.commits] = Number(commits)
   const message = new Message(topic, 1, false, payload)
-  message.origin = origin
+  message.origin = transactionMarkerOrigin
   return message
 }
 
-/** @param message one whose origin has `isTransactionMarker` */
+/** @param message one whose origin has `kafka.isTransactionMarker` */
 export function readMarker(message: Message): TransactionMarker {
   const payload = asBuffer(message.payload())
   return {

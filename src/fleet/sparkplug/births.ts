@@ -14,6 +14,7 @@ import {
   type SparkplugTopic,
 } from '../../payloads/formats/sparkplug/topic.ts'
 import { Message } from '../../base/message/message.ts'
+import { sparkplugPart } from '../../base/message/origin.ts'
 import { levelsOf, maxLevels, maxTopicBytes, type Topic, topicMatches } from '../../base/message/topic.ts'
 import { defaultOwner, publishingOwner, relayedOwner } from '../../retain/owners.ts'
 import { BirthStore } from './birth-store.ts'
@@ -89,7 +90,7 @@ export class SparkplugBirths implements SparkplugTracker {
     if (topic === undefined || (retain && (message.payloadLength === 0 || origin.isRetainOnly))) return
     if (!this.#store.edges.all.has(topic.edge) && !this.#parts.formats.coversEdge(topic.edge)) return
     // An output has copied it with its names.
-    if ((origin.birth !== undefined || origin.isDeletion) && topic.kind !== 'BIRTH') return
+    if ((origin.sparkplug !== undefined || origin.isDeletion) && topic.kind !== 'BIRTH') return
     const { publisher } = message
     const connection = peerOf(publisher)
     const isLate = this.#late.has(message) || (retain && publisher?.connection === undefined)
@@ -103,7 +104,7 @@ export class SparkplugBirths implements SparkplugTracker {
     else if (!isForeign && (retain || topic.kind === 'BIRTH')) this.#store.edges.miss(topic, outOfOrder)
     this.#awaitStore(message.qos > 0 ? connection : undefined)
     if (birth === undefined || this.#parts.formats.ofTopic(message.topic.name) !== sparkplugFormat) return
-    message.origin = { ...origin, birth }
+    message.origin = { ...origin, sparkplug: sparkplugPart(birth) }
     // An old message, or one of another client, does not show that the current birth is missing.
     if (topic.kind === 'DATA' && !isLate && !isForeign && !retain && !this.#duplicates.has(message))
       this.#rebirths.check(message, topic.edge, birth)

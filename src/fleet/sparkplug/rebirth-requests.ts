@@ -23,7 +23,7 @@ export class RebirthRequests {
     this.#publish = publish
   }
 
-  /** Takes a new NDATA or DDATA. @param edge `SparkplugTopic.edge` @param birthNote its `Origin.birth` */
+  /** Takes a new NDATA or DDATA. @param edge `SparkplugTopic.edge` @param birthNote its `Origin.sparkplug.birth` */
   check(data: Message, edge: string, birthNote: string): void {
     const { formats, topics, clock } = this.#parts
     if (formats.ruleOf(data.topic.name)?.requestsRebirth !== true) return

@@ -247,7 +247,7 @@ export class StoredSource implements OutputSource, PositionHolder {
 
   #isDone(record: OutputRecord, row: OutputRow): boolean {
     const { offset } = record
-    if (record.message.origin.isKafkaCopy || this.#log.committed.hidden.has(offset)) return true
+    if (record.message.origin.kafka?.isCopy || this.#log.committed.hidden.has(offset)) return true
     if (offset < (periodStart(row) ?? 0) && this.#letters?.has(offset) === true) return true
     if (offset < (row.rewind?.end ?? 0)) return this.#hasOriginal(record, row.rewind!.from)
     return !this.#stream.keepsSenders && this.others.give(record)
@@ -275,9 +275,9 @@ export class StoredSource implements OutputSource, PositionHolder {
     const { atMs, firstOffset = offset, message } = this.#record(stored)
     const { topic, qos, retain, source, payloadStart, payloadEnd, properties, expiresAtMs } = message
     const copy = new Message(topic, qos, retain, source, payloadStart, payloadEnd, properties, expiresAtMs)
-    const { birth, isDeletion } = message.origin
+    const { sparkplug, isDeletion } = message.origin
     const firstArrival = { atMs, offset: firstOffset }
-    copy.origin = { ...samePublisher(message.origin), birth, isDeletion, firstArrival, wasRetained: retain }
+    copy.origin = { ...samePublisher(message.origin), sparkplug, isDeletion, firstArrival, wasRetained: retain }
     return copy.keep()
   }
 

@@ -24,14 +24,14 @@ export class DecodedPayload {
   }
 
   contentBytes({ message }: OutputRecord): number {
-    this.#contentBytes ??= this.#format.contentBytes?.(message.payload(), message.origin.birth)
+    this.#contentBytes ??= this.#format.contentBytes?.(message.payload(), message.origin.sparkplug?.birth)
     return this.#contentBytes ?? message.payloadLength
   }
 
   /** It can pause. @throws RecordError */
   value({ message }: OutputRecord): Value {
     // A copy, because the result has views of it.
-    this.#steps ??= this.#format.decode(Buffer.from(message.payload()), message.origin.birth)
+    this.#steps ??= this.#format.decode(Buffer.from(message.payload()), message.origin.sparkplug?.birth)
     while (this.#outcome === undefined) this.#step(this.#steps)
     if (this.#outcome instanceof RecordError) throw this.#outcome
     return this.#outcome

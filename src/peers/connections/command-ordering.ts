@@ -7,7 +7,7 @@ import type { Peer } from './peer.ts'
  * client's packet ids and in-flight window. The fleet implements this; a broker without it sends no commands.
  */
 export interface CommandOrdering {
-  /** The `Origin.commandMs` of a message that is routed now, which marks it as newer than the open commands. 0: it needs no mark. */
+  /** The `Origin.command.latestMs` of a message that is routed now, which marks it as newer than the open commands. 0: it needs no mark. */
   commandMsOf(message: Message): number
 
   /** A client has received CONNACK or SUBACK, and its session has begun to send. */

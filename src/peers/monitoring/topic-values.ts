@@ -14,7 +14,7 @@ export interface SeenValue {
   /** The first bytes of the payload; undefined: there was no space. */
   readonly start: string | undefined
   readonly properties: string | undefined
-  /** `Origin.birth`, if the whole payload is kept. */
+  /** `Origin.sparkplug.birth`, if the whole payload is kept. */
   readonly birthNote: string | undefined
   /** A session key. */
   readonly publisher: string | undefined
@@ -32,7 +32,7 @@ export function seenValue(message: Message, atMs: number, mostBytes: number, wit
     bytes,
     start: hasSpace ? latin1(source, payloadStart, Math.min(bytes, mostBytes)) : undefined,
     properties: properties && properties.length <= mostBytes ? latin1(properties, 0, properties.length) : undefined,
-    birthNote: hasSpace && bytes <= mostBytes ? message.origin.birth : undefined,
+    birthNote: hasSpace && bytes <= mostBytes ? message.origin.sparkplug?.birth : undefined,
     publisher: hasSpace ? message.publisher?.clientId : undefined,
   }
 }

@@ -80,7 +80,7 @@ export class MessageFrames {
 
   #headOf(message: Message, properties: Uint8Array): Uint8Array {
     const { topic, origin } = message
-    const last = origin.firstExchange === undefined ? this.#last : undefined
+    const last = origin.amqp?.firstExchange === undefined ? this.#last : undefined
     if (last?.topic.name === topic.name && Buffer.compare(last.properties, properties) === 0) return last.head
     const { version, subscription, queueDestination } = this.#options
     const route = routeOf(message)
@@ -89,7 +89,7 @@ export class MessageFrames {
     if (subscription !== undefined) text += lineOf('subscription', subscription, version)
     for (const [name, value] of headersOf(properties)) text += lineOf(name, value, version)
     const head = Buffer.from(text)
-    if (origin.firstExchange === undefined && head.length + properties.length <= maxKeptBytes) {
+    if (origin.amqp?.firstExchange === undefined && head.length + properties.length <= maxKeptBytes) {
       // A pooled buffer would keep its whole pool in memory.
       const own = copyBytes(head, 0, head.length)
       this.#last = { topic, properties: copyBytes(properties, 0, properties.length), head: own }

@@ -1,4 +1,4 @@
-import { noOrigin, type Origin } from '../../base/message/origin.ts'
+import { kafkaCopyOrigin, noOrigin, type Origin, sparkplugPart } from '../../base/message/origin.ts'
 
 // Formats 6 to 9 have the origin of a message in one text, the sender note:
 //
@@ -10,7 +10,7 @@ import { noOrigin, type Origin } from '../../base/message/origin.ts'
 
 /** A note has this text in place of OUTPUT for `isRetainOnly`. */
 const retainOnlyOutput = '*'
-/** A note has these texts in place of BIRTH for `isDeletion` and `isKafkaCopy`. */
+/** A note has these texts in place of BIRTH for `isDeletion` and `kafka.isCopy`. */
 const deletionBirth = '"deletion"'
 const kafkaCopyBirth = '"copy"'
 
@@ -52,8 +52,8 @@ export function parseSenderNote(note: string): Origin {
 /** The segments of a queue or a named stream have only BIRTH. */
 export function parseStreamNote(birth: string | undefined): Origin {
   if (birth === deletionBirth) return { ...noOrigin, isDeletion: true }
-  if (birth === kafkaCopyBirth) return { ...noOrigin, isKafkaCopy: true }
-  return { ...noOrigin, birth }
+  if (birth === kafkaCopyBirth) return kafkaCopyOrigin
+  return { ...noOrigin, sparkplug: sparkplugPart(birth) }
 }
 
 // The body of a message has the sender note in one text with the client id of a retained message, and with its owner:

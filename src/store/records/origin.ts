@@ -3,6 +3,8 @@ import {
   type FirstArrival,
   noOrigin,
   type Origin,
+  type OriginParts,
+  partDefaults,
   type PublisherFacts,
   publisherFactsIn,
 } from '../../base/message/origin.ts'
@@ -17,13 +19,14 @@ import { CorruptRecordError, RecordReader, RecordWriter } from './codec.ts'
 // A field with its default value is left out, and a reader skips tags that it does not know. So a new field needs neither a new
 // store format nor a new wire version, as long as an older node may ignore it.
 
-/** Each tag is on disk, and is never reused. A new field takes the highest tag plus one. */
-const fields: { readonly [Name in keyof Origin]: Field<NonNullable<Origin[Name]>> } = {
+type Fields<Facts> = { readonly [Name in keyof Facts]: Field<NonNullable<Facts[Name]>> }
+
+// Each tag is on disk, and is never reused. A new field takes the highest tag of both tables plus one.
+const fields: Fields<Omit<Origin, keyof OriginParts>> = {
   client: text(1),
   user: text(2),
   aboutUser: text(3),
   output: text(4),
-  birth: text(5),
   partitioned: texts(6),
   firstArrival: arrival(7),
   retainedOwner: text(8),
@@ -32,17 +35,23 @@ const fields: { readonly [Name in keyof Origin]: Field<NonNullable<Origin[Name]>
   isRetainOnly: flag(11),
   isOutdated: flag(12),
   isUnretained: flag(13),
-  isKafkaCopy: flag(14),
-  amqpProperties: bytes(15),
-  firstExchange: text(16),
-  hasDeaths: flag(20),
   refusedBy: texts(21),
-  routingKeys: texts(22),
-  earlierTopics: texts(23),
-  isOfDelayedExchange: flag(24),
-  isTransactionMarker: flag(25),
-  commandMs: float(26),
   fingerprint: text(27),
+}
+
+/** The encoding is flat: a decoded origin has a part if one of the part's tags is present. */
+const partFields: { readonly [Part in keyof OriginParts]: Fields<NonNullable<OriginParts[Part]>> } = {
+  amqp: {
+    properties: bytes(15),
+    firstExchange: text(16),
+    hasDeaths: flag(20),
+    routingKeys: texts(22),
+    earlierTopics: texts(23),
+    isOfDelayedExchange: flag(24),
+  },
+  kafka: { isCopy: flag(14), isTransactionMarker: flag(25) },
+  sparkplug: { birth: text(5) },
+  command: { latestMs: float(26) },
 }
 
 /** Formats before 10 have a text in place of the origin, and no text in UTF-8 contains this byte. */
@@ -91,10 +100,27 @@ let lastOrigin = noOrigin
 const lastBytes = new RecordWriter()
 lastBytes.u8(firstByte)
 
-const rows = Object.entries(fields).map(([key, field]: [string, Field<unknown>]) => {
-  const name = key as keyof Origin
-  return { name, field, defaultValue: noOrigin[name] }
-})
+/** An origin or one of its parts. */
+type Values = Record<string, unknown>
+
+interface Row {
+  /** Undefined: a field of the origin itself. */
+  readonly part: keyof OriginParts | undefined
+  readonly name: string
+  readonly field: Field<unknown>
+  readonly defaultValue: unknown
+}
+
+function rowsOf(part: Row['part'], table: Record<string, Field<unknown>>, defaults: object): Row[] {
+  return Object.entries(table).map(([name, field]) => ({ part, name, field, defaultValue: (defaults as Values)[name] }))
+}
+
+const partNames = Object.keys(partFields) as (keyof OriginParts)[]
+/** In the order in which they are written. */
+const rows = [
+  ...rowsOf(undefined, fields, noOrigin),
+  ...partNames.flatMap((part) => rowsOf(part, partFields[part], partDefaults[part])),
+].toSorted((a, b) => a.field.tag - b.field.tag)
 const rowOfTag = new Map(rows.map((row) => [row.field.tag, row]))
 assert(rowOfTag.size === rows.length, 'two fields of an origin have one tag')
 const fieldReader = new RecordReader()
@@ -104,8 +130,10 @@ const listWriter = new RecordWriter()
 function encode(origin: Origin): void {
   lastBytes.clear()
   lastBytes.u8(firstByte)
-  for (const { name, field, defaultValue } of rows) {
-    const value = origin[name]
+  for (const { part, name, field, defaultValue } of rows) {
+    const values: object | undefined = part === undefined ? origin : origin[part]
+    if (values === undefined) continue
+    const value = (values as Values)[name]
     if (value === defaultValue) continue
     lastBytes.varint(field.tag)
     field.write(lastBytes, value)
@@ -119,7 +147,10 @@ function decode(bytes: Buffer, start: number, end: number): void {
   while (reader.left > 0) {
     const row = rowOfTag.get(reader.varint())
     const valueStart = reader.skipBlock()
-    if (row !== undefined) origin[row.name] = row.field.read(valueReader.over(bytes, valueStart, reader.at))
+    if (row === undefined) continue
+    const { part, name, field } = row
+    const values = (part === undefined ? origin : (origin[part] ??= { ...partDefaults[part] })) as Values
+    values[name] = field.read(valueReader.over(bytes, valueStart, reader.at))
   }
   lastBytes.clear()
   lastBytes.bytes(bytes, start, end)

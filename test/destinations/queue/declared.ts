@@ -10,7 +10,7 @@ import {
 import { decodeTable, emptyTable, type FieldTable } from '../../../src/base/message/amqp/field-table.ts'
 import { amqpPropertiesOf } from '../../../src/base/message/amqp/mqtt-properties.ts'
 import { Message } from '../../../src/base/message/message.ts'
-import { noOrigin } from '../../../src/base/message/origin.ts'
+import { noOrigin, withAmqp } from '../../../src/base/message/origin.ts'
 import { MqttError } from '../../../src/base/message/reason.ts'
 import { InProcessBroker } from '../../support/in-process-broker.ts'
 
@@ -40,7 +40,7 @@ export function send(broker: Broker, topic: string, text: string, sent: ContentP
   const payload = Buffer.from(text)
   const expiresAtMs = clock.now() + Number(properties.expiration?.toString() ?? Infinity)
   const message = new Message(topics.named(topic), 1, false, payload, 0, payload.length, undefined, expiresAtMs)
-  message.origin = { ...noOrigin, amqpProperties }
+  message.origin = withAmqp(noOrigin, { properties: amqpProperties })
   return !(broker.publishing.submit('library', message) instanceof MqttError)
 }
 

@@ -3,7 +3,7 @@ import { Outcome } from '../../../src/destinations/consumer.ts'
 import { laneOf } from '../../../src/destinations/queue/priority.ts'
 import { encodeContentProperties } from '../../../src/base/message/amqp/content-properties.ts'
 import type { Message } from '../../../src/base/message/message.ts'
-import { noOrigin } from '../../../src/base/message/origin.ts'
+import { noOrigin, withAmqp } from '../../../src/base/message/origin.ts'
 import { DestinationCluster, queue } from '../destination-cluster.ts'
 import { numbers } from '../kit.ts'
 import { attach, contents, declared, QueueBroker, queueOf, send, to } from './declared.ts'
@@ -75,7 +75,7 @@ test.each([
   [255, [0, 1, 5, 6, 100, 200, 255], [0, 1, 5, 6, 7, 9, 10]],
 ])('with the highest priority %s, %j have the lanes %j', (maxPriority, priorities, lanes) => {
   const messageWith = (priority: number) =>
-    ({ origin: { ...noOrigin, amqpProperties: encodeContentProperties({ priority }) } }) as unknown as Message
+    ({ origin: withAmqp(noOrigin, { properties: encodeContentProperties({ priority }) }) }) as unknown as Message
   expect(priorities.map((priority) => laneOf(messageWith(priority), declared({ maxPriority })))).toEqual(lanes)
 })
 

@@ -315,7 +315,7 @@ test('a segment has origins outside its packets, and a birth counts in the size 
   const encoder = new SegmentEncoder(0)
   for (const [index, birth] of ['[0]', undefined, '[0,0]'].entries()) {
     encoder.add(index, message, 0, 0)
-    encoder.addOrigin(index, birth === undefined ? noOrigin : { ...noOrigin, birth })
+    encoder.addOrigin(index, birth === undefined ? noOrigin : { ...noOrigin, sparkplug: { birth } })
   }
   const content = new SegmentContent(encoder.finish(true), 3)
   expect([0, 1, 2].map((index) => content.message(index, topics, 0).bytes - message.bytes)).toEqual([3, 0, 5])

@@ -67,7 +67,7 @@ function watchNames(): () => string {
   return () =>
     addBirth.mock.calls
       .filter(([{ topic }]) => /^spBv1.*(DATA|CMD)/.test(topic.name))
-      .map(([{ origin }]) => /^\[\["(\w)"/.exec(origin.birth ?? '')?.[1] ?? '?')
+      .map(([{ origin }]) => /^\[\["(\w)"/.exec(origin.sparkplug?.birth ?? '')?.[1] ?? '?')
       .join('')
 }
 

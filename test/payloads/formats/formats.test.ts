@@ -20,7 +20,7 @@ import { nodeHost } from '../../../src/base/platform/host.ts'
 import { finish } from '../../../src/base/util/steps.ts'
 import { recordOf } from '../../support/http-outputs.ts'
 import { birth, encoded } from './sparkplug-payloads.ts'
-import { noOrigin } from '../../../src/base/message/origin.ts'
+import { noOrigin, sparkplugPart } from '../../../src/base/message/origin.ts'
 import { bySize } from '../../support/size.ts'
 
 const hex = (text: string): Buffer => Buffer.from(text, 'hex')
@@ -319,7 +319,10 @@ describe('Sparkplug', () => {
     const edges = new EdgeNodes({ resize: () => true })
     edges.follow({ edge: 'e', device: '', kind: 'BIRTH' }, first, '')
     const sent = recordOf(payload)
-    sent.message.origin = { ...noOrigin, birth: edges.follow({ edge: 'e', device: '', kind: 'DATA' }, payload, '') }
+    sent.message.origin = {
+      ...noOrigin,
+      sparkplug: sparkplugPart(edges.follow({ edge: 'e', device: '', kind: 'DATA' }, payload, '')),
+    }
     const decoded = decodedPayload(new Formats([{ filter: '#', format: sparkplugFormat }]), sent.message)
     const metrics = compileExpression('sparkplug.flatten(payload.metrics)').evaluate({ ...sent, decoded })
     expect((metrics as { name: string }[]).map(({ name }) => name)).toEqual(names)

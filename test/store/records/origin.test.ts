@@ -2,7 +2,7 @@ import { expect, test } from 'vitest'
 import { DurabilityCode, PublishReader, PublishWriter } from '../../../src/cluster/forwarding/publish-frame.ts'
 import { letterDetailsOf } from '../../../src/destinations/dead-letters.ts'
 import { Message } from '../../../src/base/message/message.ts'
-import { noOrigin, type Origin } from '../../../src/base/message/origin.ts'
+import { noOrigin, type Origin, transactionMarkerOrigin, withAmqp } from '../../../src/base/message/origin.ts'
 import { TopicTable } from '../../../src/base/message/topic.ts'
 import { parsePublisherText, parseSenderNote, parseStreamNote } from '../../../src/store/older-formats/sender-note.ts'
 import { CorruptRecordError, RecordReader, RecordWriter } from '../../../src/store/records/codec.ts'
@@ -11,19 +11,20 @@ import { readOrigin, writeOrigin } from '../../../src/store/records/origin.ts'
 
 const topics = new TopicTable()
 const odd = '\x01\x02\x03,\x03\x04\x05\x06[]\x06\t\nü'
+const kafkaCopy = { isCopy: true, isTransactionMarker: false }
 
 /** Origins, and the sender notes that release 0.4.0 writes for them. */
 const notes: readonly (readonly [Partial<Origin>, string])[] = [
   [{ client: 'lamp', user: 'ann' }, '\0lamp\0ann'],
   [{ client: odd, user: `${odd}\0` }, `\0${odd}\0${odd}\0`],
   [{ aboutUser: 'a"\0\t' }, '\x04"a\\"\\u0000\\t"\0\0'],
-  [{ output: 'o', client: 'c', birth: '[["x"]]' }, 'o\x06[["x"]]\x06\0c\0'],
+  [{ output: 'o', client: 'c', sparkplug: { birth: '[["x"]]' } }, 'o\x06[["x"]]\x06\0c\0'],
   [{ partitioned: ['$stream/s', '$queue/q'], isDeletion: true }, '\x06"deletion"\x06\x05$stream/s\x05$queue/q\x05\0\0'],
   [{ wasRetained: true, firstArrival: { atMs: -1.5, offset: 7 }, client: 'c' }, '\x01\x03-1.5,7\x03\0c\0'],
   [{ isRetainOnly: true, client: '$bridge/b' }, '*\0$bridge/b\0'],
   [{ isOutdated: true, user: 'ann' }, '\x04"ann"\t\0\0ann'],
   [{ isUnretained: true, output: 'o', aboutUser: 'ann' }, 'o\x04"ann"\n\0\0'],
-  [{ isKafkaCopy: true }, '\x06"copy"\x06\0\0'],
+  [{ kafka: kafkaCopy }, '\x06"copy"\x06\0\0'],
 ]
 const origins: readonly Origin[] = [{}, ...notes.map(([facts]) => facts)].flatMap((facts) => [
   Object.keys(facts).length === 0 ? noOrigin : { ...noOrigin, ...facts },
@@ -94,7 +95,10 @@ test.each(notes)('the sender note of %j', (facts, note) => {
 
 test('older streams have a deletion and a copy in place of the birth', () => {
   expect(['"deletion"', '"copy"', '[0]'].map(parseStreamNote)).toEqual(
-    [{ isDeletion: true }, { isKafkaCopy: true }, { birth: '[0]' }].map((facts) => ({ ...noOrigin, ...facts })),
+    [{ isDeletion: true }, { kafka: kafkaCopy }, { sparkplug: { birth: '[0]' } }].map((facts) => ({
+      ...noOrigin,
+      ...facts,
+    })),
   )
 })
 
@@ -116,7 +120,6 @@ test('the tags stay as they are, and unknown ones are skipped', () => {
     user: 'u',
     aboutUser: 'a',
     output: 'o',
-    birth: '1',
     partitioned: ['q'],
     firstArrival: { atMs: 1, offset: 2 },
     retainedOwner: 'r',
@@ -125,14 +128,40 @@ test('the tags stay as they are, and unknown ones are skipped', () => {
     isRetainOnly: true,
     isOutdated: true,
     isUnretained: true,
-    isKafkaCopy: true,
-    amqpProperties: Buffer.of(7),
-    firstExchange: 'x',
-    hasDeaths: true,
     refusedBy: ['f'],
-    routingKeys: ['g', ''],
-    earlierTopics: ['h'],
+    amqp: {
+      properties: Buffer.of(7),
+      firstExchange: 'x',
+      hasDeaths: true,
+      routingKeys: ['g', ''],
+      earlierTopics: ['h'],
+      isOfDelayedExchange: false,
+    },
+    kafka: kafkaCopy,
+    sparkplug: { birth: '1' },
   })
+})
+
+test.each<[string, Origin]>([
+  ['ff 0500', { ...noOrigin, sparkplug: { birth: '' } }],
+  ['ff 1800', withAmqp(noOrigin, { isOfDelayedExchange: true })],
+  ['ff 1900', transactionMarkerOrigin],
+  ['ff 1a08 000000000000f03f', { ...noOrigin, command: { latestMs: 1 } }],
+  [
+    'ff 050131 0e00 1400 15020166 16020167 1b0170',
+    {
+      ...withAmqp(noOrigin, { hasDeaths: true, routingKeys: ['g'] }),
+      kafka: kafkaCopy,
+      sparkplug: { birth: '1' },
+      refusedBy: ['f'],
+      fingerprint: 'p',
+    },
+  ],
+])('parts are written flat in tag order, and only those with a tag are read: %s', (hex, origin) => {
+  const reader = written((writer) => writeOrigin(writer, origin))
+  const start = reader.skipBlock()
+  expect(reader.buffer.toString('hex', start, reader.at)).toBe(hex.replaceAll(' ', ''))
+  expect(decoded(hex)).toStrictEqual(origin)
 })
 
 test.each(['ff 01', 'ff 010563', 'ff 0701 00', 'ff 0602 0571'])('a field that ends too early is refused: %s', (hex) => {

@@ -1,4 +1,5 @@
 // The headers that tell where and why a message was sent to a dead-letter exchange, with the names and types of RabbitMQ 4.
+import { amqpFactsOf } from '../origin.ts'
 import { copyBytes } from '../bytes.ts'
 import type { Message } from '../message.ts'
 import { decodeContentProperties, encodeContentProperties } from './content-properties.ts'
@@ -15,7 +16,7 @@ export interface Death {
 }
 
 interface RecordedDeath {
-  /** For `Origin.amqpProperties`. They have no expiration. */
+  /** For `Origin.amqp.properties`. They have no expiration. */
   readonly properties: Uint8Array
   /** The queues that have given up the message since a client last rejected it. If they took it again, it would go round forever. */
   readonly cycle: readonly string[]
@@ -28,10 +29,10 @@ export function recordDeath(message: Message, death: Death, nowMs: number): Reco
   const { queue, reason } = death
   const { expiration, ...properties } = decodeContentProperties(amqpPropertiesOf(message, nowMs))
   const fields = properties.headers && splitTable(properties.headers)
+  const { hasDeaths, routingKeys } = amqpFactsOf(message.origin)
   // A client that publishes a message again with these headers begins a new history.
-  const history = message.origin.hasDeaths ? (fields!.get(historyHeader)!.decode() as readonly FieldTable[]) : []
+  const history = hasDeaths ? (fields!.get(historyHeader)!.decode() as readonly FieldTable[]) : []
   const { exchange, routingKey } = routeOf(message)
-  const { routingKeys } = message.origin
   // The keys of CC no longer apply after a queue has replaced the routing key.
   const keys = routingKeys.length > 1 ? withoutBlindKeys(routingKeys, fields?.get(copyHeader)?.decode()) : [routingKey]
   const same = history.find((entry) => entry.get('queue') === queue && entry.get('reason') === reason)

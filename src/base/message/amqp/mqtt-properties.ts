@@ -31,7 +31,7 @@ const onlyPersistent = encodeContentProperties({ deliveryMode: DeliveryMode.pers
 /** The encoded properties for an AMQP consumer: those that an AMQP client has sent, or else those of MQTT. They must not be changed. */
 export function amqpPropertiesOf(message: Message, nowMs: number): Uint8Array {
   const { origin, qos, properties, expiresAtMs } = message
-  if (origin.amqpProperties !== undefined) return origin.amqpProperties
+  if (origin.amqp?.properties !== undefined) return origin.amqp.properties
   if (properties === undefined && expiresAtMs === Infinity) return qos === 0 ? onlyTransient : onlyPersistent
   const { contentType, correlationData, responseTopic, userProperties = [] } = decodeMessageProperties(properties) ?? {}
   const headers = new Map<string, FieldValue>()

@@ -61,8 +61,8 @@ export function levelOfWord(word: string, exchange: string): string {
 /** Where an AMQP client has published the message, or would have to. The key of an MQTT message can exceed 255 bytes. */
 export function routeOf({ topic, origin }: { readonly topic: Topic; readonly origin: Origin }): Route {
   const route = routeOfTopic(topic.shown)
-  if (origin.firstExchange === undefined) return route
-  return { exchange: origin.firstExchange, routingKey: origin.routingKeys[0] ?? route.routingKey }
+  if (origin.amqp?.firstExchange === undefined) return route
+  return { exchange: origin.amqp.firstExchange, routingKey: origin.amqp.routingKeys[0] ?? route.routingKey }
 }
 
 /** The inverse of `topicOfRoute`. */

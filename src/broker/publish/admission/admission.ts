@@ -3,6 +3,7 @@ import { addressOfTopic, hasInvalidName, invalidNameText } from '../../../destin
 import type { FurtherCopies } from '../../../destinations/bindings/further-copies.ts'
 import { routeOf, topicOfRoute } from '../../../base/message/amqp/names.ts'
 import { Message } from '../../../base/message/message.ts'
+import { amqpFactsOf, hasFurtherKeys } from '../../../base/message/origin.ts'
 import { producerOffsetProperty } from '../../../base/message/producer-offset.ts'
 import { MqttError } from '../../../base/message/reason.ts'
 import type { Topic } from '../../../base/message/topic.ts'
@@ -87,7 +88,7 @@ export class Admission {
     then: (denied: MqttError | undefined) => void,
   ): void {
     const address = this.#asNamed(target, message)
-    const { routingKeys } = message.origin
+    const { routingKeys } = amqpFactsOf(message.origin)
     if (routingKeys.length <= 1) return this.#authorizeTopic(ingress, publisher, address, message, then)
     const topics = this.#parts.furtherCopies.topicsOf(address.topic, routingKeys)
     const next = (denied: MqttError | undefined): void => {
@@ -106,9 +107,9 @@ export class Admission {
    */
   #asNamed(address: Address, { origin }: Message): Address {
     const { kind, topic } = address
-    if (origin.firstExchange === undefined || kind !== 'plain') return address
+    if (origin.amqp?.firstExchange === undefined || kind !== 'plain') return address
     const { topics, furtherCopies } = this.#parts
-    const reached = [topic, ...furtherCopies.topicsOf(topic, origin.routingKeys)]
+    const reached = [topic, ...furtherCopies.topicsOf(topic, origin.amqp.routingKeys)]
     if (reached.some(({ shown }) => isBelow(shown, '$stream'))) return address
     const { exchange, routingKey } = routeOf({ topic, origin })
     return { ...address, topic: topics.named(topic.tenantPrefix + topicOfRoute(exchange, routingKey)) }
@@ -128,7 +129,7 @@ export class Admission {
       this.eventDenial(address) ?? publishDenial(publisher.permitted(), address, publishActions(retain, will))
     const denied = denial()
     // After the permissions, so that a client learns nothing about queues that it may not use. One of several keys may name no queue.
-    const missing = denied ?? (message.origin.routingKeys.length > 1 ? undefined : this.missingDestination(address))
+    const missing = denied ?? (hasFurtherKeys(message.origin) ? undefined : this.missingDestination(address))
     const isDecision = address.kind === 'commit' || address.kind === 'abort'
     if (missing !== undefined || isDecision || !hooks.authorizePublish) return then(missing)
     const stored = ingress === 'publish' || will ? undefined : ({ stored: true } as const)

@@ -2,6 +2,7 @@ import type { BrokerServices } from '../../../peers/broker-services.ts'
 import { itemsPerStep, type Steps } from '../../../base/util/steps.ts'
 import { spendDelay } from '../../../base/message/amqp/delay.ts'
 import { Message } from '../../../base/message/message.ts'
+import { withAmqp } from '../../../base/message/origin.ts'
 import type { MqttError } from '../../../base/message/reason.ts'
 import { TenantTopicPrefix } from '../../../mqtt/tenant-topic-prefix.ts'
 import type { Topic } from '../../../base/message/topic.ts'
@@ -110,7 +111,7 @@ export class DelayedMessages extends StoredMessages {
   stored(message: Message): Message {
     const { topics, clock } = this.#context
     const target = parseDelayed(message.topic)
-    if (message.origin.isOfDelayedExchange) return this.#storedForExchange(message, target.name)
+    if (message.origin.amqp?.isOfDelayedExchange) return this.#storedForExchange(message, target.name)
     const nowMs = clock.now()
     const expirySeconds = Math.max(0, message.expirySecondsLeft(nowMs))
     const topic = topics.named(storedTopic(message.topic, target, expirySeconds))
@@ -121,10 +122,10 @@ export class DelayedMessages extends StoredMessages {
   #storedForExchange(message: Message, name: string): Message {
     const { topics, clock } = this.#context
     const { offsetMs } = this.context.store
-    const { delayMs, amqpProperties } = spendDelay(message.origin.amqpProperties!)
+    const { delayMs, amqpProperties } = spendDelay(message.origin.amqp!.properties!)
     const topic = topics.named(exchangeTopic(topics.named(name), message.expiresAtMs - clock.now()))
     const stored = withTopic(message, topic, Math.ceil(clock.now() + offsetMs + delayMs) - offsetMs)
-    stored.origin = { ...stored.origin, amqpProperties }
+    stored.origin = withAmqp(stored.origin, { properties: amqpProperties })
     return stored
   }
 

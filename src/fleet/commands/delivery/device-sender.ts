@@ -162,9 +162,9 @@ export class DeviceSender implements Timed {
   }
 
   /** Whether the next message of the session must wait for an older command on its topic. If not, it is sent now. */
-  holdsBack({ topic: { shown: topic }, origin: { commandMs } }: Message): boolean {
+  holdsBack({ topic: { shown: topic }, origin: { command } }: Message): boolean {
     const { clock, commands } = this.#parts
-    const held = this.#held ?? { topic, commandMs, untilMs: clock.now() + holdMs }
+    const held = this.#held ?? { topic, commandMs: command?.latestMs ?? 0, untilMs: clock.now() + holdMs }
     this.#owner.runSoon(this)
     if (this.#comesBefore(held)) {
       this.#held = held

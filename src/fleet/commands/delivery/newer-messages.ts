@@ -23,7 +23,7 @@ interface TopicUse {
 
 /**
  * Tells which messages are newer than a command. A message on the topic of an open command gets the time in the latest id as its
- * `Origin.commandMs`. That stays with the message, so the order holds after a restart and on other nodes, whatever their clocks say.
+ * `Origin.command.latestMs`. That stays with the message, so the order holds after a restart and on other nodes, whatever their clocks say.
  */
 export class NewerMessages {
   readonly #parts: NewerMessageParts

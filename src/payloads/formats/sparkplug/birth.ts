@@ -115,7 +115,7 @@ export class Birth {
     })
   }
 
-  /** What this birth defines for the metrics of a later message, as JSON for `Origin.birth`. */
+  /** What this birth defines for the metrics of a later message, as JSON for `Origin.sparkplug.birth`. */
   definitionsFor(metrics: readonly SentMetric[], payload: Uint8Array): string {
     // A metric with an alias has at least 6 bytes, or fewer than 2 if it is compressed.
     const perByte = mayBeCompressed(payload) ? 256 : 32
@@ -153,7 +153,7 @@ function integerTypes(attributes: readonly Attribute[]): AttributeTypes {
   return types
 }
 
-/** Whether a message needs a name or a type that its `Origin.birth` does not give. */
+/** Whether a message needs a name or a type that its `Origin.sparkplug.birth` does not give. */
 export function lacksDefinitions(payload: Uint8Array, birthNote: string): boolean {
   // Most notes are lists without a 0, and are not worth reading.
   if (!/^"|[[,]0[,\]]/.test(birthNote)) return false

@@ -70,7 +70,7 @@ export class EdgeNodes {
     this.#keeper = keeper
   }
 
-  /** Takes the next message. @returns its `Origin.birth`; undefined: it needs none */
+  /** Takes the next message. @returns its `Origin.sparkplug.birth`; undefined: it needs none */
   follow(topic: SparkplugTopic, payload: Uint8Array, owner: string, transport = unreliable): string | undefined {
     const { kind, device } = topic
     const outline = readOutline(payload)

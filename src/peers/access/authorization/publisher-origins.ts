@@ -59,7 +59,7 @@ export class PublisherOrigins {
     if (!this.#areNeeded || session?.clientId === undefined) return
     const { origin } = message
     if (origin === noOrigin) message.origin = this.#originOf(session.clientId, session.username)
-    else if (origin.amqpProperties !== undefined && origin.client === '')
+    else if (origin.amqp?.properties !== undefined && origin.client === '')
       message.origin = this.#joined(origin, this.#originOf(session.clientId, session.username))
   }
 

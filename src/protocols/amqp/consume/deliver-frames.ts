@@ -89,7 +89,7 @@ export class DeliverFrames {
 }
 
 function encodedRoute(message: Message): Uint8Array {
-  const isOfTopic = message.origin.firstExchange === undefined
+  const isOfTopic = message.origin.amqp?.firstExchange === undefined
   const known = isOfTopic ? routes.get(message.topic) : undefined
   if (known !== undefined) return known
   const { exchange, routingKey } = routeOf(message)

@@ -32,7 +32,7 @@ export abstract class Subscription extends QueueFeed {
   protected abstract deliver(message: Message, properties: Uint8Array, ticket: Ticket, link: FeedLink): ConsumerResult
 
   send(message: Message, ticket: Ticket, link: FeedLink): ConsumerResult {
-    let properties = message.origin.amqpProperties ?? propertiesOf(message, this.broker.parts.now())
+    let properties = message.origin.amqp?.properties ?? propertiesOf(message, this.broker.parts.now())
     if (this.queue.kind === 'stream') properties = withHeader(properties, streamOffsetName, ticket.offset)
     else if (ticket.failures) properties = withHeader(properties, 'x-delivery-count', ticket.failures)
     // A content header cannot be divided.

@@ -6,7 +6,7 @@ import { DeliveryMode, mqttPropertiesOf } from '../../../base/message/amqp/mqtt-
 import { directReplyName } from '../../../base/message/amqp/server-names.ts'
 import { copyBytes } from '../../../base/message/bytes.ts'
 import { Message } from '../../../base/message/message.ts'
-import { noOrigin, type Origin } from '../../../base/message/origin.ts'
+import { noOrigin, type Origin, withAmqp } from '../../../base/message/origin.ts'
 import type { PropertyLimits } from '../../../base/message/properties.ts'
 import type { QoS, Topic } from '../../../base/message/topic.ts'
 import { AmqpError } from '../wire/errors.ts'
@@ -55,13 +55,13 @@ export class MessageTemplate {
       })
       sent = copyBytes(changed, 0, changed.length)
     }
-    this.#origin = { ...noOrigin, amqpProperties: sent }
+    this.#origin = withAmqp(noOrigin, { properties: sent })
   }
 
   /** The memory of the properties in both forms, and of the keys. */
   get bytes(): number {
     const keyBytes = this.routing.keys.reduce((sum, key) => sum + key.length, 0)
-    return keyBytes + this.#origin.amqpProperties!.length + (this.#mqttProperties?.length ?? 0)
+    return keyBytes + this.#origin.amqp!.properties!.length + (this.#mqttProperties?.length ?? 0)
   }
 
   /** The message refers to `source[start, end)` without a copy. */

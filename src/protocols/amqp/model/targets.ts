@@ -4,6 +4,7 @@ import { addressOfTopic } from '../../../destinations/address.ts'
 import { type FullRecipient, skipFullQueues } from '../../../destinations/bindings/full-recipients.ts'
 import { mqttExchange, type Route, topicOfRoute } from '../../../base/message/amqp/names.ts'
 import { Message } from '../../../base/message/message.ts'
+import { withAmqp } from '../../../base/message/origin.ts'
 import type { Topic } from '../../../base/message/topic.ts'
 import { AmqpError } from '../wire/errors.ts'
 import type { Exchange } from './exchanges.ts'
@@ -143,7 +144,7 @@ export class PublishTarget {
   #redirected(sent: Message, name: string): Message {
     const { qos, source, payloadStart: start, payloadEnd: end, properties, expiresAtMs, publisher } = sent
     const copy = new Message(this.#topicNamed(name), qos, false, source, start, end, properties, expiresAtMs, publisher)
-    copy.origin = { ...sent.origin, firstExchange: this.#route!.exchange }
+    copy.origin = withAmqp(sent.origin, { firstExchange: this.#route!.exchange })
     return copy
   }
 

@@ -1,5 +1,6 @@
 import { mqttExchange } from '../../../base/message/amqp/names.ts'
 import { copyBytes } from '../../../base/message/bytes.ts'
+import { withAmqp } from '../../../base/message/origin.ts'
 import type { Refusal } from '../../../base/message/reason.ts'
 import type { MessageProblem } from '../../../sessions/ledger.ts'
 import type { AmqpContext } from '../api.ts'
@@ -159,7 +160,7 @@ export class ChannelPublisher implements ReceiptTaker {
     const qos = this.#needsQos1(route, template) ? 1 : 0
     const sent = template.message(peer, target.topic, qos, source, start, end, parts.now())
     const { keys } = template.routing
-    if (keys.length > 0) sent.origin = { ...sent.origin, routingKeys: [route.routingKey, ...keys] }
+    if (keys.length > 0) sent.origin = withAmqp(sent.origin, { routingKeys: [route.routingKey, ...keys] })
     // The port denies a message that the client may not publish, before an alternate exchange or a return reveals anything.
     const isExamined = (route.mandatory || target.lacksQueue || target.hasAlternate) && target.isPermitted(keys)
     const delayed = target.delayed(sent, template.delayMs)
@@ -175,7 +176,7 @@ export class ChannelPublisher implements ReceiptTaker {
     // The other queues have got the message, so the port has not refused it.
     if (full?.noSpace && full.isRouted && this.#channel.isOpen) this.refused(full.noSpace, 'quota-exceeded')
     if (routable === undefined && route.mandatory)
-      this.#channel.sendContent(methods.basicReturn, { ...route, ...noRoute }, sent.origin.amqpProperties!, sent)
+      this.#channel.sendContent(methods.basicReturn, { ...route, ...noRoute }, sent.origin.amqp!.properties!, sent)
   }
 
   /**

@@ -114,7 +114,7 @@ export class BatchWriter {
     const start = writer.at
     if (start + message.payloadLength > maxBytes) return false
     if (maxBytes !== Infinity) this.#maxBytes = maxBytes
-    const { isTransactionMarker } = message.origin
+    const isTransactionMarker = message.origin.kafka?.isTransactionMarker === true
     if (header.count > 0 && (isTransactionMarker || header.marker)) return this.#addInNewBatch(entry, maxBytes)
     if (isTransactionMarker) return this.#addMarker(entry, maxBytes)
     const isAlike = this.#model !== undefined && differsOnlyInValue(this.#model, message)

@@ -7,7 +7,7 @@ import {
   routeOfTopic,
   topicOfRoute,
 } from '../../../../src/base/message/amqp/names.ts'
-import { noOrigin } from '../../../../src/base/message/origin.ts'
+import { noOrigin, withAmqp } from '../../../../src/base/message/origin.ts'
 import { topicMatches, TopicTable } from '../../../../src/base/message/topic.ts'
 import { SimulationRandom } from '../../../sim/random.ts'
 
@@ -50,6 +50,6 @@ test('a message for a stream has the default exchange, and one for an alternate 
     exchange: '',
     routingKey: 'a@b',
   })
-  const origin = { ...noOrigin, firstExchange: 'first' }
+  const origin = withAmqp(noOrigin, { firstExchange: 'first' })
   expect(routeOf({ topic: topics.named('$amqp/other/a/b'), origin })).toEqual({ exchange: 'first', routingKey: 'a.b' })
 })

@@ -4,7 +4,7 @@ import { PublisherOrigins } from '../../../../src/peers/access/authorization/pub
 import { encodeContentProperties } from '../../../../src/base/message/amqp/content-properties.ts'
 import { encodeTable, timestampField } from '../../../../src/base/message/amqp/field-table.ts'
 import { Message } from '../../../../src/base/message/message.ts'
-import { noOrigin } from '../../../../src/base/message/origin.ts'
+import { noOrigin, withAmqp } from '../../../../src/base/message/origin.ts'
 import { TopicTable } from '../../../../src/base/message/topic.ts'
 import { TestCluster } from '../../../cluster/support/test-cluster.ts'
 import { amqpOf, connectTo, tableOf } from '../support/client.ts'
@@ -63,11 +63,15 @@ test('the properties count in the size of a message, and outputs still learn its
   const message = new Message(new TopicTable().named('t'), 1, false, Buffer.of(), 0, 0, undefined, Infinity, publisher)
   const { bytes } = message
   const amqpProperties = typed(1)
-  message.origin = { ...noOrigin, amqpProperties }
+  message.origin = withAmqp(noOrigin, { properties: amqpProperties })
   const origins = new PublisherOrigins()
   origins.areNeeded = true
   origins.setOrigin(message)
-  expect(message.origin).toEqual({ ...noOrigin, amqpProperties, client: 'worker', user: 'ann' })
+  expect(message.origin).toEqual({
+    ...withAmqp(noOrigin, { properties: amqpProperties }),
+    client: 'worker',
+    user: 'ann',
+  })
   expect(message.bytes - bytes).toBe(amqpProperties.length)
 })
 
