@@ -97,7 +97,7 @@ function sharedRows({ sharedSubscriptions = defaultSharedSettings }: Config): Se
 function deviceRows({ devices }: Config): SettingRow[] {
   const { silentAfterMs, identifyBy, groups, topics } = devices ?? defaultDeviceSettings
   const attributes = devices?.attributes.map(({ name, filter, source }) => [name, filter, source])
-  // An entry without `except` must equal that of a node of 0.7.0.
+  // An entry without `except` must equal that of a node of 0.8.0.
   const entries = topics.map((one) => [one.pattern, one.groups, one.silentAfterMs, ...one.except.toSorted()])
   return [
     ['devices.silentAfter', accessIfBoth, silentAfterMs],

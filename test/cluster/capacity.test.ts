@@ -24,7 +24,7 @@ class Fleet {
   readonly enrolled: string[] = []
   #attempts = 0
 
-  /** @param memory the limit of each node; undefined: it has none, and announces nothing, like a node of 0.7.0 */
+  /** @param memory the limit of each node; undefined: it has none, and announces nothing */
   constructor(
     readonly memory: Record<string, number | undefined>,
     { logIns = false, limits = {} }: { logIns?: boolean; limits?: Partial<Limits> } = {},

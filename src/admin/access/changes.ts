@@ -201,7 +201,7 @@ export class AccessAdmin {
     const known = users.filter(([name]) => this.#stored.users.has(name))
     if (known.length + rules.length === 0) return { changed, preview: sumOfPreviews([]) }
     const entries = {
-      users: known.map(([name, user]) => ({ name, user: user && forPreview(user) })),
+      users: known.map(([name, user]) => ({ name, user: user && toStored(user) })),
       rules: rules.map(([id, rule]) => ({ id, rule })),
     }
     return { changed, preview: await request.call(api.access.preview, entries) }
@@ -274,12 +274,6 @@ function changesOf({ users, rules }: EntryChanges) {
 
 function inStoredForm(changes: AccessChanges): AccessChanges {
   return { ...changes, users: (changes.users ?? []).map(([name, user]) => [name, user && toStored(user)]) }
-}
-
-/** Nodes of 0.7.0 refuse the field `certificate`, which changes nothing for the clients of a user with a password. */
-function forPreview(user: StoredUser): StoredUser {
-  const { certificate: _, ...rest } = toStored(user)
-  return rest
 }
 
 function flagged(certificate: boolean | undefined): StoredUser {

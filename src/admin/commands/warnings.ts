@@ -1,9 +1,9 @@
 import type { Admissions } from '../../fleet/commands/admissions.ts'
 import type { CommandDraft } from '../../fleet/commands/command.ts'
-import { isBounded, isPaced } from '../../fleet/commands/drafts.ts'
+import { isBounded } from '../../fleet/commands/drafts.ts'
 
-/** Why the rate or the limit of failures of a command may not protect the devices. */
-export function warningsOf(command: CommandDraft, { olderNodes, nodesWithoutStages }: Admissions): string[] {
+/** Why the stages or the limit of failures of a command may not protect the devices. */
+export function warningsOf(command: CommandDraft, { nodesWithoutStages }: Admissions): string[] {
   const { stopAfter, expectsAnswer, answerTopic, answerIf } = command
   const warnings: string[] = []
   if (stopAfter && !expectsAnswer)
@@ -14,11 +14,7 @@ export function warningsOf(command: CommandDraft, { olderNodes, nodesWithoutStag
     warnings.push(
       'Any message on the answer topic counts as the answer, and may hide a failure from the failure limit. Use --answer-if (answerIf) to test for a value that is unique to this command.',
     )
-  if (isPaced(command) && olderNodes.length > 0)
-    warnings.push(
-      `More devices may receive the command than its rate limit and failure limit allow, until these nodes are upgraded: ${olderNodes.join(', ')}.`,
-    )
-  else if (isBounded(command) && nodesWithoutStages.length > 0)
+  if (isBounded(command) && nodesWithoutStages.length > 0)
     warnings.push(
       `The rollout may not wait for each stage to finish, and cannot be paused or resumed, until these nodes are upgraded: ${nodesWithoutStages.join(', ')}.`,
     )

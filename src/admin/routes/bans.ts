@@ -49,7 +49,6 @@ export function banRoutes({ bans, parts }: Broker, node: string): readonly Route
       const expiresMs = expiresAt === undefined ? seconds && createdMs + seconds * 1000 : Date.parse(expiresAt)
       const ban = { ...target, reason, createdMs, expiresMs }
       if (!isActiveBan(ban, createdMs)) throw malformed('expiresAt: must be in the future')
-      if (target.fingerprint !== undefined) refuseOlderNodes(bans.nodesWithoutFingerprints)
       if (store.full) throw new AdminProblem(409, 'full', whyFull(store))
       if (index.byKey.size - index.automatic >= maxBans && !index.byKey.has(key))
         throw new AdminProblem(
@@ -100,13 +99,6 @@ function keyOf(target: BanTarget): string {
   if (!target.client && !target.user && !target.address && !target.fingerprint)
     throw malformed('specify client, user, address or fingerprint')
   return banKey(target)
-}
-
-/** @throws AdminProblem */
-function refuseOlderNodes(nodes: readonly string[]): void {
-  if (nodes.length === 0) return
-  const why = `no ban was added, because these nodes are not known to support fingerprint bans: ${nodes.join(', ')}`
-  throw new AdminProblem(409, 'older-nodes', `${why}. Upgrade and start them, or ban the user in the meantime`)
 }
 
 function idOf(target: BanTarget): string {

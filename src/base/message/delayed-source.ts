@@ -1,4 +1,4 @@
-// The dead letter of a delayed message has no recipient yet, so it names `$delayed/USER` as its source. A node or a command of 0.7.0
+// The dead letter of a delayed message has no recipient yet, so it names `$delayed/USER` as its source. A command of 0.7.0
 // finds no destination with that address, and keeps the letter. The dashboard uses this file too, so it imports nothing.
 
 const prefix = '$delayed/'

@@ -20,7 +20,7 @@ import { LogThrottle } from '../../base/util/log-throttle.ts'
 import { Reason } from '../../base/message/reason.ts'
 import { checkClient, type Peer } from '../../peers/connections/peer.ts'
 import { certificateOf, twinFingerprintOf } from '../../peers/connections/certificate-facts.ts'
-import { type Channel, ChannelKind } from '../../coordination/port/channel.ts'
+import { ChannelKind } from '../../coordination/port/channel.ts'
 import type { Collection } from '../../coordination/collections/collections.ts'
 import type { BrokerServices } from '../../peers/broker-services.ts'
 import { remedies } from '../../base/message/remedies.ts'
@@ -62,8 +62,6 @@ export class ClientBans {
   /** Bans whose withdrawal has not ended. They apply until then, even if they expire or are removed. */
   #withdrawing = new BanIndex()
   readonly #parts: BanParts
-  /** Has no frames. It tells which nodes know the bans of certificates. */
-  readonly #channel: Channel
   readonly #log: LogThrottle
   /** The latest refused clients by client id, for `why`. */
   readonly #refusals = new Map<string, BanTarget>()
@@ -78,7 +76,8 @@ export class ClientBans {
     this.#beforeDisconnect = beforeDisconnect
     this.#parts = parts
     this.#log = new LogThrottle(parts.clock)
-    this.#channel = parts.cluster.channel(ChannelKind.certificateBans, { frame() {} })
+    // A node of 0.8.0 refuses to ban a fingerprint unless all nodes have opened this channel, which has no frames.
+    parts.cluster.channel(ChannelKind.certificateBans, { frame() {} })
     this.stored = parts.collections.of('bans')
     for (const [key, ban] of this.stored.entries()) this.index.set(key, banIn(ban))
     this.stored.onChange((key, stored, storedBefore) => {
@@ -100,11 +99,6 @@ export class ClientBans {
 
   get withdrawsNothing(): boolean {
     return this.isEmpty && this.#parts.pastBans.isEmpty
-  }
-
-  /** The nodes, reachable or not, that are not known to apply the ban of a fingerprint. A node of 0.7.0 does not. */
-  get nodesWithoutFingerprints(): string[] {
-    return this.#channel.members().flatMap(({ node, hasFeature }) => (hasFeature ? [] : [node]))
   }
 
   /** Adds the ban of an operator. */

@@ -324,7 +324,7 @@ export class MessageRouter {
     const copiesBefore = ledger.copies
     const isPersistent = (message.persistent = this.#persists(durability))
 
-    // Identify. The first node may not know the commands yet, or may run release 0.7.0.
+    // Identify. The first node may not know the commands yet.
     if (commandOrdering !== undefined && message.origin.command === undefined)
       this.#followCommands(message, commandOrdering.commandMsOf(message))
 

@@ -30,7 +30,7 @@ const maxValue = 2 ** 31 - 1
 
 /**
  * Finds out how much room the cluster has for further devices. Each node has the routes of all devices, so the node with the least
- * room decides. Nodes of 0.7.0 and nodes without a memory limit announce nothing, and limit nothing. Nor does a node in a drain.
+ * room decides. Nodes without a memory limit announce nothing, and limit nothing. Nor does a node in a drain.
  *
  *   key   memory-FIELD, for each field of `NodeMemory`        value   2³⁰ + the size in KiB; for `key`, the index
  */

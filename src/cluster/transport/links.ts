@@ -6,7 +6,7 @@ import { FramePagePool } from './frame-encoder.ts'
 import { type Hello, writeHello } from './hello.ts'
 import { Link, type LinkEnd, linkEnds, type LinkOwner } from './link.ts'
 import type { NodeId, ClusterModule, Peers } from './peers.ts'
-import { type FrameType, releaseRefusal } from './wire.ts'
+import { type FrameType, isRelease070, releaseRefusal } from './wire.ts'
 
 export interface LinkLimits extends DialSettings {
   /** Longest frame that is accepted. */
@@ -372,7 +372,7 @@ export class Links implements Peers, LinkOwner {
     const isAnswering = linked !== undefined && linked.silentTicks * tickMs < this.#limits.silenceMs / 2
     if (isAnswering && linked.hello.address !== address && linked.hello.incarnation < hello.incarnation)
       return `another running node, at ${linked.hello.address}, is also named ${node}: node names must be unique`
-    if (newest < wire.oldest) return releaseRefusal(node)
+    if (newest < wire.oldest || isRelease070(hello)) return releaseRefusal(node)
     if (oldest > wire.newest)
       return `${node} supports wire protocol ${rangeText(hello)}, but ${self} supports ${rangeText(wire)}`
     return undefined

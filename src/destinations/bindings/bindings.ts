@@ -99,8 +99,6 @@ export class Bindings {
       ),
       announced,
     })
-    // Without this key, a node of 0.7.0 takes this one for an older release while it is down, and refuses several features.
-    this.calls.channel.announce('"newer"', 1)
     const isLinked = (node: string): boolean =>
       node === this.calls.channel.self || this.calls.channel.wireVersion(node) !== 0
     const full = (this.#fullTemporary = new FullTemporaryQueues(parts.fullQueues, isLinked))

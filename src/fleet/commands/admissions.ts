@@ -90,11 +90,6 @@ export class Admissions {
     return this.#calls.channel.members().flatMap(({ node }) => (this.#nodesWithStages.has(node) ? [] : [node]))
   }
 
-  /** The reachable nodes of 0.7.0, which send without asking. */
-  get olderNodes(): string[] {
-    return this.#calls.channel.members().flatMap((one) => (one.isReachable && !one.hasFeature ? [one.node] : []))
-  }
-
   get hasMajority(): boolean {
     return this.#isMajority(this.#reachable())
   }
@@ -201,9 +196,8 @@ export class Admissions {
   #confirm(stored: StoredCommand, then: (isConfirmed: boolean) => void): void {
     const [id, digest] = [stored.id, digestOf(stored)]
     this.#parts.whenPushed(() => {
-      const asked = this.#reachable().filter((node) => !this.olderNodes.includes(node))
-      // They cannot confirm, and a roll-out must continue during a rolling upgrade.
-      const confirmed = this.olderNodes
+      const asked = this.#reachable()
+      const confirmed: string[] = []
       let [left, isDecided] = [asked.length, false]
       for (const node of asked)
         this.#calls.call(node, timeoutMs.confirm, writing(admissionCall, { type: 'confirm', id, digest }), (code) => {
@@ -223,7 +217,7 @@ export class Admissions {
 
   #reachable(): string[] {
     const { channel } = this.#calls
-    return [channel.self, ...channel.nodes(), ...this.olderNodes]
+    return [channel.self, ...channel.nodes()]
   }
 
   #leader(): string {

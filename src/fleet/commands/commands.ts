@@ -168,8 +168,6 @@ export class Commands {
       keepsOrder: true,
       accepts: (key, row) => catalog.accepts(key, row),
     }))
-    // A node of 0.7.0 refuses commands with conditions, wildcards or gateways unless all nodes announce this key.
-    sync.channel.announce('conditions', 1)
     this.#witness = witnessFor(sync.channel.self)
     let targets: readonly string[] = []
     cluster.onDrain({

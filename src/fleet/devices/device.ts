@@ -360,7 +360,7 @@ export class Device implements DeviceName {
     if (row.lastMessageMs === 0 || lag.mostMs === 0) return dueMs
     // The second time is the later one only just after `silentAfter` was shortened, or while another node has a longer one.
     const sureMs = Math.max(runs.after(this.unknownUntilMs() ?? heardMs, silentAfterMs), heardMs + lag.settledAfterMs)
-    // Only a message ends a silence that has had its event, which may be from a node of 0.7.0.
+    // Only a message ends a silence that has had its event, which 0.7.0 may have stored.
     return row.silentEventMs > heardMs ? Math.min(sureMs, Math.max(dueMs, row.silentEventMs)) : sureMs
   }
 
@@ -374,7 +374,7 @@ export class Device implements DeviceName {
     const isOfMessage =
       refusal.remote === connection?.remote && refusal.atMs >= Math.max(connection.atMs, row.lastMessageMs)
     if (isOfMessage && (state === 'silent' || (row.lastMessageMs === 0 && row.firstDeniedMs > 0))) return 'refused'
-    // A node of 0.7.0 does not record a recovery, but it records messages.
+    // A row that 0.7.0 has stored records no recovery, but it records messages.
     if (this.isConnected)
       return problemOf(row) && row.lastMessageMs < connection!.atMs + recoveredAfterMs ? 'refused' : state
     const wasLast = refusal.atMs >= Math.max(lastContactMs(row), this.lastDisconnect?.atMs ?? 0)

@@ -3,7 +3,7 @@ import type { DeviceDisconnect } from './device.ts'
 import type { DeviceRow, RowRefusal } from './row.ts'
 
 // A problem is a fault that ends several connections of a device in a row. It is stored as the device's own refusal, with the time
-// and address of the last disconnect. So the next disconnect ends or renews it, and a node of 0.7.0 shows it too.
+// and address of the last disconnect. So the next disconnect ends or renews it.
 
 /** A device that sends a packet so long after CONNACK has recovered. */
 export const recoveredAfterMs = 30_000

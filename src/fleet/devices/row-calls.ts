@@ -12,7 +12,7 @@ const slice = { ms: 2, steps: Infinity } as const
 /** Whose times are wanted: those of all devices, or of the devices that have one of these names as their id or user. */
 export type WantedTimes = 'all' | readonly string[]
 
-/** 0.7.0 sends no content, and reads none. */
+/** A call without content asks only for the rows of recent connections. */
 const request = trailing(struct({ flags: bits(['isAll']), names: list(text) }), undefined)
 
 interface RowSource extends Pick<ChannelListener, 'announced'> {

@@ -151,8 +151,8 @@ const methodsByLetter = new Map(authenticationMethods.map((method) => [methodMar
 
 /**
  * `[newPasswordOf][~method[fingerprint]][.from.expires]`. The field follows the attributes, and is omitted with its separator if empty.
- * 0.7.0 and 0.8.0 reject a row with a further field or part, but keep any text before the first dot, which they only compare with
- * the id of a password change. That id implies a password, so it stays unmarked if possible, and they still recognize it.
+ * 0.8.0 rejects a row with a further field or part, but keeps any text before the first dot, which it only compares with
+ * the id of a password change. That id implies a password, so it stays unmarked if possible, and 0.8.0 still recognizes it.
  * The times are in seconds, because a certificate may expire in the year 9999.
  */
 export function credentialsText(credentials: RowCredentials): string {

@@ -11,7 +11,7 @@ const lagKey = 'lag'
 
 /**
  * How long the times in a row may be behind those that a node holds back. Each node announces the lag that its settings allow, and
- * all use the shortest one. So nothing is held back beside a node of 0.7.0, which announces none and takes each time as exact.
+ * all use the shortest one. So nothing is held back beside a node that announces none.
  */
 export class TimeLag {
   /** This node holds back only what happens within this time after the last message in a row. 0: nothing. */

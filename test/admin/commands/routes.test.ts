@@ -85,7 +85,7 @@ test('a limit of failures gets a warning unless the answer identifies the comman
   expect((await send({ answerTopic: 'r' })).warnings).toEqual([containing('--answer-if')])
   expect((await send({ answerTopic: 'r', answerIf: 'payload.id == 7' })).warnings).toEqual([])
   expect(await send({ answer: true, answerWithin: '2m' })).toMatchObject({ warnings: [], answerWithin: 120 })
-  vi.spyOn(parts.commands.admissions, 'olderNodes', 'get').mockReturnValue(['b'])
+  vi.spyOn(parts.commands.admissions, 'nodesWithoutStages', 'get').mockReturnValue(['b'])
   expect((await send({ answer: true })).warnings).toEqual([containing('nodes are upgraded: b')])
 })
 

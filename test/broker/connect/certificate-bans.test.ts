@@ -11,6 +11,7 @@ import { beforeAll, expect, onTestFinished, test } from 'vitest'
 import { adminMethods } from '../../../src/admin/methods.ts'
 import { type Ban, banIn, banKey, parseFingerprint, storedBan } from '../../../src/peers/access/bans/bans.ts'
 import { signatureTwin } from '../../../src/base/platform/identity/signature-twin.ts'
+import { ChannelKind } from '../../../src/coordination/port/channel.ts'
 import { cells, startAdministered } from '../../cli/administered.ts'
 import { TestCluster } from '../../cluster/support/test-cluster.ts'
 import { AuthFiles } from '../../support/auth.ts'
@@ -152,27 +153,19 @@ test('a ban on another node withdraws only what this certificate has left, also 
   cluster.run(5000)
   const connected = leave('connected', stolen)
   const { broker, process } = cluster.machine('a')
-  expect(broker.bans.nodesWithoutFingerprints).toEqual([])
+  // A node of 0.8.0 requires this of all nodes before it bans a fingerprint.
+  const channel = broker.parts.cluster.channel(ChannelKind.certificateBans, { frame() {} })
+  expect(channel.nodes()).toContain('b')
   process.enter(() => broker.bans.add({ fingerprint: fingerprintOf(stolen), reason: '', createdMs: process.wall() }))
   cluster.run(30_000)
   expect(connected.state).not.toBe('connected')
   expect(watcher.texts.toSorted()).toEqual(['good delayed', 'good will'])
 })
 
-test('no fingerprint is banned while a node cannot apply that', async () => {
-  const { node, run } = await start()
-  Object.defineProperty(node.broker.bans, 'nodesWithoutFingerprints', { value: ['old'] })
-  const { code, err } = await run(['bans', 'add', '--fingerprint', printed(stolen)])
-  expect(code).not.toBe(0)
-  expect(err).toMatch(/no ban was added.*: old\./)
-  expect(node.broker.bans.isEmpty).toBe(true)
-  expect(await run(['bans', 'add', '--user', 'meter'])).toMatchObject({ code: 0 })
-})
-
 const digits = '0123456789abcdef'.repeat(4)
 const pairs = digits.toUpperCase().match(/../g)!
 
-test.each([{}, { user: 'meter' }, { client: 'c', tenant: '' }])('a node of 0.7.0 sees no wider ban: %j', (more) => {
+test.each([{}, { user: 'meter' }, { client: 'c', tenant: '' }])('a ban has the stored form of 0.8.0: %j', (more) => {
   const ban: Ban = { ...more, fingerprint: digits, reason: '', createdMs: 1 }
   const stored = JSON.parse(JSON.stringify(storedBan(ban))) as Ban
   expect(banKey(stored)).toBe(banKey({ client: `certificate ${digits}` }))

@@ -117,21 +117,34 @@ describe('a link', () => {
 })
 
 describe('the release of a peer', () => {
-  function connected(newest: number) {
+  function connected(oldest: number, newest: number) {
     const net = new VirtualNet(9)
     const a = new Node(net, 'a', 'a:1', { wire: wireVersions })
-    const b = new Node(net, 'b', 'b:1', { wire: { oldest: 1, newest } })
+    const b = new Node(net, 'b', 'b:1', { wire: { oldest, newest } })
     a.links.connect('b', 'b:1')
     net.run(100)
     return { net, a, b }
   }
 
-  test.each([1, 2, 3, 4, 5])('is refused with wire version %i, and no module sees it', (version) => {
-    const { net, a, b } = connected(version)
+  test.each([
+    ...[1, 2, 3, 4, 5].map((newest) => [1, newest] as const),
+    // 0.7.0
+    [5, 6] as const,
+  ])('is refused with wire versions %i to %i, and no module sees it', (oldest, newest) => {
+    const { net, a, b } = connected(oldest, newest)
     b.send('a', 10)
     net.run(6000)
     expect([a.recorder.lines, a.recorder.runs]).toEqual([[], []])
     expect(a.unexpectedWarnings).toEqual([releaseRefusal('b')])
+    expect(b.recorder.lines).toEqual([])
+  })
+
+  test.each([
+    ['0.8.0', 6, 6],
+    ['a later release', 6, 7],
+  ])('is accepted if it is %s', (_, oldest, newest) => {
+    const { a, b } = connected(oldest, newest)
+    expect([a.recorder.lines, b.recorder.lines]).toEqual([['+b'], ['+a']])
   })
 })
 

@@ -201,7 +201,7 @@ test('a shorter silentAfter on one node makes no device silent that has reported
   expect(events()).toHaveLength(3)
 })
 
-test('nothing is held back beside a node that announces no lag, as one of 0.7.0', () => {
+test('nothing is held back beside a node that announces no lag', () => {
   const { lastMs, rows, cluster } = start(['a', 'b'], 360_000)
   cluster.run(20_000)
   expect(rows().map(({ lastMessageMs }) => isExact(lastMessageMs, lastMs))).toEqual([true, true, true])

@@ -68,7 +68,7 @@ test('a row survives its encoding, and a merge depends neither on the order nor 
   }
 })
 
-test('a certificate is in the field in which 0.7.0 keeps any text, and other rows have no such field', () => {
+test('a certificate is in the field in which 0.8.0 keeps any text, and other rows have no such field', () => {
   const connection = {
     stampMs: 1,
     atMs: 1,

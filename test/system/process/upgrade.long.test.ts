@@ -150,8 +150,12 @@ test.skipIf(!hasReleases)('a cluster of 0.7.0 that is stopped for its upgrade ke
   expect(cluster.nodes.map(formatOf)).toEqual([format, format])
 })
 
-test.skipIf(!hasReleases)('a node of 0.6.0 is refused, and joins with its data after its upgrade', async () => {
-  const place = { host: '127.0.0.1', commandPrefix: [], main: await buildRelease(tooOld) }
+test.skipIf(!hasReleases).each([
+  // This node refuses the link by itself, in its own words.
+  ['0.6.0', tooOld, 'and b speaks versions 4 to 5'],
+  ['0.7.0', format12Release, releaseRefusal('b')],
+])('a node of %s is refused, and joins with its data after its upgrade', async (_, release, loggedByOldNode) => {
+  const place = { host: '127.0.0.1', commandPrefix: [], main: await buildRelease(release) }
   const cluster = await Cluster.start(['a', 'b'], () => place, [], env)
   const [a, b] = [cluster.node('a'), cluster.node('b')]
   const upgrade = async (node: Node): Promise<void> => {
@@ -169,8 +173,7 @@ test.skipIf(!hasReleases)('a node of 0.6.0 is refused, and joins with its data a
   await upgrade(a)
   const logOf = ({ program }: Node): string => program.out.text + program.err.text
   await expect.poll(() => logOf(a), patient).toContain(releaseRefusal('b'))
-  // The old node refuses the link by itself, in its own words.
-  await expect.poll(() => logOf(b), patient).toContain('and b speaks versions 4 to 5')
+  await expect.poll(() => logOf(b), patient).toContain(loggedByOldNode)
   expect((await a.status()).nodes.filter(({ version }) => version > 0)).toMatchObject([{ node: 'a' }])
 
   await upgrade(b)
