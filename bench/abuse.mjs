@@ -1,9 +1,9 @@
 // npm run abuse [-- --full] [--only ROW,…]: measures the broker under abuse, and checks limits. Classes of abuse that need no
-// time measurement are tests (test/system/abuse); src/peers/README.md lists both.
+// time measurement are tests (test/system/abuse); src/clients/README.md lists both.
 //
 // Each file in bench/abuse has the default export { name, row, run({ full }), heavy? }, or a list of these. Each measurement runs in
 // a child process and prints one line of the table.
-//   row: number of the class of abuse in src/peers/README.md, or a name
+//   row: number of the class of abuse in src/clients/README.md, or a name
 //   run: returns { figure, unit, limit, ok, command? }
 //   heavy: runs only with --full, or when --only names it
 import { fork, spawnSync } from 'node:child_process'

@@ -5,9 +5,9 @@ import { generate, parser } from 'mqtt-packet'
 import { TopicTable } from '../dist/base/message/topic.js'
 import { Pace } from '../dist/base/util/pace.js'
 import { Connection } from '../dist/mqtt/connection.js'
-import { OutputTurn } from '../dist/mqtt/output-turn.js'
+import { SendTurn } from '../dist/mqtt/send-turn.js'
 import { PacketDecoder } from '../dist/mqtt/packets.js'
-import { defaultLimits as limits } from '../dist/peers/limits/limits.js'
+import { defaultLimits as limits } from '../dist/clients/limits/limits.js'
 import { median } from './support/report.mjs'
 import { sized } from './support/size.mjs'
 
@@ -37,7 +37,7 @@ function zeroCopy() {
       events: { connect: (from) => from.accept(false, {}), publish: received, puback: received },
       decoder: new PacketDecoder(limits),
       topics: new TopicTable(1, 256),
-      turn: new OutputTurn(() => {}),
+      turn: new SendTurn(() => {}),
       pace: new Pace(clock, () => {}),
       clock,
       log: console,

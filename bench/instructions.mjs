@@ -14,9 +14,9 @@ const perTurn = 500
 const turns = sized({ short: 200, long: 1000 }, { short: 1, long: 2 })
 
 async function publish(checkout, count) {
-  // 0.6.0 has the folders of `base` and `peers` at the top.
+  // 0.8.0 names the directory `clients` differently.
   const filesOf = (name) =>
-    [name, name.replace(/^(base|peers)\//, '')].map((one) => path.resolve(checkout, `dist/${one}.js`))
+    [name, name.replace(/^clients\//, 'peers/')].map((one) => path.resolve(checkout, `dist/${one}.js`))
   const load = (name) => import(pathToFileURL(filesOf(name).find(existsSync)).href)
   const host = (await load('base/platform/host')).nodeHost({ ...console, debug() {}, info() {} })
   // Up to 0.7.0, each broker has the fleet.
@@ -26,7 +26,7 @@ async function publish(checkout, count) {
   const broker = new Broker({
     // Time slices and ticks would otherwise depend on the speed of the machine.
     host: { ...host, clock: { ...host.clock, now: () => 1, every: () => () => {} } },
-    limits: { ...(await load('peers/limits/limits')).defaultLimits, sysSeconds: 0 },
+    limits: { ...(await load('clients/limits/limits')).defaultLimits, sysSeconds: 0 },
     store: new (await load('store/memory-store')).MemoryStore(),
     cluster: (await load('cluster/alone')).alone,
     hooks: {},

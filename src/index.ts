@@ -1,7 +1,7 @@
-import type { Hooks } from './peers/connections/hooks.ts'
+import type { Hooks } from './clients/connections/hooks.ts'
 import { type AdminMethods, adminMethods } from './admin/methods.ts'
 import { silentLog } from './admin/api/log-level.ts'
-import type { Observer } from './peers/monitoring/observer.ts'
+import type { Observer } from './clients/monitoring/observer.ts'
 import { loadConfig } from './node/config/config.ts'
 import { checkOptions, givenLimits, type LimitOptions, optionPrefix } from './node/config/options.ts'
 import type { BridgeOptions, ConnectorSettings, DeviceOptions, OutputSettings } from './node/config/outputs/sections.ts'
@@ -19,8 +19,8 @@ import { startNode } from './node/node.ts'
 import { availableMemory } from './base/platform/process/memory.ts'
 import { readText } from './base/platform/files/read-file.ts'
 
-export type { ClientCertificate } from './peers/connections/certificate-facts.ts'
-export { Denied } from './peers/connections/hooks.ts'
+export type { ClientCertificate } from './clients/connections/certificate-facts.ts'
+export { Denied } from './clients/connections/hooks.ts'
 export type {
   ClientInfo,
   ExchangeAnswer,
@@ -29,7 +29,7 @@ export type {
   AuthenticatedUser,
   PublishRequest,
   SubscribeRequest,
-} from './peers/connections/hooks.ts'
+} from './clients/connections/hooks.ts'
 export type {
   AdminMethods,
   BanMethods,
@@ -69,7 +69,7 @@ export type { StoredDefinition, StoredOutput } from './admin/api/stored-outputs.
 export type { OutputMethods, StoredOutputMethods } from './admin/outputs/methods.ts'
 export type { DeadLetterItem, DelayedItem } from './admin/api/stored-messages.ts'
 export type { Recipient, SubscriptionSummary } from './admin/api/subscriptions.ts'
-export { defaultLimits, type Limits } from './peers/limits/limits.ts'
+export { defaultLimits, type Limits } from './clients/limits/limits.ts'
 export type { BridgeOptions, ConnectorSettings, LimitOptions, OutputSettings }
 export { ConfigError } from './node/config/problem.ts'
 export type { Log } from './base/host.ts'

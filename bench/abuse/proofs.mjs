@@ -69,7 +69,7 @@ export default [
     short: 90_000,
     full: 10_000_000,
   }),
-  proof('matrix', 'permissions, compared with a simple model', 'test/peers/access/matrix.test.ts', 'decisions', {
+  proof('matrix', 'permissions, compared with a simple model', 'test/clients/access/matrix.test.ts', 'decisions', {
     short: 300_000,
     full: 10_000_000,
   }),

@@ -2,7 +2,7 @@
 //   npm run -s build && node --expose-gc bench/routing/broker.mjs
 import mqttPacket from 'mqtt-packet'
 import { FleetBroker } from '../../dist/fleet/fleet-broker.js'
-import { defaultLimits } from '../../dist/peers/limits/limits.js'
+import { defaultLimits } from '../../dist/clients/limits/limits.js'
 import { alone } from '../../dist/cluster/alone.js'
 import { nodeHost } from '../../dist/base/platform/host.js'
 import { MemoryStore } from '../../dist/store/memory-store.js'

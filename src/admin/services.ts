@@ -5,18 +5,18 @@ import type { BrokerParts } from '../broker/parts.ts'
 export type AdminServices = BrokerParts &
   Pick<
     FleetBroker,
-    'admission' | 'publishing' | 'destinations' | 'consuming' | 'peers' | 'devices' | 'commands' | 'clearRetained'
+    'admission' | 'publishing' | 'destinations' | 'consuming' | 'clients' | 'devices' | 'commands' | 'clearRetained'
   >
 
 export function adminServices(broker: FleetBroker): AdminServices {
-  const { parts, admission, publishing, destinations, consuming, peers, devices, commands } = broker
+  const { parts, admission, publishing, destinations, consuming, clients, devices, commands } = broker
   return {
     ...parts,
     admission,
     publishing,
     destinations,
     consuming,
-    peers,
+    clients,
     devices,
     commands,
     clearRetained: (topic) => broker.clearRetained(topic),

@@ -1,5 +1,5 @@
-import type { IdentityReview } from '../peers/access/identity.ts'
-import { defaultReconnectLoops } from '../peers/access/bans/reconnect-loops.ts'
+import type { IdentityReview } from '../clients/access/identity.ts'
+import { defaultReconnectLoops } from '../clients/access/bans/reconnect-loops.ts'
 import type { ByteStream } from '../base/host.ts'
 import type { ListenerRules } from '../mqtt/listener-rules.ts'
 import { Message } from '../base/message/message.ts'
@@ -21,28 +21,28 @@ import type { Durability, Lsn, Recovered } from '../store/port.ts'
 import { isReserved } from './publish/admission/address.ts'
 import type { Admission } from './publish/admission/admission.ts'
 import { requiresLogIn } from './connect/authentication.ts'
-import type { PolicySet } from '../peers/access/authorization/authorization.ts'
-import { type Client, isMqttClient } from '../peers/connections/mqtt-client.ts'
-import type { ProtocolServer } from '../peers/connections/protocol-server.ts'
+import type { PolicySet } from '../clients/access/authorization/authorization.ts'
+import { type MqttClient, isMqttClient } from '../clients/connections/mqtt-client.ts'
+import type { ProtocolServer } from '../clients/connections/protocol-server.ts'
 import type { BrokerSide, ForwardedMessage } from '../coordination/port/cluster-port.ts'
 import { ClientBans } from './connect/client-bans.ts'
 import { Revocation } from './connect/revocation.ts'
-import type { BrokerServices } from '../peers/broker-services.ts'
+import type { BrokerServices } from '../clients/broker-services.ts'
 import type { Feature } from './feature.ts'
-import { readStats } from '../peers/statistics/stats.ts'
+import { readStats } from '../clients/statistics/stats.ts'
 import type { BrokerCoreOptions, BrokerSettings } from './options.ts'
 import { type BrokerParts, createParts, type FleetParts } from './parts.ts'
 import { Presence } from './presence/presence.ts'
 import { PublishPort, type PublishRules } from './publish/publish-port.ts'
-import { noRates } from '../peers/limits/rates/throttle.ts'
+import { noRates } from '../clients/limits/rates/throttle.ts'
 import { ConsumerRegistry } from '../destinations/consumers/consumer-registry.ts'
 import { Destinations } from '../destinations/destinations.ts'
 import { restoreState, stateSourceOf } from './stored-state.ts'
-import { type SysStats, SysTopics } from '../peers/statistics/sys.ts'
-import { type Tenants, noTenants } from '../peers/limits/tenants.ts'
-import { TrafficRates } from '../peers/statistics/traffic-rates.ts'
+import { type SysStats, SysTopics } from '../clients/statistics/sys.ts'
+import { type Tenants, noTenants } from '../clients/limits/tenants.ts'
+import { TrafficRates } from '../clients/statistics/traffic-rates.ts'
 import { Wills } from './connect/wills.ts'
-import { ConnectedPeers } from './connect/connected-peers.ts'
+import { ConnectedClients } from './connect/connected-clients.ts'
 import { MqttHandler } from './mqtt-handler.ts'
 import { remedies } from '../base/message/remedies.ts'
 import { finish, type Steps } from '../base/util/steps.ts'
@@ -84,7 +84,7 @@ export class Broker implements BrokerSide {
   readonly publishing: PublishPort
   readonly admission: Admission
   readonly mqtt: MqttHandler
-  readonly peers: ConnectedPeers
+  readonly clients: ConnectedClients
   readonly bans: ClientBans
   readonly revocation: Revocation
   /** Messages of other nodes by node; undefined while they are not counted. */
@@ -119,7 +119,7 @@ export class Broker implements BrokerSide {
     this.tenants = parts.tenants
     this.ledger = parts.ledger
     this.rates = new TrafficRates(parts)
-    const bans = (this.bans = new ClientBans(parts, (peer) => isMqttClient(peer) && wills.review(peer.session!)))
+    const bans = (this.bans = new ClientBans(parts, (client) => isMqttClient(client) && wills.review(client.session!)))
     bans.loops.settings = options.reconnectLoops ?? defaultReconnectLoops
     const publishing = (this.publishing = new PublishPort(parts, this.#publishRules()))
     this.admission = publishing.admission
@@ -130,8 +130,8 @@ export class Broker implements BrokerSide {
     const presence = (this.#presence = new Presence(parts, publishing))
     presence.configure(options)
     const revocation = (this.revocation = new Revocation(parts, { publishing, bans, wills }))
-    const peers = (this.peers = new ConnectedPeers(parts, bans, revocation, consuming.port))
-    const mqttParts = { ...parts, peers, wills, presence, consuming, publishing }
+    const clients = (this.clients = new ConnectedClients(parts, bans, revocation, consuming.port))
+    const mqttParts = { ...parts, clients, wills, presence, consuming, publishing }
     this.mqtt = options.createMqttHandler?.(mqttParts) ?? new MqttHandler(mqttParts)
     this.mqtt.context.temporaryRefusals = options.temporaryRefusals ?? 'auto'
     this.#features = this.#listFeatures()
@@ -171,7 +171,8 @@ export class Broker implements BrokerSide {
     return {
       hasDestination: (address) =>
         this.destinations.configured.has(address) || this.destinations.directory.nodesOf(address).length > 0,
-      extendDeadlines: (peer, seconds) => isMqttClient(peer) && this.consuming.feedsOf(peer)?.extend(seconds) === true,
+      extendDeadlines: (client, seconds) =>
+        isMqttClient(client) && this.consuming.feedsOf(client)?.extend(seconds) === true,
       isPacking: () => this.destinations.packings.isBusy,
       withdrawal: (by) => this.revocation.withdrawal(by),
       reservesCertificates: () => this.parts.sparkplug?.isOn === true,
@@ -226,7 +227,7 @@ export class Broker implements BrokerSide {
   }
 
   /** See `MqttHandler.accept`. */
-  accept(stream: ByteStream, durability?: Durability, listener?: ListenerRules): Client {
+  accept(stream: ByteStream, durability?: Durability, listener?: ListenerRules): MqttClient {
     return this.mqtt.accept(stream, durability, listener)
   }
 
@@ -396,7 +397,7 @@ export class Broker implements BrokerSide {
    * @returns disconnects those clients. Call it after `replacePermissions`: their wills need the new permissions
    */
   reviewLogIns(judge: IdentityReview): () => void {
-    const toDisconnect = this.peers.authentication.review(judge, this.parts.watchdogs.keys())
+    const toDisconnect = this.clients.authentication.review(judge, this.parts.watchdogs.keys())
     return () => {
       for (const client of toDisconnect)
         client.close(Reason.notAuthorized, 'reconnect to authenticate again', {
@@ -411,7 +412,7 @@ export class Broker implements BrokerSide {
 
   /** The figures for $SYS. Reading them visits every connection. */
   stats(): SysStats {
-    const logInsDenied = Object.values(this.peers.authentication.counts.denied).reduce((sum, count) => sum + count, 0)
+    const logInsDenied = Object.values(this.clients.authentication.counts.denied).reduce((sum, count) => sum + count, 0)
     return { ...readStats(this.parts, this.#options), uptimeSeconds: this.uptimeSeconds, logInsDenied }
   }
 
@@ -447,7 +448,7 @@ export class Broker implements BrokerSide {
   /** Refuses new connections and disconnects all clients: v5 with 0x8B. The host program ends its subscriptions itself. */
   drain(): void {
     for (const feature of this.#features.toReversed()) feature.drain?.()
-    this.peers.stop()
+    this.clients.stop()
     for (const server of this.protocols.values()) server.stop?.()
     for (const client of [...this.parts.watchdogs.keys()])
       if (!client.listener.isProgram) client.close(Reason.serverShuttingDown)
@@ -468,7 +469,7 @@ export class Broker implements BrokerSide {
 
   /** Stops the ticks. The caller closes the streams. */
   stop(): void {
-    this.peers.stop()
+    this.clients.stop()
     for (const server of this.protocols.values()) server.stop?.()
     this.#isStopped = true
     this.#stopTicking()

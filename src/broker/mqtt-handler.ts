@@ -17,8 +17,8 @@ import { MqttError, Reason } from '../base/message/reason.ts'
 import type { Session } from '../sessions/session.ts'
 import { StoredFingerprints } from '../sessions/stored-fingerprints.ts'
 import type { Durability } from '../store/port.ts'
-import type { Client } from '../peers/connections/mqtt-client.ts'
-import { defaultLimits } from '../peers/limits/limits.ts'
+import type { MqttClient } from '../clients/connections/mqtt-client.ts'
+import { defaultLimits } from '../clients/limits/limits.ts'
 import { ConnectHandshake } from './connect/connect.ts'
 import type { BrokerParts } from './parts.ts'
 import type { Presence } from './presence/presence.ts'
@@ -26,14 +26,14 @@ import type { PublishPort } from './publish/publish-port.ts'
 import type { ConsumerRegistry } from '../destinations/consumers/consumer-registry.ts'
 import { StrictSubscribers } from './strict-subscribers.ts'
 import { SubscribeHandler } from './subscribe-handler.ts'
-import type { Tracing } from '../peers/monitoring/trace.ts'
+import type { Tracing } from '../clients/monitoring/trace.ts'
 import type { Wills } from './connect/wills.ts'
 import type { Broker } from './broker.ts'
 
 /** A few such messages, each with its copy in the store, fill a small memory limit before it is measured again. */
 const hugeMessageBytes = 2 * 2 ** 20
 
-export interface MqttParts extends BrokerParts, Pick<Broker, 'peers' | 'publishing' | 'consuming'> {
+export interface MqttParts extends BrokerParts, Pick<Broker, 'clients' | 'publishing' | 'consuming'> {
   readonly wills: Wills
   readonly presence: Presence
 }
@@ -90,12 +90,12 @@ export class MqttHandler implements ConnectionEvents<Session> {
    * A client has opened a stream. Pass its bytes to the returned connection.
    * @param durability of messages that no rule covers
    */
-  accept(stream: ByteStream, durability?: Durability, listener: ListenerRules = defaultListenerRules): Client {
+  accept(stream: ByteStream, durability?: Durability, listener: ListenerRules = defaultListenerRules): MqttClient {
     const connection = new Connection<Session>(stream, listener.isProgram ? this.#programContext() : this.context)
     connection.durability = durability ?? this.parts.durabilityPolicy.durability
     connection.listener = listener
     connection.sender.textGuard = this.#strictSubscribers
-    if (this.parts.peers.open(connection, stream.openedMs)) return connection
+    if (this.parts.clients.open(connection, stream.openedMs)) return connection
     connection.destroy()
     connection.closed()
     return connection
@@ -108,7 +108,7 @@ export class MqttHandler implements ConnectionEvents<Session> {
     return { ...this.context, limits, decoder: (this.#programDecoder ??= new PacketDecoder(defaultLimits)) }
   }
 
-  connect(from: Client, packet: ConnectPacket): void {
+  connect(from: MqttClient, packet: ConnectPacket): void {
     const { memory } = this.parts
     // Whether the client has a session is known only after its log-in.
     const isMemoryShort = packet.clean ? memory.refusesNew : memory.refusesKnown
@@ -118,23 +118,23 @@ export class MqttHandler implements ConnectionEvents<Session> {
     this.#handshake.connect(from, packet)
   }
 
-  auth(from: Client, packet: AuthPacket): void {
-    this.parts.peers.authentication.auth(from, packet)
+  auth(from: MqttClient, packet: AuthPacket): void {
+    this.parts.clients.authentication.auth(from, packet)
   }
 
-  subscribe(from: Client, packet: SubscribePacket): void {
+  subscribe(from: MqttClient, packet: SubscribePacket): void {
     if (this.#packetTrace.active) this.#packetTrace.subscribe(from, packet)
     const { maxQos } = from.listener
     const limited = (entry: SubscribeEntry): SubscribeEntry => (entry.qos > maxQos ? { ...entry, qos: maxQos } : entry)
     this.#subscribing.subscribe(from, maxQos === 2 ? packet : { ...packet, entries: packet.entries.map(limited) })
   }
 
-  unsubscribe(from: Client, packet: UnsubscribePacket): void {
+  unsubscribe(from: MqttClient, packet: UnsubscribePacket): void {
     if (this.#packetTrace.active) this.#packetTrace.unsubscribe(from, packet)
     this.#subscribing.unsubscribe(from, packet)
   }
 
-  publish(from: Client, message: Message, packetId: number, isRepeated: boolean): void {
+  publish(from: MqttClient, message: Message, packetId: number, isRepeated: boolean): void {
     if (message.payloadLength >= hugeMessageBytes) this.parts.memory.countGarbage(2 * message.payloadLength)
     if (message.qos === 2 && this.#answerDuplicate(from, message, packetId, isRepeated)) return
     if (isRepeated) this.parts.sparkplug?.setDuplicate(message)
@@ -142,7 +142,7 @@ export class MqttHandler implements ConnectionEvents<Session> {
   }
 
   /** A duplicate QoS 2 message is acknowledged but not delivered again [MQTT-4.3.3-10]. False: it is new. */
-  #answerDuplicate(from: Client, message: Message, packetId: number, isRepeated: boolean): boolean {
+  #answerDuplicate(from: MqttClient, message: Message, packetId: number, isRepeated: boolean): boolean {
     const { cluster } = this.parts
     const session = from.session!
     // A cluster stores the checksums for persistent sessions, and hands them over with the session.
@@ -155,7 +155,7 @@ export class MqttHandler implements ConnectionEvents<Session> {
     return true
   }
 
-  pubrel(from: Client, packetId: number): void {
+  pubrel(from: MqttClient, packetId: number): void {
     const { store, gate } = this.parts
     const session = from.session!
     const reason = session.releaseIncoming(packetId) ? Reason.success : Reason.packetIdNotFound
@@ -167,7 +167,7 @@ export class MqttHandler implements ConnectionEvents<Session> {
     gate.sendWhenDurable(from, lsn, pubcomp, packetId, reason)
   }
 
-  puback(from: Client, packetId: number, reason: number, reasonString?: string): void {
+  puback(from: MqttClient, packetId: number, reason: number, reasonString?: string): void {
     if (this.#packetTrace.active) this.#packetTrace.acknowledged(from, 'PUBACK', packetId, reason)
     // The refusal of a command is its outcome, and no loss of a message.
     const isRefusedCommand = reason >= 0x80 && this.#commandOrdering?.holds(from, packetId) === true
@@ -176,7 +176,7 @@ export class MqttHandler implements ConnectionEvents<Session> {
     this.#commandOrdering?.acknowledged(from, packetId, reason)
   }
 
-  pubrec(from: Client, packetId: number, reason: number, reasonString?: string): void {
+  pubrec(from: MqttClient, packetId: number, reason: number, reasonString?: string): void {
     if (this.#packetTrace.active) this.#packetTrace.acknowledged(from, 'PUBREC', packetId, reason)
     if (this.#consuming.feedsOf(from)?.pubrec(packetId, reason, reasonString) === true) return
     // PUBREL also answers an unknown packet id, so that the client can finish its exchange.
@@ -187,14 +187,14 @@ export class MqttHandler implements ConnectionEvents<Session> {
     this.parts.gate.sendWhenDurable(from, Math.max(0, lsn), pubrel, packetId, answer)
   }
 
-  pubcomp(from: Client, packetId: number): void {
+  pubcomp(from: MqttClient, packetId: number): void {
     if (this.#packetTrace.active) this.#packetTrace.acknowledged(from, 'PUBCOMP', packetId, 0)
     from.session!.pubcomp(packetId)
     this.#commandOrdering?.wake(from)
     this.#consuming.feedsOf(from)?.wake()
   }
 
-  disconnect(from: Client, packet: DisconnectPacket): void {
+  disconnect(from: MqttClient, packet: DisconnectPacket): void {
     const session = from.session!
     const { sessionExpirySeconds } = packet
     this.#consuming.feedsOf(from)?.disconnected(packet.reason)
@@ -209,13 +209,13 @@ export class MqttHandler implements ConnectionEvents<Session> {
     this.parts.sessions.record(session)
   }
 
-  drained(from: Client): void {
+  drained(from: MqttClient): void {
     from.session?.drained()
     this.#commandOrdering?.wake(from)
     this.#consuming.feedsOf(from)?.wake()
   }
 
-  closed(from: Client, error: Error | undefined): void {
+  closed(from: MqttClient, error: Error | undefined): void {
     const { host, events } = this.parts
     this.#strictSubscribers.closed(from, error)
     // Computes the permissions for the will while the identity of the client is still known.
@@ -224,7 +224,7 @@ export class MqttHandler implements ConnectionEvents<Session> {
     this.parts.clientObserver?.closed(from, error)
     this.#consuming.closed(from, error)
     const reason = error?.message ?? 'disconnected'
-    const report = this.parts.peers.closed(from, error)
+    const report = this.parts.clients.closed(from, error)
     const session = from.session
     if (this.#packetTrace.active) this.#packetTrace.closed(from, reason)
     if (session?.connection !== from) return
@@ -240,16 +240,16 @@ export class MqttHandler implements ConnectionEvents<Session> {
 
 const endedSession = { detail: missingExpiry.detail, remedy: missingExpiry.remedy }
 
-function pubrel(client: Client, packetId: number, reason: number): void {
+function pubrel(client: MqttClient, packetId: number, reason: number): void {
   client.sender.pubrel(packetId, reason)
 }
 // A subscriber stays connected during an outage of the replica, because it could not connect again.
 pubrel.mayWait = true
 
-function pubrecAgain(client: Client, packetId: number): void {
+function pubrecAgain(client: MqttClient, packetId: number): void {
   client.pubrecAgain(packetId)
 }
 
-function pubcomp(client: Client, packetId: number, reason: number): void {
+function pubcomp(client: MqttClient, packetId: number, reason: number): void {
   client.pubcomp(packetId, reason)
 }

@@ -1,4 +1,4 @@
-import { OutputTurn } from '../mqtt/output-turn.ts'
+import { SendTurn } from '../mqtt/send-turn.ts'
 import { Pace } from '../base/util/pace.ts'
 import { Slab, type Message } from '../base/message/message.ts'
 import { TopicTable } from '../base/message/topic.ts'
@@ -12,7 +12,7 @@ import { AbsentDestinations } from '../destinations/absent-destinations.ts'
 import { PartitionRoutes } from '../destinations/partitions/routes.ts'
 import { Fullness, FullQueues } from '../destinations/full-queues.ts'
 import { BridgeMesh } from './publish/deduplication/bridge-mesh.ts'
-import { PublisherOrigins } from '../peers/access/authorization/publisher-origins.ts'
+import { PublisherOrigins } from '../clients/access/authorization/publisher-origins.ts'
 import { StoredSessions } from '../sessions/stored/stored-sessions.ts'
 import { Voters } from '../coordination/quorum/voters.ts'
 import { ReplicatedTables } from '../coordination/tables/tables.ts'
@@ -22,37 +22,37 @@ import type { SessionEffects } from '../sessions/session-context.ts'
 import { Sessions } from '../sessions/sessions.ts'
 import { TimingWheel } from '../sessions/wheel.ts'
 import type { Store } from '../store/port.ts'
-import { AckGate } from '../peers/connections/ack-gate.ts'
-import { Accounts } from '../peers/access/authorization/accounts.ts'
-import { PastBans } from '../peers/access/bans/past-bans.ts'
-import { ClientAudit } from '../peers/access/authorization/audit.ts'
+import { AckGate } from '../clients/connections/ack-gate.ts'
+import { Accounts } from '../clients/access/authorization/accounts.ts'
+import { PastBans } from '../clients/access/bans/past-bans.ts'
+import { ClientAudit } from '../clients/access/authorization/audit.ts'
 import { type Access, requiresLogIn } from './connect/authentication.ts'
 import { ConnectionShares } from './connect/connection-shares.ts'
-import { openToAll, SessionPermissions } from '../peers/access/authorization/authorization.ts'
-import type { Peer } from '../peers/connections/peer.ts'
+import { openToAll, SessionPermissions } from '../clients/access/authorization/authorization.ts'
+import type { Client } from '../clients/connections/client.ts'
 import { Collections } from '../coordination/collections/collections.ts'
-import { heldMemory } from '../peers/statistics/stats.ts'
+import { heldMemory } from '../clients/statistics/stats.ts'
 import { DurabilityRules, type DurabilityPolicy } from '../sessions/durability.ts'
-import { EventLog } from '../peers/monitoring/events.ts'
-import { HookRunner } from '../peers/connections/hook-runner.ts'
-import { ClientIdentities } from '../peers/access/authorization/identities.ts'
-import { LimitWarnings } from '../peers/limits/limit-warnings.ts'
-import type { Limits } from '../peers/limits/limits.ts'
-import { MemoryGuard } from '../peers/limits/memory.ts'
+import { EventLog } from '../clients/monitoring/events.ts'
+import { HookRunner } from '../clients/connections/hook-runner.ts'
+import { ClientIdentities } from '../clients/access/authorization/identities.ts'
+import { LimitWarnings } from '../clients/limits/limit-warnings.ts'
+import type { Limits } from '../clients/limits/limits.ts'
+import { MemoryGuard } from '../clients/limits/memory.ts'
 import type { BrokerCoreOptions } from './options.ts'
-import { noRates, Throttle } from '../peers/limits/rates/throttle.ts'
+import { noRates, Throttle } from '../clients/limits/rates/throttle.ts'
 import { SessionTree } from './session-tree.ts'
-import { noTenants, Tenants } from '../peers/limits/tenants.ts'
-import { TopicActivity } from '../peers/monitoring/topic-activity.ts'
-import { Tracing } from '../peers/monitoring/trace.ts'
-import type { Watchdog } from '../peers/limits/watchdog.ts'
-import type { BrokerServices } from '../peers/broker-services.ts'
+import { noTenants, Tenants } from '../clients/limits/tenants.ts'
+import { TopicActivity } from '../clients/monitoring/topic-activity.ts'
+import { Tracing } from '../clients/monitoring/trace.ts'
+import type { Watchdog } from '../clients/limits/watchdog.ts'
+import type { BrokerServices } from '../clients/broker-services.ts'
 import type { Broker } from './broker.ts'
 import type { RouterParts } from './publish/message-router.ts'
 import { Formats } from '../payloads/formats/formats.ts'
-import type { ClientObserver } from '../peers/monitoring/client-observer.ts'
+import type { ClientObserver } from '../clients/monitoring/client-observer.ts'
 import type { Feature } from './feature.ts'
-import { Refusals } from '../peers/monitoring/refusals.ts'
+import { Refusals } from '../clients/monitoring/refusals.ts'
 
 type Mutable<T> = { -readonly [Name in keyof T]: T[Name] }
 
@@ -66,7 +66,7 @@ export interface BrokerParts extends BrokerServices, Omit<RouterParts, keyof Bro
   // A reload changes these two in place.
   readonly limits: Mutable<Limits> & Pick<Mutable<DurabilityPolicy>, 'overflow'>
   readonly durabilityPolicy: Mutable<DurabilityPolicy>
-  readonly watchdogs: Map<Peer, Watchdog>
+  readonly watchdogs: Map<Client, Watchdog>
 }
 
 /** All that the broker knows of the fleet. */
@@ -97,9 +97,9 @@ export function createParts(
 
   const ledger = new Ledger()
   const events = new EventLog(clock, observer)
-  const watchdogs = new Map<Peer, Watchdog>()
+  const watchdogs = new Map<Client, Watchdog>()
   const wheel = new TimingWheel(now())
-  const turn = new OutputTurn((run) => clock.endOfTurn(run))
+  const turn = new SendTurn((run) => clock.endOfTurn(run))
   const pace = new Pace(clock, () => turn.flush(true))
   const topics = options.topics ?? new TopicTable(secret())
   if (options.memory) topics.fitInto(options.memory.limitBytes)
@@ -236,11 +236,11 @@ export function createParts(
       log,
       clock,
       events,
-      hasUser: (peer, user) => permissions.hasUser(peer, user),
+      hasUser: (client, user) => permissions.hasUser(client, user),
       certificateUserOf: ({ authName }) =>
         (authName === undefined ? parts.access.logIns : parts.access.byListener?.get(authName))?.certificateUser,
       onCertificate: (refusal) => parts.clientObserver?.certificateRefused(refusal),
-      onRefused: (peer, report, reason) => parts.clientObserver?.refused(peer, report, reason),
+      onRefused: (client, report, reason) => parts.clientObserver?.refused(client, report, reason),
     }),
     activity,
     packetTrace: new Tracing({ clock, store }),

@@ -1,7 +1,7 @@
-import type { CredentialSource, Identity, IdentityReview, UserTraits } from '../peers/access/identity.ts'
-import type { Holder } from '../peers/access/rules/permissions.ts'
+import type { CredentialSource, Identity, IdentityReview, UserTraits } from '../clients/access/identity.ts'
+import type { Holder } from '../clients/access/rules/permissions.ts'
 import { itemsPerStep, type Steps, visitInSteps } from '../base/util/steps.ts'
-import type { AccessEffects } from '../peers/access/stored-access.ts'
+import type { AccessEffects } from '../clients/access/stored-access.ts'
 import { attempt } from '../base/util/attempt.ts'
 import type { ListenerRules } from '../mqtt/listener-rules.ts'
 import { clientFilter } from '../mqtt/tenant-topic-prefix.ts'
@@ -10,11 +10,11 @@ import { clientIdOf } from '../sessions/client-key.ts'
 import type { Rights } from '../sessions/rights.ts'
 import type { Session } from '../sessions/session.ts'
 import { subscribeDenial } from '../destinations/consumers/subscribe-checks.ts'
-import { type PolicySet, SessionPermissions } from '../peers/access/authorization/authorization.ts'
-import type { Peer } from '../peers/connections/peer.ts'
+import { type PolicySet, SessionPermissions } from '../clients/access/authorization/authorization.ts'
+import type { Client } from '../clients/connections/client.ts'
 import { limitRefusal, needsLogIn, presentedBy } from './connect/authentication.ts'
-import type { ConfiguredTenants } from '../peers/limits/tenants.ts'
-import type { BrokerServices } from '../peers/broker-services.ts'
+import type { ConfiguredTenants } from '../clients/limits/tenants.ts'
+import type { BrokerServices } from '../clients/broker-services.ts'
 
 type ReloadEffectParts = Pick<BrokerServices, 'sessions' | 'watchdogs' | 'identities'>
 
@@ -27,7 +27,7 @@ export interface NextAccess {
   /** Gives the next identity for a current one; undefined: the client must log in again. */
   readonly judge: IdentityReview
   /** Whether the TLS or proxy settings of its listener would reject a client. */
-  readonly isRejected?: ((client: Peer) => boolean) | undefined
+  readonly isRejected?: ((client: Client) => boolean) | undefined
   readonly fileUsers?: ReadonlyMap<string, UserTraits> | undefined
   readonly policySet: PolicySet
   readonly tenants: ConfiguredTenants
@@ -40,8 +40,8 @@ const maxListedClients = 20
 
 /** Computes the effects of a reload, and changes nothing. */
 export function* reloadEffects(parts: ReloadEffectParts, next: NextAccess): Steps<ReloadEffects> {
-  const identities = new Map<Peer, Identity>()
-  const toDisconnect = new Set<Peer>()
+  const identities = new Map<Client, Identity>()
+  const toDisconnect = new Set<Client>()
   let steps = 0
   for (const client of [...parts.watchdogs.keys()]) {
     // The check of a certificate can take a millisecond.
@@ -60,7 +60,7 @@ export function* reloadEffects(parts: ReloadEffectParts, next: NextAccess): Step
   for (const session of parts.sessions.values()) {
     if (++steps % itemsPerStep === 0) yield
     // The cluster's own sessions begin with a zero character.
-    if (session.clientId.startsWith('\0') || toDisconnect.has(session.connection as Peer)) continue
+    if (session.clientId.startsWith('\0') || toDisconnect.has(session.connection as Client)) continue
     const refused = yield* refusedSubscriptions(session, permissions)
     subscriptions += refused
     if (refused > 0 && restricted.length < maxListedClients) restricted.push(clientIdOf(session.clientId))
@@ -70,7 +70,7 @@ export function* reloadEffects(parts: ReloadEffectParts, next: NextAccess): Step
 }
 
 /** @returns the next identity; undefined: the client needs none; false: it would be disconnected */
-function nextIdentity(client: Peer, parts: ReloadEffectParts, next: NextAccess): Identity | undefined | false {
+function nextIdentity(client: Client, parts: ReloadEffectParts, next: NextAccess): Identity | undefined | false {
   const rules = next.listeners.get(client.listener) ?? client.listener
   if (next.isRejected?.(client)) return false
   const logIn = parts.identities.get(client)

@@ -6,7 +6,7 @@ import { shortKey } from '../base/platform/fingerprint.ts'
 import { LogThrottle } from '../base/util/log-throttle.ts'
 import { ClosedByBroker } from '../mqtt/closed-by-broker.ts'
 import type { TextGuard } from '../mqtt/sender.ts'
-import type { Client } from '../peers/connections/mqtt-client.ts'
+import type { MqttClient } from '../clients/connections/mqtt-client.ts'
 import { unpackGrant } from '../routing/delivery.ts'
 import { isAssignedId } from '../sessions/client-key.ts'
 
@@ -54,7 +54,7 @@ export class StrictSubscribers implements TextGuard {
   readonly #throttle: LogThrottle
   /** Oldest first. */
   readonly #histories = new Map<string, History>()
-  readonly #watches = new Map<Client, Watch>()
+  readonly #watches = new Map<MqttClient, Watch>()
   /** A message without disallowed text, so that a fan-out checks it only once. */
   #lastChecked: Message | undefined = undefined
 
@@ -64,7 +64,7 @@ export class StrictSubscribers implements TextGuard {
     this.#throttle = new LogThrottle(clock)
   }
 
-  adapt(client: Client, message: Message, dup: boolean, packetId: number): Message {
+  adapt(client: MqttClient, message: Message, dup: boolean, packetId: number): Message {
     if (message === this.#lastChecked || (client.version !== 5 && !message.topic.hasDisallowedText)) return message
     if (!hasDisallowedText(message)) {
       if (message.source.length <= maxCachedBytes) this.#lastChecked = message
@@ -77,13 +77,13 @@ export class StrictSubscribers implements TextGuard {
     return message
   }
 
-  allowsUnchecked(client: Client): boolean {
+  allowsUnchecked(client: MqttClient): boolean {
     const watch = this.#watchOf(client)
     return (watch.hasSentUnchecked = watch.allowsUnchecked)
   }
 
   /** Call it while the session still has the messages in flight. @param error undefined: a normal DISCONNECT */
-  closed(client: Client, error: Error | undefined): void {
+  closed(client: MqttClient, error: Error | undefined): void {
     const watch = this.#watches.get(client)
     if (watch === undefined) return
     this.#watches.delete(client)
@@ -110,7 +110,7 @@ export class StrictSubscribers implements TextGuard {
     )
   }
 
-  #watchOf(client: Client): Watch {
+  #watchOf(client: MqttClient): Watch {
     let watch = this.#watches.get(client)
     if (watch !== undefined) return watch
     const key = keyOf(client)
@@ -141,7 +141,7 @@ export class StrictSubscribers implements TextGuard {
 }
 
 /** An assigned client id is new at each start of the client. The window tells most libraries on one host apart. */
-function keyOf(client: Client): string {
+function keyOf(client: MqttClient): string {
   const { clientId, username, window, persistent } = client.session!
   const host = client.remote.replace(/:\d+$/, '')
   return shortKey(isAssignedId(client.clientId) && !persistent ? `\0${username}\0${host}\0${window}` : clientId)
@@ -151,7 +151,7 @@ function keyOf(client: Client): string {
  * An MQTT 5 bridge of Mosquitto 2.0 asks to resume its session but sets no expiry, so even one disconnect would lose the messages
  * behind the original. It subscribes with No Local and Retain As Published.
  */
-function isMosquittoBridge({ version, cleanStart, producer, session }: Client): boolean {
+function isMosquittoBridge({ version, cleanStart, producer, session }: MqttClient): boolean {
   if (version !== 5 || cleanStart || producer !== undefined || session!.persistent) return false
   if (session!.subscriptions.size === 0) return false
   return [...session!.subscriptions].every(([, grant]) => {

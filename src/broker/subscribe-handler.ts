@@ -16,7 +16,7 @@ import { type Conditions, conditionsOf } from '../sessions/property-filters.ts'
 import type { Session } from '../sessions/session.ts'
 import { fullStore, type Lsn, skipsWaiting } from '../store/port.ts'
 import { parseStart, startRule } from '../destinations/stream/start.ts'
-import type { Client } from '../peers/connections/mqtt-client.ts'
+import type { MqttClient } from '../clients/connections/mqtt-client.ts'
 import {
   authorizeFilters,
   countRefusedFilter,
@@ -25,7 +25,7 @@ import {
 } from '../destinations/consumers/subscribe-checks.ts'
 import { RemoteAckCounter } from '../coordination/port/cluster-port.ts'
 import { type ConsumerRegistry, grantedQos } from '../destinations/consumers/consumer-registry.ts'
-import type { BrokerServices } from '../peers/broker-services.ts'
+import type { BrokerServices } from '../clients/broker-services.ts'
 import { remedies, raiseLimit } from '../base/message/remedies.ts'
 
 type SubscribeParts = Pick<
@@ -85,14 +85,14 @@ export class SubscribeHandler {
     this.#parts = parts
   }
 
-  subscribe(from: Client, packet: SubscribePacket): void {
+  subscribe(from: MqttClient, packet: SubscribePacket): void {
     from.allowance?.charge(packet.entries.map(({ filter }) => filter))
     const conditions = conditionsOf(packet.userProperties ?? [])
     const requests = packet.entries.map((entry) => withOptions(requestOf(entry, from), packet, conditions))
     authorizeFilters(this.#parts, from, requests, () => this.#grant(from, packet, requests))
   }
 
-  unsubscribe(from: Client, packet: UnsubscribePacket): void {
+  unsubscribe(from: MqttClient, packet: UnsubscribePacket): void {
     const { gate } = this.#parts
     const session = from.session!
     from.allowance?.charge(packet.filters)
@@ -116,7 +116,7 @@ export class SubscribeHandler {
     )
   }
 
-  #grant(from: Client, packet: SubscribePacket, requests: readonly RequestedFilter[]): void {
+  #grant(from: MqttClient, packet: SubscribePacket, requests: readonly RequestedFilter[]): void {
     const { gate, cluster } = this.#parts
     const session = from.session!
     const answer: SubscribeAnswer = { codes: [], why: undefined, lsn: 0, wait: undefined, starts: [] }
@@ -131,7 +131,7 @@ export class SubscribeHandler {
     if (confirmation) answer.userProperties = { ...answer.userProperties, ...confirmation }
     // A waiting SUBACK must not keep the whole packet in memory.
     const { packetId } = packet
-    const suback = (client: Client) => {
+    const suback = (client: MqttClient) => {
       client.suback(packetId, answer.codes, answer.why, answer.userProperties)
       if (this.#unconfirmed.get(session) === answer.lsn) this.#unconfirmed.delete(session)
       session.releaseRetained()
@@ -144,7 +144,7 @@ export class SubscribeHandler {
   }
 
   /** @returns the user properties of SUBACK if the client has asked for a marker, and will get it */
-  #sendEndMarker(connection: Client, packet: SubscribePacket): Record<string, string> | undefined {
+  #sendEndMarker(connection: MqttClient, packet: SubscribePacket): Record<string, string> | undefined {
     const token = packet.userProperties?.find(([name]) => name === retainedEndProperty)?.[1]
     if (token === undefined || Buffer.byteLength(token) > maxRetainedEndBytes) return undefined
     const message = new Message(this.#parts.topics.named(retainedEndTopic), 0, false, Buffer.from(token))
@@ -156,7 +156,7 @@ export class SubscribeHandler {
     return isMarked ? { [retainedEndProperty]: token } : undefined
   }
 
-  #grantOne(from: Client, request: RequestedFilter, subscriptionId: number, answer: SubscribeAnswer): void {
+  #grantOne(from: MqttClient, request: RequestedFilter, subscriptionId: number, answer: SubscribeAnswer): void {
     const session = from.session!
     const { entry, filter, parsed, destination } = request
     const { tree, sessions, observer, store, retained, cluster } = this.#parts
@@ -193,7 +193,7 @@ export class SubscribeHandler {
 
   /** SUBACK waits for the node that has the queue or stream, which may refuse. */
   #consume(
-    from: Client,
+    from: MqttClient,
     { entry, filter, destination, start, starts, fixedPrefetch, closesOnDelete, mayCreate }: RequestedFilter,
     existed: boolean,
     answer: SubscribeAnswer,
@@ -230,12 +230,12 @@ export class SubscribeHandler {
   }
 
   /** Counts a refused filter. @returns its reason code */
-  #refuse(from: Client, filter: string, denied: MqttError | undefined): number {
+  #refuse(from: MqttClient, filter: string, denied: MqttError | undefined): number {
     countRefusedFilter(this.#parts, from, filter, denied)
     return from.version === 5 && denied ? allowedReason(subscribeReasons, denied.reason) : 0x80
   }
 
-  #remove(from: Client, filter: string): Lsn {
+  #remove(from: MqttClient, filter: string): Lsn {
     const { tree, sessions, observer, cluster } = this.#parts
     const session = from.session!
     session.unsubscribe(filter)
@@ -292,7 +292,7 @@ function tooMany(why: string, remedy?: string): MqttError {
   return new MqttError(Reason.quotaExceeded, 'MQTT-3.9.3', why, { remedy })
 }
 
-function requestOf(entry: SubscribeEntry, { topicPrefix, version }: Client): RequestedFilter {
+function requestOf(entry: SubscribeEntry, { topicPrefix, version }: MqttClient): RequestedFilter {
   const { filter } = entry
   try {
     const asSent = parseFilter(filter)
@@ -351,7 +351,7 @@ function withOptions(
 }
 
 /** A filter with the topic prefix of the client's tenant; undefined: it is invalid. */
-function prefixedFilter(filter: string, { topicPrefix, version }: Client): string | undefined {
+function prefixedFilter(filter: string, { topicPrefix, version }: MqttClient): string | undefined {
   try {
     parseFilter(filter)
     return topicPrefix ? topicPrefix.filter(filter) : filter

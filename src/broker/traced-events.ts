@@ -1,9 +1,9 @@
-import type { Client } from '../peers/connections/mqtt-client.ts'
+import type { MqttClient } from '../clients/connections/mqtt-client.ts'
 import type { Message } from '../base/message/message.ts'
 import { PacketSender } from '../mqtt/sender.ts'
 import type { QoS } from '../base/message/topic.ts'
-import type { Observer } from '../peers/monitoring/observer.ts'
-import { errorOf, type OpenSpan, type Tracer } from '../peers/monitoring/tracing/tracer.ts'
+import type { Observer } from '../clients/monitoring/observer.ts'
+import { errorOf, type OpenSpan, type Tracer } from '../clients/monitoring/tracing/tracer.ts'
 import { MqttHandler, type MqttParts } from './mqtt-handler.ts'
 
 // Without tracing, the broker gets packets and sends them without these classes, so that tracing costs nothing then.
@@ -39,7 +39,7 @@ class TracedHandler extends MqttHandler {
     this.#tracer = tracer
   }
 
-  override publish(from: Client, message: Message, packetId: number, isRepeated: boolean): void {
+  override publish(from: MqttClient, message: Message, packetId: number, isRepeated: boolean): void {
     const isTraced = this.#tracer.published(message, from.clientId)
     if (isTraced && packetId > 0) senderOf(from).published.set(packetId, message)
     super.publish(from, message, packetId, isRepeated)
@@ -48,28 +48,28 @@ class TracedHandler extends MqttHandler {
     if (packetId === 0) this.#tracer.answered(message, undefined)
   }
 
-  override puback(from: Client, packetId: number, reason: number, reasonString?: string): void {
+  override puback(from: MqttClient, packetId: number, reason: number, reasonString?: string): void {
     super.puback(from, packetId, reason, reasonString)
     senderOf(from).delivered(packetId, reason)
   }
 
-  override pubrec(from: Client, packetId: number, reason: number, reasonString?: string): void {
+  override pubrec(from: MqttClient, packetId: number, reason: number, reasonString?: string): void {
     super.pubrec(from, packetId, reason, reasonString)
     if (reason >= 0x80) senderOf(from).delivered(packetId, reason)
   }
 
-  override pubcomp(from: Client, packetId: number): void {
+  override pubcomp(from: MqttClient, packetId: number): void {
     super.pubcomp(from, packetId)
     senderOf(from).delivered(packetId, 0)
   }
 
-  override closed(from: Client, error: Error | undefined): void {
+  override closed(from: MqttClient, error: Error | undefined): void {
     super.closed(from, error)
     senderOf(from).closed()
   }
 }
 
-function senderOf({ sender }: Client): TracedSender {
+function senderOf({ sender }: MqttClient): TracedSender {
   return sender as TracedSender
 }
 
@@ -79,10 +79,10 @@ class TracedSender extends PacketSender {
   readonly published = new Map<number, Message>()
   /** Messages to the client. */
   readonly #sent = new Map<number, OpenSpan>()
-  readonly #client: Client
+  readonly #client: MqttClient
   readonly #tracer: Tracer
 
-  constructor(client: Client, tracer: Tracer, options: ConstructorParameters<typeof PacketSender>) {
+  constructor(client: MqttClient, tracer: Tracer, options: ConstructorParameters<typeof PacketSender>) {
     super(...options)
     this.#client = client
     this.#tracer = tracer

@@ -20,7 +20,7 @@ import type { LocalSubscriber } from '../sessions/local-subscriber.ts'
 import { type Lsn, type RecoveredSession, whyFull } from '../store/port.ts'
 import { destinationKey, filtersOf, partitionTopic, publicFilters, topicOfAddress } from './address.ts'
 import { hasOwnCopy, unwrap, wrappedFor } from './partitions/envelope.ts'
-import { Backlog } from './backlog.ts'
+import { UnplacedMessages } from './unplaced-messages.ts'
 import type { DeadLetters } from './dead-letters.ts'
 import type { Definition } from './definition.ts'
 import { AnnouncedFilters } from './remote/announced-filters.ts'
@@ -64,7 +64,7 @@ const lostDetail = "its queue or stream was lost with its node's data"
  * was removed. Nothing subscribes for them, so their messages would be acknowledged and dropped.
  *
  *   PUBLISH for a configured destination that the cluster cannot create ─▶ refused
- *   any other PUBLISH, will, dead letter, what waited for a removed node ─▶ `Backlog` ─▶ the destination alone, once it exists
+ *   any other PUBLISH, will, dead letter, what waited for a removed node ─▶ `UnplacedMessages` ─▶ the destination alone, once it exists
  *
  * New messages join a backlog until it is empty, so that they do not overtake the kept ones. Only a client or an operator can
  * create other destinations again, so their backlogs become dead letters after `lostRecipientMs`.
@@ -73,7 +73,7 @@ export class AbsentDestinations implements DestinationBacklog {
   readonly #broker: { readonly destinations: Destinations }
   readonly #context: AbsenceContext
   /** By address. */
-  readonly #backlogs = new Map<string, Backlog>()
+  readonly #backlogs = new Map<string, UnplacedMessages>()
   readonly #announced: AnnouncedFilters
   readonly #log: LogThrottle
   readonly #tasks: Tasks
@@ -160,7 +160,7 @@ export class AbsentDestinations implements DestinationBacklog {
   }
 
   #keepForAll(absences: readonly Absence[], message: Message, mayBeRefused: boolean): boolean {
-    const backlogs: Backlog[] = []
+    const backlogs: UnplacedMessages[] = []
     for (const absence of absences) {
       if (!this.#keeps(absence, message, mayBeRefused)) continue
       const { address, filters, why } = absence
@@ -403,16 +403,16 @@ export class AbsentDestinations implements DestinationBacklog {
     )
   }
 
-  #record(backlog: Backlog, message: Message): Lsn {
+  #record(backlog: UnplacedMessages, message: Message): Lsn {
     const { store } = this.#context.queues
     message.persistent = store.hasDisk
     return backlog.add(message) ? store.endMessage(message) : 0
   }
 
-  #backlogOf(address: string, level: 'info' | 'warn' = 'warn', recovered?: RecoveredSession): Backlog {
+  #backlogOf(address: string, level: 'info' | 'warn' = 'warn', recovered?: RecoveredSession): UnplacedMessages {
     let backlog = this.#backlogs.get(address)
     if (backlog === undefined) {
-      this.#backlogs.set(address, (backlog = new Backlog(address, this.#context)))
+      this.#backlogs.set(address, (backlog = new UnplacedMessages(address, this.#context)))
       if (recovered) backlog.resume(recovered)
       else if (this.#context.queues.store.hasDisk) backlog.save()
       this.#context.log[level]({ address }, 'messages are kept until their queue or stream exists')
@@ -452,7 +452,7 @@ export class AbsentDestinations implements DestinationBacklog {
   }
 
   /** Makes dead letters of the oldest messages. */
-  #giveUp(backlog: Backlog): void {
+  #giveUp(backlog: UnplacedMessages): void {
     const { queues, clock, log, topics } = this.#context
     const { address } = backlog
     const endBytes = backlog.bytes - runBytes
@@ -471,7 +471,7 @@ export class AbsentDestinations implements DestinationBacklog {
   }
 
   /** False: the destination takes no messages now. */
-  #sendOldest(address: string, backlog: Backlog): boolean {
+  #sendOldest(address: string, backlog: UnplacedMessages): boolean {
     const { head } = backlog
     const key = destinationKey(address)
     const endBytes = backlog.bytes - runBytes

@@ -1,6 +1,6 @@
 // What is special about the queues that AMQP clients declare, apart from their messages.
 import type { Channel } from '../coordination/port/channel.ts'
-import type { Peer } from '../peers/connections/peer.ts'
+import type { Client } from '../clients/connections/client.ts'
 import { MqttError, Reason } from '../base/message/reason.ts'
 import { automatic } from '../sessions/queue-limits.ts'
 import { MemoryStore } from '../store/memory-store.ts'
@@ -26,7 +26,7 @@ export class DeclaredQueues {
   /** The queues to delete at the end of the turn: a connection can close while a message is being recorded. */
   readonly #ended = new Set<HostedDestination>()
   /** The temporary queues of each connection. */
-  readonly #temporary = new Map<Peer, Set<HostedDestination>>()
+  readonly #temporary = new Map<Client, Set<HostedDestination>>()
   /** For durable queues that expire: the nodes whose consumers were lost with their link. */
   readonly #cutOff = new WeakMap<HostedDestination, Set<string>>()
   #inMemory: HostContext['destinations'] | undefined = undefined
@@ -59,20 +59,20 @@ export class DeclaredQueues {
   }
 
   /** A new temporary queue lasts as long as this connection. */
-  endWith(peer: Peer, hosted: HostedDestination): void {
-    hosted.creator = peer
-    hosted.shares.join(peer)
-    this.#temporary.set(peer, (this.#temporary.get(peer) ?? new Set()).add(hosted))
+  endWith(client: Client, hosted: HostedDestination): void {
+    hosted.creator = client
+    hosted.shares.join(client)
+    this.#temporary.set(client, (this.#temporary.get(client) ?? new Set()).add(hosted))
   }
 
   /** The number of a connection's temporary queues. */
-  countOf(peer: Peer): number {
-    return this.#temporary.get(peer)?.size ?? 0
+  countOf(client: Client): number {
+    return this.#temporary.get(client)?.size ?? 0
   }
 
-  closed(peer: Peer): void {
-    for (const hosted of this.#temporary.get(peer) ?? []) this.end(hosted)
-    this.#temporary.delete(peer)
+  closed(client: Client): void {
+    for (const hosted of this.#temporary.get(client) ?? []) this.end(hosted)
+    this.#temporary.delete(client)
   }
 
   /** Deletes a queue at the end of the turn, or before the next request about a queue. */

@@ -1,5 +1,5 @@
 import { type Share, shareUsedUp } from '../base/quotas/quotas.ts'
-import type { Peer } from '../peers/connections/peer.ts'
+import type { Client } from '../clients/connections/client.ts'
 import { holderOfAddress } from './address.ts'
 import { declarationOf } from './definition.ts'
 import type { HostedDestination } from './hosted-destination.ts'
@@ -81,7 +81,7 @@ export class DestinationShares {
   }
 
   /** Counts a temporary queue together with the others of its connection. Call it before the queue has bindings. */
-  join(creator: Peer): void {
+  join(creator: Client): void {
     const { usesOfCreators } = this.#hosted.context
     this.release()
     this.jointUse = usesOfCreators.get(creator) ?? this.jointUse

@@ -1,4 +1,4 @@
-import type { Peer } from '../peers/connections/peer.ts'
+import type { Client } from '../clients/connections/client.ts'
 import type { Message } from '../base/message/message.ts'
 import { parseFilter } from '../base/message/topic.ts'
 import type { Bindings } from './bindings/bindings.ts'
@@ -29,7 +29,7 @@ import type { ReservedQuota } from '../base/quotas/reserved-quota.ts'
 import { isClockSet } from '../store/store-time.ts'
 import { MessageStream, type StreamContext } from './stream/stream.ts'
 import type { Directory } from './remote/directory.ts'
-import type { BrokerServices } from '../peers/broker-services.ts'
+import type { BrokerServices } from '../clients/broker-services.ts'
 
 export interface HostedDestinationParts extends Pick<
   BrokerServices,
@@ -44,7 +44,7 @@ export interface HostContext {
   readonly destinations: StreamContext
   /** The bytes of all destinations. */
   readonly space: Quota
-  readonly usesOfCreators: WeakMap<Peer, JointUse>
+  readonly usesOfCreators: WeakMap<Client, JointUse>
   /** The number of destinations that clients have created. */
   readonly clientDestinations: { readonly counts: ReservedQuota; movedHere: number }
   readonly directory: Directory
@@ -80,7 +80,7 @@ export class HostedDestination extends InternalSubscriber {
   intercept: ((message: Message) => boolean | undefined) | undefined = undefined
   readonly isTemporary: boolean
   /** For a temporary queue: the connection with which it ends. */
-  creator: Peer | undefined = undefined
+  creator: Client | undefined = undefined
   #row: StoredState
   #life: Life
   #fullness: number = Fullness.none

@@ -1,4 +1,4 @@
-import type { BrokerServices } from '../peers/broker-services.ts'
+import type { BrokerServices } from '../clients/broker-services.ts'
 import type { Channel } from '../coordination/port/channel.ts'
 import type { Recovered } from '../store/port.ts'
 import { transactionsAddress } from './address.ts'

@@ -6,12 +6,12 @@ import type { Broker } from '../broker/broker.ts'
 import type { Feature } from '../broker/feature.ts'
 import type { BrokerSettings } from '../broker/options.ts'
 import { isForDestination, isReserved } from '../broker/publish/admission/address.ts'
-import type { BrokerServices } from '../peers/broker-services.ts'
-import { isMqttClient } from '../peers/connections/mqtt-client.ts'
-import type { Peer } from '../peers/connections/peer.ts'
-import type { CertificateRefusal } from '../peers/monitoring/certificate-refusal.ts'
-import type { ClientObserver } from '../peers/monitoring/client-observer.ts'
-import type { RefusalReport } from '../peers/monitoring/events.ts'
+import type { BrokerServices } from '../clients/broker-services.ts'
+import { isMqttClient } from '../clients/connections/mqtt-client.ts'
+import type { Client } from '../clients/connections/client.ts'
+import type { CertificateRefusal } from '../clients/monitoring/certificate-refusal.ts'
+import type { ClientObserver } from '../clients/monitoring/client-observer.ts'
+import type { RefusalReport } from '../clients/monitoring/events.ts'
 import type { Recovered } from '../store/port.ts'
 import { Commands } from './commands/commands.ts'
 import { reservedAnswerTopic } from './commands/delivery/command-message.ts'
@@ -86,36 +86,36 @@ export class Fleet implements ClientObserver, Feature {
     return this.devices.readsMessages || this.delivery.isActive
   }
 
-  connected(peer: Peer): void {
-    if (peer.listener.isProgram) return
-    if (isMqttClient(peer)) this.devices.connected(peer)
-    else this.devices.sourceConnected(peer)
+  connected(client: Client): void {
+    if (client.listener.isProgram) return
+    if (isMqttClient(client)) this.devices.connected(client)
+    else this.devices.sourceConnected(client)
   }
 
-  refused(peer: Peer, report: RefusalReport, reason: Reason): void {
+  refused(client: Client, report: RefusalReport, reason: Reason): void {
     const { packet, topic } = report
-    if (!peer.listener.isProgram && packet !== 'SUBSCRIBE') this.devices.refused(peer, report, reason)
-    if (topic === undefined || !isMqttClient(peer)) return
-    if (packet === 'SUBSCRIBE') this.delivery.subscriptionRejected(peer, topic)
-    else if (packet === 'PUBLISH') this.delivery.messageRejected(peer, topic)
+    if (!client.listener.isProgram && packet !== 'SUBSCRIBE') this.devices.refused(client, report, reason)
+    if (topic === undefined || !isMqttClient(client)) return
+    if (packet === 'SUBSCRIBE') this.delivery.subscriptionRejected(client, topic)
+    else if (packet === 'PUBLISH') this.delivery.messageRejected(client, topic)
   }
 
   certificateRefused(refusal: CertificateRefusal): void {
     this.devices.certificateRefused(refusal)
   }
 
-  closed(peer: Peer, error: Error | undefined): void {
+  closed(client: Client, error: Error | undefined): void {
     const reason = error?.message ?? 'disconnected'
-    if (!isMqttClient(peer)) return this.devices.sourceClosed(peer, reason)
-    if (error instanceof MqttError && error.reason === Reason.packetTooLarge) this.births.unread(peer)
+    if (!isMqttClient(client)) return this.devices.sourceClosed(client, reason)
+    if (error instanceof MqttError && error.reason === Reason.packetTooLarge) this.births.unread(client)
     // An oversized or malformed PUBLISH ends the connection.
-    if (error instanceof MqttError && error.facts?.topic) this.delivery.messageRejected(peer, error.facts.topic)
-    const command = this.delivery.pendingFor(peer)
-    this.delivery.remove(peer)
-    this.devices.closed(peer, reason, error, command)
+    if (error instanceof MqttError && error.facts?.topic) this.delivery.messageRejected(client, error.facts.topic)
+    const command = this.delivery.pendingFor(client)
+    this.delivery.remove(client)
+    this.devices.closed(client, reason, error, command)
   }
 
-  published(from: Peer | undefined, message: Message): void {
+  published(from: Client | undefined, message: Message): void {
     if (this.devices.readsMessages) this.devices.published(from, message)
     if (this.delivery.isActive || (this.devices.readsMessages && this.commands.hasOpenOrLate))
       this.delivery.published(from, message)

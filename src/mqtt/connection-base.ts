@@ -1,7 +1,7 @@
 import type { ByteStream } from '../base/host.ts'
 import type { Allowance } from '../base/message/allowance.ts'
 import { defaultListenerRules, type ListenerRules } from './listener-rules.ts'
-import type { Output } from './output.ts'
+import type { SendBuffer } from './send-buffer.ts'
 import type { TenantTopicPrefix } from './tenant-topic-prefix.ts'
 
 //  opened ── beginLogIn ──▶ connecting ── accepted ──▶ connected
@@ -10,7 +10,7 @@ type ConnectionState = 'opened' | 'connecting' | 'connected' | 'closed'
 
 /**
  * What the connections of all protocols share: the fields that the broker sets, the start of the log-in, and the order of closing.
- * MQTT's `Connection` extends it directly, and other protocols through `StreamPeer`. Each field here takes memory in every MQTT
+ * MQTT's `Connection` extends it directly, and other protocols through `StreamClient`. Each field here takes memory in every MQTT
  * connection, and so would a `#method`.
  */
 export abstract class ConnectionBase<S> {
@@ -35,7 +35,7 @@ export abstract class ConnectionBase<S> {
   heldAcks = 0
   /** The number of `heldAcks` that wait for a sync of the disk. */
   heldSyncs = 0
-  abstract readonly output: Output
+  abstract readonly output: SendBuffer
 
   get remote(): string {
     return this.output.stream.remote
@@ -65,7 +65,7 @@ export abstract class ConnectionBase<S> {
     this.reportClosed(error)
   }
 
-  /** Frees the memory that counts in `OutputTurn.input`. */
+  /** Frees the memory that counts in `SendTurn.input`. */
   protected abstract discardInput(): void
 
   /** Tells the broker that the connection has ended. */

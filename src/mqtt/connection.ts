@@ -6,8 +6,8 @@ import type { ConnectionEvents } from './connection-events.ts'
 import { handleAuth, handleControlPacket } from './control-packets.ts'
 import { bodyOfSinglePacket, FrameDecoder } from './frame-decoder.ts'
 import { Message } from '../base/message/message.ts'
-import type { OutputTurn } from './output-turn.ts'
-import type { Output } from './output.ts'
+import type { SendTurn } from './send-turn.ts'
+import type { SendBuffer } from './send-buffer.ts'
 import type { Pace } from '../base/util/pace.ts'
 import { checkPayloadFormat, type PacketDecoder, type ProtocolVersion } from './packets.ts'
 import { forwardedProperties } from '../base/message/properties.ts'
@@ -36,7 +36,7 @@ export interface ConnectionContext<S> {
   readonly events: ConnectionEvents<S>
   readonly decoder: PacketDecoder
   readonly topics: TopicTable
-  readonly turn: OutputTurn
+  readonly turn: SendTurn
   readonly pace: Pace
   readonly clock: Clock
   readonly log: Log
@@ -68,7 +68,7 @@ class ReadPause {
 /**
  * The server's side of one MQTT connection. It decodes packets and passes them to `ConnectionEvents`, and sends packets
  * to the client. It owns the state that ends with the network connection, such as topic aliases. The session belongs to
- * the broker. It does not use the holds of `StreamPeer`, which take memory also while a connection is idle.
+ * the broker. It does not use the holds of `StreamClient`, which take memory also while a connection is idle.
  */
 export class Connection<S> extends ConnectionBase<S> implements StreamEvents {
   readonly sender: PacketSender
@@ -111,7 +111,7 @@ export class Connection<S> extends ConnectionBase<S> implements StreamEvents {
     this.#lastSeenMs = clock.now()
   }
 
-  get output(): Output {
+  get output(): SendBuffer {
     return this.sender
   }
 
@@ -240,7 +240,7 @@ export class Connection<S> extends ConnectionBase<S> implements StreamEvents {
     this.release()
   }
 
-  /** `Output` calls this when the socket has taken most of the data. */
+  /** `SendBuffer` calls this when the socket has taken most of the data. */
   drained(): void {
     this.sender.answerBytes = 0
     this.#continueReading()

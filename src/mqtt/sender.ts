@@ -2,8 +2,8 @@ import mqttPacket, { type ISubackPacket, type Packet } from 'mqtt-packet'
 import type { Clock, ByteStream } from '../base/host.ts'
 import { varintLength, writeVarint } from '../base/message/bytes.ts'
 import type { Message } from '../base/message/message.ts'
-import { Output } from './output.ts'
-import type { OutputTurn } from './output-turn.ts'
+import { SendBuffer } from './send-buffer.ts'
+import type { SendTurn } from './send-turn.ts'
 import type { ConnectPacket, ProtocolVersion } from './packets.ts'
 import { maxUncountedTopicBytes } from './topic-aliases.ts'
 import { Reason } from '../base/message/reason.ts'
@@ -25,9 +25,9 @@ export interface TextGuard {
 
 /**
  * Encodes packets for one client, according to its version, maximum packet size and topic alias maximum. It extends
- * `Output` and does not own one, as one more object would cost each delivery one more cache line.
+ * `SendBuffer` and does not own one, as one more object would cost each delivery one more cache line.
  */
-export class PacketSender extends Output {
+export class PacketSender extends SendBuffer {
   textGuard: TextGuard | undefined = undefined
   readonly #clock: Clock
   #version: ProtocolVersion = 4
@@ -40,7 +40,7 @@ export class PacketSender extends Output {
   /** Characters that the topics of further aliases may have. Their memory counts in no limit. */
   #aliasSpace = 0
 
-  constructor(stream: ByteStream, turn: OutputTurn, limitBytes: number, clock: Clock) {
+  constructor(stream: ByteStream, turn: SendTurn, limitBytes: number, clock: Clock) {
     super(stream, turn, limitBytes)
     this.#clock = clock
   }

@@ -1,4 +1,4 @@
-import type { ConnectionRates } from '../peers/limits/rates/connection-rates.ts'
+import type { ConnectionRates } from '../clients/limits/rates/connection-rates.ts'
 import { singleNodeControl } from '../admin/cluster/single-node-control.ts'
 import type { Alarms } from '../admin/alarms/alarms.ts'
 import { AdminApi } from '../admin/http/api.ts'
@@ -153,7 +153,7 @@ export class NodeAdmin {
       connections: pending.refused,
       // Nothing is refused for this reason, but programs that were written for earlier releases read the field.
       rates: { ...connectionRates.refused, 'too-many-neighbours': 0 },
-      logIns: broker.peers.authentication.counts,
+      logIns: broker.clients.authentication.counts,
       reasons: Object.fromEntries(broker.ledger.refusals),
     })
     const nodes = this.#node.otherNodes

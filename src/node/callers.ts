@@ -1,4 +1,4 @@
-import type { StoredUser } from '../peers/access/stored-access.ts'
+import type { StoredUser } from '../clients/access/stored-access.ts'
 import { BasicLogIns } from '../admin/callers/basic.ts'
 import type { Callers, LogInWays } from '../admin/callers/callers.ts'
 import { People } from '../admin/callers/people.ts'
@@ -23,7 +23,7 @@ export class NodeCallers {
     const { host, replicatedTables } = broker.parts
     const people = new People({
       clock: host.clock,
-      requests: broker.peers.authentication.requests,
+      requests: broker.clients.authentication.requests,
       bans: broker.bans.index,
       sources: () => access.logIns,
       replacedBy: (hash) => access.replacedBy(hash),

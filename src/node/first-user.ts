@@ -1,4 +1,4 @@
-import type { StoredAccess, StoredUser } from '../peers/access/stored-access.ts'
+import type { StoredAccess, StoredUser } from '../clients/access/stored-access.ts'
 import type { Collections } from '../coordination/collections/collections.ts'
 import type { Config } from './config/config.ts'
 import { firstUserGroup, firstUserVariables } from './config/first-user.ts'

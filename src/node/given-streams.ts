@@ -1,7 +1,7 @@
 import type { ByteStream } from '../base/host.ts'
 import { remedies } from '../base/message/remedies.ts'
 import type { StreamSource } from '../base/platform/net/given-streams.ts'
-import { isLoopbackAddress } from '../peers/connections/address.ts'
+import { isLoopbackAddress } from '../clients/connections/address.ts'
 import { isOriginAllowed } from './config/origins.ts'
 
 /** Who may connect through a server of the host program. */

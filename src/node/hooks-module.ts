@@ -1,6 +1,6 @@
 import { asError } from '../base/message/reason.ts'
 import { importFile } from '../base/platform/process/import-file.ts'
-import { hookNames, type Hooks, hookShape, isHook } from '../peers/connections/hooks.ts'
+import { hookNames, type Hooks, hookShape, isHook } from '../clients/connections/hooks.ts'
 import type { Config } from './config/config.ts'
 import { ConfigError } from './config/problem.ts'
 import { didYouMean } from './config/suggest.ts'

@@ -5,9 +5,9 @@ import {
   type UserListing,
   userIdentity,
   type UserTraits,
-} from '../peers/access/identity.ts'
+} from '../clients/access/identity.ts'
 import { nameProofsOf, proofWarning } from '../admin/api/name-proofs.ts'
-import type { SqlAuthenticator } from '../peers/access/login/sql.ts'
+import type { SqlAuthenticator } from '../clients/access/login/sql.ts'
 import type { Collection } from '../coordination/collections/collections.ts'
 import type { AuthConfig } from './config/auth.ts'
 import type { Config } from './config/config.ts'

@@ -4,8 +4,8 @@ import { Reason } from '../base/message/reason.ts'
 import type { ListenSettings } from '../base/platform/net/listen-options.ts'
 import { handshakeRemedy } from '../base/platform/tls/handshake-remedy.ts'
 import { TlsReview } from '../base/platform/tls/tls-review.ts'
-import { hostOf } from '../peers/connections/address.ts'
-import { checkClient, type Peer } from '../peers/connections/peer.ts'
+import { hostOf } from '../clients/connections/address.ts'
+import { checkClient, type Client } from '../clients/connections/client.ts'
 import { remedies } from '../base/message/remedies.ts'
 
 interface Rejection {
@@ -16,7 +16,7 @@ interface Rejection {
 }
 
 /** @param needsCertificate the client may owe its identity or its permissions to its certificate */
-export type ListenerReview = (transport: Peer['transport'], needsCertificate: boolean) => Rejection | undefined
+export type ListenerReview = (transport: Client['transport'], needsCertificate: boolean) => Rejection | undefined
 
 /**
  * A listener checks TLS and proxies only when a connection opens. This finds the open ones that new settings would reject.
@@ -63,8 +63,8 @@ export function listenerReview(
 }
 
 export function* disconnectRejected(
-  clients: readonly Peer[],
-  rejectionOf: (client: Peer) => Rejection | undefined,
+  clients: readonly Client[],
+  rejectionOf: (client: Client) => Rejection | undefined,
   log: Log,
 ): Steps<void> {
   for (const client of clients) {

@@ -30,8 +30,8 @@ import { TlsContexts } from '../base/platform/tls/contexts.ts'
 import { expiriesOf, type Expiry } from '../base/platform/tls/expiry.ts'
 import { handshakeRemedy } from '../base/platform/tls/handshake-remedy.ts'
 import { watchRenewal } from '../base/platform/tls/renewal.ts'
-import type { Peer } from '../peers/connections/peer.ts'
-import type { ProtocolServer } from '../peers/connections/protocol-server.ts'
+import type { Client } from '../clients/connections/client.ts'
+import type { ProtocolServer } from '../clients/connections/protocol-server.ts'
 import { denialOf, type GivenStreamRules } from './given-streams.ts'
 import { ListenError } from './listen-error.ts'
 import { disconnectRejected, type ListenerReview, listenerReview } from './listener-review.ts'
@@ -66,7 +66,7 @@ interface Clients {
 /** A stream whose client has not logged in yet. */
 interface Arriving {
   readonly stream: ByteStream
-  readonly client: Peer
+  readonly client: Client
   readonly sinceMs: number
 }
 
@@ -332,7 +332,7 @@ export class ClientListeners {
   }
 
   /** Tells which connected clients the listeners would reject with a new configuration. @throws TlsFileError */
-  async nextRejections({ listeners }: Config): Promise<(client: Peer) => boolean> {
+  async nextRejections({ listeners }: Config): Promise<(client: Client) => boolean> {
     const { clock } = this.#options.host
     const reviews = new Map<ListenerRules, ListenerReview>()
     for (const open of this.#servers) {
@@ -344,7 +344,7 @@ export class ClientListeners {
   }
 
   /** The HTTP service and the hooks get the certificate too, and what they make of it is not known. */
-  #needsCertificate(client: Peer): boolean {
+  #needsCertificate(client: Client): boolean {
     const { identities, hooks } = this.#options.broker.parts
     const source = identities.get(client)?.identity.source
     if (client.state !== 'connected' || source === 'certificate' || source === 'http') return true
@@ -395,7 +395,7 @@ export class ClientListeners {
     open.renewalFault = undefined
     this.#watchCertificates(open)
     const clients = [...broker.parts.watchdogs.keys()].filter(({ listener }) => listener === open.clients.rules)
-    const rejectionOf = (client: Peer) => review(client.transport, this.#needsCertificate(client))
+    const rejectionOf = (client: Client) => review(client.transport, this.#needsCertificate(client))
     void inSlices(disconnectRejected(clients, rejectionOf, host.log), host.clock)
   }
 

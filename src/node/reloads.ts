@@ -1,4 +1,4 @@
-import type { Audit, ReloadEvent } from '../peers/access/audit.ts'
+import type { Audit, ReloadEvent } from '../clients/access/audit.ts'
 import type { ConfigurationControl } from '../admin/configuration.ts'
 import { AdminProblem } from '../admin/http/problem.ts'
 import type {

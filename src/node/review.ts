@@ -4,12 +4,12 @@ import {
   type Presented,
   userIdentity,
   type UserTraits,
-} from '../peers/access/identity.ts'
-import { hasOnlyCertificate } from '../peers/access/login/no-password.ts'
-import { type Rotation, rotationOf } from '../peers/access/login/old-password.ts'
-import type { PasswordUser } from '../peers/access/login/passwords.ts'
-import { verifierText, type ScramVerifier } from '../peers/access/login/scram.ts'
-import { isSameSql } from '../peers/access/login/sql-database.ts'
+} from '../clients/access/identity.ts'
+import { hasOnlyCertificate } from '../clients/access/login/no-password.ts'
+import { type Rotation, rotationOf } from '../clients/access/login/old-password.ts'
+import type { PasswordUser } from '../clients/access/login/passwords.ts'
+import { verifierText, type ScramVerifier } from '../clients/access/login/scram.ts'
+import { isSameSql } from '../clients/access/login/sql-database.ts'
 import type { AuthConfig } from './config/auth.ts'
 import type { AuthStep } from './config/auth-schema.ts'
 import { storedUserOf, type UserLookup } from './stored-users.ts'

@@ -1,4 +1,4 @@
-import type { Hooks } from '../peers/connections/hooks.ts'
+import type { Hooks } from '../clients/connections/hooks.ts'
 import { inSlices, type SliceClock, type Steps } from '../base/util/steps.ts'
 import { SettingEffect, type SettingsDifference, SettingsExchange } from '../cluster/settings-exchange.ts'
 import type { Config } from './config/config.ts'

@@ -1,9 +1,9 @@
-import { maxBannedName } from '../peers/access/bans/bans.ts'
-import { type Identity, isName, maxNameChars } from '../peers/access/identity.ts'
-import { oldPasswordFault } from '../peers/access/login/old-password.ts'
-import type { OldPasswords } from '../peers/access/login/old-passwords.ts'
-import { hashGeneratedPassword, hashPassword, parseHash } from '../peers/access/login/password-hash.ts'
-import { makeVerifier, parseVerifier } from '../peers/access/login/scram.ts'
+import { maxBannedName } from '../clients/access/bans/bans.ts'
+import { type Identity, isName, maxNameChars } from '../clients/access/identity.ts'
+import { oldPasswordFault } from '../clients/access/login/old-password.ts'
+import type { OldPasswords } from '../clients/access/login/old-passwords.ts'
+import { hashGeneratedPassword, hashPassword, parseHash } from '../clients/access/login/password-hash.ts'
+import { makeVerifier, parseVerifier } from '../clients/access/login/scram.ts'
 import { Slices } from '../base/util/steps.ts'
 import {
   AccessChangeError,
@@ -12,11 +12,11 @@ import {
   type StoredAccess,
   type StoredRule,
   type StoredUser,
-} from '../peers/access/stored-access.ts'
-import { StoredRuleIndex } from '../peers/access/rules/stored-rules.ts'
+} from '../clients/access/stored-access.ts'
+import { StoredRuleIndex } from '../clients/access/rules/stored-rules.ts'
 import type { Broker } from '../broker/broker.ts'
 import type { Config } from './config/config.ts'
-import { conditionKeys } from '../peers/access/rules/conditions.ts'
+import { conditionKeys } from '../clients/access/rules/conditions.ts'
 import { permissionsSchema } from './config/permissions.ts'
 import { configuresRules } from './config/rule-sources.ts'
 import type { Host, PasswordHasher } from '../base/host.ts'

@@ -1,6 +1,6 @@
-import { SpanExporter } from '../peers/monitoring/tracing/exporter.ts'
+import { SpanExporter } from '../clients/monitoring/tracing/exporter.ts'
 import { SpanTracing } from '../broker/traced-events.ts'
-import { Tracer } from '../peers/monitoring/tracing/tracer.ts'
+import { Tracer } from '../clients/monitoring/tracing/tracer.ts'
 import type { TracingConfig } from './config/tracing.ts'
 import type { Host } from '../base/host.ts'
 import { HttpClient } from '../base/platform/http/client.ts'

@@ -1,5 +1,5 @@
-import { noPasswordHash } from '../peers/access/login/no-password.ts'
-import type { FileUser } from '../peers/access/login/users-file.ts'
+import { noPasswordHash } from '../clients/access/login/no-password.ts'
+import type { FileUser } from '../clients/access/login/users-file.ts'
 import type { AuthConfig } from './config/auth.ts'
 import type { Config } from './config/config.ts'
 import { fingerprint } from '../base/platform/fingerprint.ts'

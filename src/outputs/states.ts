@@ -1,7 +1,7 @@
 import { type Channel, ChannelKind } from '../coordination/port/channel.ts'
 import { encoded, json } from '../coordination/port/wire/fields.ts'
 import { anything, array, boolean, number, object, string, tuple } from '../coordination/port/wire/shapes.ts'
-import type { BrokerServices } from '../peers/broker-services.ts'
+import type { BrokerServices } from '../clients/broker-services.ts'
 import { jsonCodec } from '../store/tables/codecs.ts'
 import type { Table } from '../store/tables/table.ts'
 

@@ -1,5 +1,5 @@
 import type { Message } from '../base/message/message.ts'
-import type { Output } from '../mqtt/output.ts'
+import type { SendBuffer } from '../mqtt/send-buffer.ts'
 import type { Delivery } from '../routing/delivery.ts'
 import { isBacklogged, type Lsn } from '../store/port.ts'
 import { type CatchUpBudget, type Held, heldBytesOf, HeldTraffic } from './held-traffic.ts'
@@ -183,7 +183,7 @@ export class RetainedOrder extends RetainedFeeds {
    * Sends messages while the session's queue is empty and its output is not full.
    * @returns true if the outbox was stopped, and can now continue
    */
-  pump(output: Output, nowMs: number): boolean {
+  pump(output: SendBuffer, nowMs: number): boolean {
     const session = this.session
     const { outboxEnd } = this
     this.#sendFromOutbox(output)
@@ -214,7 +214,7 @@ export class RetainedOrder extends RetainedFeeds {
   }
 
   /** Sends the held packets that the outbox has reached. */
-  #sendFromOutbox(output: Output): void {
+  #sendFromOutbox(output: SendBuffer): void {
     const held = this.#held
     if (held === undefined) return
     for (let next = held.inOutbox.oldest; next !== undefined; next = held.inOutbox.oldest) {
@@ -325,7 +325,7 @@ export class RetainedOrder extends RetainedFeeds {
   }
 }
 
-function hasSpace(output: Output): boolean {
+function hasSpace(output: SendBuffer): boolean {
   return !output.holdsAtLeast(output.limitBytes / 4)
 }
 

@@ -8,7 +8,7 @@ import type {
   TableReport,
   Verified,
 } from '../../src/admin/api/cluster.ts'
-import type { TenantReport } from '../../src/peers/statistics/tenant-stats.ts'
+import type { TenantReport } from '../../src/clients/statistics/tenant-stats.ts'
 import type { ClusterControl } from '../../src/admin/cluster/control.ts'
 
 /** Two tenants: one with all figures, the other with only a name. */

@@ -1,6 +1,6 @@
 import { hostname } from 'node:os'
 import { describe, expect, onTestFinished, test } from 'vitest'
-import type { AdminEvent } from '../../src/peers/access/audit.ts'
+import type { AdminEvent } from '../../src/clients/access/audit.ts'
 import { atAddress } from '../../src/admin/dashboard/link.ts'
 import { gated } from '../../src/admin/http/gate.ts'
 import { isAllowedHost, listenerNames } from '../../src/admin/http/hosts.ts'

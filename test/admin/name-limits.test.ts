@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest'
 import { adminMethods } from '../../src/admin/methods.ts'
-import type { StoredRule } from '../../src/peers/access/stored-access.ts'
+import type { StoredRule } from '../../src/clients/access/stored-access.ts'
 import { startAdministered } from '../cli/administered.ts'
 import { startBroker } from '../support/broker.ts'
 import { connectPacket, RawClient } from '../support/raw.ts'

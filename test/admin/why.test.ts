@@ -1,10 +1,10 @@
 import { expect, test } from 'vitest'
 import { explainDelivery, explainPublish, type PossibleMessage } from '../../src/admin/messages/why.ts'
 import { finish } from '../../src/base/util/steps.ts'
-import { compileRules, type Rule } from '../../src/peers/access/rules/rules.ts'
+import { compileRules, type Rule } from '../../src/clients/access/rules/rules.ts'
 import { type Verdict, verdictOf } from '../../src/admin/api/verdict.ts'
 import { DurabilityRules } from '../../src/sessions/durability.ts'
-import type { Limits } from '../../src/peers/limits/limits.ts'
+import type { Limits } from '../../src/clients/limits/limits.ts'
 import type { Overflow } from '../../src/sessions/outbox-context.ts'
 import { InProcessBroker, type InProcessClient } from '../support/in-process-broker.ts'
 

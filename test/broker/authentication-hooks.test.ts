@@ -1,6 +1,6 @@
 import { beforeEach, describe, expect, test } from 'vitest'
-import { Audit } from '../../src/peers/access/audit.ts'
-import { Denied, type Hooks } from '../../src/peers/connections/hooks.ts'
+import { Audit } from '../../src/clients/access/audit.ts'
+import { Denied, type Hooks } from '../../src/clients/connections/hooks.ts'
 import { Reason } from '../../src/base/message/reason.ts'
 import { InProcessBroker, type InProcessClient } from '../support/in-process-broker.ts'
 import { connectPacket } from '../support/raw.ts'
@@ -60,7 +60,7 @@ describe('authenticate', () => {
       expect(asked.splice(0)).toEqual(waitMs === 0 ? [] : ['ann'])
       expect([codes(client), client.closed]).toEqual([[Reason.notAuthorized], true])
     }
-    expect(server.broker.peers.authentication.counts).toMatchObject({ failing: 1, waited: 3, waiting: 0 })
+    expect(server.broker.clients.authentication.counts).toMatchObject({ failing: 1, waited: 3, waiting: 0 })
   })
 
   test('does not delay a client after its accepted attempt', () => {
@@ -71,14 +71,14 @@ describe('authenticate', () => {
     server.advance(400)
     expect(codes(client)).toEqual([0])
     expect(codes(attempt(server, 'ann', 'wrong'))).toEqual([Reason.notAuthorized])
-    expect(server.broker.peers.authentication.counts.waited).toBe(1)
+    expect(server.broker.clients.authentication.counts.waited).toBe(1)
   })
 
   test('an error of the hook does not count as a failure', () => {
     const server = start({ authenticate })
     for (let times = 0; times < 3; times++)
       expect(codes(attempt(server, 'nobody', 'right'))).toEqual([Reason.serverBusy])
-    expect(server.broker.peers.authentication.counts).toMatchObject({
+    expect(server.broker.clients.authentication.counts).toMatchObject({
       failing: 0,
       waited: 0,
       denied: { busy: 3, 'host-program': 0 },
@@ -91,7 +91,7 @@ describe('authenticate', () => {
       const client = attempt(server, 'ann', 'right')
       server.advance(5200)
       expect([codes(client), client.closed]).toEqual([[Reason.serverUnavailable], true])
-      expect(server.broker.peers.authentication.counts).toMatchObject({
+      expect(server.broker.clients.authentication.counts).toMatchObject({
         failing: 0,
         waited: 0,
         denied: { busy: times, 'host-program': 0 },
@@ -110,7 +110,7 @@ describe('authenticate', () => {
       const server = start({ authenticate })
       const client = attempt(server, 'ann', 'wrong')
       await expect.poll(() => client.closed).toBe(true)
-      expect(server.broker.peers.authentication.counts).toMatchObject({
+      expect(server.broker.clients.authentication.counts).toMatchObject({
         failing: 1,
         denied: { busy: 0, 'host-program': 1 },
       })
@@ -150,7 +150,7 @@ describe('authenticate', () => {
       await pass(waitMs > 0 ? 200 : 0)
       expect(asked.splice(0)).toEqual(['ann'])
     }
-    expect(server.broker.peers.authentication.counts).toMatchObject({
+    expect(server.broker.clients.authentication.counts).toMatchObject({
       failing: 0,
       waited: 4,
       denied: { 'host-program': 4 },
@@ -188,6 +188,6 @@ describe('exchange', () => {
       { event: 'log-in-denied', by: 'host-program' },
       { event: 'log-in', client: 'c', user: 'ann', by: 'host-program' },
     ])
-    expect(server.broker.peers.authentication.counts.waited).toBe(1)
+    expect(server.broker.clients.authentication.counts.waited).toBe(1)
   })
 })

@@ -5,8 +5,8 @@ import type { AddressInfo } from 'node:net'
 import { join } from 'node:path'
 import { beforeEach, describe, expect, onTestFinished, test } from 'vitest'
 import { Reason } from '../../src/base/message/reason.ts'
-import { parseUsers } from '../../src/peers/access/login/users-file.ts'
-import { CountingHasher } from '../peers/access/kit.ts'
+import { parseUsers } from '../../src/clients/access/login/users-file.ts'
+import { CountingHasher } from '../clients/access/kit.ts'
 import { Client } from '../system/clients/kit.ts'
 import { authPacket, AuthFiles, ScramClient, scramAnswer, token, tokenKey } from '../support/auth.ts'
 import { startBroker, type TestBroker, type TestBrokerOptions } from '../support/broker.ts'
@@ -21,7 +21,7 @@ auth: { users: users.yaml, scram: true, mosquitto: { password_file: passwd }, jw
 audit: { file: audit.log }
 `
 const [anna, bert, sam] = [{ password: 'right' }, { password: 'right' }, { scram: 'right' }]
-const passwd = readFileSync('test/peers/access/mosquitto-pbkdf2.txt', 'utf8')
+const passwd = readFileSync('test/clients/access/mosquitto-pbkdf2.txt', 'utf8')
 
 beforeEach(async () => {
   files = new AuthFiles()
@@ -117,7 +117,7 @@ test('uses the new users file for a SCRAM exchange in progress', async () => {
 })
 
 test('keeps a client whose weak hash the broker has replaced', async () => {
-  const [weak = ''] = readFileSync('test/peers/access/mosquitto-sha512.txt', 'utf8').split('\n')
+  const [weak = ''] = readFileSync('test/clients/access/mosquitto-sha512.txt', 'utf8').split('\n')
   change((users) => (users['old'] = { password: weak.slice(3) }))
   const broker = await start()
   const client = await enter(broker, 'old', 'secret')

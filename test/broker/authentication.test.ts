@@ -2,10 +2,10 @@ import { createServer, type Server } from 'node:http'
 import type { AddressInfo } from 'node:net'
 import { readFileSync } from 'node:fs'
 import { afterAll, beforeAll, beforeEach, describe, expect, test } from 'vitest'
-import type { Hooks } from '../../src/peers/connections/hooks.ts'
-import type { Credentials } from '../../src/peers/access/identity.ts'
+import type { Hooks } from '../../src/clients/connections/hooks.ts'
+import type { Credentials } from '../../src/clients/access/identity.ts'
 import { Reason } from '../../src/base/message/reason.ts'
-import { CountingHasher } from '../peers/access/kit.ts'
+import { CountingHasher } from '../clients/access/kit.ts'
 import { Client } from '../system/clients/kit.ts'
 import { advanceClock } from '../conformance/kit.ts'
 import { authPacket, AuthFiles, ScramClient, scramAnswer, token, tokenKey } from '../support/auth.ts'
@@ -49,7 +49,7 @@ auth:
 `
 beforeEach(async () => {
   files = new AuthFiles()
-  files.write('passwd', readFileSync('test/peers/access/mosquitto-pbkdf2.txt', 'utf8'))
+  files.write('passwd', readFileSync('test/clients/access/mosquitto-pbkdf2.txt', 'utf8'))
   files.write('key.pem', tokenKey)
   files.write('ca.pem', '-----BEGIN CERTIFICATE-----\n')
   files.write('server.key', '-----BEGIN PRIVATE KEY-----\n')
@@ -105,7 +105,7 @@ describe.each([3, 4, 5] as const)('version %i', (version) => {
       expect([username, await enter(broker, username, password)]).toEqual([username, code])
     expect(broker.node.broker.ledger.refusals.get('badUserNameOrPassword')).toBe(6)
     // An error of the authentication service, a token and a missing password do not count as guesses.
-    expect(broker.node.broker.peers.authentication.counts).toMatchObject({ failing: 4, denied: { busy: 1 } })
+    expect(broker.node.broker.clients.authentication.counts).toMatchObject({ failing: 4, denied: { busy: 1 } })
   })
 
   test('gives the session to the authenticated user, not to the user name in CONNECT', async () => {
@@ -371,7 +371,7 @@ describe('after failed attempts', () => {
       expect((await prove().expect('connack')).reasonCode).toBe(Reason.badUserNameOrPassword)
     }
     const client = proveRight()
-    await expect.poll(() => broker.node.broker.peers.authentication.counts.waiting).toBe(1)
+    await expect.poll(() => broker.node.broker.clients.authentication.counts.waiting).toBe(1)
     expect(client.packets).toEqual([])
     advanceClock(4)
     expect((await client.expect('connack')).reasonCode).toBe(0)

@@ -3,9 +3,9 @@ import { createServer } from 'node:http'
 import type { AddressInfo } from 'node:net'
 import { json } from 'node:stream/consumers'
 import { beforeAll, expect, onTestFinished, test } from 'vitest'
-import { Attempts } from '../../src/peers/access/login/attempt.ts'
-import { certificateOf, type ClientCertificate } from '../../src/peers/connections/certificate-facts.ts'
-import type { ClientInfo } from '../../src/peers/connections/hooks.ts'
+import { Attempts } from '../../src/clients/access/login/attempt.ts'
+import { certificateOf, type ClientCertificate } from '../../src/clients/connections/certificate-facts.ts'
+import type { ClientInfo } from '../../src/clients/connections/hooks.ts'
 import { AuthFiles } from '../support/auth.ts'
 import { Authority, type IssuedCertificate } from '../support/authority.ts'
 import { startBroker, type TestBroker, type TestBrokerOptions } from '../support/broker.ts'
@@ -56,7 +56,7 @@ test('the service decides by the certificate, and neither its cache nor a denial
   await join(broker, good)
   expect(asked).toEqual([factsOf(good), factsOf(stolen)])
   expect(broker.node.broker.sessions.get('c')?.username).toBe('meter')
-  expect(broker.node.broker.peers.authentication.counts.waited).toBe(0)
+  expect(broker.node.broker.clients.authentication.counts.waited).toBe(0)
 })
 
 test.each(['tls', 'wss'] as const)('each hook sees the certificate over %s', async (transport) => {

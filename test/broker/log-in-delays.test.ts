@@ -1,10 +1,10 @@
 import type { IConnackPacket } from 'mqtt-packet'
 import { describe, expect, test } from 'vitest'
-import { Denied, type Hooks } from '../../src/peers/connections/hooks.ts'
-import type { Credentials } from '../../src/peers/access/identity.ts'
-import { passwordsAtOnce, refunds } from '../../src/peers/access/login/backoff.ts'
-import type { LogIn } from '../../src/peers/access/login/chain.ts'
-import { earlyFailures } from '../../src/peers/access/login/early-checks.ts'
+import { Denied, type Hooks } from '../../src/clients/connections/hooks.ts'
+import type { Credentials } from '../../src/clients/access/identity.ts'
+import { passwordsAtOnce, refunds } from '../../src/clients/access/login/backoff.ts'
+import type { LogIn } from '../../src/clients/access/login/chain.ts'
+import { earlyFailures } from '../../src/clients/access/login/early-checks.ts'
 import { maxWaitMs } from '../../src/broker/connect/log-in-delays.ts'
 import { Reason } from '../../src/base/message/reason.ts'
 import { MemoryStore } from '../../src/store/memory-store.ts'
@@ -244,6 +244,6 @@ test('a log-in that has waited too long is refused as busy, and nothing is left 
   await home.run(maxWaitMs + 500)
   const busy = attempts.filter(({ code }) => code() === Reason.serverBusy)
   expect(busy).toHaveLength(30 - passwordsAtOnce - 2)
-  expect(home.server.broker.peers.authentication.counts.waiting).toBe(0)
+  expect(home.server.broker.clients.authentication.counts.waiting).toBe(0)
   expect(await home.logIn(['new'], 30_000)).toEqual([0])
 })

@@ -1,8 +1,8 @@
 // @run slow alone
 import { expect, test } from 'vitest'
-import { Audit } from '../../src/peers/access/audit.ts'
-import { Attempts } from '../../src/peers/access/login/attempt.ts'
-import { Backoff } from '../../src/peers/access/login/backoff.ts'
+import { Audit } from '../../src/clients/access/audit.ts'
+import { Attempts } from '../../src/clients/access/login/attempt.ts'
+import { Backoff } from '../../src/clients/access/login/backoff.ts'
 import { RecentChanges } from '../../src/cluster/gossip/table.ts'
 import { destinationOf } from '../../src/destinations/address.ts'
 import { KeyQueues } from '../../src/destinations/dispatch/key-queues.ts'

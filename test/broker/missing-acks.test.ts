@@ -1,6 +1,6 @@
 // @run slow
 import { expect, test } from 'vitest'
-import type { Limits } from '../../src/peers/limits/limits.ts'
+import type { Limits } from '../../src/clients/limits/limits.ts'
 import { InProcessBroker, type InProcessClient } from '../support/in-process-broker.ts'
 import { bySize } from '../support/size.ts'
 

@@ -1,6 +1,6 @@
 import { describe, expect, test } from 'vitest'
 import { loadConfig } from '../../src/node/config/config.ts'
-import { defaultLimits } from '../../src/peers/limits/limits.ts'
+import { defaultLimits } from '../../src/clients/limits/limits.ts'
 import type { TestClient } from '../cluster/support/client.ts'
 import { TestCluster, type TestClusterOptions } from '../cluster/support/test-cluster.ts'
 import { powerCut, rejoin, seeds, send } from './publish/producer.ts'

@@ -1,6 +1,6 @@
 import mqttPacket from 'mqtt-packet'
 import { expect, test } from 'vitest'
-import type { Limits } from '../../src/peers/limits/limits.ts'
+import type { Limits } from '../../src/clients/limits/limits.ts'
 import { InProcessBroker } from '../support/in-process-broker.ts'
 
 test.each([

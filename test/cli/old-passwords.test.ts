@@ -1,7 +1,7 @@
 import { readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { expect, test } from 'vitest'
-import { parseUsers } from '../../src/peers/access/login/users-file.ts'
+import { parseUsers } from '../../src/clients/access/login/users-file.ts'
 import { passwordLine } from '../node/kit.ts'
 import { AuthFiles } from '../support/auth.ts'
 import { storingBroker } from '../support/stored-access.ts'

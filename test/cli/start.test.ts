@@ -83,7 +83,7 @@ Only this machine can connect. To accept clients from other machines without aut
 
   test('has a placeholder for credentials in the example if clients must authenticate', async () => {
     const file = join(folder, 'log-ins.yaml')
-    const passwords = fileURLToPath(new URL('../peers/access/mosquitto-pbkdf2.txt', import.meta.url))
+    const passwords = fileURLToPath(new URL('../clients/access/mosquitto-pbkdf2.txt', import.meta.url))
     writeFileSync(
       file,
       `listeners: [{ url: 'tcp://127.0.0.1:0' }]\nauth: { mosquitto: { password_file: ${passwords} } }\n`,

@@ -1,11 +1,11 @@
 import { readFileSync } from 'node:fs'
 import { expect, test } from 'vitest'
-import { parseUsers } from '../../src/peers/access/login/users-file.ts'
+import { parseUsers } from '../../src/clients/access/login/users-file.ts'
 import { AuthFiles } from '../support/auth.ts'
 import { storingBroker } from '../support/stored-access.ts'
 import { godwit } from './godwit.ts'
 
-const rows = JSON.parse(readFileSync('test/peers/access/foreign-hashes.json', 'utf8')) as [
+const rows = JSON.parse(readFileSync('test/clients/access/foreign-hashes.json', 'utf8')) as [
   string,
   string,
   string,

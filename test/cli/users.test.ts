@@ -2,9 +2,9 @@ import { chmodSync, mkdtempSync, readFileSync, rmSync, statSync, symlinkSync, ut
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { afterEach, beforeEach, describe, expect, test } from 'vitest'
-import { parseUsers } from '../../src/peers/access/login/users-file.ts'
+import { parseUsers } from '../../src/clients/access/login/users-file.ts'
 import { blockingHasher } from '../../src/base/platform/passwords/password-work.ts'
-import { checkOf } from '../peers/access/kit.ts'
+import { checkOf } from '../clients/access/kit.ts'
 import { godwit, Godwit, type Given } from './godwit.ts'
 
 let folder: string
@@ -226,7 +226,7 @@ test('users rm asks for confirmation', async () => {
 describe('users ls', () => {
   beforeEach(async () => {
     await users(['add', 'anna', '--tenant', 't', '--group', 'g', '--group', 'h', '--scram'], { input: 'planted' })
-    await users(['import', 'test/peers/access/mosquitto-sha512.txt'])
+    await users(['import', 'test/clients/access/mosquitto-sha512.txt'])
   })
 
   test('prints lines, a table or JSON, never a hash', async () => {
@@ -267,11 +267,11 @@ describe('users ls', () => {
 
 describe('users import', () => {
   test('imports the hashes unchanged', async () => {
-    expect((await users(['import', 'test/peers/access/mosquitto-pbkdf2.txt', '--dry-run'])).err).toBe(
+    expect((await users(['import', 'test/clients/access/mosquitto-pbkdf2.txt', '--dry-run'])).err).toBe(
       `would import 6 users into ${file}\n`,
     )
     expect(() => text()).toThrow()
-    expect((await users(['import', 'test/peers/access/mosquitto-pbkdf2.txt'])).err).toBe(
+    expect((await users(['import', 'test/clients/access/mosquitto-pbkdf2.txt'])).err).toBe(
       `6 users imported into ${file}\n${notApplied}`,
     )
     expect(await opens('u3', 'pä$$wörd 日本')).toBe(true)
@@ -280,17 +280,17 @@ describe('users import', () => {
   test('imports all users or none: reports existing users and invalid lines', async () => {
     await users(['add', 'u2'], { input: 'x' })
     const before = text()
-    const { code, err } = await users(['import', 'test/peers/access/mosquitto-pbkdf2.txt'])
+    const { code, err } = await users(['import', 'test/clients/access/mosquitto-pbkdf2.txt'])
     expect([code, err]).toEqual([5, expect.stringContaining('u2; --replace replaces their passwords')])
     const bad = join(folder, 'bad')
-    writeFileSync(bad, `a:planted-secret\n${readFileSync('test/peers/access/mosquitto-pbkdf2.txt', 'utf8')}`)
+    writeFileSync(bad, `a:planted-secret\n${readFileSync('test/clients/access/mosquitto-pbkdf2.txt', 'utf8')}`)
     expect(await users(['import', bad])).toEqual({
       code: 3,
       out: '',
       err: `${bad}:1:1: the value for "a" is not a password hash\nerror: nothing was imported because 1 line could not be used\n`,
     })
     expect(text()).toBe(before)
-    expect((await users(['import', 'test/peers/access/mosquitto-pbkdf2.txt', '--replace'])).code).toBe(0)
+    expect((await users(['import', 'test/clients/access/mosquitto-pbkdf2.txt', '--replace'])).code).toBe(0)
     expect(await opens('u2', 'a')).toBe(true)
   })
 })

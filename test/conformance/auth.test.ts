@@ -1,5 +1,5 @@
 import { expect } from 'vitest'
-import { Denied, type ExchangeAnswer, type ExchangeStep, type Hooks } from '../../src/peers/connections/hooks.ts'
+import { Denied, type ExchangeAnswer, type ExchangeStep, type Hooks } from '../../src/clients/connections/hooks.ts'
 import { Reason } from '../../src/base/message/reason.ts'
 import { startBroker, type TestBroker } from '../support/broker.ts'
 import { RawClient, type Transport } from '../support/raw.ts'

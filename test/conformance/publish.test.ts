@@ -1,5 +1,5 @@
 import { beforeEach, expect } from 'vitest'
-import { Denied, type Hooks } from '../../src/peers/connections/hooks.ts'
+import { Denied, type Hooks } from '../../src/clients/connections/hooks.ts'
 import { Reason } from '../../src/base/message/reason.ts'
 import { startBroker } from '../support/broker.ts'
 import type { RawClient } from '../support/raw.ts'

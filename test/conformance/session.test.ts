@@ -1,5 +1,5 @@
 import { beforeEach, expect, test } from 'vitest'
-import type { Limits } from '../../src/peers/limits/limits.ts'
+import type { Limits } from '../../src/clients/limits/limits.ts'
 import { startBroker, type TestBroker } from '../support/broker.ts'
 import { RawClient, type Transport } from '../support/raw.ts'
 import { covers } from './covering.ts'

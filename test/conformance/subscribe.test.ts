@@ -1,5 +1,5 @@
 import { expect } from 'vitest'
-import { Denied } from '../../src/peers/connections/hooks.ts'
+import { Denied } from '../../src/clients/connections/hooks.ts'
 import type { Reason } from '../../src/base/message/reason.ts'
 import { startBroker } from '../support/broker.ts'
 import type { RawClient, Received } from '../support/raw.ts'

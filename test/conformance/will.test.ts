@@ -1,6 +1,6 @@
 // @run first
 import { beforeEach, expect, vi } from 'vitest'
-import { Denied, type Hooks } from '../../src/peers/connections/hooks.ts'
+import { Denied, type Hooks } from '../../src/clients/connections/hooks.ts'
 import { startBroker, type TestBroker } from '../support/broker.ts'
 import { RawClient, type Transport } from '../support/raw.ts'
 import { covers } from './covering.ts'

@@ -1,15 +1,15 @@
 import { expect, test } from 'vitest'
-import { Denied } from '../../src/peers/connections/hooks.ts'
-import { type Action, compileRules } from '../../src/peers/access/rules/rules.ts'
+import { Denied } from '../../src/clients/connections/hooks.ts'
+import { type Action, compileRules } from '../../src/clients/access/rules/rules.ts'
 import type { Broker } from '../../src/broker/broker.ts'
 import { noSuchDestination } from '../../src/destinations/address.ts'
 import { Outcome, type Ticket } from '../../src/destinations/consumer.ts'
 import type { ConsumeRequest } from '../../src/destinations/consumers/consume-port.ts'
 import type { FeedLink } from '../../src/destinations/consumers/feed.ts'
-import type { ConsumerResult, ProtocolConsumer } from '../../src/destinations/consumers/peer-feeds.ts'
+import type { ConsumerResult, ProtocolConsumer } from '../../src/destinations/consumers/protocol-feeds.ts'
 import type { Message } from '../../src/base/message/message.ts'
 import { Reason } from '../../src/base/message/reason.ts'
-import { BatchPeer } from '../support/batch-peer.ts'
+import { BatchClient } from '../support/batch-client.ts'
 import { DestinationCluster } from './destination-cluster.ts'
 import { DestinationBroker } from './kit.ts'
 
@@ -22,12 +22,12 @@ class ListConsumer implements ProtocolConsumer {
   readonly acks: (() => void)[] = []
 
   constructor(
-    readonly peer: BatchPeer,
+    readonly client: BatchClient,
     request: Partial<ConsumeRequest> = {},
   ) {
     const asked = { kind: 'queue', name: 'q', prefetch: 10, start: 'earliest', ...request } as const
-    this.filter = peer.broker.consuming.port.subscribe(
-      peer,
+    this.filter = client.broker.consuming.port.subscribe(
+      client,
       asked,
       this,
       (refusal) => (this.answer = refusal?.reason ?? 0),
@@ -59,7 +59,7 @@ test.each([
   deny(broker, 'receive', 't/0')
   server.fill(2, (at) => `t/${at}`)
   const { delivered } = broker.ledger
-  const consumer = new ListConsumer(new BatchPeer(broker), { kind, name })
+  const consumer = new ListConsumer(new BatchClient(broker), { kind, name })
   server.advance(100)
   expect(consumer.seen).toEqual(['t/1 1'])
   expect([broker.ledger.delivered - delivered, broker.ledger.lost['not-allowed']]).toEqual([1, lost])
@@ -71,13 +71,17 @@ test.each([
 
 test('new rules stop the delivery at once, close the peer, and refuse its next subscription', () => {
   const server = DestinationBroker.queue()
-  const first = new ListConsumer(new BatchPeer(server.broker))
+  const first = new ListConsumer(new BatchClient(server.broker))
   server.advance(100)
   deny(server.broker, 'subscribe', '$queue/q')
   server.fill(1)
-  const second = new ListConsumer(new BatchPeer(server.broker))
+  const second = new ListConsumer(new BatchClient(server.broker))
   server.advance(100)
-  expect([first.answer, first.peer.closedWith, second.answer]).toEqual([0, Reason.notAuthorized, Reason.notAuthorized])
+  expect([first.answer, first.client.closedWith, second.answer]).toEqual([
+    0,
+    Reason.notAuthorized,
+    Reason.notAuthorized,
+  ])
   expect([first.seen, second.seen]).toEqual([[], []])
 })
 
@@ -86,14 +90,14 @@ test('the hook is asked', () => {
     throw new Denied()
   }
   const { broker } = DestinationBroker.queue({}, { hooks: { authorizeSubscribe } })
-  expect(new ListConsumer(new BatchPeer(broker)).answer).toBe(Reason.notAuthorized)
+  expect(new ListConsumer(new BatchClient(broker)).answer).toBe(Reason.notAuthorized)
 })
 
 test.each([false, true])('a ban returns the messages of a peer; it has unsubscribed: %s', (unsubscribes) => {
   const server = DestinationBroker.queue({ prefetch: 2 })
-  const consumer = new ListConsumer(new BatchPeer(server.broker))
+  const consumer = new ListConsumer(new BatchClient(server.broker))
   server.fill(2)
-  if (unsubscribes) server.broker.consuming.port.unsubscribe(consumer.peer, consumer.filter!)
+  if (unsubscribes) server.broker.consuming.port.unsubscribe(consumer.client, consumer.filter!)
   server.advance(100)
   consumer.acks[0]!()
   server.broker.bans.add({ client: 'batch', reason: 'test', createdMs: 0 })
@@ -105,17 +109,17 @@ test.each([false, true])('a ban returns the messages of a peer; it has unsubscri
 test('a consumer reads only the queue of its tenant, on any node', () => {
   const cluster = new DestinationCluster('ab', { logIns: true })
   cluster.consume('a', '$queue/q/t/#', { username: 'ann@north' }).disconnect()
-  const connect = (node: string, user: string): BatchPeer => {
-    const peer = new BatchPeer(cluster.machine(node).broker, user)
-    cluster.until(() => peer.state === 'connected')
-    return peer
+  const connect = (node: string, user: string): BatchClient => {
+    const client = new BatchClient(cluster.machine(node).broker, user)
+    cluster.until(() => client.state === 'connected')
+    return client
   }
   const others = ['bob@south', 'eve'].flatMap((user) =>
     ['q', 'q@north', 'q/#'].map((name) => new ListConsumer(connect('a', user), { name })),
   )
   const [wrong] = others as [ListConsumer]
   expect(
-    wrong.peer.broker.consuming.port.open(wrong.peer, '$tenant/north/$queue/q', { prefetch: 1 }, wrong, () => {}),
+    wrong.client.broker.consuming.port.open(wrong.client, '$tenant/north/$queue/q', { prefetch: 1 }, wrong, () => {}),
   ).toBeUndefined()
   const own = ['a', 'b'].map((node) => new ListConsumer(connect(node, 'ann@north')))
   connect('a', 'ann@north').send('t/a', 't/a')
@@ -142,16 +146,16 @@ test.each([
 test('subscriptions count in the limit of the tenant until they end', () => {
   const cluster = new DestinationCluster('a', { logIns: true })
   for (const name of 'qr') cluster.consume('a', `$queue/${name}/t/#`, { username: 'ann@north' }).disconnect()
-  const peer = new BatchPeer(cluster.machine('a').broker, 'ann@north')
+  const client = new BatchClient(cluster.machine('a').broker, 'ann@north')
   cluster.run(500)
-  const tenant = peer.session!.tenant!
+  const tenant = client.session!.tenant!
   tenant.limits = { ...tenant.limits, subscriptions: 1 }
   const answers = ['missing', 'q', 'q', 'r'].map((name) => {
-    const consumer = new ListConsumer(peer, { name })
+    const consumer = new ListConsumer(client, { name })
     cluster.until(() => consumer.answer !== undefined)
     return consumer.answer
   })
   expect([answers, tenant.subscriptions]).toEqual([[Reason.topicFilterInvalid, 0, 0, Reason.quotaExceeded], 1])
-  peer.close(Reason.administrativeAction, 'test')
+  client.close(Reason.administrativeAction, 'test')
   expect(tenant.subscriptions).toBe(0)
 })

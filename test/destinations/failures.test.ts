@@ -1,6 +1,6 @@
 import type { IPublishPacket } from 'mqtt-packet'
 import { describe, expect, test } from 'vitest'
-import { compileRules } from '../../src/peers/access/rules/rules.ts'
+import { compileRules } from '../../src/clients/access/rules/rules.ts'
 import type { Definition } from '../../src/destinations/definition.ts'
 import { failureTexts } from '../../src/destinations/dispatch/failure.ts'
 import type { TestClient } from '../cluster/support/client.ts'

@@ -1,6 +1,6 @@
 import { describe, expect, test } from 'vitest'
-import { readAclFile } from '../../src/peers/access/rules/acl-file.ts'
-import { compileRules } from '../../src/peers/access/rules/rules.ts'
+import { readAclFile } from '../../src/clients/access/rules/acl-file.ts'
+import { compileRules } from '../../src/clients/access/rules/rules.ts'
 import { shownFilter } from '../../src/admin/sessions/sessions.ts'
 import { explainDelivery } from '../../src/admin/messages/why.ts'
 import { finish } from '../../src/base/util/steps.ts'

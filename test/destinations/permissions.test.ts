@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import { type Action, compileRules } from '../../src/peers/access/rules/rules.ts'
+import { type Action, compileRules } from '../../src/clients/access/rules/rules.ts'
 import { earliest, persistent, queue, DestinationCluster, stream } from './destination-cluster.ts'
 
 const who = { everybody: true } as const

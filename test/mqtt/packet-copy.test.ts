@@ -1,10 +1,10 @@
 import { expect, test, vi } from 'vitest'
-import { OutputPages } from '../../src/mqtt/output-pages.ts'
+import { SendPages } from '../../src/mqtt/send-pages.ts'
 import { SeededRandom } from '../support/random.ts'
 
 test.each([1, 2, 3, 4])('each page has exactly the packets that were copied to it, with seed %i', (seed) => {
   const random = new SeededRandom(seed)
-  const pages = new OutputPages()
+  const pages = new SendPages()
   const chunks = [0, 1].map(() => ({ bytes: Buffer.from(random.bytes(4000)), at: 0 }))
   const outputs = [0, 1].map(() => ({ page: pages.take(2048), expected: [] as number[] }))
   let [chunk, output] = [chunks[0]!, outputs[0]!]
@@ -30,7 +30,7 @@ test.each([1, 2, 3, 4])('each page has exactly the packets that were copied to i
 })
 
 test('a run of packets takes few copies, and ends when its page is used again', () => {
-  const pages = new OutputPages()
+  const pages = new SendPages()
   const chunk = Buffer.alloc(8000, 1)
   const page = pages.take(8000)
   const copies = vi.spyOn(page, 'set')

@@ -5,7 +5,7 @@ import { producerOffsetProperty, producerOffsetVersion } from '../../src/base/me
 import { Reason, reasonName } from '../../src/base/message/reason.ts'
 import type { TemporaryRefusals } from '../../src/mqtt/refused-connect.ts'
 import { toolClientId, toolProperty } from '../../src/mqtt/tool-declaration.ts'
-import { Denied } from '../../src/peers/connections/hooks.ts'
+import { Denied } from '../../src/clients/connections/hooks.ts'
 import { started } from '../cli/started.ts'
 import { InProcessBroker } from '../support/in-process-broker.ts'
 import { connectPacket } from '../support/raw.ts'

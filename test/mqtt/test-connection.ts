@@ -3,7 +3,7 @@ import type { Clock, Log, ByteStream } from '../../src/base/host.ts'
 import { Connection, type ConnectionContext } from '../../src/mqtt/connection.ts'
 import type { ConnectionEvents } from '../../src/mqtt/connection-events.ts'
 import type { Message } from '../../src/base/message/message.ts'
-import { OutputTurn } from '../../src/mqtt/output-turn.ts'
+import { SendTurn } from '../../src/mqtt/send-turn.ts'
 import { Pace } from '../../src/base/util/pace.ts'
 import { PacketDecoder, type ProtocolVersion } from '../../src/mqtt/packets.ts'
 import { TopicTable } from '../../src/base/message/topic.ts'
@@ -64,7 +64,7 @@ export class TestContext {
   readonly errors: unknown[] = []
   /** Clauses of the protocol errors that have ended connections. */
   readonly clauses: string[] = []
-  readonly turn = new OutputTurn(() => {})
+  readonly turn = new SendTurn(() => {})
   readonly context: ConnectionContext<TestConnection>
 
   constructor(options: TestContextOptions = {}) {

@@ -1,9 +1,9 @@
 import { mkdirSync, rmdirSync } from 'node:fs'
 import { join } from 'node:path'
 import { beforeEach, describe, expect, test, vi } from 'vitest'
-import { banKey } from '../../src/peers/access/bans/bans.ts'
+import { banKey } from '../../src/clients/access/bans/bans.ts'
 import type { RunningNode } from '../../src/node/node.ts'
-import { type Client, isMqttClient } from '../../src/peers/connections/mqtt-client.ts'
+import { type MqttClient, isMqttClient } from '../../src/clients/connections/mqtt-client.ts'
 import { AuthFiles } from '../support/auth.ts'
 import { InProcessBroker } from '../support/in-process-broker.ts'
 import { as, mayPublish, nodeOf, passwordLine } from './kit.ts'
@@ -28,7 +28,7 @@ function breakMember(object: object, name: string): void {
 
 type Broker = RunningNode['broker']
 
-const faults: [string, (broker: Broker, client: Client) => void][] = [
+const faults: [string, (broker: Broker, client: MqttClient) => void][] = [
   ['its identity', ({ parts }, client) => breakMember(parts.identities.get(client)!, 'identity')],
   ['its user name', (_, client) => breakMember(client, 'username')],
   ['its will', (_, client) => breakMember(client.session!, 'will')],

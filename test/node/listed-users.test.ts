@@ -4,7 +4,7 @@ import mqttPacket, { type IConnectPacket } from 'mqtt-packet'
 import { describe, expect, onTestFinished, test, vi } from 'vitest'
 import { WebSocket } from 'ws'
 import { FileUsers } from '../../src/node/file-users.ts'
-import type { Peer } from '../../src/peers/connections/peer.ts'
+import type { Client } from '../../src/clients/connections/client.ts'
 import { metadata } from '../../src/protocols/kafka/tables/metadata.ts'
 import { encodeRequest } from '../protocols/kafka/support/client.ts'
 import { AuthFiles, quickHash } from '../support/auth.ts'
@@ -102,7 +102,7 @@ async function siteOf(method: string, listing: Listing, files = new AuthFiles(),
   ].join('\n')
   const { node, ports, reload, warnings } = await nodeOf(files, text)
   const { parts } = node.broker
-  const seen = new Set<Peer>()
+  const seen = new Set<Client>()
   return {
     node,
     files,
@@ -126,7 +126,8 @@ async function siteOf(method: string, listing: Listing, files = new AuthFiles(),
       seen.add(peer)
       return { peer, session: peer.session!, leave, closed: () => expect.poll(() => isClosed, often).toBe(true) }
     },
-    tellsSecret: ({ rights }: NonNullable<Peer['session']>): boolean => rights!.publishes(parts.topics.named('secret')),
+    tellsSecret: ({ rights }: NonNullable<Client['session']>): boolean =>
+      rights!.publishes(parts.topics.named('secret')),
   }
 }
 

@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import { defaultLimits } from '../../src/peers/limits/limits.ts'
+import { defaultLimits } from '../../src/clients/limits/limits.ts'
 import { startBroker } from '../support/broker.ts'
 import { connectPacket, RawClient } from '../support/raw.ts'
 

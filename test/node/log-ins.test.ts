@@ -7,19 +7,19 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { SignJWT } from 'jose'
 import { afterEach, beforeEach, expect, test } from 'vitest'
-import { Audit } from '../../src/peers/access/audit.ts'
-import type { Credentials } from '../../src/peers/access/identity.ts'
+import { Audit } from '../../src/clients/access/audit.ts'
+import type { Credentials } from '../../src/clients/access/identity.ts'
 import type { PeerCertificate } from '../../src/base/host.ts'
-import { hashPassword } from '../../src/peers/access/login/password-hash.ts'
-import { makeVerifier } from '../../src/peers/access/login/scram.ts'
-import { parseUsers } from '../../src/peers/access/login/users-file.ts'
+import { hashPassword } from '../../src/clients/access/login/password-hash.ts'
+import { makeVerifier } from '../../src/clients/access/login/scram.ts'
+import { parseUsers } from '../../src/clients/access/login/users-file.ts'
 import { loadConfig } from '../../src/node/config/config.ts'
 import { type LogIns, openLogIns } from '../../src/node/log-ins.ts'
 import { readTextFile } from '../../src/cli/support/read-file.ts'
 import { digests } from '../../src/base/platform/passwords/digests.ts'
 import { nodeHost } from '../../src/base/platform/host.ts'
 import { SeededRandom } from '../support/random.ts'
-import { checkOf, CountingHasher, credentialsOf } from '../peers/access/kit.ts'
+import { checkOf, CountingHasher, credentialsOf } from '../clients/access/kit.ts'
 import { Collections } from '../../src/coordination/collections/collections.ts'
 import { NodeAccess } from '../../src/node/access.ts'
 import { MemoryStore } from '../../src/store/memory-store.ts'
@@ -43,7 +43,7 @@ beforeEach(async () => {
   answer = { status: 200, body: '{"result":"ignore"}' }
   await new Promise<void>((done) => server.listen(0, '127.0.0.1', done))
   const { port } = server.address() as AddressInfo
-  const [weak] = readFileSync('test/peers/access/mosquitto-sha512.txt', 'utf8').split('\n')
+  const [weak] = readFileSync('test/clients/access/mosquitto-sha512.txt', 'utf8').split('\n')
   const random = new SeededRandom(4)
   const users = {
     anna: { password: await hashPassword(hasher, random, Buffer.from('planted-anna')), tenant: 'north' },
@@ -52,7 +52,7 @@ beforeEach(async () => {
   }
   write('users.yaml', JSON.stringify({ users }))
   write('token', 'planted-token')
-  write('passwd', readFileSync('test/peers/access/mosquitto-pbkdf2.txt', 'utf8'))
+  write('passwd', readFileSync('test/clients/access/mosquitto-pbkdf2.txt', 'utf8'))
   write('key.pem', publicKey.export({ type: 'spki', format: 'pem' }) as string)
   write('ca.pem', '-----BEGIN CERTIFICATE-----\n')
   write('server.key', '-----BEGIN PRIVATE KEY-----\n')

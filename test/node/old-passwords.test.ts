@@ -1,6 +1,6 @@
 import { describe, expect, test } from 'vitest'
-import { makeVerifier, scramMethod } from '../../src/peers/access/login/scram.ts'
-import type { StoredUser } from '../../src/peers/access/stored-access.ts'
+import { makeVerifier, scramMethod } from '../../src/clients/access/login/scram.ts'
+import type { StoredUser } from '../../src/clients/access/stored-access.ts'
 import { digests } from '../../src/base/platform/passwords/digests.ts'
 import { blockingHasher } from '../../src/base/platform/passwords/password-work.ts'
 import { listOf } from '../fleet/devices/kit.ts'

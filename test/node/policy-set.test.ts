@@ -1,6 +1,6 @@
 import { readFileSync } from 'node:fs'
 import { beforeEach, expect, test } from 'vitest'
-import type { Hooks } from '../../src/peers/connections/hooks.ts'
+import type { Hooks } from '../../src/clients/connections/hooks.ts'
 import { policySetOf } from '../../src/node/policy-set.ts'
 import { AuthFiles } from '../support/auth.ts'
 
@@ -10,7 +10,7 @@ let files: AuthFiles
 beforeEach(async () => {
   files = new AuthFiles()
   await files.users({ ann: { password: 'x', groups: ['ops'] } })
-  files.write('passwd', readFileSync('test/peers/access/mosquitto-pbkdf2.txt', 'utf8'))
+  files.write('passwd', readFileSync('test/clients/access/mosquitto-pbkdf2.txt', 'utf8'))
   files.write('secret', `${'x'.repeat(32)}\n`)
 })
 

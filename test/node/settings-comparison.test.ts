@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest'
 import { settingsAlarms } from '../../src/admin/alarms/settings.ts'
 import { finish } from '../../src/base/util/steps.ts'
-import type { Hooks } from '../../src/peers/connections/hooks.ts'
+import type { Hooks } from '../../src/clients/connections/hooks.ts'
 import type { SettingsExchange } from '../../src/cluster/settings-exchange.ts'
 import { comparedSettings } from '../../src/node/compared-settings.ts'
 import { assemblyOf } from '../cluster/support/node.ts'

@@ -5,7 +5,7 @@ import { api } from '../../src/admin/api/index.ts'
 import { handoverFrames } from '../../src/cluster/handover/frames.ts'
 import { snapshotOf } from '../../src/cluster/handover/snapshot-frame.ts'
 import { loadConfig } from '../../src/node/config/config.ts'
-import { PublisherOrigins } from '../../src/peers/access/authorization/publisher-origins.ts'
+import { PublisherOrigins } from '../../src/clients/access/authorization/publisher-origins.ts'
 import { publisherVariables } from '../../src/payloads/expressions/cel/variables.ts'
 import {
   noOrigin,

@@ -1,7 +1,7 @@
 // Checks each row of the table of rights in docs/reference/access.md: its rights are enough, and each of them is needed.
 import { readFileSync } from 'node:fs'
 import { describe, expect, test } from 'vitest'
-import type { Action, Rule } from '../../src/peers/access/rules/rules.ts'
+import type { Action, Rule } from '../../src/clients/access/rules/rules.ts'
 import { methods } from '../../src/protocols/amqp/wire/methods.ts'
 import { AmqpClosed } from './amqp/support/client.ts'
 import { StompClosed } from './stomp/support/client.ts'

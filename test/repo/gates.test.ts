@@ -133,9 +133,9 @@ test('npm test runs unit tests, all clauses of the standard, the smoke tests and
 test('a named folder also runs its slow files, and selects the suite that it belongs to', async () => {
   const expected = testFiles.filter(
     (file) =>
-      file.startsWith('test/system/interop/stomp/') || (file.startsWith('test/peers/') && suiteOf(file) === 'core'),
+      file.startsWith('test/system/interop/stomp/') || (file.startsWith('test/clients/') && suiteOf(file) === 'core'),
   )
-  expect(await listed('short', 'core', 'test/system/interop/stomp', './test/peers/')).toEqual(expected)
+  expect(await listed('short', 'core', 'test/system/interop/stomp', './test/clients/')).toEqual(expected)
 })
 
 test.each([

@@ -2,7 +2,7 @@ import { cpSync, mkdirSync, readdirSync, readFileSync, symlinkSync } from 'node:
 import { join } from 'node:path'
 import { pathToFileURL } from 'node:url'
 import { expect, test } from 'vitest'
-import { Output } from '../../src/mqtt/output.ts'
+import { SendBuffer } from '../../src/mqtt/send-buffer.ts'
 import { root, run, temporary } from '../support/program.ts'
 
 const importScript = (path: string) => import(pathToFileURL(join(root, path)).href)
@@ -19,18 +19,18 @@ const isRewritten = process.env.TEST_PLUGINS === '1'
 // These plugins leave a trace in the text of a class.
 test.each([
   ['mutable-fields', /(this\.#\w+) = \1;/],
-  ['plain-methods', /this\.\w+\$Output\(/],
+  ['plain-methods', /this\.\w+\$SendBuffer\(/],
 ])('%s rewrites the code of the tests exactly if TEST_PLUGINS is set', (_, trace) => {
-  expect(trace.test(String(Output))).toBe(isRewritten)
+  expect(trace.test(String(SendBuffer))).toBe(isRewritten)
 })
 
 test('constant-bindings rewrites the code of the tests exactly if TEST_PLUGINS is set', () => {
-  const compiled = readFileSync(cachePathOf(join(root, 'src/mqtt/output.ts')), 'utf8')
+  const compiled = readFileSync(cachePathOf(join(root, 'src/mqtt/send-buffer.ts')), 'utf8')
   expect(/const (\w+) = \1\$import/.test(compiled)).toBe(isRewritten)
 })
 
 test.each([
-  ['mqtt/output.ts', ['mutable-fields', 'plain-methods', 'constant-bindings']],
+  ['mqtt/send-buffer.ts', ['mutable-fields', 'plain-methods', 'constant-bindings']],
   ['base/platform/net/epoll/wire.ts', ['mutable-fields', 'plain-methods', 'constant-bindings']],
   ['base/platform/process/turns.ts', ['mutable-fields']],
   ['base/message/message.ts', ['plain-methods', 'constant-bindings']],

@@ -2,7 +2,7 @@
 import type { IConnectPacket } from 'mqtt-packet'
 import { expect, test, vi } from 'vitest'
 import { type Definitions, queueDefaults, streamDefaults } from '../../src/destinations/definition.ts'
-import type { Limits } from '../../src/peers/limits/limits.ts'
+import type { Limits } from '../../src/clients/limits/limits.ts'
 import { InProcessBroker } from '../support/in-process-broker.ts'
 import { finish } from '../../src/base/util/steps.ts'
 

@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import { Denied } from '../../src/peers/connections/hooks.ts'
+import { Denied } from '../../src/clients/connections/hooks.ts'
 import { Reason } from '../../src/base/message/reason.ts'
 import { startBroker } from '../support/broker.ts'
 import { RawClient } from '../support/raw.ts'

@@ -1,7 +1,7 @@
 // @run slow
 import { describe, expect, test } from 'vitest'
 import { finish } from '../../src/base/util/steps.ts'
-import type { Limits } from '../../src/peers/limits/limits.ts'
+import type { Limits } from '../../src/clients/limits/limits.ts'
 import { InProcessBroker } from '../support/in-process-broker.ts'
 
 const answers = { puback: 0x40, pubrec: 0x50, pubcomp: 0x70 }

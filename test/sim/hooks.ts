@@ -1,4 +1,4 @@
-import { Denied, type Hooks } from '../../src/peers/connections/hooks.ts'
+import { Denied, type Hooks } from '../../src/clients/connections/hooks.ts'
 import type { SimulationRandom } from './random.ts'
 
 /** The clock that delays the answers. */

@@ -1,8 +1,8 @@
 import { expect, onTestFinished, test } from 'vitest'
-import { AckGate } from '../../src/peers/connections/ack-gate.ts'
+import { AckGate } from '../../src/clients/connections/ack-gate.ts'
 import { Message } from '../../src/base/message/message.ts'
-import { OutputPages } from '../../src/mqtt/output-pages.ts'
-import { Output } from '../../src/mqtt/output.ts'
+import { SendPages } from '../../src/mqtt/send-pages.ts'
+import { SendBuffer } from '../../src/mqtt/send-buffer.ts'
 import { PacketSender } from '../../src/mqtt/sender.ts'
 import { RetainedStore } from '../../src/retain/retained.ts'
 import { MergedDelivery } from '../../src/routing/delivery.ts'
@@ -114,17 +114,17 @@ const mutants: readonly (readonly [what: string, rule: RegExp, inject: () => () 
     () => {
       const page = Buffer.alloc(2048)
       return patch(
-        OutputPages.prototype,
+        SendPages.prototype,
         'take',
         (take) =>
-          function (this: OutputPages, bytes) {
+          function (this: SendPages, bytes) {
             const own = take.call(this, bytes)
             return own.length > page.length ? own : page
           },
       )
     },
   ],
-  ['output pages are not released', /pages lent/, () => patch(OutputPages.prototype, 'release', () => () => {})],
+  ['output pages are not released', /pages lent/, () => patch(SendPages.prototype, 'release', () => () => {})],
   [
     'a will is published after DISCONNECT',
     /MQTT-3.14.4-3/,
@@ -176,10 +176,10 @@ const mutants: readonly (readonly [what: string, rule: RegExp, inject: () => () 
     /the broker wrote/,
     () =>
       patch(
-        Output.prototype,
+        SendBuffer.prototype,
         'end',
         (end) =>
-          function (this: Output) {
+          function (this: SendBuffer) {
             end.call(this)
             this.shortPacket(0xd0, 0)
           },

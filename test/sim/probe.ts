@@ -1,4 +1,4 @@
-import { OutputPages } from '../../src/mqtt/output-pages.ts'
+import { SendPages } from '../../src/mqtt/send-pages.ts'
 import { type Timed, TimingWheel } from '../../src/sessions/wheel.ts'
 import { patch } from './patch.ts'
 
@@ -6,10 +6,10 @@ let current: Probe | undefined
 
 // Patched prototypes give access to internal state, so that the broker needs no interface for tests.
 patch(
-  OutputPages.prototype,
+  SendPages.prototype,
   'take',
   (take) =>
-    function (this: OutputPages, bytes) {
+    function (this: SendPages, bytes) {
       current?.pages.add(this)
       return take.call(this, bytes)
     },
@@ -26,7 +26,7 @@ patch(
 
 /** Observes the output pages and timers of a broker; only the newest probe is active. */
 export class Probe {
-  readonly pages = new Set<OutputPages>()
+  readonly pages = new Set<SendPages>()
   readonly timed = new Set<Timed>()
 
   watch<T>(make: () => T): T {

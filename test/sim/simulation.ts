@@ -1,6 +1,6 @@
 import { FleetBroker } from '../../src/fleet/fleet-broker.ts'
-import type { Hooks } from '../../src/peers/connections/hooks.ts'
-import type { Limits } from '../../src/peers/limits/limits.ts'
+import type { Hooks } from '../../src/clients/connections/hooks.ts'
+import type { Limits } from '../../src/clients/limits/limits.ts'
 import { simulatedLimits } from '../support/limits.ts'
 import { alone } from '../../src/cluster/alone.ts'
 import type { Log } from '../../src/base/host.ts'

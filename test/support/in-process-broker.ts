@@ -1,6 +1,6 @@
 import mqttPacket, { type IConnectPacket, type Packet } from 'mqtt-packet'
 import { FleetBroker, type FleetBrokerOptions } from '../../src/fleet/fleet-broker.ts'
-import { defaultLimits, type Limits } from '../../src/peers/limits/limits.ts'
+import { defaultLimits, type Limits } from '../../src/clients/limits/limits.ts'
 import { alone } from '../../src/cluster/alone.ts'
 import type { ByteStream } from '../../src/base/host.ts'
 import type { Connection } from '../../src/mqtt/connection.ts'

@@ -1,4 +1,4 @@
-import { defaultLimits, type Limits } from '../../src/peers/limits/limits.ts'
+import { defaultLimits, type Limits } from '../../src/clients/limits/limits.ts'
 import { MiB } from '../../src/base/util/units.ts'
 
 /** Limits that a simulation can reach. A run ends when all sessions have expired, and its seed depends on the time-outs. */

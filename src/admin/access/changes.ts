@@ -1,7 +1,7 @@
-import { generatePassword } from '../../peers/access/login/generated-password.ts'
-import { type LineError, parseMosquittoPasswords } from '../../peers/access/login/mosquitto-passwords.ts'
-import { fromStored, hasCredentials, toStored } from '../../peers/access/login/no-password.ts'
-import { keepOldFault, keptPassword, untilAfter, withoutOldPassword } from '../../peers/access/login/old-password.ts'
+import { generatePassword } from '../../clients/access/login/generated-password.ts'
+import { type LineError, parseMosquittoPasswords } from '../../clients/access/login/mosquitto-passwords.ts'
+import { fromStored, hasCredentials, toStored } from '../../clients/access/login/no-password.ts'
+import { keepOldFault, keptPassword, untilAfter, withoutOldPassword } from '../../clients/access/login/old-password.ts'
 import { type SliceClock, Slices, serial } from '../../base/util/steps.ts'
 import {
   AccessChangeError,
@@ -10,7 +10,7 @@ import {
   type StoredAccess,
   type StoredRule,
   type StoredUser,
-} from '../../peers/access/stored-access.ts'
+} from '../../clients/access/stored-access.ts'
 import { batchLength, sumOfPreviews } from '../api/access-changes.ts'
 import { type accessContract, type AccessPreview, type EntryChanges, userSources } from '../api/access.ts'
 import { api, type ApiCall } from '../api/index.ts'

@@ -1,11 +1,11 @@
-import { fromStored } from '../../peers/access/login/no-password.ts'
-import { type UserHashes, withoutOldPassword } from '../../peers/access/login/old-password.ts'
-import { parseHash } from '../../peers/access/login/password-hash.ts'
-import { ruleText, type Statement, whoText, statementFields } from '../../peers/access/rules/rules.ts'
+import { fromStored } from '../../clients/access/login/no-password.ts'
+import { type UserHashes, withoutOldPassword } from '../../clients/access/login/old-password.ts'
+import { parseHash } from '../../clients/access/login/password-hash.ts'
+import { ruleText, type Statement, whoText, statementFields } from '../../clients/access/rules/rules.ts'
 import { ShardedMap } from '../../base/util/sharded-map.ts'
 import { inSlices, itemsPerStep, type SliceClock, Slices, type Steps } from '../../base/util/steps.ts'
-import type { StoredRule, StoredUser } from '../../peers/access/stored-access.ts'
-import { userSummary } from '../../peers/access/login/user-summary.ts'
+import type { StoredRule, StoredUser } from '../../clients/access/stored-access.ts'
+import { userSummary } from '../../clients/access/login/user-summary.ts'
 import {
   type AccessRange,
   type GroupPage,

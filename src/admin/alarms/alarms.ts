@@ -1,4 +1,4 @@
-import type { SqlFault } from '../../peers/access/login/sql-database.ts'
+import type { SqlFault } from '../../clients/access/login/sql-database.ts'
 import { type AlarmKind, alarmKinds, kindNames } from '../api/alarm-kinds.ts'
 import type { Alarm } from '../api/status.ts'
 import type { FleetBroker } from '../../fleet/fleet-broker.ts'

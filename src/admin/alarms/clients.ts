@@ -1,11 +1,11 @@
-import { isMqttClient } from '../../peers/connections/mqtt-client.ts'
-import type { BrokerEvent } from '../../peers/monitoring/events.ts'
+import { isMqttClient } from '../../clients/connections/mqtt-client.ts'
+import type { BrokerEvent } from '../../clients/monitoring/events.ts'
 import type { BrokerParts } from '../../broker/parts.ts'
 import { consumes } from '../../destinations/address.ts'
 import type { Session } from '../../sessions/session.ts'
 import { unacknowledgedSeconds } from '../sessions/slow.ts'
 import { clientNames, counted, maxPerKind, namesText, type AlarmCause, shortened } from './alarm.ts'
-import type { Peer } from '../../peers/connections/peer.ts'
+import type { Client } from '../../clients/connections/client.ts'
 
 const stalledSeconds = 30
 /** Connections that one search visits, so that its time does not grow with their number. */
@@ -19,7 +19,7 @@ const loopTakeovers = 3
 export class ClientAlarms {
   readonly #parts: BrokerParts
   readonly #stalled = new Set<Session>()
-  #search: Iterator<Peer, undefined> | undefined = undefined
+  #search: Iterator<Client, undefined> | undefined = undefined
   /** No client that the last search has passed can be stalled before this second. */
   #dueSeconds = 0
 

@@ -1,4 +1,4 @@
-import { type SqlFault, sqlFaultText } from '../../peers/access/login/sql-database.ts'
+import { type SqlFault, sqlFaultText } from '../../clients/access/login/sql-database.ts'
 import type { AlarmCause } from './alarm.ts'
 
 export function logInDatabaseAlarms(fault: SqlFault | undefined): AlarmCause[] {

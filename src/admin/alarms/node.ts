@@ -1,4 +1,4 @@
-import { stepTexts } from '../../peers/limits/memory.ts'
+import { stepTexts } from '../../clients/limits/memory.ts'
 import type { NodeStatus } from '../../cluster/cluster.ts'
 import { storedPeers } from '../../cluster/tables.ts'
 import type { Cluster } from '../../coordination/port/cluster-port.ts'

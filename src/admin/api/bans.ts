@@ -1,6 +1,6 @@
 import { z } from 'zod'
-import { networkOf } from '../../peers/connections/address.ts'
-import { fieldWithStar, maxBannedName, parseFingerprint } from '../../peers/access/bans/bans.ts'
+import { networkOf } from '../../clients/connections/address.ts'
+import { fieldWithStar, maxBannedName, parseFingerprint } from '../../clients/access/bans/bans.ts'
 import { isTenantName, tenantNameRule } from '../../base/message/tenant-name.ts'
 import { int, parsedText, requestedTime, wholeNumber } from './fields.ts'
 import { listOf, pageQuery, pageSchema } from './pages.ts'

@@ -1,6 +1,6 @@
 import { z } from 'zod'
 import { attributeLimits, authenticationMethods, deviceStates } from '../../fleet/devices/states.ts'
-import { parseFingerprint } from '../../peers/access/bans/bans.ts'
+import { parseFingerprint } from '../../clients/access/bans/bans.ts'
 import { int, missingExpiryField, parsedText } from './fields.ts'
 import { naturalQuery, pageQuery, pageSchema } from './pages.ts'
 import { paths } from './paths.ts'

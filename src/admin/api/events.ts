@@ -1,6 +1,6 @@
 import { z } from 'zod'
-import { eventTypes } from '../../peers/monitoring/event-types.ts'
-import { traceKinds } from '../../peers/monitoring/trace.ts'
+import { eventTypes } from '../../clients/monitoring/event-types.ts'
+import { traceKinds } from '../../clients/monitoring/trace.ts'
 import { int, pageLimit } from './fields.ts'
 import { paths } from './paths.ts'
 import { contractOf } from './route.ts'

@@ -1,5 +1,5 @@
-import { addressKey, hostOf } from '../../peers/connections/address.ts'
-import { setLatest } from '../../peers/access/login/counts.ts'
+import { addressKey, hostOf } from '../../clients/connections/address.ts'
+import { setLatest } from '../../clients/access/login/counts.ts'
 import type { RequestClaim } from '../../broker/connect/request-log-ins.ts'
 import type { Clock, Random } from '../../base/host.ts'
 import { fingerprint } from '../../base/platform/fingerprint.ts'

@@ -1,5 +1,5 @@
-import { hostOf } from '../../peers/connections/address.ts'
-import { isName } from '../../peers/access/identity.ts'
+import { hostOf } from '../../clients/connections/address.ts'
+import { isName } from '../../clients/access/identity.ts'
 import type { HttpRequest } from '../../base/platform/http/server.ts'
 import { type AdminProxy, TrustedProxies } from '../../base/platform/net/trusted-proxies.ts'
 

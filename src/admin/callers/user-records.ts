@@ -1,6 +1,6 @@
-import type { Authenticator, CredentialSource, UserRecord } from '../../peers/access/identity.ts'
-import type { Chain } from '../../peers/access/login/chain.ts'
-import { setLatest } from '../../peers/access/login/counts.ts'
+import type { Authenticator, CredentialSource, UserRecord } from '../../clients/access/identity.ts'
+import type { Chain } from '../../clients/access/login/chain.ts'
+import { setLatest } from '../../clients/access/login/counts.ts'
 import type { Clock } from '../../base/host.ts'
 
 export interface FoundUser {

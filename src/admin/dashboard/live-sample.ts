@@ -1,5 +1,5 @@
 import type { LiveSample } from '../api/dashboard.ts'
-import { ratesBetween, type TrafficTotals } from '../../peers/statistics/traffic-rates.ts'
+import { ratesBetween, type TrafficTotals } from '../../clients/statistics/traffic-rates.ts'
 import { type ProcessStats, ProcessMeter } from '../../base/platform/process/process-stats.ts'
 import { type DurationHistogram, durationBounds } from '../../store/duration-histogram.ts'
 import type { ScrapedNode } from '../metrics/scrape.ts'

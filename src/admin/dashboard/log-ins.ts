@@ -1,4 +1,4 @@
-import { setLatest } from '../../peers/access/login/counts.ts'
+import { setLatest } from '../../clients/access/login/counts.ts'
 import type { Scope } from '../api/scopes.ts'
 import { json } from '../../coordination/port/wire/fields.ts'
 import { array, boolean, number, object, optional, type Shape, string } from '../../coordination/port/wire/shapes.ts'

@@ -1,7 +1,7 @@
 import type { DeviceChoice, Revocation, RevocationRequest } from '../api/devices.ts'
 import { api, type ApiCall } from '../api/index.ts'
 import type { Device } from '../../fleet/devices/device.ts'
-import { noPasswordHash } from '../../peers/access/login/no-password.ts'
+import { noPasswordHash } from '../../clients/access/login/no-password.ts'
 import { counted } from '../alarms/alarm.ts'
 import { AdminProblem } from '../http/problem.ts'
 import { unlessMissing } from '../http/requests.ts'

@@ -1,6 +1,6 @@
 import findMyWay from 'find-my-way'
 import { z } from 'zod'
-import type { AdminEvent } from '../../peers/access/audit.ts'
+import type { AdminEvent } from '../../clients/access/audit.ts'
 import { type ApiCall, httpRequestOf } from '../api/index.ts'
 import { paths } from '../api/paths.ts'
 import { includes, type Scope } from '../api/scopes.ts'

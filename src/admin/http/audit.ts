@@ -1,4 +1,4 @@
-import type { AdminEvent, AuditOutcome } from '../../peers/access/audit.ts'
+import type { AdminEvent, AuditOutcome } from '../../clients/access/audit.ts'
 import { type Grant, RefusedCaller } from '../callers/caller.ts'
 import type { ForwardedRequest, RequestSender } from '../cluster/across-nodes.ts'
 import { knownProblem } from './problem.ts'

@@ -1,4 +1,4 @@
-import { hostOf } from '../../peers/connections/address.ts'
+import { hostOf } from '../../clients/connections/address.ts'
 import type { HttpRequest, OpenHttpRequest } from '../../base/platform/http/server.ts'
 import { localTarget } from '../dashboard/public-url.ts'
 import { type ApiOptions, defaultBodyBytes } from './api.ts'

@@ -1,4 +1,4 @@
-import { isLoopbackAddress } from '../../peers/connections/address.ts'
+import { isLoopbackAddress } from '../../clients/connections/address.ts'
 import { machine } from '../../base/platform/machine.ts'
 import { isPublicHost } from '../dashboard/public-url.ts'
 import { AdminProblem } from './problem.ts'

@@ -1,4 +1,4 @@
-import { AddressRange } from '../../peers/access/address-range.ts'
+import { AddressRange } from '../../clients/access/address-range.ts'
 import { machine } from '../../base/platform/machine.ts'
 import { AdminProblem } from './problem.ts'
 

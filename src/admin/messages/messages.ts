@@ -13,7 +13,7 @@ import { isTenantTopic } from '../../base/message/tenant-name.ts'
 import { TenantTopicPrefix } from '../../mqtt/tenant-topic-prefix.ts'
 import type { Topic, TopicTable } from '../../base/message/topic.ts'
 import { timeText } from '../../base/platform/host.ts'
-import type { Limits } from '../../peers/limits/limits.ts'
+import type { Limits } from '../../clients/limits/limits.ts'
 import { AdminProblem, malformed, parseField } from '../http/problem.ts'
 import type { AdminServices } from '../services.ts'
 

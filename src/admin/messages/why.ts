@@ -1,7 +1,7 @@
 import { pastedArgument } from '../../base/message/pasted-argument.ts'
-import { explain } from '../../peers/access/rules/explain.ts'
-import { ClientPermissions, QueuingPermissions } from '../../peers/access/rules/permissions.ts'
-import { banTargetText } from '../../peers/access/bans/bans.ts'
+import { explain } from '../../clients/access/rules/explain.ts'
+import { ClientPermissions, QueuingPermissions } from '../../clients/access/rules/permissions.ts'
+import { banTargetText } from '../../clients/access/bans/bans.ts'
 import type { Check, RecentMessageRecord } from '../api/diagnostics.ts'
 import { queueUseText } from '../api/queue-text.ts'
 import { timeText } from '../../base/platform/host.ts'
@@ -10,7 +10,7 @@ import type { Address } from '../../broker/publish/admission/address.ts'
 import { publishActions, publishDenial } from '../../broker/publish/admission/permission-checks.ts'
 import { explainPublishing } from '../../broker/publish/admission/rule-test.ts'
 import type { Broker } from '../../broker/broker.ts'
-import type { Limits } from '../../peers/limits/limits.ts'
+import type { Limits } from '../../clients/limits/limits.ts'
 import { originalOf } from '../../base/message/dead-letter-topic.ts'
 import { filledRemedy } from '../../base/message/filled-remedy.ts'
 import { remedies } from '../../base/message/remedies.ts'
@@ -33,7 +33,7 @@ import { missing, parseField } from '../http/problem.ts'
 import { subscriptionOptions } from '../sessions/sessions.ts'
 import { consumerCheck } from '../destinations/why.ts'
 import { hasOriginal } from '../../base/message/original-topic.ts'
-import { peerOf } from '../../peers/connections/peer.ts'
+import { clientOfPublisher } from '../../clients/connections/client.ts'
 
 /** A message that might be published. */
 export interface PossibleMessage {
@@ -168,7 +168,7 @@ function* spaceChecks(broker: Broker, publisher: Session, message: Message): Gen
 
 /** As `Message.persistent` will be. */
 function isStorable(broker: Broker, { topic, publisher }: Message): boolean {
-  const connection = peerOf(publisher)
+  const connection = clientOfPublisher(publisher)
   return broker.parts.store.hasDisk && broker.publishing.router.durabilityOf(topic, connection?.durability) !== 'memory'
 }
 

@@ -1,6 +1,6 @@
 import { letterReasons } from '../api/letter-reasons.ts'
 import { kindNames } from '../api/alarm-kinds.ts'
-import type { TenantStats } from '../../peers/statistics/tenant-stats.ts'
+import type { TenantStats } from '../../clients/statistics/tenant-stats.ts'
 import { type Metric, metricsFrom, type NodeStats } from './metric.ts'
 
 const { counter, gauge } = metricsFrom<NodeStats>()

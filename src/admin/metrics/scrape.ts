@@ -1,6 +1,6 @@
 import { transactionsAddress } from '../../destinations/address.ts'
 import type { Refusals } from '../api/stats.ts'
-import { busiestTenants } from '../../peers/statistics/tenant-stats.ts'
+import { busiestTenants } from '../../clients/statistics/tenant-stats.ts'
 import { lazyModule } from '../../base/platform/process/descriptors.ts'
 import type { ProcessStats } from '../../base/platform/process/process-stats.ts'
 import type { StoreStats } from '../../store/disk-options.ts'

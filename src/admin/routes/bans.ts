@@ -6,7 +6,7 @@ import {
   banTargetText,
   isActiveBan,
   parseFingerprint,
-} from '../../peers/access/bans/bans.ts'
+} from '../../clients/access/bans/bans.ts'
 import { banContract, type BanItem } from '../api/bans.ts'
 import type { Broker } from '../../broker/broker.ts'
 import { attempt } from '../../base/util/attempt.ts'

@@ -42,7 +42,7 @@ import { storedOutputRoutes } from './stored-outputs.ts'
 import { streamRoutes } from './streams.ts'
 import { topicRoutes } from './topics.ts'
 import { userCsvRoutes } from './user-csv.ts'
-import { tenantStats } from '../../peers/statistics/tenant-stats.ts'
+import { tenantStats } from '../../clients/statistics/tenant-stats.ts'
 
 /** The parts of a node that the admin API shows and changes. */
 export interface AdminParts extends ScrapedNode {

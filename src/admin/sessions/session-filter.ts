@@ -1,4 +1,4 @@
-import { AddressRange } from '../../peers/access/address-range.ts'
+import { AddressRange } from '../../clients/access/address-range.ts'
 import type { SessionFilter } from '../api/sessions.ts'
 import { malformed } from '../http/problem.ts'
 import { type BlockExpression, expression, type ListedSession } from './session-block.ts'

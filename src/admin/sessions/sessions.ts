@@ -12,7 +12,7 @@ import type {
   SubscriptionOptions,
 } from '../api/sessions.ts'
 import { TransientSession } from '../../broker/connect/transient-session.ts'
-import { certificateOf } from '../../peers/connections/certificate-facts.ts'
+import { certificateOf } from '../../clients/connections/certificate-facts.ts'
 import { hiddenPrefixLength } from '../../base/message/tenant-name.ts'
 import { lacksExpiry, missingExpiry, neverExpires } from '../../mqtt/session-expiry.ts'
 import { clientFilter } from '../../mqtt/tenant-topic-prefix.ts'
@@ -38,7 +38,7 @@ import type { AdminServices } from '../services.ts'
 
 type SessionServices = Pick<
   AdminServices,
-  'sessions' | 'peers' | 'devices' | 'destinations' | 'clock' | 'wheel' | 'limits' | 'throttle' | 'store' | 'gate'
+  'sessions' | 'clients' | 'devices' | 'destinations' | 'clock' | 'wheel' | 'limits' | 'throttle' | 'store' | 'gate'
 >
 
 /** Lists and changes the sessions of this node. */
@@ -58,7 +58,7 @@ export class SessionAdmin {
     request: PageRequest & SessionFilter & { readonly sort: SessionOrder; readonly descending: boolean },
   ): Promise<Page<SessionSummary>> {
     const { sort, cursor } = request
-    const { peers, clock } = this.#services
+    const { clients, clock } = this.#services
     // Keys are compared with those of other nodes, so they have the wall clock's time.
     const offset = sort === 'since' ? this.#wallSeconds(0) : 0
     const selection = new PageSelection<ListedSession>({
@@ -76,7 +76,7 @@ export class SessionAdmin {
         `${positionOf(clientId)}\0${this.#node} ${connection?.remote}`,
       where: sessionTest(request, clock.now()),
     }
-    await inSlices(offerAll(selection, peers.transient, transientOrder), clock)
+    await inSlices(offerAll(selection, clients.transient, transientOrder), clock)
     const page = await inSlices(selection.page(), clock)
     const keys = page.keys.map(([value, position]) => [Number(value) + offset, position] as const)
     return showPage({ ...page, keys }, (session) => this.#summary(session))
@@ -140,7 +140,7 @@ export class SessionAdmin {
   /** The connections of other protocols with a name that no MQTT session has. */
   #transientNamed(name: SessionName): TransientSession[] {
     if (this.#lookUp(name)) return []
-    return [...this.#services.peers.transient].filter(
+    return [...this.#services.clients.transient].filter(
       ({ clientId, tenant, username }) =>
         clientIdOf(clientId) === name.id && tenant?.name === name.tenant && (name.user ?? username) === username,
     )
@@ -203,7 +203,7 @@ export class SessionAdmin {
       }
       if (slices.isOver()) await slices.next()
     }
-    for (const session of [...this.#services.peers.transient].filter(test)) {
+    for (const session of [...this.#services.clients.transient].filter(test)) {
       counts.sessions++
       counts.online++
       act(session)

@@ -9,7 +9,7 @@ import type {
   ReplayedLetters,
 } from '../api/stored-messages.ts'
 import type { DeadLetter, DeadLetters } from '../../destinations/dead-letters.ts'
-import { seenValue } from '../../peers/monitoring/topic-values.ts'
+import { seenValue } from '../../clients/monitoring/topic-values.ts'
 import { AnswerDecoder } from '../topics/decoded.ts'
 import { contentOf } from '../messages/messages.ts'
 import { selectPage, pageSteps, textBytes } from '../pages.ts'

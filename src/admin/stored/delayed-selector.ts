@@ -1,7 +1,7 @@
 import type { DelayedSelection } from '../api/stored-messages.ts'
 import { TenantTopicPrefix } from '../../mqtt/tenant-topic-prefix.ts'
 import { topicMatches } from '../../base/message/topic.ts'
-import { parsePublisher } from '../../peers/access/authorization/stored-publisher.ts'
+import { parsePublisher } from '../../clients/access/authorization/stored-publisher.ts'
 import { clientIdOf } from '../../sessions/client-key.ts'
 import type { StoredSelector } from './selection.ts'
 import type { AdminServices } from '../services.ts'

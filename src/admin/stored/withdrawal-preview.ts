@@ -1,4 +1,4 @@
-import { ownerOfPublisher, parsePublisher } from '../../peers/access/authorization/stored-publisher.ts'
+import { ownerOfPublisher, parsePublisher } from '../../clients/access/authorization/stored-publisher.ts'
 import type { AffectedDelayed } from '../api/stored-messages.ts'
 import type { AdminServices } from '../services.ts'
 import { selected, type StoredSelector } from './selection.ts'

@@ -4,7 +4,7 @@ import type { Broker } from '../../broker/broker.ts'
 import { hiddenPrefixLength } from '../../base/message/tenant-name.ts'
 import { parseFilter, topicMatches } from '../../base/message/topic.ts'
 import type { ItemPosition } from '../../base/util/ordered-items.ts'
-import { maxListedLength } from '../../peers/monitoring/topic-activity.ts'
+import { maxListedLength } from '../../clients/monitoring/topic-activity.ts'
 import { parseField } from '../http/problem.ts'
 import { partitionPoint } from '../../base/util/search.ts'
 

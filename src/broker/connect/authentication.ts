@@ -1,8 +1,8 @@
 import type { PeerCertificate } from '../../base/host.ts'
-import type { Audit } from '../../peers/access/audit.ts'
-import type { Attempt } from '../../peers/access/login/attempt.ts'
-import type { Chain, LogIn } from '../../peers/access/login/chain.ts'
-import { Denied, type ExchangeAnswer, type ExchangeStep, HookTimeoutError } from '../../peers/connections/hooks.ts'
+import type { Audit } from '../../clients/access/audit.ts'
+import type { Attempt } from '../../clients/access/login/attempt.ts'
+import type { Chain, LogIn } from '../../clients/access/login/chain.ts'
+import { Denied, type ExchangeAnswer, type ExchangeStep, HookTimeoutError } from '../../clients/connections/hooks.ts'
 import {
   bannedDenial,
   type Credentials,
@@ -17,25 +17,25 @@ import {
   type SentPassword,
   sources,
   type UserTraits,
-} from '../../peers/access/identity.ts'
-import { tokenIn } from '../../peers/access/login/jwt.ts'
-import { type ScramExchange, scramMethod } from '../../peers/access/login/scram.ts'
+} from '../../clients/access/identity.ts'
+import { tokenIn } from '../../clients/access/login/jwt.ts'
+import { type ScramExchange, scramMethod } from '../../clients/access/login/scram.ts'
 import type { ListenerRules } from '../../mqtt/listener-rules.ts'
 import type { AuthPacket, ConnectPacket } from '../../mqtt/packets.ts'
 import { assert, MqttError, Reason } from '../../base/message/reason.ts'
 import {
   addressOf,
-  type Peer,
+  type Client,
   clientInfo,
   holdUntilAnswered,
   holdWhileConnected,
-} from '../../peers/connections/peer.ts'
+} from '../../clients/connections/client.ts'
 import type { ClientBans } from './client-bans.ts'
 import { HookUser } from './hook-user.ts'
 import { type DelayCounts, LogInDelays, type LogInDelaysParts } from './log-in-delays.ts'
 import { clientLeft, PasswordQueue, type PasswordQueueParts } from './password-queue.ts'
 import { RequestLogIns } from './request-log-ins.ts'
-import type { BrokerServices } from '../../peers/broker-services.ts'
+import type { BrokerServices } from '../../clients/broker-services.ts'
 import { isCheckedElsewhere, type LogInDenial, logInError } from './log-in-denial.ts'
 
 interface AuthenticationParts
@@ -81,7 +81,7 @@ export interface LogInSources {
 }
 
 /** What a client sends to log in, in any protocol. */
-export type PeerLogIn = Pick<ConnectPacket, 'clientId' | 'username' | 'password' | 'bytes'> &
+export type ClientLogIn = Pick<ConnectPacket, 'clientId' | 'username' | 'password' | 'bytes'> &
   Partial<Pick<ConnectPacket, 'authenticationMethod' | 'authenticationData'>>
 
 /** Takes the authentication data for the answer to a successful log-in. */
@@ -97,7 +97,7 @@ export interface LogInCounts extends DelayCounts {
 /** An enhanced authentication that has begun. */
 interface AuthExchange {
   /** The CONNECT that began it; undefined for a re-authentication. */
-  readonly packet: PeerLogIn | undefined
+  readonly packet: ClientLogIn | undefined
   /** Undefined: the host program decides. */
   readonly scram: ScramLogIn | undefined
   readonly then: LoggedIn
@@ -120,9 +120,9 @@ interface ScramLogIn {
 export class ClientAuthentication {
   readonly requests: RequestLogIns
   readonly #parts: AuthenticationParts
-  readonly #exchanges = new Map<Peer, AuthExchange>()
+  readonly #exchanges = new Map<Client, AuthExchange>()
   /** Clients that wait for the answer of the log-in chain. */
-  readonly #loggingIn = new Set<Peer>()
+  readonly #loggingIn = new Set<Client>()
   readonly #delays: LogInDelays
   readonly #passwords: PasswordQueue
   readonly #bans: ClientBans
@@ -138,13 +138,13 @@ export class ClientAuthentication {
   }
 
   /** Without log-ins, the hook `exchange` gets every method. */
-  offersScram(client: Peer): boolean {
+  offersScram(client: Client): boolean {
     const logIns = this.#logInsOf(client)
     return logIns ? logIns.scram !== undefined : this.#parts.hooks.exchange !== undefined
   }
 
   /** Undefined: the client need not log in. */
-  #logInsOf({ listener: { authName, isProgram } }: Peer): LogInSources | undefined {
+  #logInsOf({ listener: { authName, isProgram } }: Client): LogInSources | undefined {
     if (isProgram) return undefined
     const { logIns, byListener } = this.#parts.access
     if (authName === undefined) return logIns
@@ -160,7 +160,7 @@ export class ClientAuthentication {
   // ── CONNECT ────────────────────────────────────────────────────────────────────────────────────────────────────
 
   /** Calls `then` with the authentication data for CONNACK when the client is authenticated; else refuses the client. */
-  connect(client: Peer, packet: PeerLogIn, then: LoggedIn): void {
+  connect(client: Client, packet: ClientLogIn, then: LoggedIn): void {
     const { authenticationMethod: method, authenticationData: data } = packet
     if (method !== undefined) this.#beginExchange(client, { method, data, step: 'connect' }, packet, then)
     else if (this.#needsLogIn(client, packet.password !== undefined))
@@ -168,12 +168,12 @@ export class ClientAuthentication {
     else this.#askHost(client, packet, undefined, then)
   }
 
-  #needsLogIn(client: Peer, hasPassword = false): boolean {
+  #needsLogIn(client: Client, hasPassword = false): boolean {
     const logIns = this.#logInsOf(client)
     return logIns !== undefined && needsLogIn(client, client.listener, logIns.methods ?? sources, hasPassword)
   }
 
-  #logIn(client: Peer, packet: PeerLogIn, then: () => void): void {
+  #logIn(client: Client, packet: ClientLogIn, then: () => void): void {
     this.#loggingIn.add(client)
     const user = packet.username ?? ''
     const attempt = this.#delays.attemptOf(client, user, packet.clientId, packet.password)
@@ -191,14 +191,14 @@ export class ClientAuthentication {
   }
 
   /** Hundreds of log-ins can arrive in one turn, and each takes as long as a closed connection. */
-  #whenPaced(client: Peer, then: () => void): void {
+  #whenPaced(client: Client, then: () => void): void {
     const ask = (release: () => void): void => {
       if (!this.#parts.pace.endMustWait({ release })) release()
     }
     holdWhileConnected<void>(client, ask, then)
   }
 
-  #askChain(client: Peer, credentials: Credentials, then: () => void): void {
+  #askChain(client: Client, credentials: Credentials, then: () => void): void {
     const logIns = this.#logInsOf(client)
     if (!logIns) {
       this.#delays.abandoned(client)
@@ -222,7 +222,7 @@ export class ClientAuthentication {
   }
 
   /** For `presentedBy`: a reload can put a method first that would check this password. */
-  #notePassword(client: Peer, { username, password }: Credentials): void {
+  #notePassword(client: Client, { username, password }: Credentials): void {
     const logIn = this.#parts.identities.get(client)!
     const { source } = logIn.identity
     if (password === undefined || source === 'users' || source === 'mosquitto') return
@@ -230,7 +230,7 @@ export class ClientAuthentication {
   }
 
   /** Handles the answer of the chain or of SCRAM, also when the client has disconnected: failed guesses count. */
-  #handleLogIn(client: Peer, username: string | undefined, logIn: LogIn, then: () => void): void {
+  #handleLogIn(client: Client, username: string | undefined, logIn: LogIn, then: () => void): void {
     if ('denied' in logIn) return this.#deny(client, username, logIn)
     const { identity } = logIn
     const refusal = this.#changesUser(client, identity) ? anotherUser.message : this.#refusal(client, identity)
@@ -247,12 +247,12 @@ export class ClientAuthentication {
     then()
   }
 
-  #changesUser(client: Peer, { user, tenant }: Identity): boolean {
+  #changesUser(client: Client, { user, tenant }: Identity): boolean {
     const known = this.#parts.identities.get(client)?.identity
     return client.state === 'connected' && (known?.user !== user || known.tenant !== tenant)
   }
 
-  #refusal(client: Peer, identity: Identity): string | undefined {
+  #refusal(client: Client, identity: Identity): string | undefined {
     const { tenant } = identity
     // Listeners with log-ins of their own have no users file, but the same sessions.
     const limit = limitRefusal(client, client.listener, identity, this.#parts.access.logIns?.fileUsers)
@@ -262,7 +262,7 @@ export class ClientAuthentication {
   // ── AUTH ───────────────────────────────────────────────────────────────────────────────────────────────────────
 
   /** Continues an exchange, or begins a re-authentication. */
-  auth(client: Peer, { reason, method, data }: AuthPacket): void {
+  auth(client: Client, { reason, method, data }: AuthPacket): void {
     assert(method !== undefined, 'AUTH was checked against the method of CONNECT')
     const exchange = this.#exchanges.get(client)
     if ((reason === Reason.continueAuthentication) !== (exchange !== undefined))
@@ -284,7 +284,7 @@ export class ClientAuthentication {
       })
   }
 
-  #beginExchange(client: Peer, step: ExchangeStep, packet: PeerLogIn | undefined, then: LoggedIn): void {
+  #beginExchange(client: Client, step: ExchangeStep, packet: ClientLogIn | undefined, then: LoggedIn): void {
     const { hooks } = this.#parts
     const logIns = this.#logInsOf(client)
     const begin = step.method === scramMethod ? logIns?.scram : undefined
@@ -305,14 +305,14 @@ export class ClientAuthentication {
   }
 
   /** Answers client-first with server-first (RFC 5802, 3). */
-  #scramFirst(client: Peer, exchange: ScramExchange, message: Uint8Array | undefined): void {
+  #scramFirst(client: Client, exchange: ScramExchange, message: Uint8Array | undefined): void {
     const answer = message ? exchange.first(message) : noScramData
     if ('denied' in answer) this.#deny(client, undefined, { ...answer, by: 'scram' })
     else client.authenticate(Reason.continueAuthentication, answer.data)
   }
 
   /** Checks client-final. */
-  #scramFinal(client: Peer, exchange: AuthExchange, scram: ScramLogIn, message: Uint8Array | undefined): void {
+  #scramFinal(client: Client, exchange: AuthExchange, scram: ScramLogIn, message: Uint8Array | undefined): void {
     const { user } = scram.exchange
     const deny = (denial: Denial) => this.#deny(client, user, { ...denial, by: 'scram' })
     if (scram.sources !== this.#logInsOf(client))
@@ -329,11 +329,11 @@ export class ClientAuthentication {
   }
 
   /** Leaves the step to the hook `exchange` of the host program. */
-  #askExchange(client: Peer, step: ExchangeStep, exchange: AuthExchange): void {
+  #askExchange(client: Client, step: ExchangeStep, exchange: AuthExchange): void {
     this.#backOffProof(client, client.username, exchange, () => this.#runExchangeHook(client, step, exchange))
   }
 
-  #runExchangeHook(client: Peer, step: ExchangeStep, exchange: AuthExchange): void {
+  #runExchangeHook(client: Client, step: ExchangeStep, exchange: AuthExchange): void {
     const { hooks, hookRunner } = this.#parts
     hookRunner.run<ExchangeAnswer>(
       client,
@@ -358,7 +358,7 @@ export class ClientAuthentication {
   // ── the host program ───────────────────────────────────────────────────────────────────────────────────────────
 
   /** The configuration accepts the client: asks the hook `authenticate`, if there is one. */
-  #askHost(client: Peer, { clientId, password }: PeerLogIn, data: Uint8Array | undefined, then: LoggedIn): void {
+  #askHost(client: Client, { clientId, password }: ClientLogIn, data: Uint8Array | undefined, then: LoggedIn): void {
     const { hooks, hookRunner } = this.#parts
     if (!hooks.authenticate) return then(data)
     const hookUser = new HookUser(clientInfo(client))
@@ -379,7 +379,7 @@ export class ClientAuthentication {
   }
 
   /** @param user undefined: the hook has verified no name. @returns why the client cannot be this user */
-  #useHookUser(client: Peer, user: string | undefined): MqttError | undefined {
+  #useHookUser(client: Client, user: string | undefined): MqttError | undefined {
     if (user === client.username) return undefined
     // The configured authentication, or the first one of this connection, has already determined the user.
     if (this.#logInsOf(client) || client.state === 'connected') return user === undefined ? undefined : renamedByHook
@@ -392,7 +392,7 @@ export class ClientAuthentication {
   }
 
   /** @param user the verified name; `client` still has the one of CONNECT */
-  #acceptedByHost(client: Peer, user: string | undefined): void {
+  #acceptedByHost(client: Client, user: string | undefined): void {
     const logIn = this.#parts.identities.get(client)
     this.#delays.succeeded(client)
     // The log-in of a client that the configuration knows is in the audit log already.
@@ -400,7 +400,7 @@ export class ClientAuthentication {
   }
 
   /** A hook that is busy or does not answer in time says nothing about the client: that is no failed attempt. */
-  #deniedByHost(client: Peer, denied: MqttError): void {
+  #deniedByHost(client: Client, denied: MqttError): void {
     const isLate = denied instanceof HookTimeoutError
     const error = isLate ? new MqttError(Reason.serverUnavailable, denied.clause, denied.message, denied.facts) : denied
     const busy = error.reason === Reason.serverBusy || error.reason === Reason.serverUnavailable
@@ -410,7 +410,7 @@ export class ClientAuthentication {
 
   // ── denied log-ins and back-off ────────────────────────────────────────────────────────────────────────────────
 
-  #deny(client: Peer, username: string | undefined, denial: LogInDenial): void {
+  #deny(client: Client, username: string | undefined, denial: LogInDenial): void {
     this.#recordDenial(client, username, denial)
     const { accounts } = this.#parts
     const { certificateFault } = client.transport
@@ -422,7 +422,7 @@ export class ClientAuthentication {
     )
   }
 
-  #recordDenial(client: Peer, username: string | undefined, denial: LogInDenial): void {
+  #recordDenial(client: Client, username: string | undefined, denial: LogInDenial): void {
     const { denied, busy, by } = denial
     this.#denied[busy ? 'busy' : (by ?? 'nobody')]++
     const user = isCheckedElsewhere(denial) ? username : this.#knownUser(client, username, denial)
@@ -430,7 +430,11 @@ export class ClientAuthentication {
   }
 
   /** Undefined: the name is not known to be a user's, and may be a mistyped password. */
-  #knownUser(client: Peer, username: string | undefined, { verifiedUser, by, busy }: LogInDenial): string | undefined {
+  #knownUser(
+    client: Client,
+    username: string | undefined,
+    { verifiedUser, by, busy }: LogInDenial,
+  ): string | undefined {
     // The database has a row for this name.
     if (by === 'sql' && !busy) return username
     const isListed = username !== undefined && this.#parts.permissions.hasUser(client, username)
@@ -438,20 +442,20 @@ export class ClientAuthentication {
   }
 
   /** @param busy the credentials were not checked, so this is no failed attempt */
-  #refuse(client: Peer, error: MqttError, busy = false): void {
+  #refuse(client: Client, error: MqttError, busy = false): void {
     if (!busy) return this.#delays.failed(client, () => client.fail(error))
     this.#delays.abandoned(client)
     client.fail(error)
   }
 
   /** Each step of an exchange can be a guess, so it is delayed when it arrives and not when the exchange begins. */
-  #backOffProof(client: Peer, user: string | undefined, { packet }: AuthExchange, check: () => void): void {
+  #backOffProof(client: Client, user: string | undefined, { packet }: AuthExchange, check: () => void): void {
     const attempt = this.#delays.attemptOf(client, user ?? '', (packet ?? client).clientId, 'proof')
     this.#backOff(client, user ?? '', attempt, check)
   }
 
   /** Delays the attempt if earlier ones from this address as this user have failed. */
-  #backOff(client: Peer, user: string, attempt: Attempt, check: () => void): void {
+  #backOff(client: Client, user: string, attempt: Attempt, check: () => void): void {
     this.#delays.begin(client, attempt, check, (denied) =>
       this.#deny(client, user, { denied, busy: true, by: undefined }),
     )
@@ -464,7 +468,7 @@ export class ClientAuthentication {
    * @param judge gives the current identity for an earlier one; undefined: the client must log in again
    * @returns the clients that must log in again, also those that cannot be checked
    */
-  review(judge: IdentityReview, clients: Iterable<Peer>): readonly Peer[] {
+  review(judge: IdentityReview, clients: Iterable<Client>): readonly Client[] {
     return [...clients].filter((client) => {
       try {
         return this.#mustLogInAgain(client, judge)
@@ -476,7 +480,7 @@ export class ClientAuthentication {
     })
   }
 
-  #mustLogInAgain(client: Peer, judge: IdentityReview): boolean {
+  #mustLogInAgain(client: Client, judge: IdentityReview): boolean {
     const logIn = this.#parts.identities.get(client)
     if (!logIn) return this.#isPastLogIn(client) && this.#needsLogIn(client)
     const identity = judge(logIn.identity, client.listener.authName, presentedBy(client, logIn))
@@ -486,12 +490,12 @@ export class ClientAuthentication {
   }
 
   /** A log-in that is not complete is checked against the new sources anyway. */
-  #isPastLogIn(client: Peer): boolean {
+  #isPastLogIn(client: Client): boolean {
     return client.state !== 'opened' && !this.#loggingIn.has(client) && !this.#exchanges.get(client)?.scram
   }
 
   /** The client has disconnected. */
-  forget(client: Peer): void {
+  forget(client: Client): void {
     this.#exchanges.delete(client)
     this.#loggingIn.delete(client)
     this.#passwords.forget(client)
@@ -518,7 +522,7 @@ const anotherUser = new MqttError(Reason.notAuthorized, 'MQTT-4.12.1-2', 'a re-a
  * @param hasPassword the client has sent a password
  */
 export function needsLogIn(
-  { username, transport, topicPrefix }: Peer,
+  { username, transport, topicPrefix }: Client,
   { allowAnonymous, trustUserNames }: ListenerRules,
   methods: readonly CredentialSource[],
   hasPassword = false,
@@ -533,7 +537,7 @@ export function needsLogIn(
 
 /** Why the limits of its user reject a client. @param fileUsers the entries of the users file */
 export function limitRefusal(
-  { clientId }: Peer,
+  { clientId }: Client,
   { userNameAsClientId }: ListenerRules,
   identity: Identity,
   fileUsers: ReadonlyMap<string, UserTraits> | undefined,
@@ -548,7 +552,7 @@ export function limitRefusal(
 }
 
 export function presentedBy(
-  { transport }: Peer,
+  { transport }: Client,
   { identity, sent }: { identity: Identity; sent: SentPassword | undefined },
 ): Presented {
   const isListed = identity.source === 'users' || identity.source === 'mosquitto'
@@ -556,8 +560,8 @@ export function presentedBy(
 }
 
 function credentialsOf(
-  { clientId, remote, scheme, transport }: Peer,
-  packet: PeerLogIn,
+  { clientId, remote, scheme, transport }: Client,
+  packet: ClientLogIn,
   turn: PasswordTurn,
 ): Credentials {
   const { username, password } = packet

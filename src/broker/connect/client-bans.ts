@@ -1,4 +1,4 @@
-import { hostOf, networkOf } from '../../peers/connections/address.ts'
+import { hostOf, networkOf } from '../../clients/connections/address.ts'
 import {
   type Ban,
   banIn,
@@ -10,19 +10,19 @@ import {
   maxBannedName,
   storedBan,
   type StoredBan,
-} from '../../peers/access/bans/bans.ts'
-import type { Chain } from '../../peers/access/login/chain.ts'
-import { setLatest } from '../../peers/access/login/counts.ts'
-import { ReconnectLoops } from '../../peers/access/bans/reconnect-loops.ts'
+} from '../../clients/access/bans/bans.ts'
+import type { Chain } from '../../clients/access/login/chain.ts'
+import { setLatest } from '../../clients/access/login/counts.ts'
+import { ReconnectLoops } from '../../clients/access/bans/reconnect-loops.ts'
 import { inSlices, type Steps } from '../../base/util/steps.ts'
 import { ClosedByBroker, type CloseOptions } from '../../mqtt/closed-by-broker.ts'
 import { LogThrottle } from '../../base/util/log-throttle.ts'
 import { Reason } from '../../base/message/reason.ts'
-import { checkClient, type Peer } from '../../peers/connections/peer.ts'
-import { certificateOf, twinFingerprintOf } from '../../peers/connections/certificate-facts.ts'
+import { checkClient, type Client } from '../../clients/connections/client.ts'
+import { certificateOf, twinFingerprintOf } from '../../clients/connections/certificate-facts.ts'
 import { ChannelKind } from '../../coordination/port/channel.ts'
 import type { Collection } from '../../coordination/collections/collections.ts'
-import type { BrokerServices } from '../../peers/broker-services.ts'
+import type { BrokerServices } from '../../clients/broker-services.ts'
 import { remedies } from '../../base/message/remedies.ts'
 
 type BanParts = Pick<
@@ -58,7 +58,7 @@ export class ClientBans {
   /** Since the start. */
   readonly counts = { refused: 0, disconnected: 0, automatic: 0 }
   /** Called before a banned client is disconnected. */
-  readonly #beforeDisconnect: (client: Peer) => void
+  readonly #beforeDisconnect: (client: Client) => void
   /** Bans whose withdrawal has not ended. They apply until then, even if they expire or are removed. */
   #withdrawing = new BanIndex()
   readonly #parts: BanParts
@@ -72,7 +72,7 @@ export class ClientBans {
   #isSweeping = false
   #cleanUpDueMs = 0
 
-  constructor(parts: BanParts, beforeDisconnect: (client: Peer) => void) {
+  constructor(parts: BanParts, beforeDisconnect: (client: Client) => void) {
     this.#beforeDisconnect = beforeDisconnect
     this.#parts = parts
     this.#log = new LogThrottle(parts.clock)
@@ -126,7 +126,7 @@ export class ClientBans {
    * @param tenant undefined: not known yet
    * @param spelling another name of the same user
    */
-  refusesBeforeLogIn(client: Peer, tenant?: string, spelling?: string): boolean {
+  refusesBeforeLogIn(client: Client, tenant?: string, spelling?: string): boolean {
     if (this.isEmpty) return false
     const user = spelling ?? (client.username || undefined)
     const id = client.listener.userNameAsClientId ? user : client.clientId
@@ -134,7 +134,7 @@ export class ClientBans {
   }
 
   /** After the log-in, which gives the real user and tenant. */
-  refuses(client: Peer): boolean {
+  refuses(client: Client): boolean {
     if (!this.isEmpty && this.#refuses(client, this.#factsOf(client))) return true
     this.#refusals.delete(client.clientId)
     return false
@@ -169,7 +169,7 @@ export class ClientBans {
    * An accepted connection has ended. Call it while its identity is known. Refused ones do not count: anybody can claim a
    * name. For the same reason a client that has not logged in counts together with its address.
    */
-  closed(client: Peer, error: Error | undefined): void {
+  closed(client: Client, error: Error | undefined): void {
     const { clock, identities, hooks } = this.#parts
     const { clientId, username = '', remote } = client
     if (clientId.length > maxBannedName || username.length > maxBannedName) return
@@ -196,7 +196,7 @@ export class ClientBans {
     }
   }
 
-  #factsOf(client: Peer): BanTarget {
+  #factsOf(client: Client): BanTarget {
     const facts = { ...namesOf(client), fingerprint: twinFingerprintOf(client.transport) }
     // Otherwise a thief could avoid the ban of a certificate by using the other form of its signature.
     const isTwinBanned =
@@ -206,7 +206,7 @@ export class ClientBans {
     return facts
   }
 
-  #refuses(client: Peer, facts: BanTarget): boolean {
+  #refuses(client: Client, facts: BanTarget): boolean {
     const { clock, audit, ledger } = this.#parts
     const active = this.index.find(facts, clock.wall())
     const ban = active ?? this.#withdrawing.find(facts, 0)
@@ -223,7 +223,7 @@ export class ClientBans {
     return true
   }
 
-  #remember({ clientId: client }: Peer, facts: BanTarget): void {
+  #remember({ clientId: client }: Client, facts: BanTarget): void {
     if ((facts.user ?? '').length <= maxBannedName) this.#refusals.set(client, facts)
     if (this.#refusals.size > maxRefusals) this.#refusals.delete(this.#refusals.keys().next().value!)
   }
@@ -279,7 +279,7 @@ export class ClientBans {
   }
 
   /** A database may take the client's user for a banned one with another spelling. */
-  #checkSpellings(client: Peer): void {
+  #checkSpellings(client: Client): void {
     const { clientId, username = '' } = client
     const others = this.index.spellings.othersOf(username)
     if (others.length === 0) return
@@ -297,7 +297,7 @@ export class ClientBans {
     )
   }
 
-  #disconnectIfBanned(client: Peer, facts = this.#factsOf(client)): void {
+  #disconnectIfBanned(client: Client, facts = this.#factsOf(client)): void {
     const { clock, pastBans } = this.#parts
     const active = this.index.find(facts, clock.wall())
     // A client whose will is withdrawn by an ended ban must connect again. Otherwise it would rely on a will that it does not have.
@@ -319,7 +319,7 @@ function reportedBan(what: string, ban: Ban, hasEnded: boolean): CloseOptions {
   return { detail: `${what}: ${banTargetText(ban)}${why}`, remedy: remedies.banned, isTemporary }
 }
 
-function namesOf(client: Peer): BanTarget {
+function namesOf(client: Client): BanTarget {
   const { clientId, username = '', topicPrefix } = client
   return { client: clientId, user: username, address: hostOf(client.remote), tenant: topicPrefix?.tenant ?? '' }
 }

@@ -8,10 +8,10 @@ import { errorOf, MqttError, Reason } from '../../base/message/reason.ts'
 import { retainedEndProperty, retainedEndVersion } from '../../base/message/retained-end.ts'
 import type { Session } from '../../sessions/session.ts'
 import { Entry, isAlive, type Lsn, skipsWaiting, fullStore, replicaUnreachable } from '../../store/port.ts'
-import type { Client } from '../../peers/connections/mqtt-client.ts'
-import { holdUntilAnswered, holdWhileConnected } from '../../peers/connections/peer.ts'
+import type { MqttClient } from '../../clients/connections/mqtt-client.ts'
+import { holdUntilAnswered, holdWhileConnected } from '../../clients/connections/client.ts'
 import type { RemoteAckCounter, SessionDecision } from '../../coordination/port/cluster-port.ts'
-import type { Limits } from '../../peers/limits/limits.ts'
+import type { Limits } from '../../clients/limits/limits.ts'
 import type { MqttParts } from '../mqtt-handler.ts'
 import { noCapacity, remedies } from '../../base/message/remedies.ts'
 
@@ -39,7 +39,7 @@ type Next = (request: ConnectRequest) => void
 class ConnectRequest {
   readonly parts: MqttParts
   readonly takeoverLoops: TakeoverLoops
-  readonly client: Client
+  readonly client: MqttClient
   /** `authorizeWill` adds the tenant's prefix to the topic of the will. */
   packet: ConnectPacket
   /** From `identify`, for CONNACK: the last data of an exchange such as SCRAM. */
@@ -51,7 +51,7 @@ class ConnectRequest {
   /** From `openSession`. */
   opened: OpenedSession | undefined = undefined
 
-  constructor(parts: MqttParts, takeoverLoops: TakeoverLoops, client: Client, packet: ConnectPacket) {
+  constructor(parts: MqttParts, takeoverLoops: TakeoverLoops, client: MqttClient, packet: ConnectPacket) {
     this.parts = parts
     this.takeoverLoops = takeoverLoops
     this.client = client
@@ -77,7 +77,7 @@ export class ConnectHandshake {
     this.#takeoverLoops = new TakeoverLoops(parts.host)
   }
 
-  connect(client: Client, packet: ConnectPacket): void {
+  connect(client: MqttClient, packet: ConnectPacket): void {
     runSteps(new ConnectRequest(this.#parts, this.#takeoverLoops, client, packet))
   }
 }
@@ -101,7 +101,7 @@ function checkEmptyClientId(request: ConnectRequest, next: Next): void {
 
 /** Validates the client ID, checks the bans and authenticates the client, as for all other protocols. */
 function identify(request: ConnectRequest, next: Next): void {
-  request.parts.peers.identify(request.client, request.packet, (authenticationData) => {
+  request.parts.clients.identify(request.client, request.packet, (authenticationData) => {
     request.authenticationData = authenticationData
     next(request)
   })
@@ -133,12 +133,12 @@ function authorizeWill(request: ConnectRequest, next: Next): void {
  */
 function catchUpWithHolder(request: ConnectRequest, next: Next): void {
   const { client } = request
-  const { sessions, peers } = request.parts
-  const holder = sessions.get(peers.sessionIdOf(client))?.connection
+  const { sessions, clients } = request.parts
+  const holder = sessions.get(clients.sessionIdOf(client))?.connection
   if (!holder) return next(request)
   const caughtUp = (): void => {
     if (--waiting > 0) return
-    const current = sessions.get(peers.sessionIdOf(client))?.connection
+    const current = sessions.get(clients.sessionIdOf(client))?.connection
     if (current && client.transport.wasReplacedBy?.(current.transport))
       client.close(Reason.sessionTakenOver, 'another client connected with this client ID')
     answer()
@@ -156,10 +156,10 @@ function catchUpWithHolder(request: ConnectRequest, next: Next): void {
 /** Checks the bans of the authenticated client, the owner of the session, the connection limits, memory and the replica. */
 function admit(request: ConnectRequest, next: Next): void {
   const { client } = request
-  const { peers, memory, sessions } = request.parts
-  const sessionId = peers.sessionIdOf(client)
+  const { clients, memory, sessions } = request.parts
+  const sessionId = clients.sessionIdOf(client)
   request.sessionId = sessionId
-  if (peers.refuses(client, sessionId)) return
+  if (clients.refuses(client, sessionId)) return
   if (memory.refusesNew && !client.listener.isProgram && sessions.get(sessionId)?.persistent !== true)
     return memory.refuse(client)
   if (lacksReplica(request))
@@ -190,22 +190,22 @@ function finishThrottledHolder(request: ConnectRequest, next: Next): void {
 /** Fetches the session if another node has it. */
 function fetchSession(request: ConnectRequest, next: Next): void {
   const { client, packet, sessionId: clientId } = request
-  const { cluster, peers } = request.parts
+  const { cluster, clients } = request.parts
   if (cluster.alone) return next(request)
   const { clean } = packet
   const { connectNumber, username } = client
   const noRoom = refuseInCluster(request)
   if (noRoom !== undefined) return client.fail(errorOf(noCapacity(noRoom), 'MQTT-3.2.2'))
-  const claimant = peers.needsOwnSession(client) ? { user: username, account: peers.accountOf(client) } : undefined
+  const claimant = clients.needsOwnSession(client) ? { user: username, account: clients.accountOf(client) } : undefined
   holdWhileConnected<SessionDecision>(
     client,
     (answer) => cluster.locateSession({ client, clientId, clean, connectNumber, claimant }, answer),
     (decision) => {
       if (!('epoch' in decision)) return client.close(decision.refused, decision.why, decision.options)
-      request.sessionId = peers.sessionIdOf(client)
+      request.sessionId = clients.sessionIdOf(client)
       request.epoch = decision.epoch
       // Checked again: another client may have connected with this client id while the answer was awaited.
-      if (!peers.refuses(client, request.sessionId)) next(request)
+      if (!clients.refuses(client, request.sessionId)) next(request)
     },
   )
 }
@@ -258,9 +258,9 @@ function openSession(request: ConnectRequest, next: Next): void {
 
 /** Gives the session to the client. @returns the position of its record in the store */
 function assignSession({ parts, client, packet }: ConnectRequest, session: Session, present: boolean): Lsn {
-  const { limits, peers, sessions, cluster } = parts
+  const { limits, clients, sessions, cluster } = parts
   session.will = packet.will && parts.wills.accepted(session, client, packet.will)
-  peers.attach(client, session)
+  clients.attach(client, session)
   if (packet.numbersMessages) parts.mesh.addPublisher(session, session.clientId)
   client.keepAliveSeconds = client.listener.isProgram ? 0 : keepAliveOf(packet, limits)
   sessions.attach(session, client)
@@ -323,7 +323,7 @@ type ConnackProperties = NonNullable<IConnackPacket['properties']>
 
 /** What differs from the client's CONNECT, and the limits of the broker. */
 function connackProperties(
-  { clientId, keepAliveSeconds, listener }: Client,
+  { clientId, keepAliveSeconds, listener }: MqttClient,
   packet: ConnectPacket,
   expirySeconds: number,
   limits: Limits,
@@ -371,13 +371,13 @@ const loopTakeovers = 3
 class TakeoverLoops {
   readonly #host: Host
   /** By the client that has the client id now. */
-  readonly #series = new WeakMap<Client, TakeoverSeries>()
+  readonly #series = new WeakMap<MqttClient, TakeoverSeries>()
 
   constructor(host: Host) {
     this.#host = host
   }
 
-  takenOver(before: Client, after: Client): void {
+  takenOver(before: MqttClient, after: MqttClient): void {
     const nowMs = this.#host.clock.now()
     const known = this.#series.get(before)
     const series = known && nowMs - known.lastMs < loopMs ? known : { count: 0, lastMs: nowMs, loggedMs: -Infinity }

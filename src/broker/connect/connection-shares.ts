@@ -1,6 +1,6 @@
 import type { ListenerRules } from '../../mqtt/listener-rules.ts'
-import type { Peer } from '../../peers/connections/peer.ts'
-import type { Tenants } from '../../peers/limits/tenants.ts'
+import type { Client } from '../../clients/connections/client.ts'
+import type { Tenants } from '../../clients/limits/tenants.ts'
 import type { Tenant } from '../../sessions/tenant.ts'
 import { ownerOf, type Quota, type Quotas } from '../../base/quotas/quotas.ts'
 import type { Access } from './authentication.ts'
@@ -12,9 +12,9 @@ import type { Access } from './authentication.ts'
 export class ConnectionShares {
   /** The limits of the whole node. */
   readonly limits = { maxConnections: Infinity, maxSockets: Infinity }
-  onConnected = (_client: Peer): void => {}
+  onConnected = (_client: Client): void => {}
   /** The broker has ended a connection. Its socket may still be open. */
-  onClosed = (_client: Peer): void => {}
+  onClosed = (_client: Client): void => {}
   readonly #quotas: Quotas
   readonly #tenants: Tenants
   readonly #access: Access
@@ -22,7 +22,7 @@ export class ConnectionShares {
   readonly #ofSockets: Quota
   readonly #byScope = new WeakMap<ListenerRules | Tenant, Quota>()
   /** The verified users of counted clients. A reload may change whether names are verified. */
-  readonly #users = new Map<Peer, string>()
+  readonly #users = new Map<Client, string>()
 
   constructor(quotas: Quotas, tenants: Tenants, access: Access) {
     this.#quotas = quotas
@@ -42,7 +42,7 @@ export class ConnectionShares {
   }
 
   /** Why the user of a client may not have a further connection. */
-  refusal(client: Peer): string | undefined {
+  refusal(client: Client): string | undefined {
     const tenant = client.topicPrefix?.tenant
     const user = this.#userOf(client)
     const owner = ownerOf(tenant, user)
@@ -55,7 +55,7 @@ export class ConnectionShares {
   }
 
   /** Call it when the client gets its session. */
-  connected(client: Peer): void {
+  connected(client: Client): void {
     const user = this.#userOf(client)
     if (user !== undefined) this.#users.set(client, user)
     this.#count(client, user, take)
@@ -63,13 +63,13 @@ export class ConnectionShares {
   }
 
   /** Call it once, while the client has its session. */
-  closed(client: Peer): void {
+  closed(client: Client): void {
     if (client.session !== undefined) this.#count(client, this.#users.get(client), release)
     this.#users.delete(client)
     this.onClosed(client)
   }
 
-  #userOf({ username }: Peer): string | undefined {
+  #userOf({ username }: Client): string | undefined {
     return this.#quotas.verifiesUsers() ? username : undefined
   }
 
@@ -84,7 +84,7 @@ export class ConnectionShares {
     return this.#hasNoUsers(listener) && quota.used < quota.limit ? undefined : quota.refuse(owner)
   }
 
-  #count({ listener, topicPrefix }: Peer, user: string | undefined, change: typeof take): void {
+  #count({ listener, topicPrefix }: Client, user: string | undefined, change: typeof take): void {
     if (listener.isProgram) return
     const owner = ownerOf(topicPrefix?.tenant, user)
     change(this.#ofNode, owner)

@@ -1,5 +1,5 @@
-import { isName } from '../../peers/access/identity.ts'
-import { type ClientInfo, Denied } from '../../peers/connections/hooks.ts'
+import { isName } from '../../clients/access/identity.ts'
+import { type ClientInfo, Denied } from '../../clients/connections/hooks.ts'
 
 /**
  * Determines which user one call of the hook `authenticate` has verified.

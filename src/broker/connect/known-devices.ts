@@ -1,5 +1,5 @@
-import { setLatest } from '../../peers/access/login/counts.ts'
-import type { BrokerServices } from '../../peers/broker-services.ts'
+import { setLatest } from '../../clients/access/login/counts.ts'
+import type { BrokerServices } from '../../clients/broker-services.ts'
 import type { Collection } from '../../coordination/collections/collections.ts'
 import { Timer } from '../../sessions/wheel.ts'
 import { bucketCount } from '../../base/util/bucket-map.ts'

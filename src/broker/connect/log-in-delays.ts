@@ -1,11 +1,11 @@
-import { type Attempt, Attempts, type Claim } from '../../peers/access/login/attempt.ts'
-import { Backoff } from '../../peers/access/login/backoff.ts'
-import { EarlyChecks } from '../../peers/access/login/early-checks.ts'
-import type { BrokerServices } from '../../peers/broker-services.ts'
-import { certificateOf } from '../../peers/connections/certificate-facts.ts'
-import { addressOf, type Applicant, holdUntilAnswered, type Peer } from '../../peers/connections/peer.ts'
+import { type Attempt, Attempts, type Claim } from '../../clients/access/login/attempt.ts'
+import { Backoff } from '../../clients/access/login/backoff.ts'
+import { EarlyChecks } from '../../clients/access/login/early-checks.ts'
+import type { BrokerServices } from '../../clients/broker-services.ts'
+import { certificateOf } from '../../clients/connections/certificate-facts.ts'
+import { addressOf, type Applicant, holdUntilAnswered, type Client } from '../../clients/connections/client.ts'
 import type { Bytes } from '../../base/host.ts'
-import type { Watchdog } from '../../peers/limits/watchdog.ts'
+import type { Watchdog } from '../../clients/limits/watchdog.ts'
 import { Timer } from '../../sessions/wheel.ts'
 import { KnownDevices, type KnownDevicesParts } from './known-devices.ts'
 
@@ -84,7 +84,7 @@ export class LogInDelays {
     return { waited: this.#waited, waiting: this.#waiting, failing, forgotten }
   }
 
-  attemptOf(client: Peer, user: string, clientId: string, password: Claim['password']): Attempt {
+  attemptOf(client: Client, user: string, clientId: string, password: Claim['password']): Attempt {
     const certificate = certificateOf(client.transport)
     return this.#attempts.of({
       address: addressOf(client),

@@ -1,4 +1,4 @@
-import type { DenyingSource } from '../../peers/access/identity.ts'
+import type { DenyingSource } from '../../clients/access/identity.ts'
 import { MqttError, Reason, temporary } from '../../base/message/reason.ts'
 import { remedies } from '../../base/message/remedies.ts'
 import { handshakeRemedy } from '../../base/platform/tls/handshake-remedy.ts'

@@ -1,10 +1,10 @@
-import type { PasswordTurn } from '../../peers/access/identity.ts'
+import type { PasswordTurn } from '../../clients/access/identity.ts'
 import { BusyError } from '../../base/host.ts'
-import type { Watchdog } from '../../peers/limits/watchdog.ts'
+import type { Watchdog } from '../../clients/limits/watchdog.ts'
 import { LogThrottle } from '../../base/util/log-throttle.ts'
 import { Timer } from '../../sessions/wheel.ts'
-import type { Applicant } from '../../peers/connections/peer.ts'
-import type { BrokerServices } from '../../peers/broker-services.ts'
+import type { Applicant } from '../../clients/connections/client.ts'
+import type { BrokerServices } from '../../clients/broker-services.ts'
 
 export interface PasswordQueueParts extends Pick<BrokerServices, 'host' | 'clock' | 'limits' | 'wheel'> {
   readonly watchdogs: ReadonlyMap<Applicant, Watchdog>

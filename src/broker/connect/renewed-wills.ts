@@ -1,4 +1,4 @@
-import type { BrokerServices } from '../../peers/broker-services.ts'
+import type { BrokerServices } from '../../clients/broker-services.ts'
 import { ChannelKind } from '../../coordination/port/channel.ts'
 import type { Cluster } from '../../coordination/port/cluster-port.ts'
 import type { WillPacket } from '../../mqtt/packets.ts'

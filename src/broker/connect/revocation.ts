@@ -1,9 +1,14 @@
-import { banTargetText } from '../../peers/access/bans/bans.ts'
+import { banTargetText } from '../../clients/access/bans/bans.ts'
 import { inSlices, itemsPerStep, type Steps } from '../../base/util/steps.ts'
 import { MqttError, Reason } from '../../base/message/reason.ts'
-import { checkClient } from '../../peers/connections/peer.ts'
-import type { BrokerServices } from '../../peers/broker-services.ts'
-import { banFactsOf, BannedError, type LeftBy, userDeleted } from '../../peers/access/authorization/stored-publisher.ts'
+import { checkClient } from '../../clients/connections/client.ts'
+import type { BrokerServices } from '../../clients/broker-services.ts'
+import {
+  banFactsOf,
+  BannedError,
+  type LeftBy,
+  userDeleted,
+} from '../../clients/access/authorization/stored-publisher.ts'
 import { tenantOf } from '../../sessions/client-key.ts'
 import type { Session } from '../../sessions/session.ts'
 import type { Access } from './authentication.ts'
@@ -104,10 +109,10 @@ export class Revocation {
       } else if (session.will && !session.connection) this.#steps.wills.review(session)
       if (++steps % itemsPerStep === 0) yield
     }
-    for (const peer of watchdogs.keys()) {
-      if (peer.session instanceof TransientSession && this.#hasEnded(peer.session))
-        checkClient(peer, () =>
-          peer.close(Reason.notAuthorized, 'reconnect to authenticate again', { remedy: remedies.logInAgain }),
+    for (const client of watchdogs.keys()) {
+      if (client.session instanceof TransientSession && this.#hasEnded(client.session))
+        checkClient(client, () =>
+          client.close(Reason.notAuthorized, 'reconnect to authenticate again', { remedy: remedies.logInAgain }),
         )
       if (++steps % itemsPerStep === 0) yield
     }

@@ -1,5 +1,5 @@
-import type { Peer, PeerSession } from '../../peers/connections/peer.ts'
-import type { BrokerServices } from '../../peers/broker-services.ts'
+import type { Client, ClientSession } from '../../clients/connections/client.ts'
+import type { BrokerServices } from '../../clients/broker-services.ts'
 import { assert } from '../../base/message/reason.ts'
 import { SessionRights } from '../../sessions/session-rights.ts'
 import { sessionSize } from '../../sessions/session-size.ts'
@@ -14,8 +14,8 @@ type TransientParts = Pick<BrokerServices, 'sessions' | 'tenants' | 'permissions
 /** What a connection counts in `limits.sessionBytes`: as much as an MQTT session. */
 const sessionBytes = sessionSize('', undefined)
 
-/** The session of a peer whose protocol has none. It is not in `Sessions`, so no other client takes it over. */
-export class TransientSession extends SessionRights implements PeerSession {
+/** The session of a client whose protocol has none. It is not in `Sessions`, so no other client takes it over. */
+export class TransientSession extends SessionRights implements ClientSession {
   readonly subscriptions = new PackedSubscriptions()
   readonly owner: string
   readonly holder: string
@@ -25,7 +25,7 @@ export class TransientSession extends SessionRights implements PeerSession {
   readonly outbox = undefined
   readonly queueContents = undefined
   readonly waiting = 0
-  connection: Peer | undefined
+  connection: Client | undefined
   username: string | undefined = undefined
   account: string | undefined = undefined
   authName: string | undefined = undefined
@@ -41,15 +41,18 @@ export class TransientSession extends SessionRights implements PeerSession {
 
   constructor(
     readonly clientId: string,
-    peer: Peer,
+    client: Client,
     parts: TransientParts,
   ) {
     super(parts.sessions)
     this.#parts = parts
-    this.connection = peer
-    this.holder = namedHolder('client', peer.clientId)
+    this.connection = client
+    this.holder = namedHolder('client', client.clientId)
     this.sinceSeconds = Math.floor(parts.host.clock.now() / 1000)
-    this.owner = ownerOf(peer.topicPrefix?.tenant, parts.sessions.quotas.verifiesUsers() ? peer.username : undefined)
+    this.owner = ownerOf(
+      client.topicPrefix?.tenant,
+      parts.sessions.quotas.verifiesUsers() ? client.username : undefined,
+    )
   }
 
   /** Why there is no room for this session. The refusal is counted. */
@@ -71,7 +74,7 @@ export class TransientSession extends SessionRights implements PeerSession {
   }
 
   end(): void {
-    assert(this.connection !== undefined, 'a peer is closed once')
+    assert(this.connection !== undefined, 'a client is closed once')
     this.connection = undefined
     this.#parts.sessions.sessionMemory.release(this.owner, true, sessionBytes, this.holder)
     if (this.tenant === undefined) return

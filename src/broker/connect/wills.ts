@@ -7,14 +7,18 @@ import type { Session } from '../../sessions/session.ts'
 import type { Address } from '../publish/admission/address.ts'
 import { publishActions, publishDenial } from '../publish/admission/permission-checks.ts'
 import type { MessagePublisher } from '../publish/admission/publishers.ts'
-import { certificateOf } from '../../peers/connections/certificate-facts.ts'
-import type { Client } from '../../peers/connections/mqtt-client.ts'
+import { certificateOf } from '../../clients/connections/certificate-facts.ts'
+import type { MqttClient } from '../../clients/connections/mqtt-client.ts'
 import type { PublishSteps } from '../publish/publish-port.ts'
 import type { Topic } from '../../base/message/topic.ts'
-import { type LeftBy, parsePublisher, type StoredPublisher } from '../../peers/access/authorization/stored-publisher.ts'
+import {
+  type LeftBy,
+  parsePublisher,
+  type StoredPublisher,
+} from '../../clients/access/authorization/stored-publisher.ts'
 import { readWill, writeWill } from '../../store/records/records.ts'
 import type { Codec, Table } from '../../store/tables/table.ts'
-import type { BrokerServices } from '../../peers/broker-services.ts'
+import type { BrokerServices } from '../../clients/broker-services.ts'
 import type { Lsn } from '../../store/port.ts'
 import { RenewedWills } from './renewed-wills.ts'
 
@@ -73,7 +77,7 @@ export class Wills {
   }
 
   /** A client leaves a will in its CONNECT. `then` gets the reason if it may not. */
-  authorize(client: Client, will: WillPacket, then: (denied: MqttError | undefined) => void): void {
+  authorize(client: MqttClient, will: WillPacket, then: (denied: MqttError | undefined) => void): void {
     const message = this.#messageOf(will, undefined)
     if (client.listener.rejectControlCharacters && hasDisallowedText(message)) return then(disallowedText)
     this.#check(this.#steps.admission.publishers.connected(client), message, (result) => {
@@ -85,12 +89,12 @@ export class Wills {
   }
 
   /** The form in which a session keeps the will of its client. */
-  accepted({ clientId: client }: Session, peer: Client, will: WillPacket): WillPacket {
+  accepted({ clientId: client }: Session, connection: MqttClient, will: WillPacket): WillPacket {
     const { pastBans, publisherOrigins } = this.#parts
-    const { username, remote } = peer
-    const fingerprint = certificateOf(peer.transport)?.fingerprint
+    const { username, remote } = connection
+    const fingerprint = certificateOf(connection.transport)?.fingerprint
     const atMs = pastBans.leftMs({ client, username, remote, fingerprint })
-    const left = { remote, atMs, facts: publisherOrigins.factsToStore(client, peer) }
+    const left = { remote, atMs, facts: publisherOrigins.factsToStore(client, connection) }
     return { ...will, left: fingerprint === undefined ? left : { ...left, fingerprint } }
   }
 

@@ -1,8 +1,8 @@
 import { Message } from '../../base/message/message.ts'
 import { originAbout } from '../../base/message/origin.ts'
-import type { Client } from '../../peers/connections/mqtt-client.ts'
+import type { MqttClient } from '../../clients/connections/mqtt-client.ts'
 import { RemoteAckCounter } from '../../coordination/port/cluster-port.ts'
-import type { BrokerServices } from '../../peers/broker-services.ts'
+import type { BrokerServices } from '../../clients/broker-services.ts'
 import { clientIdOf } from '../../sessions/client-key.ts'
 import type { Lsn } from '../../store/port.ts'
 import { jsonCodec, numberCodec } from '../../store/tables/codecs.ts'
@@ -81,7 +81,7 @@ export class Presence {
   }
 
   /** A client has got its session. @returns the record that CONNACK must wait for */
-  opened(client: Client): Lsn {
+  opened(client: MqttClient): Lsn {
     return this.#reports(client) ? this.#rows.set(client.session!.clientId, visitOf(client)) : 0
   }
 
@@ -95,7 +95,7 @@ export class Presence {
   }
 
   /** A client has got CONNACK. */
-  connected(client: Client): void {
+  connected(client: MqttClient): void {
     if (!this.#reports(client)) return
     const key = client.session!.clientId
     const crashed = this.#crashed.get(key)
@@ -140,7 +140,7 @@ export class Presence {
     }
   }
 
-  #reports({ listener }: Client): boolean {
+  #reports({ listener }: MqttClient): boolean {
     return this.#isOn && !listener.isProgram
   }
 
@@ -169,7 +169,7 @@ export class Presence {
     for (const key of keys) if (this.#online.has(key)) this.#outdated.add(key)
   }
 
-  #record(key: string, client: Client): Visit {
+  #record(key: string, client: MqttClient): Visit {
     const visit = visitOf(client)
     this.#rows.set(key, visit)
     return visit
@@ -194,6 +194,6 @@ export class Presence {
   }
 }
 
-function visitOf({ username, remote }: Client): Visit {
+function visitOf({ username, remote }: MqttClient): Visit {
   return { user: username ?? null, address: remote }
 }

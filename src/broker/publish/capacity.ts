@@ -1,5 +1,5 @@
-import type { BrokerServices } from '../../peers/broker-services.ts'
-import type { PeerSession } from '../../peers/connections/peer.ts'
+import type { BrokerServices } from '../../clients/broker-services.ts'
+import type { ClientSession } from '../../clients/connections/client.ts'
 import type { AbsentDestinations } from '../../destinations/absent-destinations.ts'
 import type { FurtherCopies } from '../../destinations/bindings/further-copies.ts'
 import { Fullness, type FullQueues } from '../../destinations/full-queues.ts'
@@ -42,7 +42,7 @@ export class Capacity {
    */
   refusal(
     message: Message,
-    publisher: PeerSession | undefined,
+    publisher: ClientSession | undefined,
     durability: Durability,
     isPublished = true,
     ignoresShares = false,
@@ -56,7 +56,7 @@ export class Capacity {
 
   #refusalWithPartitions(
     message: Message,
-    publisher: PeerSession | undefined,
+    publisher: ClientSession | undefined,
     durability: Durability,
     isPublished: boolean,
     ignoresShares: boolean,
@@ -72,7 +72,7 @@ export class Capacity {
 
   #refusalByTopic(
     message: Message,
-    publisher: PeerSession | undefined,
+    publisher: ClientSession | undefined,
     durability: Durability,
     isPublished: boolean,
     ignoresShares: boolean,

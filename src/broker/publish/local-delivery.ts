@@ -1,4 +1,4 @@
-import type { BrokerServices } from '../../peers/broker-services.ts'
+import type { BrokerServices } from '../../clients/broker-services.ts'
 import type { ForwardedMessage } from '../../coordination/port/cluster-port.ts'
 import { awaitsQos0 } from '../../destinations/address.ts'
 import type { MessageStream } from '../../destinations/stream/stream.ts'

@@ -1,6 +1,6 @@
-import type { BrokerServices } from '../../peers/broker-services.ts'
+import type { BrokerServices } from '../../clients/broker-services.ts'
 import type { ForwardedMessage, Handling, RemoteAckCounter } from '../../coordination/port/cluster-port.ts'
-import type { PeerSession } from '../../peers/connections/peer.ts'
+import type { ClientSession } from '../../clients/connections/client.ts'
 import { isDestinationKey, partitionPrefix } from '../../destinations/address.ts'
 import type { FurtherCopy } from '../../destinations/bindings/further-copies.ts'
 import type { DeadLetters } from '../../destinations/dead-letters.ts'
@@ -101,7 +101,7 @@ export class MessageRouter {
     message: Message,
     durability: Durability,
     handling: Handling = handlings.unrepeated,
-    publisher?: PeerSession,
+    publisher?: ClientSession,
     packetId = 0,
   ): Lsn {
     const lsn = this.route(message, publisher, packetId, durability, handling)
@@ -112,7 +112,7 @@ export class MessageRouter {
   /** Routes a message that has passed `Admission` and `Capacity`. @param packetId is stored with a QoS 2 message of `publisher` */
   route(
     message: Message,
-    publisher: PeerSession | undefined,
+    publisher: ClientSession | undefined,
     packetId: number,
     durability: Durability,
     handling: Handling,
@@ -153,7 +153,7 @@ export class MessageRouter {
   /** The stages from "identify" on. @param outcome `matched` if partitions or copies have recipients, or `further` */
   #routeByTopic(
     message: Message,
-    publisher: PeerSession | undefined,
+    publisher: ClientSession | undefined,
     packetId: number,
     durability: Durability,
     handling: Handling,
@@ -242,7 +242,7 @@ export class MessageRouter {
   /** Stores the record of the message and those of its further copies atomically. */
   #routeWithCopies(
     message: Message,
-    publisher: PeerSession | undefined,
+    publisher: ClientSession | undefined,
     packetId: number,
     durability: Durability,
     handling: Handling,
@@ -271,7 +271,7 @@ export class MessageRouter {
   /** Stores the record of the message and those of its copies for partitions atomically. */
   #routeWithPartitions(
     message: Message,
-    publisher: PeerSession | undefined,
+    publisher: ClientSession | undefined,
     packetId: number,
     durability: Durability,
     handling: Handling,
@@ -289,7 +289,7 @@ export class MessageRouter {
   /** A duplicate is not routed, but its receipt waits for the first copy, which may not be on the disk yet. */
   #recordDuplicate(
     message: Message,
-    publisher: PeerSession | undefined,
+    publisher: ClientSession | undefined,
     packetId: number,
     durability: Durability,
   ): Lsn {
@@ -416,7 +416,7 @@ export class MessageRouter {
   }
 
   /** False: not retained, because a limit is reached or another node has a newer message for the topic. */
-  #retain(message: Message, publisher: PeerSession | undefined): boolean {
+  #retain(message: Message, publisher: ClientSession | undefined): boolean {
     const { retained, cluster } = this.#parts
     if (this.#clustered && !cluster.retained.retains(message)) return false
     // An empty payload removes the retained message [MQTT-3.3.1-6, -7].
@@ -449,7 +449,7 @@ export class MessageRouter {
    * replaced, because it would be outdated. A replacement gets no record: records would use up the reserve, and then the memory.
    * @returns true if the change needs a record, which is the case only for a deletion
    */
-  #retainOnFullDisk(message: Message, publisher: PeerSession): boolean {
+  #retainOnFullDisk(message: Message, publisher: ClientSession): boolean {
     const { retained, store } = this.#parts
     const { name } = message.topic
     const isKnown = retained.peek(name) !== undefined
@@ -459,7 +459,7 @@ export class MessageRouter {
     return false
   }
 
-  #reportUnretained(message: Message, publisher: PeerSession | undefined): void {
+  #reportUnretained(message: Message, publisher: ClientSession | undefined): void {
     const { ledger } = this.#parts
     message.stamp = undefined
     if (this.#parts.publisherOrigins.areNeeded) message.origin = { ...message.origin, isUnretained: true }
@@ -472,7 +472,7 @@ export class MessageRouter {
     message: Message,
     isRecorded: boolean,
     retains: boolean,
-    publisher: PeerSession | undefined,
+    publisher: ClientSession | undefined,
     packetId: number,
     durability: Durability,
   ): Lsn {

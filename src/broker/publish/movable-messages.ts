@@ -1,7 +1,7 @@
 import { fitQuotas } from '../../base/quotas/quotas.ts'
 import { type DeadLetters, letterDetailsOf } from '../../destinations/dead-letters.ts'
-import type { BrokerServices } from '../../peers/broker-services.ts'
-import { checkedPublisher, ownerOfPublisher } from '../../peers/access/authorization/stored-publisher.ts'
+import type { BrokerServices } from '../../clients/broker-services.ts'
+import { checkedPublisher, ownerOfPublisher } from '../../clients/access/authorization/stored-publisher.ts'
 import type { RecordReader } from '../../store/records/codec.ts'
 import type { DelayedMessages } from './delayed/delayed.ts'
 import {

@@ -1,5 +1,5 @@
-import type { BrokerServices } from '../../peers/broker-services.ts'
-import type { Peer } from '../../peers/connections/peer.ts'
+import type { BrokerServices } from '../../clients/broker-services.ts'
+import type { Client } from '../../clients/connections/client.ts'
 import type { HostedDestination } from '../../destinations/hosted-destination.ts'
 import type { BatchSequence, SequenceRefusal } from '../../destinations/log/producer-sequences.ts'
 import type { MessageStream } from '../../destinations/stream/stream.ts'
@@ -54,14 +54,14 @@ export class PublishBatch {
     this.#delivery = delivery
   }
 
-  /** The peer is held until `then` is called, which does not happen if it closes before. */
-  publish(from: Peer, batch: Batch, then: (result: BatchResult) => void): void {
+  /** The client is held until `then` is called, which does not happen if it closes before. */
+  publish(from: Client, batch: Batch, then: (result: BatchResult) => void): void {
     const admission = this.#admission
     const { messages } = batch
     const { topic } = messages[0]!
     const address = admission.address('publish', topic)
     assert(!(address instanceof MqttError), 'the topic of a stream is an address')
-    assert(from.state === 'connected' && from.topicPrefix?.covers(topic) !== false, 'a peer publishes in its tenant')
+    assert(from.state === 'connected' && from.topicPrefix?.covers(topic) !== false, 'a client publishes in its tenant')
     const publisher = admission.publishers.connected(from)
     const authorize = (message: Message, next: () => void): void =>
       admission.authorize('publish', publisher, address, message, (denied) => {
@@ -78,7 +78,7 @@ export class PublishBatch {
     inOrder(asked, authorize, () => then(this.#accept(from, batch)))
   }
 
-  #accept(from: Peer, batch: Batch): BatchResult {
+  #accept(from: Client, batch: Batch): BatchResult {
     const { messages, sequence, store, target } = batch
     const { owner } = from.session!
     from.allowance?.lend(
@@ -105,7 +105,7 @@ export class PublishBatch {
     })
     hosted.checkFull()
     this.#receipts.pace(from, store.next)
-    this.#countForPeer(from, messages)
+    this.#countForClient(from, messages)
     return { offset, stream }
   }
 
@@ -119,7 +119,7 @@ export class PublishBatch {
     return why === undefined ? undefined : noCapacity(why)
   }
 
-  #countForPeer(from: Peer, messages: readonly Message[]): void {
+  #countForClient(from: Client, messages: readonly Message[]): void {
     const { observer } = this.#parts
     const session = from.session!
     session.published += messages.length

@@ -3,7 +3,7 @@ import type { Message } from '../../base/message/message.ts'
 import { hasFurtherKeys } from '../../base/message/origin.ts'
 import { MqttError, Reason, assert, errorOf } from '../../base/message/reason.ts'
 import type { Topic } from '../../base/message/topic.ts'
-import type { Peer, PeerSession } from '../../peers/connections/peer.ts'
+import type { Client, ClientSession } from '../../clients/connections/client.ts'
 import { clientIdOf } from '../../sessions/client-key.ts'
 import { type Lsn, whyFull } from '../../store/port.ts'
 import { type Address, beginsWithDollar, namedRecipient } from './admission/address.ts'
@@ -25,17 +25,17 @@ import { isTransactional } from './transactions/topic.ts'
 import { MovableKind } from '../../coordination/port/transfer/movable.ts'
 import { MovableDeadLetters, MovableDelayed } from './movable-messages.ts'
 import { StateTransfer } from '../../coordination/port/transfer/state-transfer.ts'
-import type { StoredPublisher } from '../../peers/access/authorization/stored-publisher.ts'
+import type { StoredPublisher } from '../../clients/access/authorization/stored-publisher.ts'
 import { handlings, type Ingress, ingresses, type IngressRules } from './admission/ingresses.ts'
 import { SharedBacklogs } from './shared-backlogs/shared-backlogs.ts'
-import type { BrokerServices } from '../../peers/broker-services.ts'
+import type { BrokerServices } from '../../clients/broker-services.ts'
 import { noCapacity, remedies } from '../../base/message/remedies.ts'
 
 type PublishParts = BrokerServices & RouterParts & PublishDelayedParts
 
 export interface PublishRules extends AdmissionRules {
   /** Gives a consumer more time. False: it has no messages. */
-  readonly extendDeadlines: (peer: Peer, seconds: number) => boolean
+  readonly extendDeadlines: (client: Client, seconds: number) => boolean
   /** False: no log lags behind its publishers. */
   readonly isPacking: () => boolean
 }
@@ -53,7 +53,7 @@ interface SubmitOptions {
 /**
  * Where the messages of all producers enter the broker.
  *
- *   publish: a peer of any protocol ─▶ rate ─▶ address ─▶ allowed? ─┬─▶ fits? ─▶ route, or keep it for later ─▶ receipt
+ *   publish: a client of any protocol ─▶ rate ─▶ address ─▶ allowed? ─┬─▶ fits? ─▶ route, or keep it for later ─▶ receipt
  *   submit: bridges, outputs, admin API, library ─▶ address ────────┘
  */
 export class PublishPort {
@@ -104,12 +104,12 @@ export class PublishPort {
   }
 
   /**
-   * Publishes a message of a peer. Unless it has QoS 0, `Peer.receipt` is called when it is refused, or is durable here and on the
-   * other nodes. Receipts have the order of the messages, and may come before this returns. A closed peer gets none.
-   * @param sent its topic has the `topicPrefix` of the peer, and its `publisher` is the session of the peer
+   * Publishes a message of a client. Unless it has QoS 0, `Client.receipt` is called when it is refused, or is durable here and on the
+   * other nodes. Receipts have the order of the messages, and may come before this returns. A closed client gets none.
+   * @param sent its topic has the `topicPrefix` of the client, and its `publisher` is the session of the client
    * @param id for the receipt: 0 to 65,535
    */
-  publish(from: Peer, sent: Message, id: number): void {
+  publish(from: Client, sent: Message, id: number): void {
     const { limits } = this.#parts
     if (from.state !== 'connected' || sent.publisher !== from.session || from.topicPrefix !== undefined)
       checkOrigin(from, sent)
@@ -124,7 +124,7 @@ export class PublishPort {
   }
 
   /** As `publish`, for a message that its protocol has found to be allowed and for nobody. It is counted, and gets its receipt. */
-  discard(from: Peer, message: Message, id: number): void {
+  discard(from: Client, message: Message, id: number): void {
     if (from.allowance !== undefined && !from.allowance.admits(message))
       return this.#overLimit(from, message, id, tooFast)
     from.session!.published++
@@ -155,7 +155,7 @@ export class PublishPort {
       if (!rules.isLate) sparkplug?.withheld(undefined, address.topic)
       return this.delayed.submit(message, options?.publisher, durability, rules.whenFull === 'skip')
     }
-    assert(address.kind === 'plain', 'only peers have transactions')
+    assert(address.kind === 'plain', 'only clients have transactions')
     if (rules.whenFull === 'skip') return router.inject(message, durability, handlings.skipping)
     if (rules.awaitsShares && fullQueues.isUncounted(message.topic.name))
       return errorOf(noCapacity('the fair-share quotas of an output buffer have not been computed yet'), 'MQTT-4.3.2')
@@ -171,12 +171,12 @@ export class PublishPort {
   }
 
   /** Whether the message has an id by which a repetition is recognized. */
-  isDeduplicated(from: Peer, message: Message): boolean {
+  isDeduplicated(from: Client, message: Message): boolean {
     return message.properties !== undefined && this.#once.keyOf(from, message) !== undefined
   }
 
   /** The usual case, in which all that `Admission` would check is one cached permission. A denial is left to `#admit`. */
-  #takesFastPath(from: Peer, message: Message): boolean {
+  #takesFastPath(from: Client, message: Message): boolean {
     return (
       this.#hasPlainAddress(from, message.topic) &&
       this.#needsOnePermission(message) &&
@@ -186,7 +186,7 @@ export class PublishPort {
   }
 
   /** Whether the topic needs no parsing, and cannot be reserved. */
-  #hasPlainAddress(from: Peer, topic: Topic): boolean {
+  #hasPlainAddress(from: Client, topic: Topic): boolean {
     return !beginsWithDollar(topic, from.topicPrefix !== undefined) || this.#isForKnownRecipient(from, topic)
   }
 
@@ -196,14 +196,14 @@ export class PublishPort {
   }
 
   /** Whether the topic is that of an exchange, or of a queue with a subscriber on this node, so that only the permission matters. */
-  #isForKnownRecipient(from: Peer, topic: Topic): boolean {
+  #isForKnownRecipient(from: Client, topic: Topic): boolean {
     const { tree } = this.#parts
     const recipient = namedRecipient(topic, from.topicPrefix !== undefined)
     if (recipient !== 'queue') return recipient === 'exchange'
     return !tree.mayBeSlow(topic) && tree.match(topic).deliveries.length > 0
   }
 
-  #admit(from: Peer, message: Message, id: number): void {
+  #admit(from: Client, message: Message, id: number): void {
     if (isExtension(message.topic)) return this.#extend(from, message, id)
     if (this.#parts.commandOrdering?.takeAnswer(from, message)) {
       if (message.qos !== 0) this.receipts.confirm(from, message.qos, id, Reason.success, 'memory', 0)
@@ -222,19 +222,19 @@ export class PublishPort {
   }
 
   /** Extending deadlines needs no permission, because it concerns only messages that the client has. */
-  #extend(from: Peer, message: Message, id: number): void {
+  #extend(from: Client, message: Message, id: number): void {
     const seconds = parseExtension(message.topic)
     if (seconds instanceof MqttError) return this.receipts.deny(from, message, id, seconds)
     const reason = this.#rules.extendDeadlines(from, seconds) ? Reason.success : Reason.noMatchingSubscribers
     if (message.qos !== 0) this.receipts.confirm(from, message.qos, id, reason, 'memory', 0)
   }
 
-  #overLimit(from: Peer, message: Message, id: number, error: MqttError): void {
+  #overLimit(from: Client, message: Message, id: number, error: MqttError): void {
     if (isTransactional(message.topic)) this.transactional.publish(from, message, id, error)
     else this.receipts.reject(from, message, id, error)
   }
 
-  #authorize(from: Peer, message: Message, id: number, address: Address): void {
+  #authorize(from: Client, message: Message, id: number, address: Address): void {
     const { admission } = this
     admission.authorize('publish', admission.publishers.connected(from), address, message, (denied) => {
       if (denied !== undefined) this.receipts.deny(from, message, id, denied)
@@ -242,7 +242,7 @@ export class PublishPort {
     })
   }
 
-  #accept(from: Peer, message: Message, id: number): void {
+  #accept(from: Client, message: Message, id: number): void {
     if (from.producer?.isNumbered === true) return this.#once.publishNumbered(from, message, id)
     const key = message.properties && this.#once.keyOf(from, message)
     if (key !== undefined) return this.#once.publish(from, message, id, key)
@@ -269,16 +269,16 @@ export class PublishPort {
   }
 }
 
-function checkOrigin(from: Peer, { publisher, topic }: Message): void {
-  assert(from.state === 'connected' && publisher === from.session, 'a connected peer publishes as its session')
-  assert(from.topicPrefix?.covers(topic) !== false, 'a peer publishes in its tenant')
+function checkOrigin(from: Client, { publisher, topic }: Message): void {
+  assert(from.state === 'connected' && publisher === from.session, 'a connected client publishes as its session')
+  assert(from.topicPrefix?.covers(topic) !== false, 'a client publishes in its tenant')
 }
 
 // V8 compiles local constants into the code, but reads exported ones each time.
 const { acknowledged } = handlings
 const retaining = publishActions(true, false)
 
-function mayPublish(session: PeerSession, { topic, retain }: Message): boolean {
+function mayPublish(session: ClientSession, { topic, retain }: Message): boolean {
   return retain ? session.rights?.may(retaining, topic) !== false : session.mayPublish(topic)
 }
 

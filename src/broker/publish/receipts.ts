@@ -1,22 +1,22 @@
-import { Denied } from '../../peers/connections/hooks.ts'
+import { Denied } from '../../clients/connections/hooks.ts'
 import type { Message } from '../../base/message/message.ts'
 import { PassingShortage } from '../../base/message/passing-shortage.ts'
 import { allowedReason, MqttError, publishReasons, Reason, assert, type Refusal } from '../../base/message/reason.ts'
-import type { StoredPublisher } from '../../peers/access/authorization/stored-publisher.ts'
+import type { StoredPublisher } from '../../clients/access/authorization/stored-publisher.ts'
 import type { MessageProblem } from '../../sessions/ledger.ts'
 import type { Ingress } from './admission/ingresses.ts'
-import type { Peer } from '../../peers/connections/peer.ts'
-import type { BrokerServices } from '../../peers/broker-services.ts'
+import type { Client } from '../../clients/connections/client.ts'
+import type { BrokerServices } from '../../clients/broker-services.ts'
 import type { Durability, Lsn } from '../../store/port.ts'
 import type { AwaitedStorage } from './message-router.ts'
 import type { QoS } from '../../base/message/topic.ts'
-import type { AckSender } from '../../peers/connections/ack-gate.ts'
+import type { AckSender } from '../../clients/connections/ack-gate.ts'
 import type { RemoteAckCounter } from '../../coordination/port/cluster-port.ts'
 import { remedies } from '../../base/message/remedies.ts'
 
 type ReceiptParts = Pick<BrokerServices, 'refusals' | 'ledger' | 'audit' | 'gate' | 'store' | 'memory' | 'sparkplug'>
 
-/** Answers the messages of peers in their order, and counts those that are refused. */
+/** Answers the messages of clients in their order, and counts those that are refused. */
 export class Receipts {
   readonly #parts: ReceiptParts
   /** Too much waits for the disk. */
@@ -26,9 +26,9 @@ export class Receipts {
     this.#parts = parts
   }
 
-  /** Reports success when the message is durable. Holds the peer if disk or memory require it. */
+  /** Reports success when the message is durable. Holds the client if disk or memory require it. */
   accept(
-    from: Peer,
+    from: Client,
     { qos }: Message,
     id: number,
     durability: Durability,
@@ -41,15 +41,15 @@ export class Receipts {
     if (qos !== 0) this.confirm(from, qos, id, reason, durability, durability === 'memory' ? 0 : recorded, wait)
   }
 
-  /** Holds a peer that has published, if disk or memory require it. */
-  pace(from: Peer, recorded: Lsn): void {
+  /** Holds a client that has published, if disk or memory require it. */
+  pace(from: Client, recorded: Lsn): void {
     const { store, memory } = this.#parts
     if (recorded > 0 && store.behind) this.#slowDisk.pause(from)
     if (memory.slowsPublishers) memory.slow(from)
   }
 
   /** Counts messages that are refused together. Their protocol answers. */
-  refuseBatch(from: Peer, messages: readonly Message[], refusal: Refusal, isDenied: boolean): void {
+  refuseBatch(from: Client, messages: readonly Message[], refusal: Refusal, isDenied: boolean): void {
     const problem = isDenied ? problemOfDenial(refusal.reason) : problemOf(refusal.reason)
     for (const message of messages) this.#count(from, message, refusal, problem)
     if (isDenied) this.#parts.audit.refused(from, 'publish', messages[0]!.topic.shown, refusal.message)
@@ -57,7 +57,7 @@ export class Receipts {
 
   /** Sends the receipt when `lsn` is durable and `wait` is over. */
   confirm(
-    from: Peer,
+    from: Client,
     qos: 1 | 2,
     id: number,
     reason: Reason,
@@ -77,7 +77,7 @@ export class Receipts {
   }
 
   /** A v5 publisher gets the reason code; 3.x has no such code, so the connection is closed. */
-  reject(from: Peer, message: Message, id: number, refusal: Refusal): void {
+  reject(from: Client, message: Message, id: number, refusal: Refusal): void {
     const { reason, message: why, facts } = refusal
     this.#count(from, message, refusal, problemOf(reason))
     if (message.qos === 0) return
@@ -87,7 +87,7 @@ export class Receipts {
   }
 
   /** The client may not publish the message, or its address is not valid. */
-  deny(from: Peer, message: Message, id: number, denied: MqttError): void {
+  deny(from: Client, message: Message, id: number, denied: MqttError): void {
     if (isInvalid(denied)) return this.reject(from, message, id, denied)
     this.#count(from, message, denied, problemOfDenial(denied.reason))
     this.#parts.audit.refused(from, 'publish', message.topic.shown, denied.message)
@@ -122,7 +122,7 @@ export class Receipts {
     )
   }
 
-  #count(from: Peer, message: Message, refusal: Refusal, problem: MessageProblem): void {
+  #count(from: Client, message: Message, refusal: Refusal, problem: MessageProblem): void {
     const session = from.session!
     from.producer?.refused()
     this.#parts.sparkplug?.withheld(from, message.topic)
@@ -134,10 +134,10 @@ export class Receipts {
     from.refused?.(refusal, problem)
   }
 
-  #answer(from: Peer, qos: QoS, id: number, reason: number, why: string): void {
+  #answer(from: Client, qos: QoS, id: number, reason: number, why: string): void {
     assert(reason >= 0x80, 'a refusal has the reason code of an error')
     // After the acknowledgements of earlier messages [MQTT-4.6.0-2, -3].
-    this.#parts.gate.sendWhenDurable(from, 0, (peer) => peer.receipt(id, qos, reason, why))
+    this.#parts.gate.sendWhenDurable(from, 0, (client) => client.receipt(id, qos, reason, why))
   }
 }
 
@@ -171,11 +171,14 @@ const senders = {
   memory: sendersOf('memory'),
 }
 
-function sendersOf(durability: Durability): Record<1 | 2, AckSender<Peer>> {
-  const senderOf = (qos: QoS): AckSender<Peer> =>
-    Object.assign((peer: Peer, id: number, reason: number) => peer.receipt(id, qos, reason, undefined, durability), {
-      refuse: (peer: Peer, id: number) => refuseForFullDisk(peer, id, qos),
-    })
+function sendersOf(durability: Durability): Record<1 | 2, AckSender<Client>> {
+  const senderOf = (qos: QoS): AckSender<Client> =>
+    Object.assign(
+      (client: Client, id: number, reason: number) => client.receipt(id, qos, reason, undefined, durability),
+      {
+        refuse: (client: Client, id: number) => refuseForFullDisk(client, id, qos),
+      },
+    )
   return { 1: senderOf(1), 2: senderOf(2) }
 }
 
@@ -183,8 +186,8 @@ function sendersOf(durability: Durability): Record<1 | 2, AckSender<Peer>> {
  * The message is recorded and will be delivered. With QoS 2, a refusal would free the packet id, and the client would send the
  * message again as a new one. Without an acknowledgement it repeats the same packet id after it reconnects.
  */
-function refuseForFullDisk(peer: Peer, id: number, qos: QoS): void {
+function refuseForFullDisk(client: Client, id: number, qos: QoS): void {
   const why = 'the disk is full'
-  if (qos === 1 && peer.version === 5) peer.receipt(id, qos, Reason.quotaExceeded, why)
-  else peer.fail(new MqttError(Reason.quotaExceeded, 'MQTT-4.3.2', why, { remedy: remedies.diskFull }))
+  if (qos === 1 && client.version === 5) client.receipt(id, qos, Reason.quotaExceeded, why)
+  else client.fail(new MqttError(Reason.quotaExceeded, 'MQTT-4.3.2', why, { remedy: remedies.diskFull }))
 }

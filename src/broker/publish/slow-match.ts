@@ -1,7 +1,7 @@
 import { asError } from '../../base/message/reason.ts'
 import type { Topic } from '../../base/message/topic.ts'
-import type { Peer } from '../../peers/connections/peer.ts'
-import type { BrokerServices } from '../../peers/broker-services.ts'
+import type { Client } from '../../clients/connections/client.ts'
+import type { BrokerServices } from '../../clients/broker-services.ts'
 
 type SlowMatchParts = Pick<BrokerServices, 'tree' | 'pace' | 'clock'>
 
@@ -9,7 +9,7 @@ type SlowMatchParts = Pick<BrokerServices, 'tree' | 'pace' | 'clock'>
  * Finds the recipients of a topic in steps, between which other clients are served. The publisher waits.
  * @param then called when the match is cached, perhaps at once; not if the connection was closed meanwhile
  */
-export function whenMatched({ tree, pace, clock }: SlowMatchParts, from: Peer, topic: Topic, then: () => void): void {
+export function whenMatched({ tree, pace, clock }: SlowMatchParts, from: Client, topic: Topic, then: () => void): void {
   const step = tree.matchInSteps(topic)
   const isComplete = (): boolean => {
     const sinceMs = clock.now()

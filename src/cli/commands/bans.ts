@@ -1,5 +1,5 @@
 import type { Command } from 'commander'
-import { type BanTarget, banTargetText } from '../../peers/access/bans/bans.ts'
+import { type BanTarget, banTargetText } from '../../clients/access/bans/bans.ts'
 import type { BanItem, LoopItem } from '../../admin/api/bans.ts'
 import { api } from '../../admin/api/index.ts'
 import { AdminClient, adminCommand, type AdminFlags } from '../support/admin/client.ts'

@@ -1,7 +1,7 @@
 import { type Command, Option } from 'commander'
 import type { EventRecord } from '../../admin/api/events.ts'
 import { api } from '../../admin/api/index.ts'
-import { eventTypes } from '../../peers/monitoring/event-types.ts'
+import { eventTypes } from '../../clients/monitoring/event-types.ts'
 import { AdminClient, adminCommand, type AdminFlags } from '../support/admin/client.ts'
 import { noAnswer } from '../support/admin/list.ts'
 import { type Column, csvOption, isForScreen, jsonLines, rowsText, type ShowFlags } from '../support/output.ts'

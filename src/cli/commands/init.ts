@@ -124,7 +124,7 @@ async function firstUser(name: string, flags: PasswordFlags, io: Io): Promise<st
   const { checkName } = await import('./users/file.ts')
   const { newPassword } = await import('./users/password.ts')
   const { secretsOf } = await import('./users/actions.ts')
-  const { writeEntry } = await import('../../peers/access/login/users-entries.ts')
+  const { writeEntry } = await import('../../clients/access/login/users-entries.ts')
   checkName(name)
   return writeEntry(name, { ...(await secretsOf(await newPassword(flags, io), false)), groups: ['admins'] }, 2)
 }

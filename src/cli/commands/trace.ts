@@ -1,7 +1,7 @@
 import { Argument, type Command } from 'commander'
 import { api } from '../../admin/api/index.ts'
 import type { TraceStepRecord } from '../../admin/api/events.ts'
-import type { TraceTarget } from '../../peers/monitoring/trace.ts'
+import type { TraceTarget } from '../../clients/monitoring/trace.ts'
 import { AdminClient, adminCommand, type AdminFlags } from '../support/admin/client.ts'
 import { decimal, duration } from '../support/flags.ts'
 import { follow, LiveReader } from '../support/follow.ts'

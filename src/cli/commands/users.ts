@@ -1,6 +1,6 @@
 import { Command, InvalidArgumentError, Option } from 'commander'
 import { keepOldRule, keepOldSeconds } from '../../admin/api/keep-old.ts'
-import { emqxAlgorithms, type EmqxScheme, macFunctions, saltPositions } from '../../peers/access/login/emqx-scheme.ts'
+import { emqxAlgorithms, type EmqxScheme, macFunctions, saltPositions } from '../../clients/access/login/emqx-scheme.ts'
 import { namesStore, otherBroker, storeDataHelp, type StoreFlags, storeFlags } from '../support/access/flags.ts'
 import { adminCommand } from '../support/admin/client.ts'
 import type { ListFlags } from '../support/admin/list.ts'

@@ -1,6 +1,6 @@
 import { ChannelKind } from '../../coordination/port/channel.ts'
 import type { Clock } from '../../base/host.ts'
-import type { MemoryGuard } from '../../peers/limits/memory.ts'
+import type { MemoryGuard } from '../../clients/limits/memory.ts'
 import { bytesOf, type Copy } from '../../store/replica/database.ts'
 import type { WatchedDisk } from '../../store/replica/watched-disk.ts'
 import { sizesOf, type StoreSizes } from '../../store/disk-options.ts'

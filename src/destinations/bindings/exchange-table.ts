@@ -1,4 +1,4 @@
-import type { BrokerServices } from '../../peers/broker-services.ts'
+import type { BrokerServices } from '../../clients/broker-services.ts'
 import { json } from '../../coordination/port/wire/fields.ts'
 import { boolean, number, object, oneOf, optional, string } from '../../coordination/port/wire/shapes.ts'
 import { mqttExchange } from '../../base/message/amqp/names.ts'

@@ -2,7 +2,7 @@ import { encodeName, mqttExchange, routeOf, routeOfTopic, topicOfRoute } from '.
 import { Message } from '../../base/message/message.ts'
 import { amqpFactsOf, hasFurtherKeys, type Origin, withAmqp } from '../../base/message/origin.ts'
 import type { Topic } from '../../base/message/topic.ts'
-import type { BrokerServices } from '../../peers/broker-services.ts'
+import type { BrokerServices } from '../../clients/broker-services.ts'
 import type { Match } from '../../routing/delivery.ts'
 import type { LocalSubscriber } from '../../sessions/local-subscriber.ts'
 import { addressOfTopic, topicOfAddress } from '../address.ts'

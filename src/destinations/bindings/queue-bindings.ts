@@ -1,4 +1,4 @@
-import type { BrokerServices } from '../../peers/broker-services.ts'
+import type { BrokerServices } from '../../clients/broker-services.ts'
 import { exchangePrefix } from '../../base/message/amqp/names.ts'
 import type { Message } from '../../base/message/message.ts'
 import { type Topic, topicMatches } from '../../base/message/topic.ts'

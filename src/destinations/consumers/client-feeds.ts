@@ -8,15 +8,15 @@ import type { DeliveryOptions } from '../../sessions/outbox-context.ts'
 import { packetIdOf } from '../../sessions/ring.ts'
 import type { Session } from '../../sessions/session.ts'
 import type { Outbox } from '../../sessions/outbox.ts'
-import type { Client } from '../../peers/connections/mqtt-client.ts'
+import type { MqttClient } from '../../clients/connections/mqtt-client.ts'
 import { RemoteAckCounter } from '../../coordination/port/cluster-port.ts'
 import { refusalText } from '../dispatch/failure.ts'
 import { Deliveries } from './deliveries.ts'
 import type { FeedLink } from './feed.ts'
 import type { ConsumePort } from './consume-port.ts'
-import type { ConsumerResult, PeerFeeds, ProtocolConsumer } from './peer-feeds.ts'
+import type { ConsumerResult, ProtocolFeeds, ProtocolConsumer } from './protocol-feeds.ts'
 import { Qos0Pace } from './qos0-pace.ts'
-import type { BrokerServices } from '../../peers/broker-services.ts'
+import type { BrokerServices } from '../../clients/broker-services.ts'
 import { largeMessageBytes } from '../../sessions/message-memory.ts'
 
 export type ClientFeedParts = Pick<BrokerServices, 'clock' | 'gate' | 'warnings'>
@@ -74,8 +74,8 @@ export class ClientTarget implements ProtocolConsumer, DeliveryOptions {
  * session, but stay in their destination: when the connection ends, they are not kept for this client.
  */
 export class ClientFeeds implements Borrower {
-  readonly #feeds: PeerFeeds
-  readonly #client: Client
+  readonly #feeds: ProtocolFeeds
+  readonly #client: MqttClient
   readonly #session: Session
   readonly #outbox: Outbox
   readonly #parts: ClientFeedParts
@@ -85,7 +85,7 @@ export class ClientFeeds implements Borrower {
   /** The client has sent DISCONNECT without an error. */
   #isLeaving = false
 
-  constructor(client: Client, feeds: PeerFeeds, parts: ClientFeedParts) {
+  constructor(client: MqttClient, feeds: ProtocolFeeds, parts: ClientFeedParts) {
     this.#client = client
     this.#session = client.session!
     this.#outbox = this.#session.openOutbox()
@@ -206,7 +206,7 @@ export class ClientFeeds implements Borrower {
   #holdPubrel(packetId: number): (isAccepted: boolean) => void {
     const wait = new RemoteAckCounter()
     let mayRelease = false
-    const answer = (client: Client): void => {
+    const answer = (client: MqttClient): void => {
       if (mayRelease) return client.sender.pubrel(packetId)
       const why = 'a message was acknowledged after it had returned to its queue'
       this.#isClosing = true

@@ -3,7 +3,7 @@ import { destinationOf, isShared } from '../address.ts'
 import type { StreamStart } from '../consumer.ts'
 import { unpackGrant } from '../../routing/delivery.ts'
 import type { Session } from '../../sessions/session.ts'
-import type { Client } from '../../peers/connections/mqtt-client.ts'
+import type { MqttClient } from '../../clients/connections/mqtt-client.ts'
 import { ClientFeeds, ClientTarget, type ClientFeedParts } from './client-feeds.ts'
 import { ConsumePort, type ConsumePortParts, type FeedOptions } from './consume-port.ts'
 import { Feed, type FeedOpened } from './feed.ts'
@@ -20,7 +20,7 @@ export class ConsumerRegistry {
   readonly port: ConsumePort
   readonly #parts: ConsumerParts
   readonly #destinations: Destinations
-  readonly #clients = new Map<Client, ClientFeeds>()
+  readonly #clients = new Map<MqttClient, ClientFeeds>()
   readonly #replays = new Set<SessionReplay>()
 
   constructor(parts: ConsumerParts, destinations: Destinations) {
@@ -30,7 +30,7 @@ export class ConsumerRegistry {
   }
 
   /** Undefined: the client has not subscribed to a destination. */
-  feedsOf(client: Client): ClientFeeds | undefined {
+  feedsOf(client: MqttClient): ClientFeeds | undefined {
     return this.#clients.size === 0 ? undefined : this.#clients.get(client)
   }
 
@@ -40,7 +40,7 @@ export class ConsumerRegistry {
    * @returns a function that starts the delivery; call it after SUBACK
    */
   subscribe(
-    client: Client,
+    client: MqttClient,
     filter: string,
     options: Omit<FeedOptions, 'prefetch' | 'keepSeconds'>,
     opened: FeedOpened,
@@ -75,7 +75,7 @@ export class ConsumerRegistry {
    * A client continues its session, or has got subscriptions in a merge. A stream that has no offset for it is newer than its
    * subscription.
    */
-  resume(client: Client, filters: Iterable<string> = client.session!.subscriptions.keys()): void {
+  resume(client: MqttClient, filters: Iterable<string> = client.session!.subscriptions.keys()): void {
     for (const filter of filters) {
       if (!filter.startsWith('$') || !destinationOf(filter)) continue
       const isRunning = this.port.feedsOf(client).feeds.has(filter)
@@ -83,7 +83,7 @@ export class ConsumerRegistry {
     }
   }
 
-  closed(client: Client, error: Error | undefined): void {
+  closed(client: MqttClient, error: Error | undefined): void {
     this.feedsOf(client)?.close(this.port, error)
     this.#clients.delete(client)
   }

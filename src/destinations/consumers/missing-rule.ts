@@ -1,5 +1,5 @@
 import type { Topic, TopicFilter } from '../../base/message/topic.ts'
-import { Act } from '../../peers/access/rules/rules.ts'
+import { Act } from '../../clients/access/rules/rules.ts'
 import type { Rights } from '../../sessions/rights.ts'
 import { topicOfAddress } from '../address.ts'
 import type { Destinations } from '../destinations.ts'

@@ -1,4 +1,4 @@
-import type { Peer } from '../../peers/connections/peer.ts'
+import type { Client } from '../../clients/connections/client.ts'
 import { parseFilter } from '../../base/message/topic.ts'
 import { stepsPerRun } from '../../base/util/tasks.ts'
 import { shownAddress, topicOfAddress } from '../address.ts'
@@ -22,23 +22,23 @@ export interface ReadRange {
 /** With more allowed streams, the hook is asked again. */
 const maxRemembered = 1000
 
-/** The checks of `ConsumePort` for a peer that asks for offsets of the streams of this node, and keeps its own position. */
+/** The checks of `ConsumePort` for a client that asks for offsets of the streams of this node, and keeps its own position. */
 export class OffsetReader {
   readonly #parts: ConsumePortParts
   readonly #destinations: Destinations
-  readonly #peer: Peer
+  readonly #client: Client
   /** The topics of the streams that the hook has allowed. As for a subscription, it is asked once. */
   readonly #allowed = new Set<string>()
 
-  constructor(parts: ConsumePortParts, destinations: Destinations, peer: Peer) {
+  constructor(parts: ConsumePortParts, destinations: Destinations, client: Client) {
     this.#destinations = destinations
     this.#parts = parts
-    this.#peer = peer
+    this.#client = client
   }
 
-  /** Asks the rules and the hook. `mayRead` then has the result. @param addresses in the tenant of the peer */
+  /** Asks the rules and the hook. `mayRead` then has the result. @param addresses in the tenant of the client */
   authorize(addresses: readonly string[], then: () => void): void {
-    const peer = this.#peer
+    const client = this.#client
     if (this.#allowed.size > maxRemembered) this.#allowed.clear()
     const checks = [...new Set(addresses)]
       .filter((address) => !this.mayRead(address))
@@ -48,10 +48,10 @@ export class OffsetReader {
         denied: undefined,
       }))
     if (checks.length === 0) return then()
-    peer.allowance?.charge(checks.map(({ entry }) => entry.filter))
-    authorizeFilters(this.#parts, peer, checks, () => {
+    client.allowance?.charge(checks.map(({ entry }) => entry.filter))
+    authorizeFilters(this.#parts, client, checks, () => {
       for (const { entry, parsed, denied } of checks) {
-        if (denied) countRefusedFilter(this.#parts, peer, entry.filter, denied)
+        if (denied) countRefusedFilter(this.#parts, client, entry.filter, denied)
         else this.#allowed.add(parsed!.filter)
       }
       then()
@@ -59,7 +59,7 @@ export class OffsetReader {
   }
 
   mayRead(address: string): boolean {
-    const { rights } = this.#peer.session!
+    const { rights } = this.#client.session!
     return this.#allowed.has(topicOfAddress(address)) && rights?.mayConsume(shownAddress(address), undefined) !== false
   }
 
@@ -69,8 +69,8 @@ export class OffsetReader {
    */
   read({ log, address }: MessageStream, range: ReadRange, take: (entry: LogEntry) => boolean): ReadEnd {
     const { ledger, warnings, now } = this.#parts
-    const session = this.#peer.session!
-    const { traffic } = this.#peer.output
+    const session = this.#client.session!
+    const { traffic } = this.#client.output
     const { hidden } = log.committed
     const end = Math.min((range.isCommittedOnly ? log.committed : log).readableEnd(), range.end)
     let nextHidden = range.isCommittedOnly ? hidden.next(range.next) : Infinity

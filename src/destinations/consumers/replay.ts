@@ -2,7 +2,7 @@ import { Message } from '../../base/message/message.ts'
 import { Outcome } from '../consumer.ts'
 import type { Session } from '../../sessions/session.ts'
 import type { Feed, FeedTarget } from './feed.ts'
-import type { BrokerServices } from '../../peers/broker-services.ts'
+import type { BrokerServices } from '../../clients/broker-services.ts'
 
 export type SessionReplayParts = Pick<BrokerServices, 'now' | 'store' | 'sessions' | 'tree' | 'ledger'>
 

@@ -1,6 +1,6 @@
-import { notAllowed } from '../../peers/access/authorization/authorization.ts'
-import type { BrokerServices } from '../../peers/broker-services.ts'
-import { type ClientFacts, clientInfo, type Peer } from '../../peers/connections/peer.ts'
+import { notAllowed } from '../../clients/access/authorization/authorization.ts'
+import type { BrokerServices } from '../../clients/broker-services.ts'
+import { type ClientFacts, clientInfo, type Client } from '../../clients/connections/client.ts'
 import { exchangePrefix } from '../../base/message/amqp/names.ts'
 import { originalOf } from '../../base/message/dead-letter-topic.ts'
 import { isAboutEvents } from '../../base/message/event-topic.ts'
@@ -13,7 +13,7 @@ import { type DestinationFilter, parseDestinationFilter } from '../address.ts'
 import { hasOriginal } from '../../base/message/original-topic.ts'
 import { remedies } from '../../base/message/remedies.ts'
 
-// Decides what a peer may subscribe to: for every protocol, and for `godwit acl test`.
+// Decides what a client may subscribe to: for every protocol, and for `godwit acl test`.
 
 export type SubscribeCheckParts = Pick<BrokerServices, 'hooks' | 'hookRunner' | 'ledger' | 'audit' | 'refusals'>
 
@@ -59,7 +59,7 @@ const invalidFilter = new MqttError(Reason.topicFilterInvalid, 'MQTT-3.9.3', 'th
  */
 export function authorizeFilters(
   { hooks, hookRunner }: SubscribeCheckParts,
-  from: Peer,
+  from: Client,
   requests: readonly FilterToCheck[],
   then: () => void,
   subject: ClientFacts = from,
@@ -95,7 +95,7 @@ export function authorizeFilters(
 
 export function countRefusedFilter(
   { ledger, audit, refusals }: SubscribeCheckParts,
-  from: Peer,
+  from: Client,
   filter: string,
   denied: MqttError = invalidFilter,
 ): void {

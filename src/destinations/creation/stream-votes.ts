@@ -1,4 +1,4 @@
-import type { BrokerServices } from '../../peers/broker-services.ts'
+import type { BrokerServices } from '../../clients/broker-services.ts'
 import { type Channel, ChannelKind } from '../../coordination/port/channel.ts'
 import { type CallListener, NodeCalls } from '../../coordination/port/node-calls.ts'
 import { writing } from '../../coordination/port/wire/fields.ts'

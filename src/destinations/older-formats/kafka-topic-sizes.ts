@@ -1,6 +1,6 @@
 import { MiB } from '../../base/util/units.ts'
 import type { ClientDefinition } from '../definition.ts'
-import type { BrokerServices } from '../../peers/broker-services.ts'
+import type { BrokerServices } from '../../clients/broker-services.ts'
 import type { LayoutRow } from '../partitions/layouts.ts'
 
 /** The default of `limits.clientQueueBytes` in 0.4.0. */

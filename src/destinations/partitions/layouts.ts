@@ -1,4 +1,4 @@
-import type { BrokerServices } from '../../peers/broker-services.ts'
+import type { BrokerServices } from '../../clients/broker-services.ts'
 import { type Channel, ChannelKind } from '../../coordination/port/channel.ts'
 import { checkedValue, number, object, optional, string, tuple } from '../../coordination/port/wire/shapes.ts'
 import type { ReplicatedTable } from '../../coordination/tables/table.ts'

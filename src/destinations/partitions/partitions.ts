@@ -1,4 +1,4 @@
-import type { BrokerServices } from '../../peers/broker-services.ts'
+import type { BrokerServices } from '../../clients/broker-services.ts'
 import type { Message } from '../../base/message/message.ts'
 import { rankedNodes } from '../../base/util/hash.ts'
 import { baseAddress, partitionAddress, partitionIndex, publicFilters } from '../address.ts'

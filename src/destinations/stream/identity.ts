@@ -1,4 +1,4 @@
-import type { BrokerServices } from '../../peers/broker-services.ts'
+import type { BrokerServices } from '../../clients/broker-services.ts'
 import { Message } from '../../base/message/message.ts'
 import { propertyName } from '../../base/message/added-properties.ts'
 import type { Attachment, AttachRequest, Consumer } from '../consumer.ts'

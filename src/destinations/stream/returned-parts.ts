@@ -1,4 +1,4 @@
-import type { BrokerServices } from '../../peers/broker-services.ts'
+import type { BrokerServices } from '../../clients/broker-services.ts'
 import type { Channel } from '../../coordination/port/channel.ts'
 import { json, type ValueOf } from '../../coordination/port/wire/fields.ts'
 import { byType, number, object, record, string } from '../../coordination/port/wire/shapes.ts'

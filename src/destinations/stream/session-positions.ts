@@ -1,4 +1,4 @@
-import type { BrokerServices } from '../../peers/broker-services.ts'
+import type { BrokerServices } from '../../clients/broker-services.ts'
 import type { Session } from '../../sessions/session.ts'
 import { destinationOf, partitionAddress } from '../address.ts'
 import type { AttachRequest } from '../consumer.ts'

@@ -1,4 +1,4 @@
-import type { BrokerServices } from '../../peers/broker-services.ts'
+import type { BrokerServices } from '../../clients/broker-services.ts'
 import { ChannelKind, noChannel } from '../../coordination/port/channel.ts'
 import { LargeTableSync } from '../../coordination/tables/large-tables.ts'
 import { isLeader } from '../../coordination/quorum/leader.ts'

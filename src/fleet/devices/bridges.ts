@@ -1,4 +1,4 @@
-import type { Client } from '../../peers/connections/mqtt-client.ts'
+import type { MqttClient } from '../../clients/connections/mqtt-client.ts'
 import { unpackGrant } from '../../routing/delivery.ts'
 import type { DeviceContext } from './context.ts'
 
@@ -7,7 +7,7 @@ import type { DeviceContext } from './context.ts'
  * has replaced the flag by the two options No Local and Retain As Published (MQTT 5.0, 3.8.3.1), which Mosquitto's bridge sets.
  */
 export function isBridge(
-  client: Client,
+  client: MqttClient,
   { settings, identities }: Pick<DeviceContext, 'settings' | 'identities'>,
 ): boolean {
   if (client.bridge || client.producer !== undefined) return true

@@ -1,6 +1,6 @@
 import { overdueAheadMs } from '../../base/platform/tls/overdue.ts'
 import { dayMs } from '../../base/util/units.ts'
-import type { Validity } from '../../peers/connections/certificate-facts.ts'
+import type { Validity } from '../../clients/connections/certificate-facts.ts'
 
 // When the certificate of a device counts for the alarm. The broker sees a renewal only at the next connect.
 

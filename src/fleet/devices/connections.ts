@@ -1,11 +1,11 @@
-import { canEnd } from '../../peers/access/authorization/accounts.ts'
-import type { CredentialSource, Identity } from '../../peers/access/identity.ts'
-import { certificateOf, validityOf } from '../../peers/connections/certificate-facts.ts'
-import type { Client } from '../../peers/connections/mqtt-client.ts'
-import { checkClient } from '../../peers/connections/peer.ts'
+import { canEnd } from '../../clients/access/authorization/accounts.ts'
+import type { CredentialSource, Identity } from '../../clients/access/identity.ts'
+import { certificateOf, validityOf } from '../../clients/connections/certificate-facts.ts'
+import type { MqttClient } from '../../clients/connections/mqtt-client.ts'
+import { checkClient } from '../../clients/connections/client.ts'
 import { cutText } from '../../base/message/own-text.ts'
 import { lacksExpiry, missingExpiry } from '../../mqtt/session-expiry.ts'
-import type { RefusalReport } from '../../peers/monitoring/events.ts'
+import type { RefusalReport } from '../../clients/monitoring/events.ts'
 import { fnv } from '../../base/util/hash.ts'
 import { MultiMap } from '../../base/util/multi-map.ts'
 import type { Steps } from '../../base/util/steps.ts'
@@ -124,14 +124,14 @@ export class DeviceConnections {
   /** Counts the connects and disconnects. */
   events = 0
   /** They are called when `of` may have another result for a client, or it has succeeded a gateway. They must only queue work. */
-  readonly keyListeners: ((client: Client) => void)[] = []
+  readonly keyListeners: ((client: MqttClient) => void)[] = []
   readonly #context: DeviceContext
   readonly #changes: PendingChanges
-  readonly #clients = new Map<Client, Watched>()
+  readonly #clients = new Map<MqttClient, Watched>()
   /** The clients that `#begin` has not seen yet. */
-  readonly #unseen = new Set<Client>()
+  readonly #unseen = new Set<MqttClient>()
   /** The other clients, by the `deviceKey` of their id and by that of their user. */
-  readonly #byKey = new MultiMap<Client>()
+  readonly #byKey = new MultiMap<MqttClient>()
 
   constructor(context: DeviceContext, changes: PendingChanges) {
     this.#context = context
@@ -139,12 +139,12 @@ export class DeviceConnections {
   }
 
   /** The keys are the MQTT clients that have got CONNACK. */
-  get clients(): ReadonlyMap<Client, unknown> {
+  get clients(): ReadonlyMap<MqttClient, unknown> {
     return this.#clients
   }
 
   /** Undefined: the client is not connected. */
-  of(client: Client): DeviceConnection | undefined {
+  of(client: MqttClient): DeviceConnection | undefined {
     const watched = this.#clients.get(client)
     if (watched === undefined) return undefined
     this.#begin(client, watched)
@@ -165,30 +165,30 @@ export class DeviceConnections {
   }
 
   /** The Unix time of CONNACK. From now on the changes have the connection. */
-  startOf(client: Client): number | undefined {
+  startOf(client: MqttClient): number | undefined {
     const watched = this.#clients.get(client)
     if (watched) this.#begin(client, watched)
     return watched?.atMs
   }
 
-  keysChanged(client: Client): void {
+  keysChanged(client: MqttClient): void {
     for (const listener of this.keyListeners) listener(client)
   }
 
   /** The clients with this `deviceKey`. For the key of a user, all clients of that user. */
-  withKey(key: string): Iterable<Client> {
+  withKey(key: string): Iterable<MqttClient> {
     for (const client of this.#unseen) this.#begin(client, this.#clients.get(client)!)
     return this.#byKey.get(key)
   }
 
   /** The rest is left to `#begin`, because a whole fleet may be connecting. */
-  connected(client: Client): void {
+  connected(client: MqttClient): void {
     this.events++
     this.#clients.set(client, new Watched(Math.floor(this.#context.clock.wall()), client.session!))
     this.#unseen.add(client)
   }
 
-  closed(client: Client, reason: string, faults: Faults | undefined): void {
+  closed(client: MqttClient, reason: string, faults: Faults | undefined): void {
     const watched = this.#clients.get(client)
     if (watched === undefined) return
     this.events++
@@ -203,7 +203,7 @@ export class DeviceConnections {
   }
 
   /** Ends the problem of a connected device, which stays its last refusal. */
-  recovered(client: Client): void {
+  recovered(client: MqttClient): void {
     for (let one = this.#clients.get(client); one?.key !== undefined; one = one.shared) {
       const problem = this.#changes.problemOf(one.key)
       const change = problem && this.#changes.open(one.key)
@@ -212,7 +212,7 @@ export class DeviceConnections {
   }
 
   /** A message of the client has this value for an attribute. */
-  reported(client: Client, name: string, value: string): void {
+  reported(client: MqttClient, name: string, value: string): void {
     const watched = this.#clients.get(client)
     if (watched === undefined) return
     this.#begin(client, watched)
@@ -221,7 +221,7 @@ export class DeviceConnections {
   }
 
   /** A message of the client is refused. An MQTT 3 client is not told of a missing permission, so the list must tell. */
-  refused(client: Client, report: RefusalReport): void {
+  refused(client: MqttClient, report: RefusalReport): void {
     for (let one = this.#clients.get(client); one !== undefined; one = one.shared) one.refusal = report
   }
 
@@ -236,7 +236,7 @@ export class DeviceConnections {
   }
 
   /** Looks at one client in each step. */
-  *sweep(urgency: Urgency, clients: Iterable<Client> = this.#clients.keys()): Steps<void> {
+  *sweep(urgency: Urgency, clients: Iterable<MqttClient> = this.#clients.keys()): Steps<void> {
     let left = this.#clients.size
     for (const client of clients) {
       if (left-- === 0) return
@@ -265,7 +265,7 @@ export class DeviceConnections {
   }
 
   /** Notes a new connection, once. */
-  #begin(client: Client, watched: Watched): void {
+  #begin(client: MqttClient, watched: Watched): void {
     if (watched.settings !== undefined) return
     this.#unseen.delete(client)
     for (const key of keysOfClient(client)) this.#byKey.add(key, client)
@@ -273,7 +273,7 @@ export class DeviceConnections {
     for (const one of this.#rowsOf(watched)) this.#noteConnection(client, one, true)
   }
 
-  #identify(client: Client, watched: Watched): void {
+  #identify(client: MqttClient, watched: Watched): void {
     const { settings, identities } = this.#context
     const identity = identities.get(client)?.identity
     const { identifyBy, isListed, silentAfterMs } = settingsFor(settings, identity?.groups ?? [])
@@ -299,7 +299,7 @@ export class DeviceConnections {
   }
 
   /** New settings or groups can give a connected client another row. */
-  #review(client: Client, watched: Watched): void {
+  #review(client: MqttClient, watched: Watched): void {
     const { settings, identities } = this.#context
     if (watched.settings === settings && watched.identity === identities.get(client)?.identity) return
     const before = this.#rowsOf(watched).map((one) => ({ ...one }))
@@ -317,20 +317,20 @@ export class DeviceConnections {
   }
 
   /** Whether the shared row shows this connection, or none that exists. */
-  #holds(client: Client, shared: Watched): boolean {
+  #holds(client: MqttClient, shared: Watched): boolean {
     const last = this.#changes.lastConnection(shared.key!)
     if (last === undefined) return true
     return last.client !== '' && (last.client === client.clientId || !this.#context.runs.isLive(last))
   }
 
-  #standsForUser(client: Client, shared: Watched): boolean {
+  #standsForUser(client: MqttClient, shared: Watched): boolean {
     if (!this.#holds(client, shared)) return false
     // A new connection must count before it is compared with an id that was seen once.
     if (!this.#context.store.full) this.#changes.write(shared.key!)
     return new NamelessUser(this.#context, nameOfClient(client)).namedDevice === undefined
   }
 
-  #noteConnection(client: Client, watched: Watched, isOpen: boolean): DeviceChange | undefined {
+  #noteConnection(client: MqttClient, watched: Watched, isOpen: boolean): DeviceChange | undefined {
     const change = watched.key === undefined ? undefined : this.#changes.openConnection(watched.key)
     if (change === undefined) return undefined
     const connection = this.#connectionOf(client, watched, isOpen)
@@ -347,7 +347,7 @@ export class DeviceConnections {
     return change
   }
 
-  #noteEnd(client: Client, watched: Watched, reason: string, faults?: Faults): void {
+  #noteEnd(client: MqttClient, watched: Watched, reason: string, faults?: Faults): void {
     if (watched.role === 'shared' && !this.#holds(client, watched)) return
     const change = this.#noteConnection(client, watched, false)
     if (change === undefined) return
@@ -362,14 +362,14 @@ export class DeviceConnections {
     change.disconnects = mergeDisconnects(change.disconnects, [disconnect])
   }
 
-  #checkRecovery(client: Client, watched: Watched): void {
+  #checkRecovery(client: MqttClient, watched: Watched): void {
     if (watched.hasLasted) return
     const { clock } = this.#context
     watched.hasLasted = clock.wall() - (clock.now() - client.lastSeenMs) >= watched.atMs + recoveredAfterMs
     if (watched.hasLasted) this.recovered(client)
   }
 
-  #connectionOf(client: Client, watched: Watched, isOpen: boolean): RowConnection {
+  #connectionOf(client: MqttClient, watched: Watched, isOpen: boolean): RowConnection {
     const { node, run } = this.#context.runs
     const { clientId, remote } = client
     const { username } = client.session!
@@ -398,7 +398,7 @@ export class DeviceConnections {
   }
 
   /** Notes when a nameless client was last seen running, which tells it from a half-open connection. */
-  #notePresence(client: Client, watched: Watched, urgency: Urgency): void {
+  #notePresence(client: MqttClient, watched: Watched, urgency: Urgency): void {
     const { clock } = this.#context
     const { lastSeenMs } = client
     const hasSubscribed = watched.hasSubscribed || client.session!.subscriptions.size > 0
@@ -410,7 +410,7 @@ export class DeviceConnections {
     Object.assign(watched, { lastSeenMs, hasSubscribed, presencePeriod: period })
   }
 
-  #noteActivity(client: Client, watched: Watched, urgency: Urgency): void {
+  #noteActivity(client: MqttClient, watched: Watched, urgency: Urgency): void {
     const { clock, table } = this.#context
     const { key, values, refusal } = watched
     if (key !== undefined && watched.role === 'nameless') this.#notePresence(client, watched, urgency)
@@ -453,7 +453,7 @@ export class DeviceConnections {
   }
 
   /** The row may have been removed, may have had no room, or may show another connection of the device that has ended. */
-  #checkRow(client: Client, watched: Watched): void {
+  #checkRow(client: MqttClient, watched: Watched): void {
     const { table, runs } = this.#context
     const { key } = watched
     if (key === undefined || this.#changes.get(key)?.connection?.isOpen) return
@@ -480,7 +480,7 @@ function withMissingExpiry(reason: string): string {
 }
 
 export function rowRefusalOf(
-  { remote }: Pick<Client, 'remote'>,
+  { remote }: Pick<MqttClient, 'remote'>,
   { detail, remedy, topic }: Pick<RefusalReport, 'detail' | 'remedy' | 'topic'>,
   atMs: number,
   isOwn: boolean,
@@ -499,11 +499,11 @@ function isOfUser({ role }: Watched): boolean {
   return role === 'user' || role === 'shared'
 }
 
-function nameOfClient({ clientId, session, topicPrefix }: Client): DeviceName {
+function nameOfClient({ clientId, session, topicPrefix }: MqttClient): DeviceName {
   return { id: clientId, user: session!.username || undefined, tenant: topicPrefix?.tenant }
 }
 
-function keysOfClient(client: Client): string[] {
+function keysOfClient(client: MqttClient): string[] {
   const name = nameOfClient(client)
   return name.user === undefined ? [deviceKey(name)] : [deviceKey(name), userDeviceKey(name)]
 }

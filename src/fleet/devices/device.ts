@@ -1,6 +1,6 @@
 import { finish } from '../../base/util/steps.ts'
-import type { Rotation } from '../../peers/access/login/old-password.ts'
-import type { Validity } from '../../peers/connections/certificate-facts.ts'
+import type { Rotation } from '../../clients/access/login/old-password.ts'
+import type { Validity } from '../../clients/connections/certificate-facts.ts'
 import { valuesOf } from './attributes.ts'
 import { type ExpiryNotice, expiryNoticeOf } from './certificates.ts'
 import type { DeviceContext, DirectoryUser } from './context.ts'

@@ -1,11 +1,11 @@
-import type { BrokerServices } from '../../peers/broker-services.ts'
+import type { BrokerServices } from '../../clients/broker-services.ts'
 import { ChannelKind } from '../../coordination/port/channel.ts'
-import { type Client, isMqttClient } from '../../peers/connections/mqtt-client.ts'
-import type { Peer } from '../../peers/connections/peer.ts'
+import { type MqttClient, isMqttClient } from '../../clients/connections/mqtt-client.ts'
+import type { Client } from '../../clients/connections/client.ts'
 import type { Message } from '../../base/message/message.ts'
 import type { Reason } from '../../base/message/reason.ts'
-import type { CertificateRefusal } from '../../peers/monitoring/certificate-refusal.ts'
-import type { RefusalReport } from '../../peers/monitoring/events.ts'
+import type { CertificateRefusal } from '../../clients/monitoring/certificate-refusal.ts'
+import type { RefusalReport } from '../../clients/monitoring/events.ts'
 import { LargeTableSync } from '../../coordination/tables/large-tables.ts'
 import { isLeader } from '../../coordination/quorum/leader.ts'
 import { clientIdOf, tenantOf } from '../../sessions/client-key.ts'
@@ -201,14 +201,14 @@ export class Devices {
   // ── clients ────────────────────────────────────────────────────────────────────────────────────────────────────
 
   /** A client has got CONNACK. */
-  connected(client: Client): void {
+  connected(client: MqttClient): void {
     if (this.#isStopped) return
     this.connections.connected(client)
     this.sourceConnected(client)
   }
 
   /** @param command the oldest one that the client has failed to acknowledge */
-  closed(client: Client, reason: string, error: Error | undefined, command: PendingCommand | undefined): void {
+  closed(client: MqttClient, reason: string, error: Error | undefined, command: PendingCommand | undefined): void {
     const tls = error instanceof TlsFailure ? error : undefined
     this.connections.closed(client, reason, tls || command ? { tls, command } : undefined)
     this.sourceClosed(client, reason)
@@ -219,10 +219,10 @@ export class Devices {
     return this.#changes.problemOf(deviceKey(device), rejectedSinceMs)
   }
 
-  refused(peer: Peer, report: RefusalReport, reason: Reason): void {
-    if (!this.#takesRefusals || this.#parts.cluster.draining || !isMqttClient(peer)) return
-    if (report.packet === 'PUBLISH') this.connections.refused(peer, report)
-    else noteRefusal(this.#context, this.#changes, peer, report, reason, this.onRejected)
+  refused(client: Client, report: RefusalReport, reason: Reason): void {
+    if (!this.#takesRefusals || this.#parts.cluster.draining || !isMqttClient(client)) return
+    if (report.packet === 'PUBLISH') this.connections.refused(client, report)
+    else noteRefusal(this.#context, this.#changes, client, report, reason, this.onRejected)
   }
 
   certificateRefused(refusal: CertificateRefusal): void {
@@ -230,12 +230,13 @@ export class Devices {
       noteCertificateRefusal(this.#context, this.#changes, refusal, this.onRejected)
   }
 
-  /** A message of a peer is accepted. Call it only while `readsMessages`. */
-  published(peer: Peer | undefined, message: Message): void {
-    if (peer === undefined || this.reports.published(peer, message)) return
+  /** A message of a client is accepted. Call it only while `readsMessages`. */
+  published(client: Client | undefined, message: Message): void {
+    if (client === undefined || this.reports.published(client, message)) return
     const { attributes } = this.#context.settings
     const values = attributes.length > 0 && readValues(attributes, message)
-    if (values && isMqttClient(peer)) for (const [name, value] of values) this.connections.reported(peer, name, value)
+    if (values && isMqttClient(client))
+      for (const [name, value] of values) this.connections.reported(client, name, value)
   }
 
   /** The last disconnects of the client of a session, the latest first. */
@@ -256,11 +257,11 @@ export class Devices {
   }
 
   /** Whether a message of a gateway is a deletion or an old copy, and so does not come from its device. */
-  isStale(gateway: Client, message: Message): boolean {
+  isStale(gateway: MqttClient, message: Message): boolean {
     return message.retain && this.#gateways.reporterOf(gateway).isStale(message)
   }
 
-  isBridge(client: Client): boolean {
+  isBridge(client: MqttClient): boolean {
     return isBridge(client, this.#context)
   }
 
@@ -450,7 +451,7 @@ export class Devices {
   }
 
   *#catchUpWith(names: readonly string[], urgency: Urgency): Steps<void> {
-    const seen = new Set<Client>()
+    const seen = new Set<MqttClient>()
     for (const key of this.#context.table.index.keysOf(names)) {
       const clients = [...this.connections.withKey(deviceKey(nameOf(key)))].filter((client) => !seen.has(client))
       for (const client of clients) seen.add(client)

@@ -1,4 +1,4 @@
-import type { Validity } from '../../peers/connections/certificate-facts.ts'
+import type { Validity } from '../../clients/connections/certificate-facts.ts'
 import type { DeviceDisconnect } from './device.ts'
 import { RowReader } from './row-reader.ts'
 import {

@@ -1,4 +1,4 @@
-import type { Client } from '../../peers/connections/mqtt-client.ts'
+import type { MqttClient } from '../../clients/connections/mqtt-client.ts'
 import { isAssignedId } from '../../sessions/client-key.ts'
 
 // The only thing that the list reads from the spelling of a client id: that nobody has chosen it. docs/guides/device-registry.md has this list.
@@ -17,6 +17,6 @@ export function isLibraryId(clientId: string): boolean {
 }
 
 /** With a persistent session, the id of a library was copied into a configuration, and so is chosen. */
-export function isNameless({ clientId, session }: Client): boolean {
+export function isNameless({ clientId, session }: MqttClient): boolean {
   return isAssignedId(clientId) || (!session!.persistent && isLibraryId(clientId))
 }

@@ -1,8 +1,8 @@
-import type { Client } from '../../peers/connections/mqtt-client.ts'
+import type { MqttClient } from '../../clients/connections/mqtt-client.ts'
 import { Reason } from '../../base/message/reason.ts'
 import { fingerprintOf } from '../../base/platform/identity/parsed-certificate.ts'
-import type { CertificateRefusal } from '../../peers/monitoring/certificate-refusal.ts'
-import type { RefusalReport } from '../../peers/monitoring/events.ts'
+import type { CertificateRefusal } from '../../clients/monitoring/certificate-refusal.ts'
+import type { RefusalReport } from '../../clients/monitoring/events.ts'
 import type { PendingChanges } from './changes.ts'
 import { rowRefusalOf } from './connections.ts'
 import type { DeviceContext } from './context.ts'
@@ -30,7 +30,7 @@ const harmless = new Set<Reason>([
 export function noteRefusal(
   context: DeviceContext,
   changes: PendingChanges,
-  client: Client,
+  client: MqttClient,
   report: RefusalReport,
   reason: Reason,
   onRejected: (key: string) => void,

@@ -1,4 +1,4 @@
-import type { Affiliation } from '../../peers/access/identity.ts'
+import type { Affiliation } from '../../clients/access/identity.ts'
 import { BucketMap, bucketOfHash } from '../../base/util/bucket-map.ts'
 import { fnv, fnvStep } from '../../base/util/hash.ts'
 import type { Steps } from '../../base/util/steps.ts'

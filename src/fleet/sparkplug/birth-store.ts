@@ -1,4 +1,4 @@
-import type { BrokerServices } from '../../peers/broker-services.ts'
+import type { BrokerServices } from '../../clients/broker-services.ts'
 import { type EdgeKeeper, type EdgeNode, EdgeNodes } from '../../payloads/formats/sparkplug/edge-nodes.ts'
 import type { Quota } from '../../base/quotas/quotas.ts'
 import type { Lsn, Store } from '../../store/port.ts'

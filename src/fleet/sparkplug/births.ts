@@ -1,10 +1,10 @@
 // Only the node that a Sparkplug message arrives at sees it in order with its birth. So that node writes the names and types into the
 // origin, which stays with the message in buffers, streams and dead letters, and on other nodes.
 
-import type { BrokerServices } from '../../peers/broker-services.ts'
-import { type Peer, peerOf, type PeerSession } from '../../peers/connections/peer.ts'
-import type { AckSender } from '../../peers/connections/ack-gate.ts'
-import type { SparkplugTracker } from '../../peers/monitoring/sparkplug-tracker.ts'
+import type { BrokerServices } from '../../clients/broker-services.ts'
+import { type Client, clientOfPublisher, type ClientSession } from '../../clients/connections/client.ts'
+import type { AckSender } from '../../clients/connections/ack-gate.ts'
+import type { SparkplugTracker } from '../../clients/monitoring/sparkplug-tracker.ts'
 import { sparkplugFormat } from '../../payloads/formats/formats.ts'
 import type { EdgeNode } from '../../payloads/formats/sparkplug/edge-nodes.ts'
 import {
@@ -26,8 +26,8 @@ type Publish = (source: 'certificate' | 'rebirth', message: Message) => void
 /** Where the births of an edge node have come from. */
 interface BirthSource {
   /** Undefined: a bridge, an output or the operator. */
-  readonly connection: WeakRef<Peer> | undefined
-  readonly session: WeakRef<PeerSession> | undefined
+  readonly connection: WeakRef<Client> | undefined
+  readonly session: WeakRef<ClientSession> | undefined
   /** `BirthSender.session`, for a birth from before the start. */
   readonly storedSession: number | undefined
   readonly client: string | undefined
@@ -41,8 +41,8 @@ const outOfOrder = 'was retained, delayed or replayed'
 const outOfOrderJson = JSON.stringify(`the message ${outOfOrder}, so it may belong to an earlier birth`)
 
 // These senders only delay the later acknowledgements of a client. On a full disk, the acknowledgement of a birth goes on waiting.
-const afterBirth: AckSender<Peer> = Object.assign(() => {}, { mayWait: true })
-const afterPosition: AckSender<Peer> = Object.assign(() => {}, { refuse: () => {}, mayWait: true })
+const afterBirth: AckSender<Client> = Object.assign(() => {}, { mayWait: true })
+const afterPosition: AckSender<Client> = Object.assign(() => {}, { refuse: () => {}, mayWait: true })
 
 /** Commands come from other clients. An NBIRTH begins a session on its connection, and so does a DBIRTH if there is no NBIRTH. */
 const appliesFromAnyone = (edge: EdgeNode, { kind, device }: SparkplugTopic): boolean =>
@@ -92,7 +92,7 @@ export class SparkplugBirths implements SparkplugTracker {
     // An output has copied it with its names.
     if ((origin.sparkplug !== undefined || origin.isDeletion) && topic.kind !== 'BIRTH') return
     const { publisher } = message
-    const connection = peerOf(publisher)
+    const connection = clientOfPublisher(publisher)
     const isLate = this.#late.has(message) || (retain && publisher?.connection === undefined)
     const edge = this.#store.edges.all.get(topic.edge)
     const client = connection?.clientId ?? publisher?.clientId
@@ -149,7 +149,7 @@ export class SparkplugBirths implements SparkplugTracker {
     return this.#bridged.leave(client, this.#edgesOf(client))
   }
 
-  withheld(from: Peer | undefined, name: Topic): void {
+  withheld(from: Client | undefined, name: Topic): void {
     const topic = this.isOn ? this.#topicOf(name) : undefined
     const edge = topic && this.#store.edges.all.get(topic.edge)
     // A bridge tries the same message many times, which must not excuse as many missing numbers.
@@ -163,7 +163,7 @@ export class SparkplugBirths implements SparkplugTracker {
   }
 
   /** A packet was too large to be read, so it may have been any birth of its client. */
-  unread(from: Peer): void {
+  unread(from: Client): void {
     if (!this.isOn || from.session === undefined) return
     for (const edge of this.#store.of(from.session.owner))
       if (this.#sources.get(edge)?.client === from.clientId)
@@ -174,7 +174,7 @@ export class SparkplugBirths implements SparkplugTracker {
   }
 
   /** Whether the source of the births is still there, and the message is not from it. Such a message says nothing about its sequence. */
-  #isForeign(edge: EdgeNode, connection: Peer | undefined, client: string | undefined): boolean {
+  #isForeign(edge: EdgeNode, connection: Client | undefined, client: string | undefined): boolean {
     const source = this.#sources.get(edge)!
     // A bridge ends its own births when it reconnects.
     if ((source.connection ?? source.storedSession) === undefined)
@@ -190,7 +190,12 @@ export class SparkplugBirths implements SparkplugTracker {
     return void this.#store.edges.endBirths(edge, why, (_, name) => name === device)
   }
 
-  #follow(message: Message, topic: SparkplugTopic, connection: Peer | undefined, client?: string): string | undefined {
+  #follow(
+    message: Message,
+    topic: SparkplugTopic,
+    connection: Client | undefined,
+    client?: string,
+  ): string | undefined {
     const { cluster, store, sessions, clock } = this.#parts
     const { edges } = this.#store
     const { qos, retain } = message
@@ -231,7 +236,7 @@ export class SparkplugBirths implements SparkplugTracker {
    * Holds the next acknowledgement until the changes are stored. Otherwise a crash could lose an acknowledged birth, leave the one before
    * it in use, or cause a gap. A bridge waits for all records by itself.
    */
-  #awaitStore(from: Peer | undefined): void {
+  #awaitStore(from: Client | undefined): void {
     const { gate, store } = this.#parts
     const { changed } = this.#store
     if (from && changed.birth > 0) gate.sendWhenDurable(from, store.sync(), afterBirth, 0, 0, store.highestDurability)
@@ -239,7 +244,7 @@ export class SparkplugBirths implements SparkplugTracker {
     changed.birth = changed.position = 0
   }
 
-  #setSource(edge: EdgeNode, connection: Peer | undefined, client: string | undefined, storedSession?: number): void {
+  #setSource(edge: EdgeNode, connection: Client | undefined, client: string | undefined, storedSession?: number): void {
     this.#sources.set(edge, {
       connection: connection && new WeakRef(connection),
       session: connection?.session && new WeakRef(connection.session),
@@ -254,7 +259,7 @@ export class SparkplugBirths implements SparkplugTracker {
   }
 
   /** Whether the sender may have dropped a newer birth, or sent it to another node. While one connection lasts, all births come through it. */
-  #mayHaveMissed(edge: EdgeNode, { kind }: SparkplugTopic, connection: Peer | undefined, client?: string): boolean {
+  #mayHaveMissed(edge: EdgeNode, { kind }: SparkplugTopic, connection: Client | undefined, client?: string): boolean {
     const source = this.#sources.get(edge)!
     const own = this.#connectionOf(edge)
     if (kind !== 'CMD' && (connection ?? source.connection) !== undefined)
@@ -268,7 +273,7 @@ export class SparkplugBirths implements SparkplugTracker {
    * A client that resumes its session repeats the births with QoS 1 or 2 that have not arrived, unless it has dropped them. If the session
    * has stayed here, it has sent none to another node, unless that could not reach this one.
    */
-  #reconnected(edge: EdgeNode, connection: Peer | undefined): void {
+  #reconnected(edge: EdgeNode, connection: Client | undefined): void {
     const { cluster, retained } = this.#parts
     const { edges } = this.#store
     const source = this.#sources.get(edge)!
@@ -321,13 +326,13 @@ export class SparkplugBirths implements SparkplugTracker {
   }
 
   /** A client without the permission must not end the births of others. */
-  #speaksFor(from: Peer, edge: EdgeNode, topic: Topic): boolean {
+  #speaksFor(from: Client, edge: EdgeNode, topic: Topic): boolean {
     const session = from.session!
     if (session.owner === edge.owner && from.clientId === this.#sources.get(edge)?.client) return true
     return this.#parts.hooks.authorizePublish === undefined && session.mayPublish(topic)
   }
 
-  #connectionOf(edge: EdgeNode): Peer | undefined {
+  #connectionOf(edge: EdgeNode): Client | undefined {
     return this.#sources.get(edge)?.connection?.deref()
   }
 

@@ -1,7 +1,7 @@
 // In a cluster, a bridge may continue on another node. Its births are there already, as certificates. So its state needs to say only
 // which ones were current, and where each sequence has stopped.
 
-import type { BrokerServices } from '../../peers/broker-services.ts'
+import type { BrokerServices } from '../../clients/broker-services.ts'
 import { type EdgeNode, type EdgeNodes, hashOf } from '../../payloads/formats/sparkplug/edge-nodes.ts'
 import { birthTopic, certificateTopic } from '../../payloads/formats/sparkplug/topic.ts'
 

@@ -1,4 +1,4 @@
-import type { BrokerServices } from '../../peers/broker-services.ts'
+import type { BrokerServices } from '../../clients/broker-services.ts'
 import { lacksDefinitions } from '../../payloads/formats/sparkplug/birth.ts'
 import { dataTypes } from '../../payloads/formats/sparkplug/schema.ts'
 import { commandTopic } from '../../payloads/formats/sparkplug/topic.ts'

@@ -2,7 +2,7 @@ import { generate, type Packet, parser } from 'mqtt-packet'
 import type { Bytes, ByteStream } from '../../base/host.ts'
 import type { Broker } from '../../broker/broker.ts'
 import { defaultListenerRules, type ListenerRules } from '../../mqtt/listener-rules.ts'
-import type { Client } from '../../peers/connections/mqtt-client.ts'
+import type { MqttClient } from '../../clients/connections/mqtt-client.ts'
 
 const programRules: ListenerRules = { ...defaultListenerRules, isProgram: true }
 const version5 = { protocolVersion: 5 }
@@ -15,7 +15,7 @@ export class ProgramConnection implements ByteStream {
   readonly remote = 'program:0'
   /** The broker has ended the connection. Packets can still be taken. */
   isEnded = false
-  readonly #client: Client
+  readonly #client: MqttClient
   readonly #changed: () => void
   readonly #parser = parser(version5)
   readonly #writes: { readonly bytes: Bytes; readonly written: () => void }[] = []

@@ -2,7 +2,7 @@ import type { ApplicationProperties } from '../../base/message/message-propertie
 import { errorOf } from '../../base/message/reason.ts'
 import type { QoS } from '../../base/message/topic.ts'
 import { type Broker, closedError, type OwnMessage } from '../../broker/broker.ts'
-import type { AckRecipient } from '../../peers/connections/ack-gate.ts'
+import type { AckRecipient } from '../../clients/connections/ack-gate.ts'
 import { fullStore } from '../../store/port.ts'
 
 /** The properties of MQTT 5, in the form that mqtt.js has. */

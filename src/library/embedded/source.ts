@@ -3,7 +3,7 @@ import { hiddenPrefixLength } from '../../base/message/tenant-name.ts'
 import { maxTopicBytes, parseFilter, type QoS } from '../../base/message/topic.ts'
 import { destinationOf, isShared } from '../../destinations/address.ts'
 import { TenantTopicPrefix } from '../../mqtt/tenant-topic-prefix.ts'
-import type { Tenants } from '../../peers/limits/tenants.ts'
+import type { Tenants } from '../../clients/limits/tenants.ts'
 import { checkKeys } from '../client/mqtt-client.ts'
 import { checkCount } from '../client/subscription.ts'
 

@@ -1,5 +1,5 @@
 import type { ListenerRules } from '../../mqtt/listener-rules.ts'
-import type { Client } from '../../peers/connections/mqtt-client.ts'
+import type { MqttClient } from '../../clients/connections/mqtt-client.ts'
 import type { ByteStream } from '../../base/host.ts'
 import type { Message } from '../../base/message/message.ts'
 import type { ConnectPacket, SubscribePacket, UnsubscribePacket } from '../../mqtt/packets.ts'
@@ -58,27 +58,27 @@ export class Faults implements Delays {
 /** Applies the faults. */
 export class FaultyHandler extends MqttHandler {
   readonly #faults: Faults
-  readonly #streams = new WeakMap<Client, DelayedStream>()
+  readonly #streams = new WeakMap<MqttClient, DelayedStream>()
 
   constructor(parts: MqttParts, faults: Faults) {
     super(parts)
     this.#faults = faults
   }
 
-  override accept(stream: ByteStream, durability?: Durability, listener?: ListenerRules): Client {
+  override accept(stream: ByteStream, durability?: Durability, listener?: ListenerRules): MqttClient {
     const delayed = new DelayedStream(stream, this.parts.clock, this.#faults)
     const client = super.accept(delayed, durability, listener)
     this.#streams.set(client, delayed)
     return client
   }
 
-  override connect(from: Client, packet: ConnectPacket): void {
+  override connect(from: MqttClient, packet: ConnectPacket): void {
     const reason = this.#faults.take('connect', packet.clientId)
     if (reason === undefined) super.connect(from, packet)
     else from.fail(new MqttError(reason, 'MQTT-3.1.4-2', why))
   }
 
-  override subscribe(from: Client, packet: SubscribePacket): void {
+  override subscribe(from: MqttClient, packet: SubscribePacket): void {
     this.#mayLoseAck(from, packet.packetId)
     const reason = this.#faults.take('subscribe', from.clientId)
     if (reason === undefined) return super.subscribe(from, packet)
@@ -87,17 +87,17 @@ export class FaultyHandler extends MqttHandler {
     this.parts.gate.sendWhenDurable(from, 0, (client) => client.suback(packet.packetId, codes, why))
   }
 
-  override unsubscribe(from: Client, packet: UnsubscribePacket): void {
+  override unsubscribe(from: MqttClient, packet: UnsubscribePacket): void {
     this.#mayLoseAck(from, packet.packetId)
     super.unsubscribe(from, packet)
   }
 
-  override pubrel(from: Client, packetId: number): void {
+  override pubrel(from: MqttClient, packetId: number): void {
     this.#mayLoseAck(from, packetId)
     super.pubrel(from, packetId)
   }
 
-  override publish(from: Client, message: Message, packetId: number, isRepeated: boolean): void {
+  override publish(from: MqttClient, message: Message, packetId: number, isRepeated: boolean): void {
     if (message.qos > 0) this.#mayLoseAck(from, packetId)
     const reason = this.#faults.take('publish', from.clientId)
     if (reason === undefined) return super.publish(from, message, packetId, isRepeated)
@@ -109,7 +109,7 @@ export class FaultyHandler extends MqttHandler {
    * Decided when the packet arrives, not when it is acknowledged: a test may close the connection in between, and the client's second
    * attempt must succeed.
    */
-  #mayLoseAck(from: Client, packetId: number): void {
+  #mayLoseAck(from: MqttClient, packetId: number): void {
     if (this.#faults.takeLostAck()) this.#streams.get(from)!.loseAck(packetId)
   }
 }

@@ -1,7 +1,7 @@
 import { checkOptions } from '../../node/config/options.ts'
 import { TestBroker, type TestBrokerOptions } from './test-broker.ts'
 
-export { Denied } from '../../peers/connections/hooks.ts'
+export { Denied } from '../../clients/connections/hooks.ts'
 export { Reason } from '../../base/message/reason.ts'
 export type { Duration } from './duration.ts'
 export type { MessageProperties, RecordedMessage } from './messages.ts'

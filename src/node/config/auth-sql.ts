@@ -1,5 +1,5 @@
-import { schemeFault } from '../../peers/access/login/emqx-scheme.ts'
-import type { SqlQuery, SqlSettings } from '../../peers/access/login/sql-database.ts'
+import { schemeFault } from '../../clients/access/login/emqx-scheme.ts'
+import type { SqlQuery, SqlSettings } from '../../clients/access/login/sql-database.ts'
 import { parseMysqlUrl } from '../../base/platform/mysql/url.ts'
 import type { SqlDialect } from '../../base/platform/sql/connection.ts'
 import { parametersOf } from '../../base/platform/sql/parameters.ts'

@@ -1,4 +1,4 @@
-import { isName, maxNameChars } from '../../peers/access/identity.ts'
+import { isName, maxNameChars } from '../../clients/access/identity.ts'
 import { readFaultText, type ReadFile } from './files.ts'
 import type { Environment } from './overrides.ts'
 import type { Problem } from './problem.ts'

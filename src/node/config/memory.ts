@@ -1,5 +1,5 @@
 import { size } from '../../admin/api/fields.ts'
-import type { Limits } from '../../peers/limits/limits.ts'
+import type { Limits } from '../../clients/limits/limits.ts'
 import { memoryForClients, memoryForRetained, memoryForSessions } from '../../sessions/memory-for-clients.ts'
 import { object } from './schema-parts.ts'
 

@@ -1,4 +1,4 @@
-import { AddressRange } from '../../peers/access/address-range.ts'
+import { AddressRange } from '../../clients/access/address-range.ts'
 
 export const networkShape = 'must be an address like 10.0.0.1, or a network like 10.0.0.0/8'
 

@@ -1,6 +1,6 @@
 import type { Steps } from '../../base/util/steps.ts'
 import { type FileChange, sectionsText } from '../../admin/api/configuration.ts'
-import { noTenants } from '../../peers/limits/tenants.ts'
+import { noTenants } from '../../clients/limits/tenants.ts'
 import { type AuthConfig, authOf } from './auth.ts'
 import type { Config, ConfigSources } from './config.ts'
 import { type ParsedFile, parseFile } from './file.ts'

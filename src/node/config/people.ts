@@ -1,6 +1,6 @@
 import { z } from 'zod'
 import type { AdminProxy } from '../../base/platform/net/trusted-proxies.ts'
-import { isName, maxNameChars } from '../../peers/access/identity.ts'
+import { isName, maxNameChars } from '../../clients/access/identity.ts'
 import { type Scope, tokenScopes } from '../../admin/api/scopes.ts'
 import type { ParsedFile } from './file.ts'
 import { isHeader } from './http-headers.ts'

@@ -1,7 +1,7 @@
 import { z } from 'zod'
-import { compileNamePattern } from '../../peers/access/rules/conditions.ts'
-import { parseNetwork } from '../../peers/connections/address.ts'
-import { hasPlaceholder } from '../../peers/access/rules/placeholders.ts'
+import { compileNamePattern } from '../../clients/access/rules/conditions.ts'
+import { parseNetwork } from '../../clients/connections/address.ts'
+import { hasPlaceholder } from '../../clients/access/rules/placeholders.ts'
 import {
   type Action,
   actions,
@@ -12,7 +12,7 @@ import {
   type Rule,
   statementOf,
   type Who,
-} from '../../peers/access/rules/rules.ts'
+} from '../../clients/access/rules/rules.ts'
 import { parsedText } from '../../admin/api/fields.ts'
 import type { Config } from './config.ts'
 import type { ParsedFile } from './file.ts'

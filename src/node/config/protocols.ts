@@ -1,5 +1,5 @@
 import type { Broker } from '../../broker/broker.ts'
-import type { ProtocolServer } from '../../peers/connections/protocol-server.ts'
+import type { ProtocolServer } from '../../clients/connections/protocol-server.ts'
 import { lazyModule } from '../../base/platform/process/descriptors.ts'
 
 /** How clients reach a listener. */

@@ -1,7 +1,7 @@
 import { z } from 'zod'
-import { type ConnectionRateLimits, defaultConnectionRates } from '../../peers/limits/rates/connection-rates.ts'
-import type { SendingRates } from '../../peers/limits/rates/message-rates.ts'
-import type { Rate } from '../../peers/limits/rates/token-bucket.ts'
+import { type ConnectionRateLimits, defaultConnectionRates } from '../../clients/limits/rates/connection-rates.ts'
+import type { SendingRates } from '../../clients/limits/rates/message-rates.ts'
+import type { Rate } from '../../clients/limits/rates/token-bucket.ts'
 import { size, wholeNumber } from '../../admin/api/fields.ts'
 import { object } from './schema-parts.ts'
 

@@ -1,4 +1,4 @@
-import { defaultReconnectLoops } from '../../peers/access/bans/reconnect-loops.ts'
+import { defaultReconnectLoops } from '../../clients/access/bans/reconnect-loops.ts'
 import { duration, wholeNumber } from '../../admin/api/fields.ts'
 import { object } from './schema-parts.ts'
 

@@ -1,7 +1,7 @@
 import { z } from 'zod'
 import { duration, nodeName, parsedText, plainFilter, size, wholeNumber } from '../../admin/api/fields.ts'
 import { logLevels } from '../../admin/api/log-level.ts'
-import type { Limits } from '../../peers/limits/limits.ts'
+import type { Limits } from '../../clients/limits/limits.ts'
 import type { ClusterSettings } from '../../cluster/cluster.ts'
 import type { TemporaryRefusals } from '../../mqtt/refused-connect.ts'
 import type { Overflow } from '../../sessions/outbox-context.ts'

@@ -1,5 +1,5 @@
 import { automatic } from '../../sessions/queue-limits.ts'
-import { joined } from '../../peers/access/rules/rule-tree.ts'
+import { joined } from '../../clients/access/rules/rule-tree.ts'
 import type { ConfigChange, Setting } from '../../admin/api/configuration.ts'
 import { definedOnly } from '../../base/util/defined-only.ts'
 import type { Config, ConfigSources } from './config.ts'

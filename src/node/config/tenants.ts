@@ -1,6 +1,6 @@
 import { z } from 'zod'
 import { size, wholeNumber } from '../../admin/api/fields.ts'
-import type { ConfiguredTenants, TenantSettings } from '../../peers/limits/tenants.ts'
+import type { ConfiguredTenants, TenantSettings } from '../../clients/limits/tenants.ts'
 import { isTenantName, tenantNameRule } from '../../base/message/tenant-name.ts'
 import { object } from './schema-parts.ts'
 import { sendingSchema } from './rates.ts'

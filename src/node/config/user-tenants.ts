@@ -1,6 +1,6 @@
 // A user whose tenant is not configured cannot log in. The broker still starts, because removing a tenant is how to lock its users out.
 
-import { type ConfiguredTenants, tenantFault } from '../../peers/limits/tenants.ts'
+import { type ConfiguredTenants, tenantFault } from '../../clients/limits/tenants.ts'
 import type { Config } from './config.ts'
 import type { Problem } from './problem.ts'
 

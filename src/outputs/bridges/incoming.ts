@@ -33,7 +33,7 @@ import type { RetainedSync } from './retained-sync.ts'
 import type { BridgeRule } from '../bridge-topics.ts'
 import { type BridgeSettings, mappedTopic, ruleFor } from './settings.ts'
 import { BridgeKey, incomingChecksum } from './state.ts'
-import type { AckSender, AckRecipient } from '../../peers/connections/ack-gate.ts'
+import type { AckSender, AckRecipient } from '../../clients/connections/ack-gate.ts'
 
 type IncomingFrame = readonly [chunk: Uint8Array, start: number, body: number, end: number]
 

@@ -1,7 +1,7 @@
 import { retainedCopyId, withBridgeId } from '../../routing/bridge-id.ts'
 import { Message } from '../../base/message/message.ts'
 import type { TopicFilter } from '../../base/message/topic.ts'
-import type { BrokerServices } from '../../peers/broker-services.ts'
+import type { BrokerServices } from '../../clients/broker-services.ts'
 import type { SinkContext } from '../definition.ts'
 import type { AcceptedLink } from './connector.ts'
 import { type LoopTag, withoutLoopTags } from './loop-tag.ts'

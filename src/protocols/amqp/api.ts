@@ -23,6 +23,6 @@ export function handler<Fields>(
 export interface AmqpService {
   readonly handlers: readonly Handler[]
   /** Called after the channels of the connection have closed. */
-  closed?(peer: AmqpConnection): void
+  closed?(client: AmqpConnection): void
   tick?(nowMs: number): void
 }

@@ -1,4 +1,4 @@
-import { holdUntilAnswered } from '../../peers/connections/peer.ts'
+import { holdUntilAnswered } from '../../clients/connections/client.ts'
 import { AmqpReader } from '../../base/message/amqp/bytes.ts'
 import type { Message } from '../../base/message/message.ts'
 import type { AmqpConnection } from './connection.ts'
@@ -23,7 +23,7 @@ const ackBytes = 13
  *         └─ fail ─▶ closing: frames are ignored ─ close(-ok) ────┘
  */
 export class AmqpChannel {
-  readonly peer: AmqpConnection
+  readonly client: AmqpConnection
   readonly number: number
   readonly publisher: ChannelPublisher
   readonly consumers: ChannelConsumers
@@ -35,9 +35,9 @@ export class AmqpChannel {
   /** The method that is being served, which a close frame names. */
   #method: Method | undefined = undefined
 
-  constructor(peer: AmqpConnection, number: number, server: AmqpServer) {
+  constructor(client: AmqpConnection, number: number, server: AmqpServer) {
     const { limits, turn } = server.broker.parts
-    this.peer = peer
+    this.client = client
     this.number = number
     this.#server = server
     this.#incoming = new IncomingMessage(this, limits, turn.input)
@@ -52,10 +52,10 @@ export class AmqpChannel {
 
   /** Sends nothing on a closed channel. */
   send<Fields>(method: Method<Fields>, fields: NoInfer<Partial<Fields>>): void {
-    if (this.isOpen) this.peer.send(this.number, method, fields)
+    if (this.isOpen) this.client.send(this.number, method, fields)
   }
 
-  /** @param properties encoded. Their frame must fit into `peer.frameMax` */
+  /** @param properties encoded. Their frame must fit into `client.frameMax` */
   sendContent<Fields>(
     method: Method<Fields>,
     fields: NoInfer<Partial<Fields>>,
@@ -63,15 +63,15 @@ export class AmqpChannel {
     message: Message,
   ): void {
     if (!this.isOpen) return
-    const { peer, number } = this
-    peer.answer(methodFrame(number, method, fields))
-    for (const piece of contentFrames(number, properties, message.payload(), peer.frameMax)) peer.answer(piece)
+    const { client, number } = this
+    client.answer(methodFrame(number, method, fields))
+    for (const piece of contentFrames(number, properties, message.payload(), client.frameMax)) client.answer(piece)
   }
 
   /** Holds the connection until the answer has come. An error as the answer, or one that `then` throws, fails the channel. */
   ask<Result>(ask: (answer: Answer<Result>) => void, then: (result: Result) => void): void {
     const method = this.#method
-    holdUntilAnswered<Result | AmqpError>(this.peer, ask, (result) => {
+    holdUntilAnswered<Result | AmqpError>(this.client, ask, (result) => {
       if (!this.isOpen) return
       if (result instanceof AmqpError) return this.fail(result, method)
       try {
@@ -85,11 +85,11 @@ export class AmqpChannel {
   /** Closes the channel, or the connection if the reply code demands that. */
   fail(error: AmqpError, method: Method | undefined = this.#method): void {
     if (!this.isOpen) return
-    if (error.closesConnection) return this.peer.refuse(error, method)
+    if (error.closesConnection) return this.client.refuse(error, method)
     const { replyCode, replyText } = error
     this.end()
     const cause = { classId: method?.classId ?? 0, methodId: method?.methodId ?? 0 }
-    this.peer.send(this.number, methods.channelClose, { replyCode, replyText, ...cause })
+    this.client.send(this.number, methods.channelClose, { replyCode, replyText, ...cause })
     this.#server.channelFailed(this, error, method)
   }
 
@@ -122,7 +122,7 @@ export class AmqpChannel {
       this.#incoming.begin(source, start + 4, end)
     } else if (id === ackId && end - start === ackBytes) {
       this.#method = methods.basicAck
-      this.peer.session!.acks!++
+      this.client.session!.acks!++
       this.consumers.ack(u32At(source, start + 4) * 2 ** 32 + u32At(source, start + 8), (source[end - 1]! & 1) === 1)
     } else this.#serve(source, start, end)
   }
@@ -142,12 +142,12 @@ export class AmqpChannel {
   /** The client has sent these frames before it got the close frame. Its own close frame may be among them. */
   #receiveWhileClosing(id: number): void {
     if (id === methods.channelClose.id) this.#closedByClient()
-    else if (id === methods.channelCloseOk.id) this.peer.removeChannel(this)
+    else if (id === methods.channelCloseOk.id) this.client.removeChannel(this)
   }
 
   #closedByClient(): void {
-    this.peer.removeChannel(this)
-    this.peer.send(this.number, methods.channelCloseOk, {})
+    this.client.removeChannel(this)
+    this.client.send(this.number, methods.channelCloseOk, {})
   }
 
   #failOrThrow(error: unknown, method: Method | undefined): void {

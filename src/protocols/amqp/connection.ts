@@ -1,5 +1,5 @@
-import { StreamPeer } from '../../broker/stream-peer.ts'
-import type { ProtocolListener } from '../../peers/connections/protocol-server.ts'
+import { StreamClient } from '../../broker/stream-client.ts'
+import type { ProtocolListener } from '../../clients/connections/protocol-server.ts'
 import type { ByteStream } from '../../base/host.ts'
 import { AmqpReader } from '../../base/message/amqp/bytes.ts'
 import type { Refusal } from '../../base/message/reason.ts'
@@ -22,7 +22,7 @@ const channelBytes = 2048
 const maxUnreadAnswerBytes = 256 * 1024
 
 /** The server's side of one AMQP connection. It passes frames to the handshake, and then to their channels. */
-export class AmqpConnection extends StreamPeer {
+export class AmqpConnection extends StreamClient {
   /** Until the client has chosen its heartbeat, this limits the rest of the handshake. */
   keepAliveSeconds: number = offeredTuning.heartbeat
   frameMax: number = offeredTuning.frameMax

@@ -16,32 +16,34 @@ export function exchangeService({ exchanges }: AmqpContext): AmqpService {
       const declaration = { name, type, isDurable, isAutoDelete, isInternal, arguments: fields.arguments }
       serve(channel, methods.exchangeDeclareOk, fields.noWait, (answer) =>
         fields.passive
-          ? exchanges.inspect(channel.peer, name, answer)
-          : exchanges.declare(channel.peer, declaration, answer),
+          ? exchanges.inspect(channel.client, name, answer)
+          : exchanges.declare(channel.client, declaration, answer),
       )
     }),
     handler(methods.exchangeDelete, ({ exchange, ifUnused, noWait }, channel) =>
       serve(channel, methods.exchangeDeleteOk, noWait, (answer) =>
-        exchanges.delete(channel.peer, exchange, ifUnused, answer),
+        exchanges.delete(channel.client, exchange, ifUnused, answer),
       ),
     ),
     handler(methods.exchangeBind, (fields, channel) =>
       serve(channel, methods.exchangeBindOk, fields.noWait, (answer) =>
-        exchanges.bindExchange(channel.peer, { ...fields, exchange: fields.source }, answer),
+        exchanges.bindExchange(channel.client, { ...fields, exchange: fields.source }, answer),
       ),
     ),
     handler(methods.exchangeUnbind, (fields, channel) =>
       serve(channel, methods.exchangeUnbindOk, fields.noWait, (answer) =>
-        exchanges.unbindExchange(channel.peer, { ...fields, exchange: fields.source }, answer),
+        exchanges.unbindExchange(channel.client, { ...fields, exchange: fields.source }, answer),
       ),
     ),
     handler(methods.queueBind, (fields, channel) => {
       const request = queueRequestOf(channel, fields)
-      serve(channel, methods.queueBindOk, fields.noWait, (answer) => exchanges.bindQueue(channel.peer, request, answer))
+      serve(channel, methods.queueBindOk, fields.noWait, (answer) =>
+        exchanges.bindQueue(channel.client, request, answer),
+      )
     }),
     handler(methods.queueUnbind, (fields, channel) => {
       const request = queueRequestOf(channel, fields)
-      serve(channel, methods.queueUnbindOk, false, (answer) => exchanges.unbindQueue(channel.peer, request, answer))
+      serve(channel, methods.queueUnbindOk, false, (answer) => exchanges.unbindQueue(channel.client, request, answer))
     }),
   ]
   return { handlers }

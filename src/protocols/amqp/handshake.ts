@@ -36,22 +36,22 @@ const ownCapabilities = [
  *   protocol header ─▶ start ─▶ start-ok ─▶ log-in ─▶ tune ─▶ tune-ok ─▶ open ─▶ open-ok
  */
 export class Handshake {
-  readonly #peer: AmqpConnection
+  readonly #client: AmqpConnection
   readonly #server: AmqpServer
   /** Undefined: the protocol header. */
   #expected: Method | undefined
   /** Without log-ins, the client is admitted after `open`, which names its tenant. */
   #postponed: Credentials | undefined
 
-  constructor(peer: AmqpConnection, server: AmqpServer) {
-    this.#peer = peer
+  constructor(client: AmqpConnection, server: AmqpServer) {
+    this.#client = client
     this.#server = server
   }
 
   /** Whether the client would understand `connection.close` now. */
   get expectsClose(): boolean {
     if (this.#postponed !== undefined) return true
-    const { state, capabilities } = this.#peer
+    const { state, capabilities } = this.#client
     return this.#expected !== undefined && (state !== 'connecting' || capabilities.has('authentication_failure_close'))
   }
 
@@ -60,7 +60,7 @@ export class Handshake {
     if (this.#expected) return true
     const sent = input.unread.subarray(0, protocolHeader.length)
     if (!sent.equals(protocolHeader.subarray(0, sent.length))) {
-      this.#peer.answer(protocolHeader)
+      this.#client.answer(protocolHeader)
       throw new MqttError(Reason.unsupportedProtocolVersion, 'godwit', whyWrong(sent), {
         remedy: 'use a client for AMQP 0-9-1, and the scheme and port of the listener',
       })
@@ -83,7 +83,7 @@ export class Handshake {
 
   #start(): void {
     this.#expected = methods.connectionStartOk
-    this.#peer.send(0, methods.connectionStart, {
+    this.#client.send(0, methods.connectionStart, {
       versionMajor: 0,
       versionMinor: 9,
       serverProperties: new Map<string, FieldValue>([
@@ -92,62 +92,62 @@ export class Handshake {
         ['godwit_version', this.#server.broker.version],
         ['capabilities', new Map(ownCapabilities.map((name) => [name, true]))],
       ]),
-      mechanisms: Buffer.from(mechanismsFor(this.#peer).join(' ')),
+      mechanisms: Buffer.from(mechanismsFor(this.#client).join(' ')),
       locales: Buffer.from('en_US'),
     })
   }
 
   #logIn({ clientProperties, mechanism, response }: FieldsOf<typeof methods.connectionStartOk>): void {
-    const peer = this.#peer
+    const client = this.#client
     const sent = clientProperties.get('capabilities')
     const capabilities = isFieldTable(sent) ? sent : emptyTable
-    peer.capabilities = new Set(ownCapabilities.filter((name) => capabilities.get(name) === true))
-    peer.product = shownClientId(textOf(clientProperties.get('product')), maxProductBytes)
-    const name = textOf(clientProperties.get('connection_name')) || peer.product
-    peer.clientId = shownClientId(name, this.#server.broker.parts.limits.clientIdBytes)
+    client.capabilities = new Set(ownCapabilities.filter((name) => capabilities.get(name) === true))
+    client.product = shownClientId(textOf(clientProperties.get('product')), maxProductBytes)
+    const name = textOf(clientProperties.get('connection_name')) || client.product
+    client.clientId = shownClientId(name, this.#server.broker.parts.limits.clientIdBytes)
     this.#expected = methods.connectionTuneOk
-    const credentials = credentialsOf(peer, mechanism, response, this.#server.broker.parts)
-    const tune = (): void => peer.send(0, methods.connectionTune, offeredTuning)
+    const credentials = credentialsOf(client, mechanism, response, this.#server.broker.parts)
+    const tune = (): void => client.send(0, methods.connectionTune, offeredTuning)
     if (hasLogIns(this.#server.broker.parts)) return this.#admit(credentials, tune)
     this.#postponed = credentials
     tune()
   }
 
   #admit(credentials: Credentials, then: () => void): void {
-    this.#peer.logIn(credentials, () => {
-      if (this.#server.admits(this.#peer)) then()
+    this.#client.logIn(credentials, () => {
+      if (this.#server.admits(this.#client)) then()
     })
   }
 
   #tune({ channelMax, frameMax, heartbeat }: FieldsOf<typeof methods.connectionTuneOk>): void {
-    this.#peer.channelMax = negotiated('channel_max', channelMax, 1, offeredTuning.channelMax)
-    this.#peer.frameMax = negotiated('frame_max', frameMax, minFrameMax, offeredTuning.frameMax)
-    this.#peer.beginHeartbeats(heartbeat)
+    this.#client.channelMax = negotiated('channel_max', channelMax, 1, offeredTuning.channelMax)
+    this.#client.frameMax = negotiated('frame_max', frameMax, minFrameMax, offeredTuning.frameMax)
+    this.#client.beginHeartbeats(heartbeat)
     this.#expected = methods.connectionOpen
   }
 
   #open({ virtualHost }: FieldsOf<typeof methods.connectionOpen>): void {
     if (this.#postponed === undefined) return this.#confirmOpen(virtualHost)
     const { parts } = this.#server.broker
-    enterOpenTenant(parts, this.#peer, parts.tenants.virtualHosts.tenantOf(virtualHost))
+    enterOpenTenant(parts, this.#client, parts.tenants.virtualHosts.tenantOf(virtualHost))
     this.#admit(this.#postponed, () => this.#confirmOpen(virtualHost))
   }
 
   /** A virtual host is a tenant. Other names are refused, because applications expect that they separate their queues. */
   #confirmOpen(virtualHost: string): void {
-    const peer = this.#peer
+    const client = this.#client
     const { virtualHosts } = this.#server.broker.parts.tenants
-    const tenant = peer.topicPrefix?.tenant
+    const tenant = client.topicPrefix?.tenant
     if (!virtualHosts.admits(tenant, virtualHost)) {
       const remedy =
         tenant === undefined
           ? "'/', or a user of a tenant with that virtualHost"
           : `'/' or '${virtualHosts.of(tenant)}'`
       const error = new AmqpError('notAllowed', `vhost ${virtualHost} not found: use ${remedy}`)
-      return peer.refuse(error, methods.connectionOpen)
+      return client.refuse(error, methods.connectionOpen)
     }
-    peer.virtualHost = virtualHost || '/'
-    peer.send(0, methods.connectionOpenOk, {})
+    client.virtualHost = virtualHost || '/'
+    client.send(0, methods.connectionOpenOk, {})
   }
 }
 

@@ -1,4 +1,4 @@
-import type { Limits } from '../../peers/limits/limits.ts'
+import type { Limits } from '../../clients/limits/limits.ts'
 import { AmqpReader } from '../../base/message/amqp/bytes.ts'
 import { copyBytes, copyInto, sameBytes } from '../../base/message/bytes.ts'
 import type { AmqpChannel } from './channel.ts'
@@ -108,7 +108,7 @@ export class IncomingMessage {
 
   #count(bytes: number): void {
     this.#countedBytes += bytes
-    this.#channel.peer.countIncoming(bytes)
+    this.#channel.client.countIncoming(bytes)
   }
 
   #complete(source: Uint8Array, start: number, end: number): void {

@@ -20,10 +20,10 @@ export function queueService({ queues, ignored }: AmqpContext): AmqpService {
     const declaration = { name, isDurable, isExclusive, isAutoDelete, arguments: fields.arguments }
     channel.ask<QueueStatus>(
       (answer) =>
-        passive ? queues.inspect(channel.peer, name, answer) : queues.declare(channel.peer, declaration, answer),
+        passive ? queues.inspect(channel.client, name, answer) : queues.declare(channel.client, declaration, answer),
       ({ name: queue, messages, consumers }) => {
         channel.lastQueue = queue
-        if (!passive) ignored.warn(channel.peer, 'declaration', queue, fields.arguments)
+        if (!passive) ignored.warn(channel.client, 'declaration', queue, fields.arguments)
         if (!fields.noWait)
           channel.send(methods.queueDeclareOk, { queue, messageCount: messages, consumerCount: consumers })
       },
@@ -32,16 +32,16 @@ export function queueService({ queues, ignored }: AmqpContext): AmqpService {
   const purge = handler(methods.queuePurge, ({ queue, noWait }, channel) => {
     const name = queueNameOf(channel, queue)
     channel.ask<QueueCounts>(
-      (answer) => queues.purge(channel.peer, name, answer),
+      (answer) => queues.purge(channel.client, name, answer),
       ({ messages }) => noWait || channel.send(methods.queuePurgeOk, { messageCount: messages }),
     )
   })
   const remove = handler(methods.queueDelete, (fields, channel) => {
     const name = queueNameOf(channel, fields.queue)
     channel.ask<QueueCounts>(
-      (answer) => queues.delete(channel.peer, name, fields, answer),
+      (answer) => queues.delete(channel.client, name, fields, answer),
       ({ messages }) => fields.noWait || channel.send(methods.queueDeleteOk, { messageCount: messages }),
     )
   })
-  return { handlers: [declare, purge, remove], closed: (peer) => queues.closed(peer) }
+  return { handlers: [declare, purge, remove], closed: (client) => queues.closed(client) }
 }

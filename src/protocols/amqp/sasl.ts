@@ -1,22 +1,27 @@
-import { isValidUserName, parsePlain } from '../../peers/access/login/plain.ts'
+import { isValidUserName, parsePlain } from '../../clients/access/login/plain.ts'
 import type { BrokerParts } from '../../broker/parts.ts'
-import type { Peer } from '../../peers/connections/peer.ts'
+import type { Client } from '../../clients/connections/client.ts'
 import { decodeTable } from '../../base/message/amqp/field-table.ts'
 import { type Credentials, isAnonymous, noCredentials } from './model/credentials.ts'
 import { AmqpError } from './wire/errors.ts'
 
-export function mechanismsFor({ transport }: Peer): readonly string[] {
+export function mechanismsFor({ transport }: Client): readonly string[] {
   return (transport.certificate ?? transport.psk) ? ['PLAIN', 'AMQPLAIN', 'EXTERNAL'] : ['PLAIN', 'AMQPLAIN']
 }
 
 /** Reads the response of `connection.start-ok`. @throws MqttError */
-export function credentialsOf(peer: Peer, mechanism: string, response: Uint8Array, parts: BrokerParts): Credentials {
-  const mechanisms = mechanismsFor(peer)
+export function credentialsOf(
+  client: Client,
+  mechanism: string,
+  response: Uint8Array,
+  parts: BrokerParts,
+): Credentials {
+  const mechanisms = mechanismsFor(client)
   if (!mechanisms.includes(mechanism))
     throw new AmqpError('commandInvalid', `the mechanism '${mechanism}' is not one of ${mechanisms.join(', ')}`)
   if (mechanism === 'EXTERNAL') return noCredentials
   const sent = mechanism === 'PLAIN' ? parsePlain(response) : parseAmqPlain(response)
-  return isAnonymous(peer, sent, parts) ? noCredentials : sent
+  return isAnonymous(client, sent, parts) ? noCredentials : sent
 }
 
 function parseAmqPlain(response: Uint8Array): Credentials {

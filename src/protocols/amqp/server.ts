@@ -1,12 +1,12 @@
 import type { Broker } from '../../broker/broker.ts'
-import { addressOf } from '../../peers/connections/peer.ts'
-import type { ProtocolListener, ProtocolServer } from '../../peers/connections/protocol-server.ts'
+import { addressOf } from '../../clients/connections/client.ts'
+import type { ProtocolListener, ProtocolServer } from '../../clients/connections/protocol-server.ts'
 import type { ByteStream } from '../../base/host.ts'
 import { LogThrottle } from '../../base/util/log-throttle.ts'
 import type { AmqpContext, AmqpService, Handler } from './api.ts'
 import type { AmqpChannel } from './channel.ts'
 import { AmqpConnection } from './connection.ts'
-import { AdmittedPeers } from './model/admitted-peers.ts'
+import { AdmittedClients } from './model/admitted-clients.ts'
 import type { BlockedPublishers } from './model/blocked-publishers.ts'
 import type { Exchanges } from './model/exchanges.ts'
 import type { IgnoredArguments } from './model/ignored-arguments.ts'
@@ -24,7 +24,7 @@ export class AmqpServer implements ProtocolServer, AmqpContext {
   readonly exchanges: Exchanges
   readonly blocked: BlockedPublishers
   readonly ignored: IgnoredArguments
-  readonly #connections: AdmittedPeers
+  readonly #connections: AdmittedClients
   readonly #log: LogThrottle
   readonly #services: readonly AmqpService[]
   readonly #handlers: ReadonlyMap<Method, Handler>
@@ -36,7 +36,7 @@ export class AmqpServer implements ProtocolServer, AmqpContext {
     this.exchanges = exchanges
     this.blocked = blocked
     this.ignored = ignored
-    this.#connections = new AdmittedPeers(broker, 'AMQP')
+    this.#connections = new AdmittedClients(broker, 'AMQP')
     this.#log = new LogThrottle(broker.parts.clock)
     this.#services = createServices(this)
     this.#handlers = new Map(this.#services.flatMap(({ handlers }) => handlers.map((each) => [each.method, each])))
@@ -65,20 +65,20 @@ export class AmqpServer implements ProtocolServer, AmqpContext {
   }
 
   /** The log line is no warning, because clients test for a queue by provoking such an error. */
-  channelFailed({ peer, number }: AmqpChannel, { replyCode, message }: AmqpError, method: Method | undefined): void {
-    const fields = { ...peer.logFields, channel: number, method: method?.name, replyCode, detail: message }
-    const address = addressOf(peer)
+  channelFailed({ client, number }: AmqpChannel, { replyCode, message }: AmqpError, method: Method | undefined): void {
+    const fields = { ...client.logFields, channel: number, method: method?.name, replyCode, detail: message }
+    const address = addressOf(client)
     const write = (more: object): void =>
       this.broker.parts.host.log.info({ ...fields, ...more }, 'an AMQP channel was closed with an error')
     this.#log.log(`${address} ${message}`, write, address)
   }
 
   /** Called after the log-in. False: the connection is closed instead. */
-  admits(peer: AmqpConnection): boolean {
-    return this.#connections.admits(peer)
+  admits(client: AmqpConnection): boolean {
+    return this.#connections.admits(client)
   }
 
-  closed(peer: AmqpConnection): void {
-    if (this.#connections.delete(peer)) for (const service of this.#services) service.closed?.(peer)
+  closed(client: AmqpConnection): void {
+    if (this.#connections.delete(client)) for (const service of this.#services) service.closed?.(client)
   }
 }

@@ -1,12 +1,12 @@
 import type { BrokerParts } from '../../broker/parts.ts'
-import type { Peer } from '../../peers/connections/peer.ts'
-import { progressOf } from '../../peers/limits/watchdog.ts'
+import type { Client } from '../../clients/connections/client.ts'
+import { progressOf } from '../../clients/limits/watchdog.ts'
 import { Reason } from '../../base/message/reason.ts'
 import { remedies } from '../../base/message/remedies.ts'
-import type { Output } from '../../mqtt/output.ts'
+import type { SendBuffer } from '../../mqtt/send-buffer.ts'
 import { largeMessageBytes, MemoryAccount } from '../../sessions/message-memory.ts'
 
-type ConsumingPeer = Peer & { readonly output: Output }
+type ConsumingClient = Client & { readonly output: SendBuffer }
 
 /** A consumer keeps its place in the line, or the memory that it has got there, for this time after an answer. */
 const nextFetchMs = 1000
@@ -19,7 +19,7 @@ const stalledMs = 30_000
  *   waits in line ─▶ reserved, while a Fetch reads ─▶ held, until the socket has taken the answer
  */
 export class AnswerMemory {
-  readonly #peer: ConsumingPeer
+  readonly #client: ConsumingClient
   readonly #now: () => number
   readonly #account: MemoryAccount
   /** Set while a Fetch is open. */
@@ -31,8 +31,8 @@ export class AnswerMemory {
   #progress = 0
   #progressMs: number
 
-  constructor(peer: ConsumingPeer, owner: string, { sessions, now }: Pick<BrokerParts, 'sessions' | 'now'>) {
-    this.#peer = peer
+  constructor(client: ConsumingClient, owner: string, { sessions, now }: Pick<BrokerParts, 'sessions' | 'now'>) {
+    this.#client = client
     this.#now = now
     this.#progressMs = now()
     this.#account = new MemoryAccount(sessions.messageMemory, owner, (bytes) => {
@@ -77,28 +77,28 @@ export class AnswerMemory {
   /** Counts an answer that the connection's output has got, in place of its reservation. */
   sent(bytes: number): void {
     if (bytes < largeMessageBytes) return
-    this.#account.holdCopy(bytes, this.#peer.output.lastWrite)
+    this.#account.holdCopy(bytes, this.#client.output.lastWrite)
     this.keepOnly(0)
   }
 
   drained(): void {
-    this.#account.reached(this.#peer.output.writes)
+    this.#account.reached(this.#client.output.writes)
   }
 
   tick(nowMs: number): void {
-    const peer = this.#peer
+    const client = this.#client
     if (this.#onReserved === undefined && nowMs >= this.#answeredMs + nextFetchMs) {
       this.#account.stopWaiting()
       this.keepOnly(0)
     }
-    const progress = progressOf(peer)
-    if (peer.output.unsentBytes === 0 || progress !== this.#progress) this.#progressMs = nowMs
+    const progress = progressOf(client)
+    if (client.output.unsentBytes === 0 || progress !== this.#progress) this.#progressMs = nowMs
     this.#progress = progress
     if (nowMs < this.#progressMs + stalledMs || !this.delaysOthers) return
     const why = `the client has not read its response for ${stalledMs / 1000} seconds, and other clients are waiting for the memory`
-    peer.close(Reason.quotaExceeded, why, { remedy: remedies.memory })
+    client.close(Reason.quotaExceeded, why, { remedy: remedies.memory })
     // Only this frees the unsent bytes.
-    peer.destroy()
+    client.destroy()
   }
 
   close(): void {

@@ -35,7 +35,7 @@ export type ResponseOf<A extends Api> = Written<A['response']>
 /** A request that waits for its answer. */
 export interface Call<A extends Api> {
   /** It has logged in. */
-  readonly peer: KafkaConnection
+  readonly client: KafkaConnection
   readonly version: number
   /** Call it once, now or later. The next request never begins inside it. @param response undefined: nothing is sent */
   readonly respond: (response: ResponseOf<A> | undefined) => void
@@ -69,5 +69,5 @@ export interface KafkaContext {
 export interface KafkaService {
   readonly handlers: readonly Handler[]
   tick?(nowMs: number): void
-  closed?(peer: KafkaConnection): void
+  closed?(client: KafkaConnection): void
 }

@@ -1,6 +1,6 @@
 import type { Broker } from '../../broker/broker.ts'
-import { StreamPeer } from '../../broker/stream-peer.ts'
-import type { ProtocolListener } from '../../peers/connections/protocol-server.ts'
+import { StreamClient } from '../../broker/stream-client.ts'
+import type { ProtocolListener } from '../../clients/connections/protocol-server.ts'
 import type { ByteStream } from '../../base/host.ts'
 import { Reason, type RefusalFacts } from '../../base/message/reason.ts'
 import { AnswerMemory } from './answer-memory.ts'
@@ -15,12 +15,12 @@ export interface OpenRequest {
 }
 
 export interface KafkaConnectionEvents {
-  request(peer: KafkaConnection, frame: Buffer, open: OpenRequest): void
-  beginsLarge(peer: KafkaConnection, head: Buffer): void
-  challenge(peer: KafkaConnection, data: Uint8Array | undefined): void
+  request(client: KafkaConnection, frame: Buffer, open: OpenRequest): void
+  beginsLarge(client: KafkaConnection, head: Buffer): void
+  challenge(client: KafkaConnection, data: Uint8Array | undefined): void
   /** The last chance to answer the client before its connection ends. */
-  failing(peer: KafkaConnection, error: Error): void
-  closed(peer: KafkaConnection): void
+  failing(client: KafkaConnection, error: Error): void
+  closed(client: KafkaConnection): void
 }
 
 /** Above these limits, the next request waits for an answer. */
@@ -37,7 +37,7 @@ const longRequestBytes = 1024
 const stopStepMs = 100
 
 /** The server's side of one Kafka connection. It begins requests while it has space, and sends the answers in their order. */
-export class KafkaConnection extends StreamPeer {
+export class KafkaConnection extends StreamClient {
   /** An idle connection is closed after 10 minutes, which Kafka's clients expect. */
   readonly keepAliveSeconds = 400
   readonly listenerName: string

@@ -29,7 +29,7 @@ export const describeCluster = {
 } satisfies Api
 
 export function describeClusterService(context: KafkaContext): KafkaService {
-  const answer = handler(describeCluster, ({ includesOperations, endpointType }, { peer, respond }) => {
+  const answer = handler(describeCluster, ({ includesOperations, endpointType }, { client, respond }) => {
     if (endpointType !== EndpointType.brokers)
       return respond({
         errorCode:
@@ -38,7 +38,7 @@ export function describeClusterService(context: KafkaContext): KafkaService {
             : ErrorCode.unsupportedEndpointType,
         errorMessage: 'godwit has only brokers: use --bootstrap-server',
       })
-    respond({ ...nodesFor(context, peer), authorizedOperations: includesOperations ? clusterOperations : undefined })
+    respond({ ...nodesFor(context, client), authorizedOperations: includesOperations ? clusterOperations : undefined })
   })
   return { handlers: [answer] }
 }

@@ -22,14 +22,14 @@ export class FirstUse {
   }
 
   /** @param missing valid names of topics that do not exist */
-  create(peer: KafkaConnection, missing: readonly string[], then: () => void): void {
+  create(client: KafkaConnection, missing: readonly string[], then: () => void): void {
     const allowed: string[] = []
     for (const name of missing) {
-      if (!peer.listener.autoCreateTopics)
-        this.#report(peer, name, 'the listener does not create topics on first use', remedies.kafkaTopic)
+      if (!client.listener.autoCreateTopics)
+        this.#report(client, name, 'the listener does not create topics on first use', remedies.kafkaTopic)
       // Readers often wait for a topic. Each attempt to create it would be a line in the audit log.
-      else if (!this.#mayCreate(peer, name))
-        this.#report(peer, name, 'only a user who may write and read it can create it', remedies.kafkaTopicRefused)
+      else if (!this.#mayCreate(client, name))
+        this.#report(client, name, 'only a user who may write and read it can create it', remedies.kafkaTopicRefused)
       else allowed.push(name)
     }
     if (allowed.length === 0) return then()
@@ -39,12 +39,12 @@ export class FirstUse {
     this.#admin.create(
       { ...createTopics.request.fallback, topics },
       {
-        peer,
+        client,
         respond: (response) => {
           for (const { name = '', errorCode, errorMessage } of response?.topics ?? []) {
             // Another client may have used the topic at the same time.
             if (errorCode === ErrorCode.none || errorCode === ErrorCode.topicAlreadyExists) continue
-            this.#report(peer, name, `creating it failed: ${errorMessage}`, remedies.kafkaTopicRefused)
+            this.#report(client, name, `creating it failed: ${errorMessage}`, remedies.kafkaTopicRefused)
           }
           then()
         },
@@ -52,14 +52,14 @@ export class FirstUse {
     )
   }
 
-  #mayCreate(peer: KafkaConnection, name: string): boolean {
-    const operations = operationsOn(this.#context.broker, peer, this.#context.topics.baseOf(peer, name)!)
+  #mayCreate(client: KafkaConnection, name: string): boolean {
+    const operations = operationsOn(this.#context.broker, client, this.#context.topics.baseOf(client, name)!)
     return (operations & Operation.read) !== 0 && (operations & Operation.write) !== 0
   }
 
-  #report(peer: KafkaConnection, name: string, why: string, remedy: string): void {
+  #report(client: KafkaConnection, name: string, why: string, remedy: string): void {
     const message = `the topic ${name} does not exist, and ${why}`
     const refusal = { reason: Reason.topicNameInvalid, message, facts: { remedy } }
-    this.#context.broker.parts.refusals.message(peer, `$stream/${name}`, refusal, 'invalid-topic')
+    this.#context.broker.parts.refusals.message(client, `$stream/${name}`, refusal, 'invalid-topic')
   }
 }

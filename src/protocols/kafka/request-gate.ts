@@ -1,4 +1,4 @@
-import { holdWhileConnected, type Peer } from '../../peers/connections/peer.ts'
+import { holdWhileConnected, type Client } from '../../clients/connections/client.ts'
 import { Reason } from '../../base/message/reason.ts'
 import type { Store } from '../../store/port.ts'
 import type { PartitionHolder, PartitionHolders } from './holders.ts'
@@ -25,14 +25,15 @@ export class RequestGate {
   }
 
   /** @param isRepeated a client that disconnects meanwhile sends the request again, so it is not handled */
-  pass(peer: Peer, isRepeated: boolean, then: () => void): void {
+  pass(client: Client, isRepeated: boolean, then: () => void): void {
     const check = (done: () => void): void => {
-      const mustWait = this.#holders.all().some(isBehind) || peer.allowance?.hasLoan()
-      if (peer.state === 'closed' || !mustWait) done()
-      else if (peer.ended && isRepeated) peer.close(Reason.quotaExceeded, 'disconnected while its request was waiting')
+      const mustWait = this.#holders.all().some(isBehind) || client.allowance?.hasLoan()
+      if (client.state === 'closed' || !mustWait) done()
+      else if (client.ended && isRepeated)
+        client.close(Reason.quotaExceeded, 'disconnected while its request was waiting')
       else this.#waiting.add(() => check(done))
     }
-    holdWhileConnected<void>(peer, check, then)
+    holdWhileConnected<void>(client, check, then)
   }
 
   tick(): void {

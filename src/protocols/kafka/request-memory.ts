@@ -1,5 +1,5 @@
 import type { BrokerParts } from '../../broker/parts.ts'
-import type { Peer } from '../../peers/connections/peer.ts'
+import type { Client } from '../../clients/connections/client.ts'
 import { Reason } from '../../base/message/reason.ts'
 import { anonymous, type Quota } from '../../base/quotas/quotas.ts'
 import { malformedRequest } from './wire/errors.ts'
@@ -11,7 +11,7 @@ const smallBytes = 16 * 1024
 export class RequestMemory {
   readonly #parts: BrokerParts
   readonly #quota: Quota
-  readonly #releases = new Map<Peer, Set<() => void>>()
+  readonly #releases = new Map<Client, Set<() => void>>()
 
   constructor(parts: BrokerParts) {
     this.#parts = parts
@@ -19,23 +19,23 @@ export class RequestMemory {
   }
 
   /** @returns frees it @throws MqttError if there is no space */
-  take(peer: Peer, bytes: number): () => void {
-    const owner = peer.session?.owner ?? anonymous
-    const releases = this.#releases.get(peer) ?? new Set()
+  take(client: Client, bytes: number): () => void {
+    const owner = client.session?.owner ?? anonymous
+    const releases = this.#releases.get(client) ?? new Set()
     const why = bytes <= smallBytes && releases.size === 0 ? undefined : this.#quota.refuse(owner, bytes)
     if (why !== undefined) throw malformedRequest(why, Reason.quotaExceeded)
     this.#quota.take(owner, bytes)
     const release = (): void => {
       if (releases.delete(release)) this.#quota.release(owner, bytes)
     }
-    this.#releases.set(peer, releases.add(release))
+    this.#releases.set(client, releases.add(release))
     return release
   }
 
   /** Frees its memory a tick later, because a handler notices the end only at its next step. */
-  closed(peer: Peer): void {
+  closed(client: Client): void {
     const { wheel, now } = this.#parts
-    for (const release of this.#releases.get(peer) ?? []) wheel.at(now(), release)
-    this.#releases.delete(peer)
+    for (const release of this.#releases.get(client) ?? []) wheel.at(now(), release)
+    this.#releases.delete(client)
   }
 }

@@ -1,7 +1,7 @@
-import { parsePlain } from '../../peers/access/login/plain.ts'
-import { scramMethod } from '../../peers/access/login/scram.ts'
+import { parsePlain } from '../../clients/access/login/plain.ts'
+import { scramMethod } from '../../clients/access/login/scram.ts'
 import type { Broker } from '../../broker/broker.ts'
-import { checkClient } from '../../peers/connections/peer.ts'
+import { checkClient } from '../../clients/connections/client.ts'
 import { MqttError, Reason } from '../../base/message/reason.ts'
 import { ClosedByBroker } from '../../mqtt/closed-by-broker.ts'
 import { type Call, type Handler, handler, type ResponseOf } from './api.ts'
@@ -32,7 +32,7 @@ const temporary: readonly Reason[] = [Reason.serverBusy, Reason.serverUnavailabl
 export class KafkaLogIns {
   readonly handlers: readonly Handler[] = [
     handler(saslHandshake, ({ mechanism }, call) => this.#handshake(mechanism, call)),
-    handler(saslAuthenticate, ({ data }, { peer, respond }) => this.#step(peer, data, respond)),
+    handler(saslAuthenticate, ({ data }, { client, respond }) => this.#step(client, data, respond)),
   ]
   readonly #broker: Broker
   readonly #exchanges = new Map<KafkaConnection, Exchange>()
@@ -43,81 +43,83 @@ export class KafkaLogIns {
     this.#broker = broker
   }
 
-  withoutSasl(peer: KafkaConnection, then: () => void): void {
-    if (this.#exchanges.has(peer))
+  withoutSasl(client: KafkaConnection, then: () => void): void {
+    if (this.#exchanges.has(client))
       throw malformedRequest('a request arrived before SASL authentication completed', Reason.protocolError)
-    peer.logIn({}, then)
+    client.logIn({}, then)
   }
 
   /** Clients open connections in advance. One that begins no SASL exchange is logged in before `limits.connectSeconds` ends. */
-  askedForVersions(peer: KafkaConnection): void {
-    if (peer.state === 'opened' && !this.#idleSinceMs.has(peer)) this.#idleSinceMs.set(peer, this.#broker.parts.now())
+  askedForVersions(client: KafkaConnection): void {
+    if (client.state === 'opened' && !this.#idleSinceMs.has(client))
+      this.#idleSinceMs.set(client, this.#broker.parts.now())
   }
 
   tick(nowMs: number): void {
-    for (const [peer, sinceMs] of this.#idleSinceMs) {
+    for (const [client, sinceMs] of this.#idleSinceMs) {
       if (nowMs - sinceMs < (this.#broker.parts.limits.connectSeconds * 1000) / 2) return
-      this.#idleSinceMs.delete(peer)
-      if (peer.state === 'opened' && !this.#exchanges.has(peer)) checkClient(peer, () => peer.logIn({}, () => {}))
+      this.#idleSinceMs.delete(client)
+      if (client.state === 'opened' && !this.#exchanges.has(client))
+        checkClient(client, () => client.logIn({}, () => {}))
     }
   }
 
   /** False: the frame is an ordinary request. */
-  takesBare(peer: KafkaConnection, frame: Buffer, open: OpenRequest): boolean {
-    if (!this.#exchanges.get(peer)?.isBare) return false
-    this.#step(peer, frame, ({ errorCode, data }) => {
+  takesBare(client: KafkaConnection, frame: Buffer, open: OpenRequest): boolean {
+    if (!this.#exchanges.get(client)?.isBare) return false
+    this.#step(client, frame, ({ errorCode, data }) => {
       const writer = new KafkaWriter()
       if (data) writer.bytes(data)
-      if (errorCode === ErrorCode.none) peer.answer(open, writer.finish())
+      if (errorCode === ErrorCode.none) client.answer(open, writer.finish())
     })
     return true
   }
 
-  challenge(peer: KafkaConnection, data: Uint8Array | undefined): void {
-    this.#answer(peer, { errorCode: ErrorCode.none, data })
+  challenge(client: KafkaConnection, data: Uint8Array | undefined): void {
+    this.#answer(client, { errorCode: ErrorCode.none, data })
   }
 
-  failing(peer: KafkaConnection, error: Error): void {
+  failing(client: KafkaConnection, error: Error): void {
     if (error instanceof MqttError && !temporary.includes(error.reason))
-      this.#answer(peer, { errorCode: ErrorCode.saslAuthenticationFailed, errorMessage: error.peerMessage })
+      this.#answer(client, { errorCode: ErrorCode.saslAuthenticationFailed, errorMessage: error.peerMessage })
     else if (error instanceof ClosedByBroker && error.reason === Reason.banned)
-      this.#answer(peer, { errorCode: ErrorCode.saslAuthenticationFailed, errorMessage: 'banned' })
+      this.#answer(client, { errorCode: ErrorCode.saslAuthenticationFailed, errorMessage: 'banned' })
   }
 
-  closed(peer: KafkaConnection): void {
-    this.#exchanges.delete(peer)
-    this.#idleSinceMs.delete(peer)
+  closed(client: KafkaConnection): void {
+    this.#exchanges.delete(client)
+    this.#idleSinceMs.delete(client)
   }
 
-  #handshake(mechanism: string, { peer, version, respond }: Call<typeof saslHandshake>): void {
-    const mechanisms = this.#broker.peers.authentication.offersScram(peer) ? ['PLAIN', scramMethod] : ['PLAIN']
-    if (peer.state !== 'opened' || this.#exchanges.has(peer))
+  #handshake(mechanism: string, { client, version, respond }: Call<typeof saslHandshake>): void {
+    const mechanisms = this.#broker.clients.authentication.offersScram(client) ? ['PLAIN', scramMethod] : ['PLAIN']
+    if (client.state !== 'opened' || this.#exchanges.has(client))
       return respond({ errorCode: ErrorCode.illegalSaslState, mechanisms })
     if (!mechanisms.includes(mechanism)) {
       const message = `the SASL mechanism "${mechanism}" is not one of ${mechanisms.join(', ')}`
-      this.#broker.parts.refusals.logIn(peer, { reason: Reason.badAuthenticationMethod, message })
+      this.#broker.parts.refusals.logIn(client, { reason: Reason.badAuthenticationMethod, message })
       return respond({ errorCode: ErrorCode.unsupportedSaslMechanism, mechanisms })
     }
-    this.#exchanges.set(peer, { mechanism, isBare: version === 0 })
+    this.#exchanges.set(client, { mechanism, isBare: version === 0 })
     respond({ errorCode: ErrorCode.none, mechanisms })
   }
 
-  #step(peer: KafkaConnection, data: Uint8Array, respond: (answer: Answer) => void): void {
-    const exchange = this.#exchanges.get(peer)
+  #step(client: KafkaConnection, data: Uint8Array, respond: (answer: Answer) => void): void {
+    const exchange = this.#exchanges.get(client)
     if (!exchange) return respond({ errorCode: ErrorCode.illegalSaslState, errorMessage: 'no exchange is under way' })
     const { mechanism: method } = exchange
     exchange.respond = respond
-    if (peer.state === 'connecting')
-      return this.#broker.peers.authentication.auth(peer, { reason: Reason.continueAuthentication, method, data })
+    if (client.state === 'connecting')
+      return this.#broker.clients.authentication.auth(client, { reason: Reason.continueAuthentication, method, data })
     const sent = method === scramMethod ? { authenticationMethod: method, authenticationData: data } : parsePlain(data)
-    peer.logIn(sent, (last) => {
-      this.challenge(peer, last)
-      this.#exchanges.delete(peer)
+    client.logIn(sent, (last) => {
+      this.challenge(client, last)
+      this.#exchanges.delete(client)
     })
   }
 
-  #answer(peer: KafkaConnection, answer: Answer): void {
-    const exchange = this.#exchanges.get(peer)
+  #answer(client: KafkaConnection, answer: Answer): void {
+    const exchange = this.#exchanges.get(client)
     if (!exchange?.respond) return
     const { respond } = exchange
     exchange.respond = undefined

@@ -1,7 +1,7 @@
 import type { Broker } from '../../broker/broker.ts'
 import { shownClientId } from '../../broker/connect/shown-client-id.ts'
-import { addressOf, checkClient } from '../../peers/connections/peer.ts'
-import type { ProtocolListener, ProtocolServer } from '../../peers/connections/protocol-server.ts'
+import { addressOf, checkClient } from '../../clients/connections/client.ts'
+import type { ProtocolListener, ProtocolServer } from '../../clients/connections/protocol-server.ts'
 import type { ByteStream } from '../../base/host.ts'
 import { type MqttError, Reason, reasonName } from '../../base/message/reason.ts'
 import { LogThrottle } from '../../base/util/log-throttle.ts'
@@ -61,8 +61,8 @@ export class KafkaServer implements ProtocolServer, KafkaContext, KafkaConnectio
     this.#logIns = new KafkaLogIns(broker)
     this.#services = [this.#logIns, ...createServices(this)]
     const handlers = [
-      handler(apiVersions, (_, { peer, respond }) => {
-        this.#logIns.askedForVersions(peer)
+      handler(apiVersions, (_, { client, respond }) => {
+        this.#logIns.askedForVersions(client)
         respond({ errorCode: ErrorCode.none, apis: this.apis })
       }),
       ...this.#services.flatMap((service) => service.handlers),
@@ -89,13 +89,13 @@ export class KafkaServer implements ProtocolServer, KafkaContext, KafkaConnectio
   }
 
   accept(stream: ByteStream, listener: ProtocolListener): KafkaConnection {
-    const peer = new KafkaConnection(stream, listener, this.broker, this)
-    this.replaced.accepted(peer)
-    return peer.open()
+    const client = new KafkaConnection(stream, listener, this.broker, this)
+    this.replaced.accepted(client)
+    return client.open()
   }
 
-  request(peer: KafkaConnection, frame: Buffer, open: OpenRequest): void {
-    if (this.#logIns.takesBare(peer, frame, open)) return
+  request(client: KafkaConnection, frame: Buffer, open: OpenRequest): void {
+    if (this.#logIns.takesBare(client, frame, open)) return
     const reader = new KafkaReader(frame)
     const { key, version, correlationId, clientId } = requestHeader.read(reader)
     const found = this.#handlers.get(key)
@@ -104,66 +104,68 @@ export class KafkaServer implements ProtocolServer, KafkaContext, KafkaConnectio
       if (key !== apiVersions.key)
         throw malformedRequest(`version ${version} of Kafka's API ${key} is not supported`, Reason.protocolError)
       const refusal = { errorCode: ErrorCode.unsupportedVersion, apis: this.apis }
-      return peer.answer(open, encodeResponse(apiVersions, 0, correlationId, refusal))
+      return client.answer(open, encodeResponse(apiVersions, 0, correlationId, refusal))
     }
     const { api, handle } = found
     reader.version = version
     reader.isFlexible = version >= api.flexibleFrom
     reader.skipTags()
     const request = api.request.read(reader)
-    const release = this.#memory.take(peer, reader.heapBytes)
+    const release = this.#memory.take(client, reader.heapBytes)
     const respond = (response: unknown): void => {
       release()
-      if (peer.state === 'closed') return
-      checkClient(peer, () => peer.answer(open, response ? encodeResponse(api, version, correlationId, response) : []))
+      if (client.state === 'closed') return
+      checkClient(client, () =>
+        client.answer(open, response ? encodeResponse(api, version, correlationId, response) : []),
+      )
     }
-    const call: Call<Api> = { peer, version, respond }
+    const call: Call<Api> = { client, version, respond }
     const messages = Math.floor(reader.items / itemsPerMessage)
     const begin = (): void => {
       open.call = call
-      if (api.isForCoordinator) peer.isToCoordinator = true
+      if (api.isForCoordinator) client.isToCoordinator = true
       open.isPipelined = api.isPipelined === true
-      if (messages === 0 || !peer.allowance) return handle(request as never, call as never)
+      if (messages === 0 || !client.allowance) return handle(request as never, call as never)
       // Produce decides by itself whether it is handled after the client has disconnected.
-      this.gate.pass(peer, !open.isPipelined, () => {
-        peer.allowance?.lend(messages, 0)
+      this.gate.pass(client, !open.isPipelined, () => {
+        client.allowance?.lend(messages, 0)
         handle(request as never, call as never)
       })
     }
-    if (peer.state === 'opened') this.#setClientId(peer, clientId)
-    if (version < (api.recordsFrom ?? 0)) this.#warn(peer, oldRecords)
-    if (peer.state === 'connected' || api === apiVersions || this.#logIns.handlers.includes(found)) begin()
-    else this.#logIns.withoutSasl(peer, begin)
+    if (client.state === 'opened') this.#setClientId(client, clientId)
+    if (version < (api.recordsFrom ?? 0)) this.#warn(client, oldRecords)
+    if (client.state === 'connected' || api === apiVersions || this.#logIns.handlers.includes(found)) begin()
+    else this.#logIns.withoutSasl(client, begin)
   }
 
-  beginsLarge(peer: KafkaConnection, head: Buffer): void {
-    this.#setClientId(peer, requestHeader.read(new KafkaReader(head)).clientId)
-    peer.hold()
-    this.#logIns.withoutSasl(peer, () => peer.release())
+  beginsLarge(client: KafkaConnection, head: Buffer): void {
+    this.#setClientId(client, requestHeader.read(new KafkaReader(head)).clientId)
+    client.hold()
+    this.#logIns.withoutSasl(client, () => client.release())
   }
 
-  challenge(peer: KafkaConnection, data: Uint8Array | undefined): void {
-    this.#logIns.challenge(peer, data)
+  challenge(client: KafkaConnection, data: Uint8Array | undefined): void {
+    this.#logIns.challenge(client, data)
   }
 
-  failing(peer: KafkaConnection, error: Error): void {
-    this.#logIns.failing(peer, error)
+  failing(client: KafkaConnection, error: Error): void {
+    this.#logIns.failing(client, error)
   }
 
-  closed(peer: KafkaConnection): void {
-    for (const service of this.#services) service.closed?.(peer)
-    this.#memory.closed(peer)
+  closed(client: KafkaConnection): void {
+    for (const service of this.#services) service.closed?.(client)
+    this.#memory.closed(client)
   }
 
-  #setClientId(peer: KafkaConnection, sent: string): void {
-    peer.sentClientId = sent
-    peer.clientId = shownClientId(sent, this.broker.parts.limits.clientIdBytes)
+  #setClientId(client: KafkaConnection, sent: string): void {
+    client.sentClientId = sent
+    client.clientId = shownClientId(sent, this.broker.parts.limits.clientIdBytes)
   }
 
   /** Throttles the warning, because Kafka's clients try again several times a second. */
-  #warn(peer: KafkaConnection, { reason, message }: Pick<MqttError, 'reason' | 'message'>): void {
-    this.#log.log(`${addressOf(peer)} ${message}`, (more) =>
-      this.broker.parts.host.log.warn({ ...peer.logFields, reason: reasonName(reason), ...more }, message),
+  #warn(client: KafkaConnection, { reason, message }: Pick<MqttError, 'reason' | 'message'>): void {
+    this.#log.log(`${addressOf(client)} ${message}`, (more) =>
+      this.broker.parts.host.log.warn({ ...client.logFields, reason: reasonName(reason), ...more }, message),
     )
   }
 }

@@ -16,7 +16,7 @@ export function createServices(context: KafkaContext): readonly KafkaService[] {
   const firstUse = new FirstUse(context, admin)
   return [
     // Topics
-    metadataService(context, (peer, names, then) => firstUse.create(peer, names, then)),
+    metadataService(context, (client, names, then) => firstUse.create(client, names, then)),
     describeClusterService(context),
     admin,
 

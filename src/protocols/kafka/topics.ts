@@ -1,4 +1,4 @@
-import type { Peer } from '../../peers/connections/peer.ts'
+import type { Client } from '../../clients/connections/client.ts'
 import {
   baseAddress,
   isDestinationName,
@@ -10,7 +10,7 @@ import type { StreamDefinition } from '../../destinations/definition.ts'
 import type { Destinations } from '../../destinations/destinations.ts'
 import { mix } from '../../base/util/hash.ts'
 
-type InTenant = Pick<Peer, 'topicPrefix'>
+type InTenant = Pick<Client, 'topicPrefix'>
 
 const streamPrefix = '$stream/'
 /** So many digits of an id depend only on the name. */
@@ -47,8 +47,8 @@ export class KafkaTopics {
   }
 
   /** Undefined: there is no such topic or partition. */
-  addressOf(peer: InTenant, name: string, partition: number): string | undefined {
-    const base = this.baseOf(peer, name)
+  addressOf(client: InTenant, name: string, partition: number): string | undefined {
+    const base = this.baseOf(client, name)
     if (base === undefined || partition < 0 || !this.#exists(base)) return undefined
     const address = partitionAddress(base, partition)
     return partition < this.#destinations.partitions.countOf(base) || this.#exists(address) ? address : undefined
@@ -64,13 +64,13 @@ export class KafkaTopics {
     return this.#names.get(topicPrefix?.tenant) ?? new Map()
   }
 
-  nameOfId(peer: InTenant, id: string): string | undefined {
-    const name = this.namesOf(peer).get(id.slice(0, nameDigits))
-    return name !== undefined && this.idOf(peer, name) === id ? name : undefined
+  nameOfId(client: InTenant, id: string): string | undefined {
+    const name = this.namesOf(client).get(id.slice(0, nameDigits))
+    return name !== undefined && this.idOf(client, name) === id ? name : undefined
   }
 
-  idOf(peer: InTenant, name: string): string {
-    const definition = this.#destinations.partitions.definitionOf(this.baseOf(peer, name) ?? '')
+  idOf(client: InTenant, name: string): string {
+    const definition = this.#destinations.partitions.definitionOf(this.baseOf(client, name) ?? '')
     return topicIdOf(name, (definition as StreamDefinition | undefined)?.incarnation)
   }
 

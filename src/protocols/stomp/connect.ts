@@ -1,9 +1,9 @@
 // Reads the headers of CONNECT.
-import { isValidUserName } from '../../peers/access/login/plain.ts'
+import { isValidUserName } from '../../clients/access/login/plain.ts'
 import { type Credentials, isAnonymous, noCredentials } from '../amqp/model/credentials.ts'
 import { hasLogIns } from '../amqp/model/open-tenant.ts'
 import type { BrokerParts } from '../../broker/parts.ts'
-import type { Peer } from '../../peers/connections/peer.ts'
+import type { Client } from '../../clients/connections/client.ts'
 import { MqttError, Reason } from '../../base/message/reason.ts'
 import { protocolError, type StompVersion } from './frames.ts'
 
@@ -31,13 +31,13 @@ export function heartbeatsOf(headers: Headers): { readonly clientMs: number; rea
 }
 
 /** @throws MqttError */
-export function credentialsOf(peer: Peer, headers: Headers, parts: BrokerParts): Credentials {
+export function credentialsOf(client: Client, headers: Headers, parts: BrokerParts): Credentials {
   // Some libraries send empty headers for missing credentials.
   const username = headers.get('login') || undefined
   const passcode = headers.get('passcode') || undefined
   if (username !== undefined && !isValidUserName(username)) throw protocolError('login is not a valid user name')
   const sent = { username, password: passcode === undefined ? undefined : Buffer.from(passcode) }
-  return passcode !== undefined && isAnonymous(peer, sent, parts) ? noCredentials : sent
+  return passcode !== undefined && isAnonymous(client, sent, parts) ? noCredentials : sent
 }
 
 /** Most clients send the name of the server as `host`, so only a virtual host of the configuration selects a tenant. */
@@ -46,10 +46,10 @@ export function tenantOfHost(headers: Headers, { tenants }: BrokerParts): string
 }
 
 /** A log-in decides the tenant, and only a `host` that names another one is refused. */
-export function hostRefusal(peer: Peer, headers: Headers, parts: BrokerParts): MqttError | undefined {
+export function hostRefusal(client: Client, headers: Headers, parts: BrokerParts): MqttError | undefined {
   const host = headers.get('host') ?? ''
   const tenant = tenantOfHost(headers, parts) ?? (hasLogIns(parts) && parts.tenants.has(host) ? host : undefined)
-  if (tenant === undefined || tenant === peer.topicPrefix?.tenant) return undefined
+  if (tenant === undefined || tenant === client.topicPrefix?.tenant) return undefined
   return new MqttError(
     Reason.notAuthorized,
     'godwit',

@@ -1,9 +1,9 @@
 import { Heartbeats } from '../amqp/model/heartbeats.ts'
 import { AmqpError, type Answer } from '../amqp/wire/errors.ts'
 import { shownClientId } from '../../broker/connect/shown-client-id.ts'
-import { StreamPeer } from '../../broker/stream-peer.ts'
-import { checkClient, holdUntilAnswered } from '../../peers/connections/peer.ts'
-import type { ProtocolListener } from '../../peers/connections/protocol-server.ts'
+import { StreamClient } from '../../broker/stream-client.ts'
+import { checkClient, holdUntilAnswered } from '../../clients/connections/client.ts'
+import type { ProtocolListener } from '../../clients/connections/protocol-server.ts'
 import type { ByteStream } from '../../base/host.ts'
 import { cutText } from '../../base/message/own-text.ts'
 import { MqttError, Reason, reasonName, type Refusal } from '../../base/message/reason.ts'
@@ -33,7 +33,7 @@ const maxUnreadAnswerBytes = 256 * 1024
 const maxErrorChars = 1000
 
 /** The server's side of one STOMP connection. A frame that fails is the last one that is handled. */
-export class StompConnection extends StreamPeer {
+export class StompConnection extends StreamClient {
   keepAliveSeconds = 0
   /** Only error texts use it, because the log-in decides the tenant. */
   virtualHost = '/'

@@ -7,7 +7,7 @@ import { AmqpError } from '../amqp/wire/errors.ts'
 import type { Broker } from '../../broker/broker.ts'
 import { Outcome, type Ticket } from '../../destinations/consumer.ts'
 import type { FeedLink } from '../../destinations/consumers/feed.ts'
-import type { ConsumerResult } from '../../destinations/consumers/peer-feeds.ts'
+import type { ConsumerResult } from '../../destinations/consumers/protocol-feeds.ts'
 import type { Message } from '../../base/message/message.ts'
 import type { StompConnection } from './connection.ts'
 import { MessageFrames } from './message-frames.ts'
@@ -38,13 +38,13 @@ export class StompConsumer extends QueueFeed {
   #isStarted = false
   #tag = 0
 
-  constructor(broker: Broker, peer: StompConnection, queue: FoundQueue, idPrefix: string, options: ConsumerOptions) {
-    super(broker, peer, queue)
+  constructor(broker: Broker, client: StompConnection, queue: FoundQueue, idPrefix: string, options: ConsumerOptions) {
+    super(broker, client, queue)
     this.options = options
     this.idPrefix = idPrefix
     this.prefetch = options.prefetch
-    this.#frames = new MessageFrames(peer.output, {
-      version: peer.stompVersion,
+    this.#frames = new MessageFrames(client.output, {
+      version: client.stompVersion,
       subscription: options.id,
       queueDestination: options.isBound ? undefined : options.destination,
       needsAck: options.ack !== 'auto',
@@ -71,7 +71,7 @@ export class StompConsumer extends QueueFeed {
 
   ended(): void {
     const why = `the subscription to '${this.options.destination}' has ended: its queue was deleted or is no longer available`
-    if (!this.isClosed) this.peer.fail(new AmqpError('notFound', why))
+    if (!this.isClosed) this.client.fail(new AmqpError('notFound', why))
   }
 
   admitsLarge(bytes: number): boolean {

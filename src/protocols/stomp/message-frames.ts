@@ -6,7 +6,7 @@ import { routeOf } from '../../base/message/amqp/names.ts'
 import { copyBytes, copyInto } from '../../base/message/bytes.ts'
 import type { Message } from '../../base/message/message.ts'
 import type { Topic } from '../../base/message/topic.ts'
-import type { Output } from '../../mqtt/output.ts'
+import type { SendBuffer } from '../../mqtt/send-buffer.ts'
 import { largeMessageBytes } from '../../sessions/message-memory.ts'
 import { destinationOfRoute, replyDestinationOf } from './destinations.ts'
 import { escapeHeader, type StompVersion } from './frames.ts'
@@ -40,12 +40,12 @@ const maxKeptBytes = 1024
 
 /** The messages of one subscription. It keeps the encoded headers of the last one, which usually repeat. */
 export class MessageFrames {
-  readonly #output: Output
+  readonly #output: SendBuffer
   readonly #options: MessageFrameOptions
   readonly #hasAckHeader: boolean
   #last: { readonly topic: Topic; readonly properties: Uint8Array; readonly head: Uint8Array } | undefined = undefined
 
-  constructor(output: Output, options: MessageFrameOptions) {
+  constructor(output: SendBuffer, options: MessageFrameOptions) {
     this.#output = output
     this.#options = options
     this.#hasAckHeader = options.needsAck && options.version === '1.2'

@@ -18,20 +18,20 @@ const durableQueue = { isDurable: true, isAutoDelete: false }
 /** Finds a queue with any arguments, or declares it. The caller must still check the permission to publish or to subscribe. */
 export function ensureQueue(
   queues: Queues,
-  peer: StompConnection,
+  client: StompConnection,
   name: string,
   headers: Headers,
   answer: Answer<FoundQueue>,
   defaults = durableQueue,
 ): void {
-  const found = queues.find(peer, name)
+  const found = queues.find(client, name)
   if (!(found instanceof AmqpError)) {
-    compareQueue(queues, peer, name, headers, defaults)
+    compareQueue(queues, client, name, headers, defaults)
     return answer(found)
   }
-  queues.declare(peer, declarationOf(name, headers, defaults), (result) => {
+  queues.declare(client, declarationOf(name, headers, defaults), (result) => {
     // Another client may have declared it meanwhile, with other arguments.
-    const queue = queues.find(peer, name)
+    const queue = queues.find(client, name)
     answer(result instanceof AmqpError && (queue instanceof AmqpError || result.replyCode !== 406) ? result : queue)
   })
 }
@@ -42,16 +42,16 @@ export function ensureQueue(
  */
 export function compareQueue(
   queues: Queues,
-  peer: StompConnection,
+  client: StompConnection,
   name: string,
   headers: Headers,
   defaults = durableQueue,
 ): boolean {
   const declaration = declarationOf(name, headers, defaults)
   if (declaration.arguments.size === 0 && !declaration.isExclusive && !flagOf(headers, 'auto-delete')) return false
-  queues.declare(peer, declaration, (result) => {
+  queues.declare(client, declaration, (result) => {
     if (result instanceof AmqpError && (result.replyCode === 405 || result.replyCode === 406))
-      peer.warn('a header that differs from the existing queue', result.message)
+      client.warn('a header that differs from the existing queue', result.message)
   })
   return true
 }

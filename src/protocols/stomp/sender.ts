@@ -39,7 +39,7 @@ const maxKeptBytes = 2048
  */
 export class Sender implements ReceiptTaker {
   readonly confirms = new Confirms()
-  readonly #peer: StompConnection
+  readonly #client: StompConnection
   readonly #model: QueueModel
   readonly #target: PublishTarget
   /** Of the messages with QoS 1 outside of transactions. */
@@ -52,10 +52,10 @@ export class Sender implements ReceiptTaker {
   #destination: { readonly text: string | undefined; readonly parsed: Destination } | undefined = undefined
   #kept: { readonly headers: StompFrame['headers']; readonly content: Content } | undefined = undefined
 
-  constructor(peer: StompConnection, model: QueueModel) {
-    this.#peer = peer
+  constructor(client: StompConnection, model: QueueModel) {
+    this.#client = client
     this.#model = model
-    this.#target = new PublishTarget(peer, model)
+    this.#target = new PublishTarget(client, model)
   }
 
   /** @throws MqttError */
@@ -64,21 +64,21 @@ export class Sender implements ReceiptTaker {
     const known = this.#destination?.text === text ? this.#destination?.parsed : undefined
     const to = known ?? parseDestination(text)
     if (known === undefined) {
-      checkDestination(text!, to, this.#peer.warn)
+      checkDestination(text!, to, this.#client.warn)
       this.#destination = { text, parsed: to }
     }
     checkRoutingType('destination-type', frame.headers, to)
     if (this.#kept && !haveSameProperties(frame.headers, this.#kept.headers)) this.#kept = undefined
-    if (this.#kept === undefined) checkHeaders('SEND', frame.headers, this.#peer.warn)
+    if (this.#kept === undefined) checkHeaders('SEND', frame.headers, this.#client.warn)
     if (to.kind === 'temporary')
-      return this.#peer.subscriptions.replyQueue(to.routingKey, (routingKey) =>
+      return this.#client.subscriptions.replyQueue(to.routingKey, (routingKey) =>
         this.#sendTo({ ...to, routingKey }, frame, receipt),
       )
     this.#target.select(to)
     if (known === undefined && to.kind === 'queue' && !this.#target.lacksQueue) this.#compare(to.routingKey, frame)
     if (to.kind !== 'queue' || !this.#target.lacksQueue) return this.#sendTo(to, frame, receipt)
-    this.#peer.ask<unknown>(
-      (answer) => ensureQueue(this.#model.queues, this.#peer, to.routingKey, frame.headers, answer),
+    this.#client.ask<unknown>(
+      (answer) => ensureQueue(this.#model.queues, this.#client, to.routingKey, frame.headers, answer),
       () => this.#sendTo(to, frame, receipt),
     )
   }
@@ -87,32 +87,32 @@ export class Sender implements ReceiptTaker {
     const receipt = this.#unconfirmed.oldest!
     this.#unconfirmed.shift()
     const isReported = why !== undefined && (!isAtOwnLimit || receipt.id !== undefined)
-    this.#peer.settle(receipt, isReported ? invalid(`a message was rejected: ${why}`) : undefined)
+    this.#client.settle(receipt, isReported ? invalid(`a message was rejected: ${why}`) : undefined)
   }
 
   refused({ message, facts }: Refusal): void {
     const why = `a message for ${this.#target.topic.shown} was rejected: ${message}`
-    this.#peer.refuse(invalid(facts?.remedy === undefined ? why : `${why}; ${facts.remedy}`), this.#latest)
+    this.#client.refuse(invalid(facts?.remedy === undefined ? why : `${why}; ${facts.remedy}`), this.#latest)
   }
 
   #compare(name: string, { headers }: StompFrame): void {
     const compared = this.#compared
     if (compared.has(name) || compared.size >= maxCompared) return
-    if (compareQueue(this.#model.queues, this.#peer, name, headers)) compared.add(name)
+    if (compareQueue(this.#model.queues, this.#client, name, headers)) compared.add(name)
   }
 
   #sendTo(to: Destination, frame: StompFrame, receipt: Receipt): void {
     if (this.#kept) return this.#accept(to, this.#kept.content, frame, receipt)
     const replyTo = frame.headers.get('reply-to')
     if (!replyTo?.startsWith(temporaryPrefix)) return this.#accept(to, this.#contentOf(frame), frame, receipt)
-    this.#peer.subscriptions.replyQueue(parseDestination(replyTo).routingKey, (queue) =>
+    this.#client.subscriptions.replyQueue(parseDestination(replyTo).routingKey, (queue) =>
       this.#accept(to, this.#contentOf(frame, queue), frame, receipt),
     )
   }
 
   #contentOf({ headers }: StompFrame, replyQueue?: string): Content {
     const { clock, limits } = this.#model.broker.parts
-    const template = new MessageTemplate(propertiesOfHeaders(headers, replyQueue, clock.wall()), this.#peer, limits)
+    const template = new MessageTemplate(propertiesOfHeaders(headers, replyQueue, clock.wall()), this.#client, limits)
     const isReusable = replyQueue === undefined && !headers.has('expires') && template.bytes <= maxKeptBytes
     const content = { template, delaySeconds: delaySecondsOf(headers, clock.wall()) }
     this.#kept = isReusable ? { headers, content } : undefined
@@ -122,21 +122,21 @@ export class Sender implements ReceiptTaker {
   #accept(to: Destination, content: Content, frame: StompFrame, receipt: Receipt): void {
     const { blocked } = this.#model
     if (frame.headers.has('transaction')) return this.#defer(to, content, frame, receipt)
-    if (blocked.isActive && blocked.hold(this.#peer, () => this.#sendNow(to, content, frame, receipt))) return
+    if (blocked.isActive && blocked.hold(this.#client, () => this.#sendNow(to, content, frame, receipt))) return
     this.#sendNow(to, content, frame, receipt)
   }
 
   #defer(to: Destination, content: Content, frame: StompFrame, receipt: Receipt): void {
-    const open = this.#peer.transactions.named(frame)
+    const open = this.#client.transactions.named(frame)
     this.#select(to)
     // A denial at the commit would come after the earlier messages of the transaction.
-    if (!this.#peer.session!.mayPublish(this.#target.topic)) return this.#sendNow(to, content, frame, receipt)
+    if (!this.#client.session!.mayPublish(this.#target.topic)) return this.#sendNow(to, content, frame, receipt)
     const source = copyBytes(frame.source, frame.bodyStart, frame.bodyEnd)
     open.messages.add(source.length + content.template.bytes, () => {
       this.#select(to)
       this.#publish(content, { source, bodyStart: 0, bodyEnd: source.length }, 1, open.taker)
     })
-    this.#peer.settle(receipt)
+    this.#client.settle(receipt)
   }
 
   #sendNow(to: Destination, content: Content, body: Body, receipt: Receipt): void {
@@ -146,30 +146,30 @@ export class Sender implements ReceiptTaker {
     this.#latest = qos === 1 ? receipt : undefined
     if (qos === 1) this.#unconfirmed.add(receipt)
     this.#publish(content, body, qos, this)
-    if (qos === 0) this.#peer.settle(receipt)
+    if (qos === 0) this.#client.settle(receipt)
   }
 
   /** A reply to a client that has left is no error. A client that may not publish does not learn whether the queue exists. */
   #select(to: Destination): void {
     const target = this.#target
     target.select(to)
-    if (target.lacksQueue && to.kind !== 'reply' && this.#peer.session!.mayPublish(target.topic))
+    if (target.lacksQueue && to.kind !== 'reply' && this.#client.session!.mayPublish(target.topic))
       throw new AmqpError('notFound', `no queue '${to.routingKey}'`)
   }
 
   #publish(content: Content, { source, bodyStart, bodyEnd }: Body, qos: QoS, taker: ReceiptTaker): void {
     const { publishing, parts } = this.#model.broker
-    const peer = this.#peer
+    const client = this.#client
     const target = this.#target
-    const sent = content.template.message(peer, target.topic, qos, source, bodyStart, bodyEnd, parts.now())
-    const isExamined = (target.lacksQueue || target.hasAlternate) && peer.session!.mayPublish(sent.topic)
+    const sent = content.template.message(client, target.topic, qos, source, bodyStart, bodyEnd, parts.now())
+    const isExamined = (target.lacksQueue || target.hasAlternate) && client.session!.mayPublish(sent.topic)
     const delayed = content.delaySeconds === 0 ? target.delayed(sent, content.template.delayMs) : undefined
     const routable = delayed ?? (isExamined ? target.routable(sent) : sent)
     // An ERROR ends the connection, so a full subscriber of `/topic/` drops the message, as it drops those of MQTT clients.
     const isChecked = routable !== undefined && !delayed && content.delaySeconds === 0 && !target.isMqttExchange
     const id = this.confirms.publishing(taker, qos === 1, isChecked ? target.skipFullQueues(routable) : undefined)
-    if (routable === undefined && target.lacksQueue) publishing.discard(peer, sent, id)
-    else publishing.publish(peer, this.#delayed(routable ?? sent, content.delaySeconds), id)
+    if (routable === undefined && target.lacksQueue) publishing.discard(client, sent, id)
+    else publishing.publish(client, this.#delayed(routable ?? sent, content.delaySeconds), id)
   }
 
   #delayed(message: Message, seconds: number): Message {

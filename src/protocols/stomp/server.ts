@@ -1,7 +1,7 @@
-import { AdmittedPeers } from '../amqp/model/admitted-peers.ts'
+import { AdmittedClients } from '../amqp/model/admitted-clients.ts'
 import { type QueueModel, queueModelOf } from '../amqp/model/model.ts'
 import type { Broker } from '../../broker/broker.ts'
-import type { ProtocolListener, ProtocolServer } from '../../peers/connections/protocol-server.ts'
+import type { ProtocolListener, ProtocolServer } from '../../clients/connections/protocol-server.ts'
 import type { ByteStream } from '../../base/host.ts'
 import { LogThrottle } from '../../base/util/log-throttle.ts'
 import { StompConnection } from './connection.ts'
@@ -9,12 +9,12 @@ import { StompConnection } from './connection.ts'
 /** Accepts STOMP clients. Build it before the broker is restored. */
 export class StompServer implements ProtocolServer {
   readonly model: QueueModel
-  readonly connections: AdmittedPeers
+  readonly connections: AdmittedClients
   readonly #log: LogThrottle
 
   constructor(broker: Broker) {
     this.model = queueModelOf(broker)
-    this.connections = new AdmittedPeers(broker, 'STOMP')
+    this.connections = new AdmittedClients(broker, 'STOMP')
     this.#log = new LogThrottle(broker.parts.clock, { total: 50, perGroup: 10 })
   }
 
@@ -23,11 +23,11 @@ export class StompServer implements ProtocolServer {
   }
 
   /** Logs a request that has no effect, once a minute for each user. */
-  warn(peer: StompConnection, what: string, effect: string): void {
+  warn(client: StompConnection, what: string, effect: string): void {
     const { log } = this.model.broker.parts.host
-    const user = peer.username ?? ''
+    const user = client.username ?? ''
     const write = (more: object): void =>
-      log.warn({ ...peer.logFields, detail: effect, ...more }, `a STOMP client uses ${what}, which has no effect`)
+      log.warn({ ...client.logFields, detail: effect, ...more }, `a STOMP client uses ${what}, which has no effect`)
     this.#log.log(`${user} ${what}`, write, user)
   }
 

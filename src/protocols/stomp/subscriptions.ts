@@ -31,7 +31,7 @@ interface Subscription extends Source {
 
 /** The subscriptions and temporary queues of one connection. A request that fails throws an `AmqpError`, or fails its frame. */
 export class Subscriptions {
-  readonly #peer: StompConnection
+  readonly #client: StompConnection
   readonly #context: QueueModel
   /** By their ids, or by their destinations if they have none. */
   readonly #active = new Map<string, Subscription>()
@@ -45,8 +45,8 @@ export class Subscriptions {
   #token: string | undefined = undefined
   #count = 0
 
-  constructor(peer: StompConnection, context: QueueModel) {
-    this.#peer = peer
+  constructor(client: StompConnection, context: QueueModel) {
+    this.#client = client
     this.#context = context
   }
 
@@ -55,17 +55,17 @@ export class Subscriptions {
   }
 
   subscribe({ headers }: StompFrame, done: () => void): void {
-    this.#peer.ask<undefined>((answer) => this.#subscribe(headers, answer), done)
+    this.#client.ask<undefined>((answer) => this.#subscribe(headers, answer), done)
   }
 
   /** With the headers of a durable subscription, it also deletes its queue. That one need not be active. */
   unsubscribe({ headers }: StompFrame, done: () => void): void {
-    this.#peer.ask<undefined>((answer) => this.#unsubscribe(headers, answer), done)
+    this.#client.ask<undefined>((answer) => this.#unsubscribe(headers, answer), done)
   }
 
   /** Checks an ACK or NACK. @returns the step that applies it, and calls `confirmed` when that is durable */
   answer({ command, headers }: StompFrame): (confirmed?: () => void) => void {
-    const name = this.#peer.stompVersion === '1.2' ? 'id' : 'message-id'
+    const name = this.#client.stompVersion === '1.2' ? 'id' : 'message-id'
     const id = headers.get(name) ?? headers.get('message-id') ?? headers.get('id')
     if (id === undefined) throw invalid(`${command} needs the header '${name}'`)
     const tagStart = id.lastIndexOf('.') + 1
@@ -84,13 +84,13 @@ export class Subscriptions {
 
   /** Answers the AMQP name of `/temp-queue/NAME`. Unless the client has subscribed to it, this does so, with that text as the id. */
   replyQueue(name: string, done: (amqpName: string) => void): void {
-    this.#peer.ask<string>((answer) => this.#replyQueue(name, answer), done)
+    this.#client.ask<string>((answer) => this.#replyQueue(name, answer), done)
   }
 
   /** Returns the unsettled messages. `Queues.closed` deletes the temporary queues. */
   closed(): void {
     for (const consumer of this.#consumers.values()) consumer.close()
-    for (const consumer of this.#consumers.values()) consumer.returnAll(this.#peer.ended)
+    for (const consumer of this.#consumers.values()) consumer.returnAll(this.#client.ended)
     this.#consumers.clear()
     this.#active.clear()
   }
@@ -98,9 +98,9 @@ export class Subscriptions {
   #subscribe(headers: Headers, done: Done): void {
     const destination = parseDestination(headers.get('destination'))
     const options = optionsOf(headers, destination)
-    checkDestination(options.destination, destination, this.#peer.warn)
+    checkDestination(options.destination, destination, this.#client.warn)
     checkRoutingType('subscription-type', headers, destination)
-    checkHeaders('SUBSCRIBE', headers, this.#peer.warn)
+    checkHeaders('SUBSCRIBE', headers, this.#client.warn)
     const key = options.id ?? options.destination
     const { queues, broker } = this.#context
     const { kind, routingKey: name } = destination
@@ -122,7 +122,7 @@ export class Subscriptions {
     else
       ensureQueue(
         queues,
-        this.#peer,
+        this.#client,
         name,
         headers,
         this.#then(done, () => open({ name })),
@@ -138,10 +138,10 @@ export class Subscriptions {
     const isKept = !removes || (active !== undefined && (!active.consumer.options.isBound || active.isPrivate))
     if (active) this.#end(key!, !isKept)
     if (isKept) return done(undefined)
-    const name = active?.name ?? subscriptionQueueOf(this.#peer, headers)!
+    const name = active?.name ?? subscriptionQueueOf(this.#client, headers)!
     const conditions = { ifUnused: false, ifEmpty: false }
     this.#context.queues.delete(
-      this.#peer,
+      this.#client,
       name,
       conditions,
       this.#then(done, () => done(undefined)),
@@ -168,7 +168,7 @@ export class Subscriptions {
     const { name } = source
     const open = (queue: FoundQueue): void => {
       this.#token ??= queues.randomText().slice(0, 12)
-      const consumer = new StompConsumer(broker, this.#peer, queue, `${this.#token}.${++this.#count}.`, options)
+      const consumer = new StompConsumer(broker, this.#client, queue, `${this.#token}.${++this.#count}.`, options)
       this.#active.set(options.id ?? options.destination, { ...source, consumer })
       this.#consumers.set(consumer.idPrefix, consumer)
       this.#readers.set(name, (this.#readers.get(name) ?? 0) + 1)
@@ -178,8 +178,8 @@ export class Subscriptions {
       })
     }
     // A consumer checks the permissions by itself. Only a client that has them may learn that there is no such queue.
-    const found = queues.find(this.#peer, name)
-    if (found instanceof AmqpError) queues.findPermitted(this.#peer, name, 'subscribe', this.#then(done, open))
+    const found = queues.find(this.#client, name)
+    if (found instanceof AmqpError) queues.findPermitted(this.#client, name, 'subscribe', this.#then(done, open))
     else open(found)
   }
 
@@ -192,26 +192,26 @@ export class Subscriptions {
     this.#active.delete(key)
     consumer.close()
     if (isPrivate || isDeleted) consumer.returnAll(false)
-    if (isPrivate) this.#context.queues.discard(this.#peer, name)
+    if (isPrivate) this.#context.queues.discard(this.#client, name)
     if (consumer.isFinished) this.#consumers.delete(consumer.idPrefix)
   }
 
   /** Answers the queue that gets the messages of a topic or an exchange. */
   #bind({ exchange, routingKey: key }: Destination, headers: Headers, answer: Answer<Source>): void {
     const { queues, exchanges } = this.#context
-    const peer = this.#peer
-    const name = subscriptionQueueOf(peer, headers)
+    const client = this.#client
+    const name = subscriptionQueueOf(client, headers)
     const isNamed = subscriptionNameOf(headers) !== undefined
-    const isNew = name !== undefined && queues.topicOf(peer, name) === undefined
+    const isNew = name !== undefined && queues.topicOf(client, name) === undefined
     // ActiveMQ writes the wildcard for all further words as ">".
     const routingKey = exchange === mqttExchange ? key.replace(/(?<=^|\.)>$/, '#') : key
     const bind = (source: Source): void => {
       const request = { exchange, routingKey, destination: source.name, arguments: emptyTable }
-      exchanges.bindQueue(peer, request, (refusal) => {
-        if (refusal && isNew) queues.delete(peer, name, { ifUnused: true, ifEmpty: true }, () => answer(refusal))
+      exchanges.bindQueue(client, request, (refusal) => {
+        if (refusal && isNew) queues.delete(client, name, { ifUnused: true, ifEmpty: true }, () => answer(refusal))
         else if (refusal || !isNamed) answer(refusal ?? source)
         // The name of such a subscription does not depend on its destination, which may have changed.
-        else exchanges.unbindOthers(peer, request, (error) => answer(error ?? source))
+        else exchanges.unbindOthers(client, request, (error) => answer(error ?? source))
       })
     }
     if (name === undefined)
@@ -223,7 +223,7 @@ export class Subscriptions {
     const defaults = { isDurable, isAutoDelete: !isDurable }
     ensureQueue(
       queues,
-      peer,
+      client,
       name,
       headers,
       this.#then(answer, () => bind({ name })),
@@ -243,7 +243,7 @@ export class Subscriptions {
 
   #declareOwn(given: FieldTable, answer: Answer<string>): void {
     const declaration = { name: '', isDurable: false, isExclusive: true, isAutoDelete: false, arguments: given }
-    this.#context.queues.declare(this.#peer, declaration, (result) =>
+    this.#context.queues.declare(this.#client, declaration, (result) =>
       answer(result instanceof AmqpError ? result : result.name),
     )
   }
@@ -252,7 +252,7 @@ export class Subscriptions {
   #then<Result>(refuse: (error: AmqpError) => void, next: (result: Result) => void): Answer<Result> {
     return (result) => {
       if (result instanceof AmqpError) refuse(result)
-      else if (this.#peer.state === 'connected') next(result)
+      else if (this.#client.state === 'connected') next(result)
       else refuse(new AmqpError('connectionForced', 'the connection has closed'))
     }
   }

@@ -21,19 +21,19 @@ const ackBytes = 256
 
 /** The open transactions of one connection. Its methods throw `MqttError`. */
 export class Transactions {
-  readonly #peer: StompConnection
+  readonly #client: StompConnection
   readonly #model: QueueModel
   readonly #open = new Map<string, OpenTransaction>()
 
-  constructor(peer: StompConnection, model: QueueModel) {
-    this.#peer = peer
+  constructor(client: StompConnection, model: QueueModel) {
+    this.#client = client
     this.#model = model
   }
 
   begin(frame: StompFrame): void {
     const name = requiredHeader(frame, 'transaction')
     if (this.#open.has(name)) throw protocolError(`the transaction '${name}' has already begun`)
-    const messages = new Transaction(this.#peer, this.#model, 0)
+    const messages = new Transaction(this.#client, this.#model, 0)
     // The receipt of a refused message has the reason, too.
     const taker: ReceiptTaker = { receipt: (why) => messages.receipt(why), refused: () => {} }
     const open = { messages, taker, acks: [], bytes: 0 }
@@ -63,7 +63,7 @@ export class Transactions {
       for (const step of acks) step(confirmed)
       confirmed()
     }
-    this.#peer.ask<void>((answer) => messages.commit(answer), acknowledge)
+    this.#client.ask<void>((answer) => messages.commit(answer), acknowledge)
   }
 
   abort(frame: StompFrame): void {
@@ -85,19 +85,19 @@ export class Transactions {
 
   #count(open: OpenTransaction, bytes: number): void {
     open.bytes += bytes
-    this.#peer.countIncoming(bytes)
+    this.#client.countIncoming(bytes)
     this.#checkMemory()
   }
 
   /** The rest of the memory for input is for the other clients. */
   #checkMemory(): void {
     const maxBytes = Math.floor(this.#model.broker.parts.turn.input.maxBytes / 2)
-    if (this.#peer.transactionBytes > maxBytes)
+    if (this.#client.transactionBytes > maxBytes)
       throw new AmqpError('resourceError', `open transactions must not exceed ${maxBytes} bytes: commit more often`)
   }
 
   #free({ messages, bytes }: OpenTransaction): void {
     messages.closed()
-    this.#peer.countIncoming(-bytes)
+    this.#client.countIncoming(-bytes)
   }
 }

@@ -1,7 +1,7 @@
 import { readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { expect, test } from 'vitest'
-import { Denied } from '../../../src/peers/connections/hooks.ts'
+import { Denied } from '../../../src/clients/connections/hooks.ts'
 import type { Refusals } from '../../../src/admin/api/stats.ts'
 import { dialed, gone, greeted } from '../../base/platform/net/kit.ts'
 import { AuthFiles } from '../../support/auth.ts'

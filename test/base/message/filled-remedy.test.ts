@@ -3,7 +3,7 @@ import { expect, test } from 'vitest'
 import { filledRemedy, type RemedyValues } from '../../../src/base/message/filled-remedy.ts'
 import { Reason } from '../../../src/base/message/reason.ts'
 import { remedies } from '../../../src/base/message/remedies.ts'
-import { Refusals } from '../../../src/peers/monitoring/refusals.ts'
+import { Refusals } from '../../../src/clients/monitoring/refusals.ts'
 
 test.each<[keyof typeof remedies, RemedyValues, string]>([
   ['publish', { topic: 'lamps/7', user: 'ann' }, 'allow publish lamps/7 --user ann '],

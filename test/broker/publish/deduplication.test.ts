@@ -1,5 +1,5 @@
 import { describe, expect, test } from 'vitest'
-import type { Limits } from '../../../src/peers/limits/limits.ts'
+import type { Limits } from '../../../src/clients/limits/limits.ts'
 import { numberCodec } from '../../../src/store/tables/codecs.ts'
 import { TestCluster } from '../../cluster/support/test-cluster.ts'
 import { InProcessBroker } from '../../support/in-process-broker.ts'

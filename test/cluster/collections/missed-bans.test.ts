@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import { banKey, type BanTarget } from '../../../src/peers/access/bans/bans.ts'
+import { banKey, type BanTarget } from '../../../src/clients/access/bans/bans.ts'
 import { TestCluster } from '../support/test-cluster.ts'
 import { coveringPairs } from '../../support/selection.ts'
 

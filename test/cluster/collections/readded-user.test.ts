@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest'
-import type { Credentials } from '../../../src/peers/access/identity.ts'
-import type { Chain, LogIn } from '../../../src/peers/access/login/chain.ts'
+import type { Credentials } from '../../../src/clients/access/identity.ts'
+import type { Chain, LogIn } from '../../../src/clients/access/login/chain.ts'
 import { TestCluster, type TestClusterOptions } from '../support/test-cluster.ts'
 
 const ann = { clean: false, expirySeconds: 10_000, username: 'ann' }

@@ -1,7 +1,7 @@
 import { expect } from 'vitest'
 import { FleetBroker } from '../../../src/fleet/fleet-broker.ts'
 import { type Cluster, RemoteAckCounter } from '../../../src/coordination/port/cluster-port.ts'
-import type { Limits } from '../../../src/peers/limits/limits.ts'
+import type { Limits } from '../../../src/clients/limits/limits.ts'
 import { simulatedLimits } from '../../support/limits.ts'
 import type { Log } from '../../../src/base/host.ts'
 import { TopicTable } from '../../../src/base/message/topic.ts'

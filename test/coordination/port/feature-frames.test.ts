@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import { checkedPublisher } from '../../../src/peers/access/authorization/stored-publisher.ts'
+import { checkedPublisher } from '../../../src/clients/access/authorization/stored-publisher.ts'
 import { readerOf } from '../../../src/coordination/port/node-calls.ts'
 import { transferCall } from '../../../src/coordination/port/transfer/batch.ts'
 import { encoded, json, remaining, row, text, u8, writing } from '../../../src/coordination/port/wire/fields.ts'

@@ -1,7 +1,7 @@
 import { readdirSync, readFileSync } from 'node:fs'
 import { connectAsync, type MqttClient } from 'mqtt'
 import { describe, expect, onTestFinished, test, vi } from 'vitest'
-import { Denied, type Hooks } from '../../../src/peers/connections/hooks.ts'
+import { Denied, type Hooks } from '../../../src/clients/connections/hooks.ts'
 import {
   consume,
   type ConsumeOptions,

@@ -5,7 +5,7 @@ import { loadConfig, type Config } from '../../../src/node/config/config.ts'
 import { ConfigError } from '../../../src/node/config/problem.ts'
 
 const { publicKey, privateKey } = generateKeyPairSync('ed25519')
-const mosquitto = readFileSync('test/peers/access/mosquitto-pbkdf2.txt', 'utf8')
+const mosquitto = readFileSync('test/clients/access/mosquitto-pbkdf2.txt', 'utf8')
 const hash = mosquitto.split('\n')[0]!.slice(3)
 const verifier = `SCRAM-SHA-256$4096:${Buffer.alloc(16).toString('base64')}$${Buffer.alloc(32).toString('base64')}:${Buffer.alloc(32).toString('base64')}`
 

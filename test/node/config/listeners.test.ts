@@ -1,4 +1,4 @@
-import { defaultConnectionRates } from '../../../src/peers/limits/rates/connection-rates.ts'
+import { defaultConnectionRates } from '../../../src/clients/limits/rates/connection-rates.ts'
 import { describe, expect, test } from 'vitest'
 import { errorText, load, pems } from './given.ts'
 

@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest'
-import { levelsOf } from '../../../src/peers/access/rules/placeholders.ts'
-import type { Rule } from '../../../src/peers/access/rules/rules.ts'
+import { levelsOf } from '../../../src/clients/access/rules/placeholders.ts'
+import type { Rule } from '../../../src/clients/access/rules/rules.ts'
 import { problemText } from '../../../src/node/config/problem.ts'
 import { reviewRules, type StoredEntries } from '../../../src/node/config/rule-review/context.ts'
 import { covers, overlaps, PatternIndex } from '../../../src/node/config/rule-review/pattern-index.ts'

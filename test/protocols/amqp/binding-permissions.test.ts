@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import { compileRules } from '../../../src/peers/access/rules/rules.ts'
+import { compileRules } from '../../../src/clients/access/rules/rules.ts'
 import { methods } from '../../../src/protocols/amqp/wire/methods.ts'
 import { TestCluster } from '../../cluster/support/test-cluster.ts'
 import { Topology } from './support/bindings.ts'

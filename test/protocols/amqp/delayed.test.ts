@@ -1,6 +1,6 @@
 import { describe, expect, test } from 'vitest'
 import { EncodedField, type FieldValue, splitTable } from '../../../src/base/message/amqp/field-table.ts'
-import { compileRules } from '../../../src/peers/access/rules/rules.ts'
+import { compileRules } from '../../../src/clients/access/rules/rules.ts'
 import { methods } from '../../../src/protocols/amqp/wire/methods.ts'
 import type { TestCluster, TestClusterOptions } from '../../cluster/support/test-cluster.ts'
 import { DestinationCluster } from '../../destinations/destination-cluster.ts'

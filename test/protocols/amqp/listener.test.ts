@@ -24,7 +24,7 @@ auth: { certificate: { user: cn } }`)
     key: worker.key.pem,
     credentials: amqplib.credentials.external(),
   })
-  expect([...node.broker.peers.transient]).toMatchObject([{ username: 'worker', clientId: 'amqplib' }])
+  expect([...node.broker.clients.transient]).toMatchObject([{ username: 'worker', clientId: 'amqplib' }])
   const closed = once(connection, 'close')
   await node.drain(1000)
   expect(await closed).toMatchObject([{ code: 320 }])
@@ -39,6 +39,6 @@ test('a proxy names the address of an AMQP client', async () => {
   socket.write(
     Buffer.concat([Buffer.from('PROXY TCP4 192.0.2.7 192.0.2.1 4000 5672\r\n'), protocolHeader, logIn, ...open]),
   )
-  await expect.poll(() => [...node.broker.peers.transient][0]?.connection?.remote).toBe('192.0.2.7:4000')
+  await expect.poll(() => [...node.broker.clients.transient][0]?.connection?.remote).toBe('192.0.2.7:4000')
   socket.destroy()
 })

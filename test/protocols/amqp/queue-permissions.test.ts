@@ -1,6 +1,6 @@
 import { describe, expect, test } from 'vitest'
 import { streamDefaults } from '../../../src/destinations/definition.ts'
-import { compileRules } from '../../../src/peers/access/rules/rules.ts'
+import { compileRules } from '../../../src/clients/access/rules/rules.ts'
 import { methods } from '../../../src/protocols/amqp/wire/methods.ts'
 import { TestCluster } from '../../cluster/support/test-cluster.ts'
 import { amqpOf, connectTo, startAmqp } from './support/client.ts'

@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest'
 import { isTenantName } from '../../../src/base/message/tenant-name.ts'
 import { tenantsSchema } from '../../../src/node/config/tenants.ts'
-import { tenantNameFor } from '../../../src/peers/limits/virtual-hosts.ts'
+import { tenantNameFor } from '../../../src/clients/limits/virtual-hosts.ts'
 import { methods } from '../../../src/protocols/amqp/wire/methods.ts'
 import { protocolHeader } from '../../../src/protocols/amqp/wire/frames.ts'
 import { TestCluster } from '../../cluster/support/test-cluster.ts'

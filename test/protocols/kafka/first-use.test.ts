@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import { compileRules } from '../../../src/peers/access/rules/rules.ts'
+import { compileRules } from '../../../src/clients/access/rules/rules.ts'
 import { deleteTopics } from '../../../src/protocols/kafka/admin/apis.ts'
 import { metadata } from '../../../src/protocols/kafka/tables/metadata.ts'
 import { saslAuthenticate, saslHandshake } from '../../../src/protocols/kafka/tables/sasl.ts'

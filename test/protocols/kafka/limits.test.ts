@@ -1,6 +1,6 @@
 import { expect, test, vi } from 'vitest'
-import type { ClientInfo } from '../../../src/peers/connections/hooks.ts'
-import { compileRules } from '../../../src/peers/access/rules/rules.ts'
+import type { ClientInfo } from '../../../src/clients/connections/hooks.ts'
+import { compileRules } from '../../../src/clients/access/rules/rules.ts'
 import { streamDefaults } from '../../../src/destinations/definition.ts'
 import { offsetCommit } from '../../../src/protocols/kafka/groups/offsets.ts'
 import { metadata } from '../../../src/protocols/kafka/tables/metadata.ts'

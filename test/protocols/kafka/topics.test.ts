@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import type { Audit, AuditEvent } from '../../../src/peers/access/audit.ts'
+import type { Audit, AuditEvent } from '../../../src/clients/access/audit.ts'
 import { DestinationAdmin } from '../../../src/admin/destinations/destination-admin.ts'
 import { adminServices } from '../../../src/admin/services.ts'
 import { streamDefaults } from '../../../src/destinations/definition.ts'

@@ -1,7 +1,7 @@
 import { expect, test, vi } from 'vitest'
 import { streamDefaults } from '../../../src/destinations/definition.ts'
 import type { MessageStream } from '../../../src/destinations/stream/stream.ts'
-import { compileRules } from '../../../src/peers/access/rules/rules.ts'
+import { compileRules } from '../../../src/clients/access/rules/rules.ts'
 import { findCoordinator, leaveGroup } from '../../../src/protocols/kafka/groups/membership.ts'
 import { offsetCommit, offsetFetch } from '../../../src/protocols/kafka/groups/offsets.ts'
 import { txnOffsetCommit } from '../../../src/protocols/kafka/groups/transaction-offsets.ts'

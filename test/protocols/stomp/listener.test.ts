@@ -68,7 +68,7 @@ auth: { certificate: { user: cn } }`)
   onTestFinished(() => void socket.destroy())
   socket.write('CONNECT\nclient-id:panel\n\n\0')
   await once(socket, 'data')
-  expect([...node.broker.peers.transient]).toMatchObject([{ username: 'worker', clientId: 'panel' }])
+  expect([...node.broker.clients.transient]).toMatchObject([{ username: 'worker', clientId: 'panel' }])
 })
 
 test('passwords, anonymous clients and tenants', async () => {

@@ -1,5 +1,5 @@
 import { streamDefaults } from '../../../src/destinations/definition.ts'
-import { actions, compileRules, type Rule } from '../../../src/peers/access/rules/rules.ts'
+import { actions, compileRules, type Rule } from '../../../src/clients/access/rules/rules.ts'
 import { TestCluster } from '../../cluster/support/test-cluster.ts'
 import { Topology } from '../amqp/support/bindings.ts'
 import { amqpOf, connectTo } from '../amqp/support/client.ts'

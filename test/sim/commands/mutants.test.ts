@@ -1,7 +1,7 @@
 // @run full
 import { expect, onTestFinished, test } from 'vitest'
 import { Commands } from '../../../src/fleet/commands/commands.ts'
-import { Line } from '../../../src/fleet/commands/delivery/backlog.ts'
+import { Line } from '../../../src/fleet/commands/delivery/command-backlog.ts'
 import { patch, searchFailure } from '../patch.ts'
 import { CommandSimulation } from './simulation.ts'
 

@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import { actions } from '../../../src/peers/access/rules/rules.ts'
+import { actions } from '../../../src/clients/access/rules/rules.ts'
 import { parseConfig } from '../../cluster/support/node.ts'
 import { Deployment } from './deployment.ts'
 

@@ -1,5 +1,5 @@
 import type { Config } from '../../../src/node/config/config.ts'
-import { actions } from '../../../src/peers/access/rules/rules.ts'
+import { actions } from '../../../src/clients/access/rules/rules.ts'
 import { parseConfig } from '../../cluster/support/node.ts'
 import type { SimulationRandom } from '../random.ts'
 

@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest'
 import { Alarms } from '../../../src/admin/alarms/alarms.ts'
-import { actions } from '../../../src/peers/access/rules/rules.ts'
+import { actions } from '../../../src/clients/access/rules/rules.ts'
 import { leaseMs } from '../../../src/store/replica/replicator.ts'
 import { assemblyOf, parseConfig } from '../../cluster/support/node.ts'
 import type { FleetBroker } from '../../../src/fleet/fleet-broker.ts'

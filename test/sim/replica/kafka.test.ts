@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest'
 import { streamDefaults } from '../../../src/destinations/definition.ts'
-import { compileRules } from '../../../src/peers/access/rules/rules.ts'
+import { compileRules } from '../../../src/clients/access/rules/rules.ts'
 import { createTopics, describeConfigs } from '../../../src/protocols/kafka/admin/apis.ts'
 import { findCoordinator } from '../../../src/protocols/kafka/groups/membership.ts'
 import { deleteRecords } from '../../../src/protocols/kafka/records/delete-records.ts'

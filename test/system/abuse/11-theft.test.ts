@@ -1,6 +1,6 @@
 import { beforeEach, describe, expect, test } from 'vitest'
 import { Reason } from '../../../src/base/message/reason.ts'
-import { CountingHasher } from '../../peers/access/kit.ts'
+import { CountingHasher } from '../../clients/access/kit.ts'
 import { AuthFiles } from '../../support/auth.ts'
 import { startBroker, type TestBroker, temporaryFolder } from '../../support/broker.ts'
 import { connectPacket, RawClient } from '../../support/raw.ts'

@@ -6,7 +6,7 @@ import { startBroker, temporaryFolder, type TestBroker } from '../../support/bro
 import type { RawClient } from '../../support/raw.ts'
 import { subscribeDenied } from './kit.ts'
 
-// Permissions are revoked by a reload of the configuration while clients use them. test/peers/access/authorization/authorization.test.ts tests the protocol
+// Permissions are revoked by a reload of the configuration while clients use them. test/clients/access/authorization/authorization.test.ts tests the protocol
 // states one by one; these tests include the configuration file.
 
 const granted = `

@@ -1,5 +1,5 @@
 import { describe, expect, test } from 'vitest'
-import { CountingHasher } from '../../peers/access/kit.ts'
+import { CountingHasher } from '../../clients/access/kit.ts'
 import { AuthFiles } from '../../support/auth.ts'
 import { startBroker } from '../../support/broker.ts'
 import { connectPacket, RawClient } from '../../support/raw.ts'

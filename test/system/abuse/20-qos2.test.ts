@@ -1,5 +1,5 @@
 import { describe, expect, test } from 'vitest'
-import { defaultLimits } from '../../../src/peers/limits/limits.ts'
+import { defaultLimits } from '../../../src/clients/limits/limits.ts'
 import { InProcessBroker } from '../../support/in-process-broker.ts'
 
 const many = 70_000

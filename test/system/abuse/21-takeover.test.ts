@@ -1,7 +1,7 @@
 import { setFlagsFromString } from 'node:v8'
 import { runInNewContext } from 'node:vm'
 import { describe, expect, test } from 'vitest'
-import type { Hooks } from '../../../src/peers/connections/hooks.ts'
+import type { Hooks } from '../../../src/clients/connections/hooks.ts'
 import { join, settle } from '../../conformance/kit.ts'
 import { block, bytes, connect, only5, packet, u16, u32, type Version, versions } from '../../conformance/wire.ts'
 import { startBroker, type TestBroker } from '../../support/broker.ts'

@@ -1,5 +1,5 @@
 import { describe, expect, test } from 'vitest'
-import { defaultLimits } from '../../../src/peers/limits/limits.ts'
+import { defaultLimits } from '../../../src/clients/limits/limits.ts'
 import { Reason } from '../../../src/base/message/reason.ts'
 import { InProcessBroker } from '../../support/in-process-broker.ts'
 

@@ -1,5 +1,5 @@
 import { describe, expect, test } from 'vitest'
-import { congestedBytes } from '../../../src/mqtt/output.ts'
+import { congestedBytes } from '../../../src/mqtt/send-buffer.ts'
 import { InProcessBroker } from '../../support/in-process-broker.ts'
 import { caseCount } from '../../support/size.ts'
 

@@ -5,7 +5,7 @@ import { receiveTexts, join, publishEach } from '../../conformance/kit.ts'
 import type { Version } from '../../conformance/wire.ts'
 import type { TestBroker } from '../../support/broker.ts'
 
-// Helpers for the tests of abuse classes. The title of each test begins with its row in src/peers/README.md: `abuse 7: …`.
+// Helpers for the tests of abuse classes. The title of each test begins with its row in src/clients/README.md: `abuse 7: …`.
 
 /** Two clients that follow the protocol. */
 export interface NormalClients {

@@ -1,7 +1,7 @@
 import { readdirSync, readFileSync } from 'node:fs'
 import { expect, test } from 'vitest'
 
-// Each of the 29 classes of abuse in src/peers/README.md must have a test whose title names it, in this folder or in that of the tested code.
+// Each of the 29 classes of abuse in src/clients/README.md must have a test whose title names it, in this folder or in that of the tested code.
 
 const folder = new URL('../../', import.meta.url)
 const numbered = /\b(?:test|describe)\(\s*[`'"]abuse (\d+): /g

@@ -1,5 +1,5 @@
 import { describe, expect, test } from 'vitest'
-import type { Limits } from '../../../src/peers/limits/limits.ts'
+import type { Limits } from '../../../src/clients/limits/limits.ts'
 import { Reason } from '../../../src/base/message/reason.ts'
 import { defaultDeadLetterPolicy } from '../../../src/destinations/dead-letters.ts'
 import { queueDefaults, streamDefaults } from '../../../src/destinations/definition.ts'

@@ -1,8 +1,8 @@
-import { Denied, type Hooks } from '../../../src/peers/connections/hooks.ts'
-import { compileRules, type Rule } from '../../../src/peers/access/rules/rules.ts'
-import type { PolicySet } from '../../../src/peers/access/authorization/authorization.ts'
-import { defaultLimits, type Limits } from '../../../src/peers/limits/limits.ts'
-import type { Rates } from '../../../src/peers/limits/rates/throttle.ts'
+import { Denied, type Hooks } from '../../../src/clients/connections/hooks.ts'
+import { compileRules, type Rule } from '../../../src/clients/access/rules/rules.ts'
+import type { PolicySet } from '../../../src/clients/access/authorization/authorization.ts'
+import { defaultLimits, type Limits } from '../../../src/clients/limits/limits.ts'
+import type { Rates } from '../../../src/clients/limits/rates/throttle.ts'
 
 /** A configuration of a broker: limits, hooks, rules and rates. */
 export interface BrokerSetup {

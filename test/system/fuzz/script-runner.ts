@@ -1,7 +1,7 @@
 import { FleetBroker } from '../../../src/fleet/fleet-broker.ts'
 import { alone } from '../../../src/cluster/alone.ts'
 import type { Connection } from '../../../src/mqtt/connection.ts'
-import { OutputPages } from '../../../src/mqtt/output-pages.ts'
+import { SendPages } from '../../../src/mqtt/send-pages.ts'
 import { MqttError, reasonName } from '../../../src/base/message/reason.ts'
 import type { Session } from '../../../src/sessions/session.ts'
 import { MemoryStore } from '../../../src/store/memory-store.ts'
@@ -36,7 +36,7 @@ export class ScriptRunner {
   readonly #setup: BrokerSetup
   readonly #disk: FuzzDisk | undefined
   #pair!: ReferencePair
-  #pages!: OutputPages
+  #pages!: SendPages
   #empty = { nodes: 0, subscriptions: 0, lent: 0 }
   readonly #peers = new Set<Peer>()
   readonly #bySlot: (Peer | undefined)[] = new Array<Peer | undefined>(slots).fill(undefined)
@@ -55,13 +55,13 @@ export class ScriptRunner {
 
   /** Starts a broker with the existing disk, and connects the reference pair. */
   async #begin(): Promise<void> {
-    let pages: OutputPages | undefined
-    const found = (lending: OutputPages) => (pages = lending)
+    let pages: SendPages | undefined
+    const found = (lending: SendPages) => (pages = lending)
     const undo = patch(
-      OutputPages.prototype,
+      SendPages.prototype,
       'take',
       (take) =>
-        function (this: OutputPages, large) {
+        function (this: SendPages, large) {
           found(this)
           return take.call(this, large)
         },

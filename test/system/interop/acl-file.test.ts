@@ -2,17 +2,17 @@ import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { connectAsync, type MqttClient } from 'mqtt'
 import { describe, expect, test } from 'vitest'
-import { readAclFile } from '../../../src/peers/access/rules/acl-file.ts'
-import { Permissions } from '../../../src/peers/access/rules/permissions.ts'
-import { Act } from '../../../src/peers/access/rules/rules.ts'
+import { readAclFile } from '../../../src/clients/access/rules/acl-file.ts'
+import { Permissions } from '../../../src/clients/access/rules/permissions.ts'
+import { Act } from '../../../src/clients/access/rules/rules.ts'
 import { Topic } from '../../../src/base/message/topic.ts'
-import { aclCases, type Asked, badAclFiles } from '../../peers/access/acl-cases.ts'
+import { aclCases, type Asked, badAclFiles } from '../../clients/access/acl-cases.ts'
 import { startBroker } from '../../support/broker.ts'
 import { freePort, Program, temporary } from '../../support/program.ts'
 import { SeededRandom } from '../../support/random.ts'
 import { caseCount, givenSeed } from '../../support/size.ts'
 
-// Compares the expected results of test/peers/access/acl-cases.ts with Debian's mosquitto.
+// Compares the expected results of test/clients/access/acl-cases.ts with Debian's mosquitto.
 
 async function startMosquitto(acl: string): Promise<{ program: Program; port: number }> {
   const folder = temporary()

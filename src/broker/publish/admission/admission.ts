@@ -1,4 +1,4 @@
-import { HookTimeoutError } from '../../../peers/connections/hooks.ts'
+import { HookTimeoutError } from '../../../clients/connections/hooks.ts'
 import { addressOfTopic, hasInvalidName, invalidNameText } from '../../../destinations/address.ts'
 import type { FurtherCopies } from '../../../destinations/bindings/further-copies.ts'
 import { routeOf, topicOfRoute } from '../../../base/message/amqp/names.ts'
@@ -10,13 +10,13 @@ import type { Topic } from '../../../base/message/topic.ts'
 import { withoutUserProperties } from '../../../base/message/user-properties.ts'
 import { deadLetterProperties } from '../../../destinations/dead-letters.ts'
 import { withTopic } from '../delayed/delayed.ts'
-import type { LeftBy, StoredPublisher, PublishVerdict } from '../../../peers/access/authorization/stored-publisher.ts'
+import type { LeftBy, StoredPublisher, PublishVerdict } from '../../../clients/access/authorization/stored-publisher.ts'
 import type { Receipts } from '../receipts.ts'
 import { type Address, invalidTopic, isBelow, isForDestination, reservedTopic, storedAddress } from './address.ts'
 import { addressFor, type Ingress, republishedBy } from './ingresses.ts'
 import { isReservedBy, publishActions, publishDenial, type Reservations } from './permission-checks.ts'
 import { type MessagePublisher, Publishers, type PublisherParts } from './publishers.ts'
-import type { BrokerServices } from '../../../peers/broker-services.ts'
+import type { BrokerServices } from '../../../clients/broker-services.ts'
 import { remedies } from '../../../base/message/remedies.ts'
 
 type AdmissionParts = PublisherParts &
@@ -135,7 +135,7 @@ export class Admission {
     const stored = ingress === 'publish' || will ? undefined : ({ stored: true } as const)
     const request = { topic: address.topic.name, payload: message.payload(), qos, retain, will, ...stored }
     hookRunner.run(
-      publisher.peer,
+      publisher.client,
       () => hooks.authorizePublish!(publisher.info(), request),
       // A reload may have changed the permissions meanwhile.
       (result) => then('denied' in result ? result.denied : denial()),

@@ -1,10 +1,10 @@
-import { Act } from '../../../peers/access/rules/rules.ts'
+import { Act } from '../../../clients/access/rules/rules.ts'
 import type { FormatRule } from '../../../payloads/formats/formats.ts'
 import { isAboutEvents, isDeviceEvent } from '../../../base/message/event-topic.ts'
 import { isAboutCertificates } from '../../../base/message/original-topic.ts'
 import { MqttError, Reason } from '../../../base/message/reason.ts'
 import type { Permitted } from '../../../sessions/rights.ts'
-import { notAllowed } from '../../../peers/access/authorization/authorization.ts'
+import { notAllowed } from '../../../clients/access/authorization/authorization.ts'
 import { type Address, isReserved, reservedTopic } from './address.ts'
 
 // Decides what a client may publish. The broker, `godwit acl test` and `godwit why` all call these functions.

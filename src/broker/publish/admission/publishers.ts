@@ -1,15 +1,15 @@
-import { isExternalSource } from '../../../peers/access/identity.ts'
-import { certificateOf } from '../../../peers/connections/certificate-facts.ts'
-import type { ClientInfo } from '../../../peers/connections/hooks.ts'
-import { ClientPermissions, type Holder } from '../../../peers/access/rules/permissions.ts'
+import { isExternalSource } from '../../../clients/access/identity.ts'
+import { certificateOf } from '../../../clients/connections/certificate-facts.ts'
+import type { ClientInfo } from '../../../clients/connections/hooks.ts'
+import { ClientPermissions, type Holder } from '../../../clients/access/rules/permissions.ts'
 import type { WillPacket } from '../../../mqtt/packets.ts'
 import type { Topic } from '../../../base/message/topic.ts'
-import type { LeftBy, StoredPublisher } from '../../../peers/access/authorization/stored-publisher.ts'
+import type { LeftBy, StoredPublisher } from '../../../clients/access/authorization/stored-publisher.ts'
 import { clientIdOf, tenantOf } from '../../../sessions/client-key.ts'
 import type { Permitted, Rights } from '../../../sessions/rights.ts'
 import type { Session } from '../../../sessions/session.ts'
-import { type Peer, clientInfo, type PeerSession } from '../../../peers/connections/peer.ts'
-import type { BrokerServices } from '../../../peers/broker-services.ts'
+import { type Client, clientInfo, type ClientSession } from '../../../clients/connections/client.ts'
+import type { BrokerServices } from '../../../clients/broker-services.ts'
 
 export type PublisherParts = Pick<
   BrokerServices,
@@ -23,7 +23,7 @@ export interface MessagePublisher {
   /** What hooks learn about it. */
   info(): ClientInfo
   /** It waits for the answer of a hook. Undefined: the message was left earlier. */
-  readonly peer?: Peer
+  readonly client?: Client
 }
 
 /** Finds the permissions of a publisher, whether it is connected, offline, or known only from a stored message. */
@@ -35,13 +35,13 @@ export class Publishers {
   }
 
   /** A client that is connected, or has logged in and waits for CONNACK. */
-  connected(client: Peer): MessagePublisher {
+  connected(client: Client): MessagePublisher {
     const { permissions } = this.#parts
     const hasTenant = client.topicPrefix !== undefined
     return {
       permitted: () => ({ hasTenant, rights: client.session ? client.session.rights : permissions.of(client) }),
       info: () => clientInfo(client),
-      peer: client,
+      client: client,
     }
   }
 
@@ -56,7 +56,7 @@ export class Publishers {
   }
 
   /** What to store with a message for `topic`, so that it can be checked when its client is gone. */
-  remember(client: Peer, topic: Topic): StoredPublisher {
+  remember(client: Client, topic: Topic): StoredPublisher {
     const { remote, version, username } = client
     const session = client.session!
     const holder = this.#parts.identities.holderOf(client)
@@ -86,7 +86,7 @@ export class Publishers {
   }
 
   #identityOf(
-    { rights, tenant, authName }: PeerSession,
+    { rights, tenant, authName }: ClientSession,
     holder: Holder | undefined,
     topic: Topic,
   ): Partial<StoredPublisher> {

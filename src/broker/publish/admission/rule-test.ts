@@ -5,16 +5,16 @@ import {
   explainUnusable,
   type Receiving,
   type RuleExplanation,
-} from '../../../peers/access/rules/explain.ts'
-import { Permissions } from '../../../peers/access/rules/permissions.ts'
-import type { Subject } from '../../../peers/access/rules/placeholders.ts'
+} from '../../../clients/access/rules/explain.ts'
+import { Permissions } from '../../../clients/access/rules/permissions.ts'
+import type { Subject } from '../../../clients/access/rules/placeholders.ts'
 import {
   type Action,
   actionsOf,
   type Policy,
   type RulePlace,
   type Statement,
-} from '../../../peers/access/rules/rules.ts'
+} from '../../../clients/access/rules/rules.ts'
 import { originalOf } from '../../../base/message/dead-letter-topic.ts'
 import { MqttError } from '../../../base/message/reason.ts'
 import { tenantLevel } from '../../../base/message/tenant-name.ts'

@@ -2,7 +2,7 @@ import { hasDisallowedText } from '../../../base/message/disallowed-text.ts'
 import type { Message } from '../../../base/message/message.ts'
 import { LogThrottle } from '../../../base/util/log-throttle.ts'
 import type { Host } from '../../../base/host.ts'
-import type { Peer } from '../../../peers/connections/peer.ts'
+import type { Client } from '../../../clients/connections/client.ts'
 import { clientIdOf } from '../../../sessions/client-key.ts'
 import type { Ingress } from './ingresses.ts'
 
@@ -16,8 +16,8 @@ export class TextCheck {
     this.#throttle = new LogThrottle(host.clock)
   }
 
-  /** False: the listener of the peer rejects the message. */
-  admits(from: Peer, message: Message): boolean {
+  /** False: the listener of the client rejects the message. */
+  admits(from: Client, message: Message): boolean {
     if (!hasDisallowedText(message)) return true
     if (from.listener.rejectControlCharacters) return false
     this.#warn('publish', message)

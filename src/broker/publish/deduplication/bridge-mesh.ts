@@ -13,7 +13,7 @@ import type { Message } from '../../../base/message/message.ts'
 import { type Topic, topicMatches } from '../../../base/message/topic.ts'
 import { noOrigin } from '../../../base/message/origin.ts'
 import { fingerprint } from '../../../base/platform/fingerprint.ts'
-import type { BrokerServices } from '../../../peers/broker-services.ts'
+import type { BrokerServices } from '../../../clients/broker-services.ts'
 import { RecentKeys } from './recent-keys.ts'
 import type { Publisher } from '../../../base/message/publisher.ts'
 

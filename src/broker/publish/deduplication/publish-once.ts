@@ -6,10 +6,10 @@ import { clientIdOf } from '../../../sessions/client-key.ts'
 import { type Lsn, fullStore, type Durability } from '../../../store/port.ts'
 import { MqttError, Reason } from '../../../base/message/reason.ts'
 import { fingerprint } from '../../../base/platform/fingerprint.ts'
-import { type Peer, holdWhileConnected } from '../../../peers/connections/peer.ts'
+import { type Client, holdWhileConnected } from '../../../clients/connections/client.ts'
 import { RemoteAckCounter } from '../../../coordination/port/cluster-port.ts'
 import type { PublishSteps } from '../publish-port.ts'
-import type { BrokerServices } from '../../../peers/broker-services.ts'
+import type { BrokerServices } from '../../../clients/broker-services.ts'
 import { remedies, noCapacity } from '../../../base/message/remedies.ts'
 import { handlings } from '../admission/ingresses.ts'
 
@@ -28,7 +28,7 @@ export class PublishOnce {
   readonly #parts: PublishOnceParts
   readonly #steps: PublishSteps
   readonly #durability: Durability
-  readonly #scopes = new WeakMap<Peer, string>()
+  readonly #scopes = new WeakMap<Client, string>()
 
   constructor(parts: PublishOnceParts, steps: PublishSteps) {
     this.#parts = parts
@@ -39,7 +39,7 @@ export class PublishOnce {
   }
 
   /** Each tenant and user has separate ids of messages, producers and transactions. A user name that is not verified counts as none. */
-  readonly scopeOf = (client: Peer): string => {
+  readonly scopeOf = (client: Client): string => {
     let scope = this.#scopes.get(client)
     if (scope !== undefined) return scope
     const user = this.#parts.identities.holderOf(client)?.user
@@ -50,18 +50,18 @@ export class PublishOnce {
   }
 
   /** Undefined: the message is not deduplicated. */
-  keyOf(from: Peer, message: Message): string | undefined {
+  keyOf(from: Client, message: Message): string | undefined {
     return this.deduplication.keyOf(message, from, this.scopeOf)
   }
 
   /** Delivers an authorized message, unless it is a duplicate. */
-  publish(from: Peer, message: Message, id: number, key: string): void {
+  publish(from: Client, message: Message, id: number, key: string): void {
     if (this.answerDuplicate(from, message, id, key)) return
     if (this.#admit(from, message, id)) this.accept(from, message, id, key, () => this.#route(from, message, id))
   }
 
-  /** The first step for each message of a peer that numbers them. False: it is refused, or is handled from the start later. */
-  readOffset(from: Peer, message: Message, id: number): boolean {
+  /** The first step for each message of a client that numbers them. False: it is refused, or is handled from the start later. */
+  readOffset(from: Client, message: Message, id: number): boolean {
     const state = from.producer!
     if (!state.read(message)) from.fail(invalidOffset)
     else if (!state.isNumbered) return true
@@ -71,7 +71,7 @@ export class PublishOnce {
     return false
   }
 
-  #fetchOffset(from: Peer, message: Message, id: number): void {
+  #fetchOffset(from: Client, message: Message, id: number): void {
     const state = from.producer!
     state.scope = this.scopeOf(from)
     state.keys = [state.scope, ...this.aliases.of(state.scope)].map((scope) =>
@@ -86,7 +86,7 @@ export class PublishOnce {
   }
 
   /** Delivers an authorized message with an offset, unless it is a repeat. */
-  publishNumbered(from: Peer, message: Message, id: number): void {
+  publishNumbered(from: Client, message: Message, id: number): void {
     const { offsets } = this.deduplication
     const state = from.producer!
     // The original may still wait for the disk.
@@ -99,12 +99,12 @@ export class PublishOnce {
     this.#steps.receipts.accept(from, message, id, this.#durability, lsn)
   }
 
-  #route(from: Peer, message: Message, id: number): Lsn {
+  #route(from: Client, message: Message, id: number): Lsn {
     return this.#steps.router.inject(message, this.#durability, handlings.once, from.session, id)
   }
 
   /** Counts the message as published, or refuses it. */
-  #admit(from: Peer, message: Message, id: number): boolean {
+  #admit(from: Client, message: Message, id: number): boolean {
     const { store, observer } = this.#parts
     const session = from.session!
     const why = store.full ? fullStore(store) : this.#steps.capacity.refusal(message, session, this.#durability)
@@ -118,7 +118,7 @@ export class PublishOnce {
   }
 
   /** False: the message is no duplicate. */
-  answerDuplicate(from: Peer, message: Message, id: number, key: string): boolean {
+  answerDuplicate(from: Client, message: Message, id: number, key: string): boolean {
     const original = this.deduplication.original(key)
     if (original === undefined) return false
     const lsn = Math.max(original, this.#steps.router.record(message, false, false, from.session, id, this.#durability))
@@ -127,7 +127,7 @@ export class PublishOnce {
   }
 
   /** Stores a message with its new id, and acknowledges it. */
-  accept(from: Peer, message: Message, id: number, key: string, store: () => Lsn): void {
+  accept(from: Client, message: Message, id: number, key: string, store: () => Lsn): void {
     const wait = this.#parts.cluster.alone ? undefined : new RemoteAckCounter()
     wait?.hold()
     const lsn = this.deduplication.remember(key, this.scopeOf(from), store, wait && (() => wait.release()))

@@ -1,4 +1,4 @@
-import type { BrokerServices } from '../../../peers/broker-services.ts'
+import type { BrokerServices } from '../../../clients/broker-services.ts'
 import { Timer } from '../../../sessions/wheel.ts'
 import type { Lsn } from '../../../store/port.ts'
 import type { Codec, Table } from '../../../store/tables/table.ts'

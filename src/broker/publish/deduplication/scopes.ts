@@ -1,4 +1,4 @@
-import type { Accounts } from '../../../peers/access/authorization/accounts.ts'
+import type { Accounts } from '../../../clients/access/authorization/accounts.ts'
 
 const maxCached = 1024
 

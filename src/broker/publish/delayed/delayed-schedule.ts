@@ -7,7 +7,7 @@ import {
   type StoredPublisher,
   type PublishVerdict,
   userDeleted,
-} from '../../../peers/access/authorization/stored-publisher.ts'
+} from '../../../clients/access/authorization/stored-publisher.ts'
 import { isBacklogged, type Store } from '../../../store/port.ts'
 import { shortKey } from '../../../base/platform/fingerprint.ts'
 

@@ -1,4 +1,4 @@
-import type { BrokerServices } from '../../../peers/broker-services.ts'
+import type { BrokerServices } from '../../../clients/broker-services.ts'
 import { itemsPerStep, type Steps } from '../../../base/util/steps.ts'
 import { spendDelay } from '../../../base/message/amqp/delay.ts'
 import { Message } from '../../../base/message/message.ts'
@@ -20,7 +20,7 @@ import {
   parsePublisher,
   type StoredPublisher,
   userDeleted,
-} from '../../../peers/access/authorization/stored-publisher.ts'
+} from '../../../clients/access/authorization/stored-publisher.ts'
 import { dated, isStoredAsUnixTime } from '../older-formats/stored-messages.ts'
 
 /** Messages whose owners are read in one turn of the event loop. */

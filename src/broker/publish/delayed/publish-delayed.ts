@@ -6,7 +6,7 @@ import { type Lsn, type Durability, fullStore } from '../../../store/port.ts'
 import { type Address, invalidTopic } from '../admission/address.ts'
 import { addressed } from '../admission/admission.ts'
 import type { DelayedRoutes } from '../../../destinations/bindings/delayed-routes.ts'
-import type { Peer } from '../../../peers/connections/peer.ts'
+import type { Client } from '../../../clients/connections/client.ts'
 import type { PublishOnce } from '../deduplication/publish-once.ts'
 import type { PublishSteps } from '../publish-port.ts'
 import { WithdrawnMessages, type WithdrawnParts } from './withdrawn-messages.ts'
@@ -14,8 +14,8 @@ import {
   BannedError,
   type StoredPublisher,
   type PublishVerdict,
-} from '../../../peers/access/authorization/stored-publisher.ts'
-import type { BrokerServices } from '../../../peers/broker-services.ts'
+} from '../../../clients/access/authorization/stored-publisher.ts'
+import type { BrokerServices } from '../../../clients/broker-services.ts'
 import type { Steps } from '../../../base/util/steps.ts'
 import { noCapacity } from '../../../base/message/remedies.ts'
 
@@ -40,7 +40,7 @@ export class PublishDelayed implements DueTarget {
     this.#withdrawn = new WithdrawnMessages(parts)
   }
 
-  add(from: Peer, message: Message, id: number, address: Address): void {
+  add(from: Client, message: Message, id: number, address: Address): void {
     const { admission, receipts } = this.#steps
     const target = addressed(message, address)
     admission.authorize('publish', admission.publishers.connected(from), address, message, (denied) => {
@@ -49,7 +49,7 @@ export class PublishDelayed implements DueTarget {
     })
   }
 
-  #accept(from: Peer, message: Message, target: Message, id: number): void {
+  #accept(from: Client, message: Message, target: Message, id: number): void {
     const { delayed, store } = this.#parts
     const steps = this.#steps
     const key = this.#once.keyOf(from, target)

@@ -6,8 +6,8 @@ import {
   checkedPublisher,
   ownerOfPublisher,
   publisherFactsOf,
-} from '../../../peers/access/authorization/stored-publisher.ts'
-import type { BrokerServices } from '../../../peers/broker-services.ts'
+} from '../../../clients/access/authorization/stored-publisher.ts'
+import type { BrokerServices } from '../../../clients/broker-services.ts'
 import { skipsWaiting } from '../../../store/port.ts'
 import type { DueMessage } from './delayed-schedule.ts'
 import type { DelayedMessages } from './delayed.ts'

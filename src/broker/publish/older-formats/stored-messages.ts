@@ -1,4 +1,4 @@
-import type { StoredPublisher } from '../../../peers/access/authorization/stored-publisher.ts'
+import type { StoredPublisher } from '../../../clients/access/authorization/stored-publisher.ts'
 import { firstTimestamp } from '../delayed/delayed-topic.ts'
 
 /**

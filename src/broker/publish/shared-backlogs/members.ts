@@ -1,4 +1,4 @@
-import type { BrokerServices } from '../../../peers/broker-services.ts'
+import type { BrokerServices } from '../../../clients/broker-services.ts'
 import { ChannelKind } from '../../../coordination/port/channel.ts'
 import { gather, NodeCalls, readingJson } from '../../../coordination/port/node-calls.ts'
 import { list, struct, text, writing } from '../../../coordination/port/wire/fields.ts'
@@ -10,7 +10,7 @@ import { groupNameOf } from '../../../routing/shared-strategy.ts'
 import type { Session } from '../../../sessions/session.ts'
 import type { RecordReader } from '../../../store/records/codec.ts'
 import { MiB } from '../../../base/util/units.ts'
-import type { SharedCopy } from './backlog.ts'
+import type { SharedCopy } from './shared-backlog.ts'
 
 export type MemberParts = Pick<BrokerServices, 'cluster' | 'wheel' | 'clock' | 'store' | 'tree' | 'topics' | 'limits'>
 

@@ -1,9 +1,9 @@
-import type { BrokerServices } from '../../../peers/broker-services.ts'
+import type { BrokerServices } from '../../../clients/broker-services.ts'
 import type { Session } from '../../../sessions/session.ts'
 import { Timer } from '../../../sessions/wheel.ts'
 import { backOff } from '../../../base/util/back-off.ts'
 import type { MessageRouter } from '../message-router.ts'
-import { Backlog, type SharedCopy } from './backlog.ts'
+import { SharedBacklog, type SharedCopy } from './shared-backlog.ts'
 import { ConnectedMembers, type Member, type MemberParts, type RemoteRoom } from './members.ts'
 
 type BacklogParts = MemberParts & Pick<BrokerServices, 'sessions'>
@@ -21,7 +21,7 @@ const perStep = 256
 
 /** An offline session with messages of shared subscriptions. */
 interface Source {
-  readonly backlog: Backlog
+  readonly backlog: SharedBacklog
   readonly groups: Set<Group>
   /** Offers the deferred messages again. */
   readonly timer: Timer
@@ -69,7 +69,7 @@ export class SharedBacklogs {
   readonly #timer = new Timer(() => this.#run())
   #state: 'idle' | 'running' | 'stopped' = 'idle'
   /** The backlog whose next record is to be read from the disk, and the work that needs it. */
-  #fetching: { readonly backlog: Backlog; readonly resume: () => void } | undefined = undefined
+  #fetching: { readonly backlog: SharedBacklog; readonly resume: () => void } | undefined = undefined
   #movedBytes = 0
 
   constructor(parts: BacklogParts, router: MessageRouter) {
@@ -227,7 +227,7 @@ export class SharedBacklogs {
   #examine(session: Session): void {
     const { outbox, clientId, subscriptions } = session
     if (outbox === undefined || outbox.head === outbox.next) return
-    const source = this.#sources.get(clientId) ?? this.#newSource(new Backlog(session, outbox, this.#parts.store))
+    const source = this.#sources.get(clientId) ?? this.#newSource(new SharedBacklog(session, outbox, this.#parts.store))
     const { backlog, groups } = source
     this.#scan(source)
     if (backlog.isScanned) {
@@ -240,7 +240,7 @@ export class SharedBacklogs {
     }
   }
 
-  #newSource(backlog: Backlog): Source {
+  #newSource(backlog: SharedBacklog): Source {
     const timer = new Timer(() => source.groups.forEach((group) => this.#retry(source, group)))
     const source: Source = { backlog, groups: new Set(), timer }
     this.#sources.set(backlog.session.clientId, source)
@@ -338,7 +338,7 @@ export class SharedBacklogs {
   }
 
   /** @param to a member on this node, or another node. @returns false if that node cannot take the message */
-  #move({ session, outbox }: Backlog, seq: number, copy: SharedCopy, to: Member | string): boolean {
+  #move({ session, outbox }: SharedBacklog, seq: number, copy: SharedCopy, to: Member | string): boolean {
     const { store, cluster } = this.#parts
     const { message, group, isStored } = copy
     // The listener of the publisher is not known any more, so a stored message gets the highest durability.
@@ -353,7 +353,7 @@ export class SharedBacklogs {
   }
 
   /** Asks the other nodes about the topics of the next messages that are in memory. */
-  #ask(backlog: Backlog, group: Group, nodes: readonly string[]): void {
+  #ask(backlog: SharedBacklog, group: Group, nodes: readonly string[]): void {
     const topics = new Set<string>()
     let chars = 0
     for (const seq of backlog.nextOf(group.name).slice(0, perStep)) {

@@ -1,4 +1,4 @@
-import type { BrokerServices } from '../../../peers/broker-services.ts'
+import type { BrokerServices } from '../../../clients/broker-services.ts'
 import type { FurtherCopies } from '../../../destinations/bindings/further-copies.ts'
 import type { FullQueues } from '../../../destinations/full-queues.ts'
 import { wrap } from '../../../destinations/partitions/envelope.ts'

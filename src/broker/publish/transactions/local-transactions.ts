@@ -2,7 +2,7 @@ import { clientIdOf, tenantOf } from '../../../sessions/client-key.ts'
 import { withTopic } from '../delayed/delayed.ts'
 import type { StateTransfer } from '../../../coordination/port/transfer/state-transfer.ts'
 import type { PublishSteps } from '../publish-port.ts'
-import type { BrokerServices } from '../../../peers/broker-services.ts'
+import type { BrokerServices } from '../../../clients/broker-services.ts'
 import type { Steps } from '../../../base/util/steps.ts'
 import { Message } from '../../../base/message/message.ts'
 import { encodeMessageProperties, noPropertyLimits } from '../../../base/message/message-properties.ts'
@@ -19,7 +19,7 @@ import {
   parsePublisher,
   type StoredPublisher,
   type PublishVerdict,
-} from '../../../peers/access/authorization/stored-publisher.ts'
+} from '../../../clients/access/authorization/stored-publisher.ts'
 import type { AnnotatedMessage } from '../../../coordination/port/transfer/movable.ts'
 import { MovableKeys } from '../deduplication/movable-keys.ts'
 import { Action, TransactionOutcome, type TransactionRequest } from './requests.ts'

@@ -1,5 +1,5 @@
 import { fitQuotas } from '../../../base/quotas/quotas.ts'
-import type { BrokerServices } from '../../../peers/broker-services.ts'
+import type { BrokerServices } from '../../../clients/broker-services.ts'
 import type { RecordReader, RecordWriter } from '../../../store/records/codec.ts'
 import { OwnerCounts } from '../../../base/util/owner-counts.ts'
 import {
@@ -13,7 +13,7 @@ import { json, readToEnd, struct, varint } from '../../../coordination/port/wire
 import { boolean, number, object, oneOf, optional, string } from '../../../coordination/port/wire/shapes.ts'
 import type { LocalTransactions } from './local-transactions.ts'
 import { keyOf, type Transaction, type TransactionState } from './transaction.ts'
-import { checkedPublisher } from '../../../peers/access/authorization/stored-publisher.ts'
+import { checkedPublisher } from '../../../clients/access/authorization/stored-publisher.ts'
 
 type MovableTransactionsParts = Pick<BrokerServices, 'store' | 'topics' | 'limits'>
 

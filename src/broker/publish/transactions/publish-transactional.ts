@@ -10,17 +10,17 @@ import type { Lsn, Durability } from '../../../store/port.ts'
 import { outageError, unlessOutage } from '../../../store/replica-outage.ts'
 import { type Address, isTransactionId } from '../admission/address.ts'
 import { addressed } from '../admission/admission.ts'
-import { type Peer, holdWhileConnected } from '../../../peers/connections/peer.ts'
+import { type Client, holdWhileConnected } from '../../../clients/connections/client.ts'
 import type { PublishOnce } from '../deduplication/publish-once.ts'
 import type { PublishSteps } from '../publish-port.ts'
 import { MovableKind } from '../../../coordination/port/transfer/movable.ts'
 import type { StateTransfer } from '../../../coordination/port/transfer/state-transfer.ts'
-import { userDeleted } from '../../../peers/access/authorization/stored-publisher.ts'
+import { userDeleted } from '../../../clients/access/authorization/stored-publisher.ts'
 import type { Steps } from '../../../base/util/steps.ts'
 
 /** A PUBLISH packet for a transaction. A message that is stored but not committed yet is called a half message. */
 interface Received {
-  readonly from: Peer
+  readonly from: Client
   readonly message: Message
   readonly receiptId: number
   readonly request: TransactionRequest
@@ -113,7 +113,7 @@ export class PublishTransactional {
   }
 
   /** @param address an error: the packet is refused already, which may abort its transaction */
-  publish(from: Peer, message: Message, receiptId: number, address: Address | MqttError): void {
+  publish(from: Client, message: Message, receiptId: number, address: Address | MqttError): void {
     const { id, rest } = parseTransactional(message.topic)
     const action = decisions.get(rest) ?? Action.add
     const producer = { scope: this.#once.scopeOf(from), client: from.session!.clientId }
@@ -130,7 +130,7 @@ export class PublishTransactional {
   }
 
   /** As `holdWhileConnected`. An answer may wait for the replica, so an outage disconnects the client. */
-  #hold<T>(from: Peer, ask: (answer: (value: T) => void) => void, then: (value: T) => void): void {
+  #hold<T>(from: Client, ask: (answer: (value: T) => void) => void, then: (value: T) => void): void {
     const disconnect = (): void => from.fail(outageError(true))
     holdWhileConnected<T>(from, (answer) => ask(unlessOutage(this.#parts.store, answer, disconnect)), then)
   }

@@ -2,7 +2,7 @@ import type { Message } from '../../../base/message/message.ts'
 import type { TopicTable } from '../../../base/message/topic.ts'
 import type { RecordReader, RecordWriter } from '../../../store/records/codec.ts'
 import { MessageReader, writeBody } from '../../../store/records/message.ts'
-import { checkedPublisher } from '../../../peers/access/authorization/stored-publisher.ts'
+import { checkedPublisher } from '../../../clients/access/authorization/stored-publisher.ts'
 import { struct, text, u8, varint } from '../../../coordination/port/wire/fields.ts'
 
 /** The numbers are on the wire. */

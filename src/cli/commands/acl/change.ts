@@ -1,7 +1,7 @@
 import { externalRuleSources } from '../../../node/config/rule-sources.ts'
 import { chmodSync, readFileSync, statSync } from 'node:fs'
 import { isDeepStrictEqual } from 'node:util'
-import { type Rule, ruleText } from '../../../peers/access/rules/rules.ts'
+import { type Rule, ruleText } from '../../../clients/access/rules/rules.ts'
 import { issueText, parseFile } from '../../../node/config/file.ts'
 import { permissionsSchema } from '../../../node/config/permissions.ts'
 import { definedOnly } from '../../../base/util/defined-only.ts'

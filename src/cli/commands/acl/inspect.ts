@@ -1,14 +1,14 @@
-import { logInRefusal } from '../../../peers/access/identity.ts'
-import { parseAddress } from '../../../peers/access/rules/conditions.ts'
-import { readAclFile } from '../../../peers/access/rules/acl-file.ts'
-import type { LineError } from '../../../peers/access/login/mosquitto-passwords.ts'
+import { logInRefusal } from '../../../clients/access/identity.ts'
+import { parseAddress } from '../../../clients/access/rules/conditions.ts'
+import { readAclFile } from '../../../clients/access/rules/acl-file.ts'
+import type { LineError } from '../../../clients/access/login/mosquitto-passwords.ts'
 import {
   refinementText,
   whoText,
   type Policy,
   type Statement,
   statementFields,
-} from '../../../peers/access/rules/rules.ts'
+} from '../../../clients/access/rules/rules.ts'
 import { unlessRefused } from '../../../admin/access/refused-log-in.ts'
 import type { AnswerOf, api } from '../../../admin/api/index.ts'
 import { type Config, loadConfig } from '../../../node/config/config.ts'
@@ -17,7 +17,7 @@ import { policiesOf } from '../../../node/config/permissions.ts'
 import { ConfigError } from '../../../node/config/problem.ts'
 import { reservationsOf } from '../../../broker/publish/admission/permission-checks.ts'
 import { answerOf, answerRecord, type Question, type RuleAnswer } from '../../../broker/publish/admission/rule-test.ts'
-import { tenantFault } from '../../../peers/limits/tenants.ts'
+import { tenantFault } from '../../../clients/limits/tenants.ts'
 import type { AclFlags, AclListFlags, AclTestFlags } from '../acl.ts'
 import { checkUsage } from '../../support/flags.ts'
 import { note, usageError, type Io } from '../../support/io.ts'

@@ -5,7 +5,7 @@ import {
   refinementsOf,
   type Rule,
   type Who,
-} from '../../../peers/access/rules/rules.ts'
+} from '../../../clients/access/rules/rules.ts'
 import type { RulePage } from '../../../admin/api/access.ts'
 import { api, type ApiCall, pagesOf } from '../../../admin/api/index.ts'
 import type { Config } from '../../../node/config/config.ts'

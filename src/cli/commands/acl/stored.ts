@@ -1,5 +1,5 @@
-import { hasConditions } from '../../../peers/access/rules/conditions.ts'
-import { ruleText } from '../../../peers/access/rules/rules.ts'
+import { hasConditions } from '../../../clients/access/rules/conditions.ts'
+import { ruleText } from '../../../clients/access/rules/rules.ts'
 import type { RulePage } from '../../../admin/api/access.ts'
 import { api } from '../../../admin/api/index.ts'
 import type { Question } from '../../../broker/publish/admission/rule-test.ts'

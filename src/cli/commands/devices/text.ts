@@ -1,4 +1,4 @@
-import { untilText } from '../../../peers/access/login/old-password.ts'
+import { untilText } from '../../../clients/access/login/old-password.ts'
 import type { DeviceItem, DeviceSummary } from '../../../admin/api/devices.ts'
 import { whyOf } from '../../../admin/api/device-csv.ts'
 import { type DeviceState, deviceStates } from '../../../fleet/devices/states.ts'

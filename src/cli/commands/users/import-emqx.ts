@@ -1,6 +1,6 @@
 import { type EmqxUser, parseEmqxUsers } from '../../../fleet/devices/csv/emqx.ts'
-import { type EmqxScheme, schemeFault, superusersGroup } from '../../../peers/access/login/emqx-scheme.ts'
-import type { LineError } from '../../../peers/access/login/mosquitto-passwords.ts'
+import { type EmqxScheme, schemeFault, superusersGroup } from '../../../clients/access/login/emqx-scheme.ts'
+import type { LineError } from '../../../clients/access/login/mosquitto-passwords.ts'
 import { type Io, note, usageError } from '../../support/io.ts'
 import { escapeControls } from '../../support/terminal.ts'
 import { plural } from '../../support/text.ts'

@@ -1,6 +1,6 @@
 import { isDeepStrictEqual } from 'node:util'
-import type { LineError } from '../../../peers/access/login/mosquitto-passwords.ts'
-import { type FileUser, parseUsers } from '../../../peers/access/login/users-file.ts'
+import type { LineError } from '../../../clients/access/login/mosquitto-passwords.ts'
+import { type FileUser, parseUsers } from '../../../clients/access/login/users-file.ts'
 import { CliError, Exit, type Io, note } from '../../support/io.ts'
 import { plural } from '../../support/text.ts'
 import type { ImportUsersFlags } from '../users.ts'

@@ -1,4 +1,4 @@
-import type { LineError } from '../../../peers/access/login/mosquitto-passwords.ts'
+import type { LineError } from '../../../clients/access/login/mosquitto-passwords.ts'
 import { guessedText } from '../../../node/config/files.ts'
 import { firstProblems } from '../../../node/config/problem.ts'
 import { hasCsvHeader, needsHashFlags } from '../../../fleet/devices/csv/reader.ts'

@@ -1,5 +1,5 @@
 import { api, type ApiCall } from '../../../admin/api/index.ts'
-import { type UserSummary, userSummary } from '../../../peers/access/login/user-summary.ts'
+import { type UserSummary, userSummary } from '../../../clients/access/login/user-summary.ts'
 import { definedOnly } from '../../../base/util/defined-only.ts'
 import { showPreview, storeCalls } from '../../support/access/store.ts'
 import { allOf } from '../../support/admin/all-items.ts'

@@ -6,7 +6,7 @@ import {
   untilUsed,
   type UserHashes,
   withoutOldPassword,
-} from '../../../peers/access/login/old-password.ts'
+} from '../../../clients/access/login/old-password.ts'
 import { api, pagesOf } from '../../../admin/api/index.ts'
 import { keepOldSeconds } from '../../../admin/api/keep-old.ts'
 import { AdminClient } from '../../support/admin/client.ts'

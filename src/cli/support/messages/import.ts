@@ -1,5 +1,5 @@
 import type { Command } from 'commander'
-import type { LineError } from '../../../peers/access/login/mosquitto-passwords.ts'
+import type { LineError } from '../../../clients/access/login/mosquitto-passwords.ts'
 import type { AcceptOptions, Published, RefusedMessage } from '../../../admin/api/messages.ts'
 import type { CommonFlags } from '../flags.ts'
 import { CliError, Exit, type Io, note } from '../io.ts'

@@ -1,9 +1,9 @@
 import { topicMatches } from '../../../base/message/topic.ts'
-import type { Client } from '../../../peers/connections/mqtt-client.ts'
+import type { MqttClient } from '../../../clients/connections/mqtt-client.ts'
 import type { Command } from '../command.ts'
 import { lastAnswerMs } from '../outcomes.ts'
 import { namesDevice, topicFor } from '../topic-template.ts'
-import { FilterIndex } from './filter-index.ts'
+import { FilterShapes } from './filter-shapes.ts'
 
 interface AnswerTopic {
   readonly template: string
@@ -19,7 +19,7 @@ interface AnswerTopic {
  */
 export class AnswerTopics {
   readonly #topics = new Map<string, AnswerTopic>()
-  readonly #byFilter = new FilterIndex<AnswerTopic>()
+  readonly #byFilter = new FilterShapes<AnswerTopic>()
 
   /** @param firstId of the first recipient */
   add(command: Command, firstId: string | undefined): void {
@@ -39,7 +39,7 @@ export class AnswerTopics {
       if (topic.untilMs <= wallMs && this.#topics.delete(key)) this.#byFilter.delete(topic.filter, topic)
   }
 
-  devicesOn(topic: string, client: Client): readonly string[] {
+  devicesOn(topic: string, client: MqttClient): readonly string[] {
     const found = this.#byFilter.find(topic)
     return found.length === 0 ? none : found.flatMap((one) => one.deviceId ?? namesIn(topic, one.template, client))
   }
@@ -48,7 +48,7 @@ export class AnswerTopics {
 const none: readonly string[] = []
 
 /** The names for `%d` with which the template matches the topic. A name can have several levels. */
-function namesIn(topic: string, template: string, { session, clientId }: Client): string[] {
+function namesIn(topic: string, template: string, { session, clientId }: MqttClient): string[] {
   const filterFor = (name: string): string => topicFor(template, session!.username, clientId, name) ?? ''
   const marked = filterFor('\u0001').split('/')
   const at = marked.findIndex((level) => level.includes('\u0001'))

@@ -1,6 +1,6 @@
 import type { Message } from '../../../base/message/message.ts'
 import type { OutputRecord } from '../../../payloads/expressions/record.ts'
-import type { Client } from '../../../peers/connections/mqtt-client.ts'
+import type { MqttClient } from '../../../clients/connections/mqtt-client.ts'
 import { isCopyOf, isMarkedCopy } from '../../../routing/bridge-id.ts'
 import type { Borrower } from '../../../sessions/lent-ids.ts'
 import type { Outbox } from '../../../sessions/outbox.ts'
@@ -10,7 +10,7 @@ import { commandLimits } from '../states.ts'
 import { type Correlation, correlationOf, reservedAnswerTopic } from './command-message.ts'
 import type { CommandDelivery, DeliveryParts } from './delivery.ts'
 import type { AwaitedAnswers, DeviceSender } from './device-sender.ts'
-import { FilterIndex } from './filter-index.ts'
+import { FilterShapes } from './filter-shapes.ts'
 import type { Answer } from './questions.ts'
 
 /**
@@ -28,7 +28,7 @@ export class ClientSenders implements Borrower {
   /** The senders that wait for space in the window or the socket, the oldest first. */
   readonly busy = new Set<DeviceSender>()
   /** Without `reservedAnswerTopic`, where the correlation data names the sender. */
-  readonly awaited = new FilterIndex<AwaitedAnswers>()
+  readonly awaited = new FilterShapes<AwaitedAnswers>()
   readonly outbox: Outbox
   /** The subscriptions or rules have changed since the senders were last told. */
   needsReview = false
@@ -36,7 +36,7 @@ export class ClientSenders implements Borrower {
   readonly #owner: CommandDelivery
 
   constructor(
-    readonly client: Client,
+    readonly client: MqttClient,
     /** The Unix time of CONNACK. */
     readonly connectedMs: number,
     parts: DeliveryParts,

@@ -1,5 +1,5 @@
-import type { BrokerServices } from '../../../peers/broker-services.ts'
-import type { Client } from '../../../peers/connections/mqtt-client.ts'
+import type { BrokerServices } from '../../../clients/broker-services.ts'
+import type { MqttClient } from '../../../clients/connections/mqtt-client.ts'
 import {
   decodeMessageProperties,
   encodeMessageProperties,
@@ -32,7 +32,7 @@ export interface Correlation {
 
 export function topicsOf(
   { topic, expectsAnswer, answerTopic = reservedAnswerTopic }: Command,
-  { session, clientId }: Client,
+  { session, clientId }: MqttClient,
   deviceId: string | undefined,
 ): CommandTopics {
   const filledIn = (template: string): string | undefined => topicFor(template, session!.username, clientId, deviceId)
@@ -52,7 +52,7 @@ export function correlationOf({ properties }: Message): Correlation | undefined 
 export function messageOf(
   command: Command,
   { topic: shown, answerFilter, deviceId }: CommandTopics & Pick<Correlation, 'deviceId'>,
-  client: Client,
+  client: MqttClient,
   { topics, clock }: Pick<BrokerServices, 'topics' | 'clock'>,
 ): Message | undefined {
   const { id, payload, expectsAnswer, expiresMs } = command

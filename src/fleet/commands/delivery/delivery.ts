@@ -1,7 +1,7 @@
-import type { BrokerServices } from '../../../peers/broker-services.ts'
-import type { CommandOrdering } from '../../../peers/connections/command-ordering.ts'
-import { type Client, isMqttClient } from '../../../peers/connections/mqtt-client.ts'
-import { checkClient, type Peer } from '../../../peers/connections/peer.ts'
+import type { BrokerServices } from '../../../clients/broker-services.ts'
+import type { CommandOrdering } from '../../../clients/connections/command-ordering.ts'
+import { type MqttClient, isMqttClient } from '../../../clients/connections/mqtt-client.ts'
+import { checkClient, type Client } from '../../../clients/connections/client.ts'
 import type { DeviceName } from '../../devices/device.ts'
 import type { Devices } from '../../devices/devices.ts'
 import { deviceKey } from '../../devices/keys.ts'
@@ -17,7 +17,7 @@ import type { Commands } from '../commands.ts'
 import { versionOf } from '../drafts.ts'
 import { AnswerConditions } from '../conditions.ts'
 import { isDelivered } from '../outcomes.ts'
-import { isUnreachable } from './backlog.ts'
+import { isUnreachable } from './command-backlog.ts'
 import { ClientSenders } from './client-senders.ts'
 import { correlationOf, reservedAnswerTopic } from './command-message.ts'
 import { DeviceSender } from './device-sender.ts'
@@ -51,16 +51,16 @@ export class CommandDelivery implements CommandOrdering {
   readonly turns: Turns
   readonly reports: ProgressReports
   /** The clients that have answered with correlation data, and so may have several open questions. */
-  readonly correlating = new WeakSet<Client>()
+  readonly correlating = new WeakSet<MqttClient>()
   readonly #parts: DeliveryParts
   readonly #work: BackgroundWork
-  readonly #clients = new Map<Peer | undefined, ClientSenders>()
+  readonly #clients = new Map<Client | undefined, ClientSenders>()
   readonly #ofGateways: GatewayCommands
-  readonly #deniedFilters = new WeakMap<Client, readonly string[]>()
+  readonly #deniedFilters = new WeakMap<MqttClient, readonly string[]>()
   readonly #conditions = new WeakMap<Command, AnswerConditions>()
   readonly #histories = new Map<string, CommandHistory>()
   /** A client stands for its own sender, which may not exist yet. */
-  readonly #toRun = new Set<Client | DeviceSender | ClientSenders>()
+  readonly #toRun = new Set<MqttClient | DeviceSender | ClientSenders>()
   /** For each new command, in their order: the search for its clients. */
   readonly #searches = new Set<Steps<void>>()
   #rulesVersion: number
@@ -89,62 +89,62 @@ export class CommandDelivery implements CommandOrdering {
   }
 
   /** A client has got CONNACK or SUBACK. Packets that it has sent already are handled before it gets a command. */
-  ready(client: Client): void {
+  ready(client: MqttClient): void {
     const known = this.isActive ? this.#clients.get(client) : undefined
     if (known !== undefined) this.#reviewSoon(known)
     this.#senderFor(client)?.due()
     this.#clientsChanged()
   }
 
-  holds(client: Client, packetId: number): boolean {
+  holds(client: MqttClient, packetId: number): boolean {
     return this.#clients.get(client)?.holds(packetId) === true
   }
 
-  acknowledged(client: Client, packetId: number, reason: number): void {
+  acknowledged(client: MqttClient, packetId: number, reason: number): void {
     if (!this.isActive) return
     this.#clients.get(client)?.byPacketId.get(packetId)?.acknowledged(packetId, reason)
     this.wake(client)
   }
 
-  wake(client: Client): void {
+  wake(client: MqttClient): void {
     if (this.isActive) this.#clients.get(client)?.wake()
   }
 
   /** An answer needs no permission, because it concerns only a command that the client has. */
-  takeAnswer(from: Peer, message: Message): boolean {
+  takeAnswer(from: Client, message: Message): boolean {
     if (message.topic.shown !== reservedAnswerTopic) return false
     this.published(from, message)
     return true
   }
 
-  /** A message of a peer is accepted, and may be an answer. */
-  published(peer: Peer | undefined, message: Message): void {
-    if (peer && isMqttClient(peer)) this.#expectAnswer(peer, message.topic.shown, message)
-    this.#clients.get(peer)?.published(message)
+  /** A message of a client is accepted, and may be an answer. */
+  published(client: Client | undefined, message: Message): void {
+    if (client && isMqttClient(client)) this.#expectAnswer(client, message.topic.shown, message)
+    this.#clients.get(client)?.published(message)
   }
 
-  messageRejected(client: Client, topic: string): void {
+  messageRejected(client: MqttClient, topic: string): void {
     if (!this.#parts.commands.hasOpenOrLate) return
     this.#expectAnswer(client, topic)
     this.#clients.get(client)?.rejected(topic)
   }
 
-  subscriptionRejected(client: Client, filter: string): void {
+  subscriptionRejected(client: MqttClient, filter: string): void {
     this.#deniedFilters.set(client, [filter, ...(this.#deniedFilters.get(client) ?? [])].slice(0, maxDeniedFilters))
   }
 
   /** Whether the broker has rejected a subscription of the client that matches the topic. */
-  wasDenied(client: Client, topic: string): boolean {
+  wasDenied(client: MqttClient, topic: string): boolean {
     return this.#deniedFilters.get(client)?.some((filter) => topicMatches(filter, topic)) === true
   }
 
   /** See `DeviceSender.pending`. */
-  pendingFor(client: Client): PendingCommand | undefined {
+  pendingFor(client: MqttClient): PendingCommand | undefined {
     return this.#ownSender(client)?.pending
   }
 
   /** Call it when a connection ends, while the list of devices still has the client. */
-  remove(client: Client): void {
+  remove(client: MqttClient): void {
     const { commands, devices } = this.#parts
     const keys = this.#ownSender(client)?.keys
     if (this.isActive) this.#end(client)
@@ -175,7 +175,7 @@ export class CommandDelivery implements CommandOrdering {
     this.turns.stop()
   }
 
-  keysOf(client: Client, deviceId: string | undefined): DeviceKeys {
+  keysOf(client: MqttClient, deviceId: string | undefined): DeviceKeys {
     if (deviceId !== undefined) {
       const name = nameBehind(client.session!, deviceId)
       return this.#parts.devices.reports.gatewayOf(name) === client ? { topicKey: deviceKey(name) } : {}
@@ -202,19 +202,19 @@ export class CommandDelivery implements CommandOrdering {
   }
 
   /** Lets the sender proceed in a later slice. */
-  runSoon(task: Client | DeviceSender | ClientSenders): void {
+  runSoon(task: MqttClient | DeviceSender | ClientSenders): void {
     this.#toRun.add(task)
     this.#work.wake()
   }
 
   /** Lets the senders that wait for space on the connection proceed in later slices. */
-  continueSoon(client: Client): void {
+  continueSoon(client: MqttClient): void {
     const known = this.#clients.get(client)
     if (known) this.runSoon(known)
   }
 
   /** The sender has nothing left to do, or is idle. @param idleIds the commands of an idle device */
-  release(client: Client, sender: DeviceSender, idleIds?: readonly string[]): void {
+  release(client: MqttClient, sender: DeviceSender, idleIds?: readonly string[]): void {
     const known = this.#clients.get(client)
     if (known === undefined) return
     known.senders.delete(sender.deviceId)
@@ -224,7 +224,7 @@ export class CommandDelivery implements CommandOrdering {
   }
 
   /** Gives a sender to each device behind the client that may be answering. */
-  #expectAnswer(client: Client, topic: string, message?: Message): void {
+  #expectAnswer(client: MqttClient, topic: string, message?: Message): void {
     const { commands } = this.#parts
     if (topic === reservedAnswerTopic)
       return this.#senderFor(client, message && correlationOf(message)?.deviceId)?.due()
@@ -245,19 +245,19 @@ export class CommandDelivery implements CommandOrdering {
     }
   }
 
-  #end(client: Client): void {
+  #end(client: MqttClient): void {
     const known = this.#clients.get(client)
     this.#clients.delete(client)
     this.isActive = this.#clients.size > 0
     known?.end()
   }
 
-  #ownSender(peer: Peer | undefined): DeviceSender | undefined {
-    return this.#clients.get(peer)?.senders.get(undefined)
+  #ownSender(client: Client | undefined): DeviceSender | undefined {
+    return this.#clients.get(client)?.senders.get(undefined)
   }
 
   /** Undefined: no command is open or can get a late answer. @param deviceId of a device behind the client */
-  #senderFor(client: Client, deviceId?: string): DeviceSender | undefined {
+  #senderFor(client: MqttClient, deviceId?: string): DeviceSender | undefined {
     const { commands } = this.#parts
     const known = this.#clients.get(client)?.senders.get(deviceId)
     if (known !== undefined || client.state !== 'connected') return known
@@ -274,7 +274,7 @@ export class CommandDelivery implements CommandOrdering {
     return sender
   }
 
-  #sendersOf(client: Client): ClientSenders {
+  #sendersOf(client: MqttClient): ClientSenders {
     let known = this.#clients.get(client)
     if (known === undefined) {
       const connectedMs = this.#parts.devices.connections.of(client)?.atMs ?? 0
@@ -289,7 +289,7 @@ export class CommandDelivery implements CommandOrdering {
     this.runSoon(known)
   }
 
-  #keysChanged(client: Client): void {
+  #keysChanged(client: MqttClient): void {
     this.#ownSender(client)?.due()
     if (this.#parts.commands.hasOpenOrLate) this.runSoon(client)
     this.#clientsChanged()
@@ -316,7 +316,7 @@ export class CommandDelivery implements CommandOrdering {
   }
 
   /** See `SessionListeners.holdsBack`. */
-  #holdsBack(client: Client, message: Message): boolean {
+  #holdsBack(client: MqttClient, message: Message): boolean {
     // After a crash, a command must not be repeated behind this message because its outcome was lost.
     this.#parts.commands.writeSoon()
     const behind = this.#ofGateways.devicesOn(message.topic.shown, client.session!.username, client.clientId)
@@ -338,7 +338,7 @@ export class CommandDelivery implements CommandOrdering {
     this.#work.wake()
   }
 
-  #offer(client: Client, recipient: Recipient): void {
+  #offer(client: MqttClient, recipient: Recipient): void {
     checkClient(client, () => this.#ownSender(client)?.add(recipient))
     this.#toRun.add(client)
   }

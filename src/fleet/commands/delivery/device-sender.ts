@@ -1,5 +1,5 @@
-import type { Client } from '../../../peers/connections/mqtt-client.ts'
-import { checkClient } from '../../../peers/connections/peer.ts'
+import type { MqttClient } from '../../../clients/connections/mqtt-client.ts'
+import { checkClient } from '../../../clients/connections/client.ts'
 import type { Message } from '../../../base/message/message.ts'
 import type { Delivery } from '../../../routing/delivery.ts'
 import type { Session } from '../../../sessions/session.ts'
@@ -10,7 +10,7 @@ import { versionOf } from '../drafts.ts'
 import { isDelivered } from '../outcomes.ts'
 import { timeOfId } from '../rows.ts'
 import type { RecipientReason } from '../states.ts'
-import { Backlog, isUnreachable } from './backlog.ts'
+import { CommandBacklog, isUnreachable } from './command-backlog.ts'
 import type { ClientSenders } from './client-senders.ts'
 import { type CommandTopics, deliveryOf, messageOf, reservedAnswerTopic, topicsOf } from './command-message.ts'
 import type { CommandDelivery, DeliveryParts } from './delivery.ts'
@@ -65,7 +65,7 @@ export class DeviceSender implements Timed {
   dueMs = Infinity
   tick = -1
   keys: DeviceKeys = {}
-  readonly #client: Client
+  readonly #client: MqttClient
   readonly #session: Session
   readonly #connection: ClientSenders
   readonly #parts: DeliveryParts
@@ -73,7 +73,7 @@ export class DeviceSender implements Timed {
   /** Monotonic. */
   readonly #startEndMs: number
   readonly #inFlight = new Map<number, InFlight>()
-  #backlog: Backlog
+  #backlog: CommandBacklog
   readonly #awaited = new Map<string, AwaitedAnswers>()
   /** The ids of the commands that are in the backlog or have left it, and of those that this connection has got. */
   #known = new Set<string>()
@@ -102,7 +102,7 @@ export class DeviceSender implements Timed {
     this.#session = client.session!
     this.#parts = parts
     this.#owner = owner
-    this.#backlog = new Backlog(parts.commands)
+    this.#backlog = new CommandBacklog(parts.commands)
     this.#startEndMs = parts.clock.now() + Math.min(0, connectedMs - parts.clock.wall()) + startMs
   }
 
@@ -137,7 +137,7 @@ export class DeviceSender implements Timed {
     const late = commands.lateFor(keys)
     const ids = new Set([...late, ...open].map(({ command }) => command.id))
     this.keys = keys
-    this.#backlog = new Backlog(commands)
+    this.#backlog = new CommandBacklog(commands)
     this.#known = new Set()
     this.#sent = new Set([...this.#sent].filter((id) => ids.has(id)))
     this.#twins = []

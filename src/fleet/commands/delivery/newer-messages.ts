@@ -1,6 +1,6 @@
 import type { Message } from '../../../base/message/message.ts'
 import { maxAheadMs } from '../../../coordination/collections/hybrid-clock.ts'
-import type { BrokerServices } from '../../../peers/broker-services.ts'
+import type { BrokerServices } from '../../../clients/broker-services.ts'
 import type { Command } from '../command.ts'
 import type { Commands } from '../commands.ts'
 import { timeOfId } from '../rows.ts'

@@ -1,5 +1,5 @@
 import type { Clock } from '../../../base/host.ts'
-import type { Client } from '../../../peers/connections/mqtt-client.ts'
+import type { MqttClient } from '../../../clients/connections/mqtt-client.ts'
 import { type Turn, turnMs } from '../admissions.ts'
 import type { Command, Recipient } from '../command.ts'
 import type { Commands } from '../commands.ts'
@@ -14,7 +14,7 @@ interface TurnParts {
 }
 
 /** @param deviceId of a device behind the client */
-type Wake = (client: Client, deviceId: string | undefined) => void
+type Wake = (client: MqttClient, deviceId: string | undefined) => void
 
 /** The recipients of one command that are connected to this node, by their index. */
 class Line {
@@ -42,7 +42,7 @@ export class Turns {
   }
 
   /** True: the first copy must be sent at once. False: the device is woken when its turn has come, or is no longer needed. */
-  admits(recipient: Recipient, client: Client, deviceId: string | undefined): boolean {
+  admits(recipient: Recipient, client: MqttClient, deviceId: string | undefined): boolean {
     const { command, index } = recipient
     const isPaused = command.control?.isPaused === true
     if (!isPaced(command) && !isPaused) return true

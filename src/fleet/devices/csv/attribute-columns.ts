@@ -1,5 +1,5 @@
-import type { LineError } from '../../../peers/access/login/mosquitto-passwords.ts'
-import { hasHasherPrefix } from '../../../peers/access/login/password-hash.ts'
+import type { LineError } from '../../../clients/access/login/mosquitto-passwords.ts'
+import { hasHasherPrefix } from '../../../clients/access/login/password-hash.ts'
 import { closest } from '../../../base/platform/text/spelling.ts'
 import { attributeLimits } from '../states.ts'
 import { damageOf, missingValue } from './cells.ts'

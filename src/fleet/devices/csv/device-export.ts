@@ -1,4 +1,4 @@
-import type { LineError } from '../../../peers/access/login/mosquitto-passwords.ts'
+import type { LineError } from '../../../clients/access/login/mosquitto-passwords.ts'
 import { itemsPerStep, type Steps } from '../../../base/util/steps.ts'
 import { attributeLimits } from '../states.ts'
 import { attributesOf, whyIgnored } from './attribute-columns.ts'

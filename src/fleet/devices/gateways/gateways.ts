@@ -1,5 +1,5 @@
-import type { BrokerServices } from '../../../peers/broker-services.ts'
-import { type Client, isMqttClient } from '../../../peers/connections/mqtt-client.ts'
+import type { BrokerServices } from '../../../clients/broker-services.ts'
+import { type MqttClient, isMqttClient } from '../../../clients/connections/mqtt-client.ts'
 import type { PendingChanges } from '../changes.ts'
 import { type DeviceConnections, reasonText } from '../connections.ts'
 import type { DeviceContext } from '../context.ts'
@@ -76,7 +76,7 @@ export class Gateways {
   }
 
   /** Undefined: no MQTT client of this node holds the gateway. */
-  clientOf(key: string): Client | undefined {
+  clientOf(key: string): MqttClient | undefined {
     const client = this.#holders.get(key)?.client
     return client && this.#changes.lastConnection(key)?.node === this.#context.runs.node ? client : undefined
   }

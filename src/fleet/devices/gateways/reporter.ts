@@ -1,8 +1,8 @@
 import { deletesRetained } from '../../../base/message/origin.ts'
 import type { Message } from '../../../base/message/message.ts'
-import { canEnd } from '../../../peers/access/authorization/accounts.ts'
-import { type Client, isMqttClient } from '../../../peers/connections/mqtt-client.ts'
-import type { Peer } from '../../../peers/connections/peer.ts'
+import { canEnd } from '../../../clients/access/authorization/accounts.ts'
+import { type MqttClient, isMqttClient } from '../../../clients/connections/mqtt-client.ts'
+import type { Client } from '../../../clients/connections/client.ts'
 import type { RetainedStore } from '../../../retain/retained.ts'
 import { isCopyOf, isMarkedCopy } from '../../../routing/bridge-id.ts'
 import { isBridge } from '../bridges.ts'
@@ -22,7 +22,7 @@ export class BridgeSource {
   ) {}
 }
 
-export type ReportSource = Peer | BridgeSource
+export type ReportSource = Client | BridgeSource
 
 export function ownerOfSource(source: ReportSource): DeviceOwner {
   if (source instanceof BridgeSource) return { user: undefined, tenant: source.tenant }
@@ -40,7 +40,7 @@ export class Reporter {
   /** Begins the hashes of names. It is the same for all connections of a user. */
   readonly seed: number
   /** Undefined: it is no MQTT client, or has ended. */
-  client: Client | undefined
+  client: MqttClient | undefined
   /** The monotonic time of its last report. */
   reportedMs = -Infinity
   ending: { readonly atMs: number; readonly reason: string } | undefined = undefined
@@ -68,14 +68,14 @@ export class Reporter {
     retained: RetainedStore,
     context: DeviceContext,
   ) {
-    const peer = source instanceof BridgeSource ? undefined : source
+    const client = source instanceof BridgeSource ? undefined : source
     this.owner = ownerOfSource(source)
     this.ownerKey = userDeviceKey(this.owner)
     this.id = boundedName(source.clientId)
-    this.client = peer && isMqttClient(peer) ? peer : undefined
-    this.kind = this.client ? 'mqtt' : peer ? 'other' : 'bridge'
-    this.remote = rowText(peer?.remote ?? '')
-    this.account = peer && canEnd(peer.session!.account) ? peer.session!.account : ''
+    this.client = client && isMqttClient(client) ? client : undefined
+    this.kind = this.client ? 'mqtt' : client ? 'other' : 'bridge'
+    this.remote = rowText(client?.remote ?? '')
+    this.account = client && canEnd(client.session!.account) ? client.session!.account : ''
     this.seed = Buffer.from(this.ownerKey).reduce((hash, byte) => Math.imul(hash ^ byte, 0x01000193), secret)
     this.#retained = retained
     this.#context = context

@@ -1,7 +1,7 @@
 import type { Message } from '../../../base/message/message.ts'
 import { readText } from '../../../base/message/text.ts'
 import type { Steps } from '../../../base/util/steps.ts'
-import type { Client } from '../../../peers/connections/mqtt-client.ts'
+import type { MqttClient } from '../../../clients/connections/mqtt-client.ts'
 import { withAttributes } from '../attributes.ts'
 import type { PendingChanges } from '../changes.ts'
 import type { Urgency } from '../connections.ts'
@@ -27,7 +27,7 @@ const rowBytes = 250
  */
 export class TopicReports {
   /** They are called when a client may have become the gateway of a device. */
-  readonly listeners: ((name: DeviceName, client: Client) => void)[] = []
+  readonly listeners: ((name: DeviceName, client: MqttClient) => void)[] = []
   /** The last user whose share had no room for a new name. */
   crowded: DeviceOwner | undefined = undefined
   readonly #context: DeviceContext
@@ -71,7 +71,7 @@ export class TopicReports {
   }
 
   /** The MQTT client of this node that speaks for a device by topic. It always has the user and the tenant of the device. */
-  gatewayOf(name: DeviceName): Client | undefined {
+  gatewayOf(name: DeviceName): MqttClient | undefined {
     const key = deviceKey(name)
     const known = new LazyRow(this.#context.table.rows.get(key) ?? '').report
     if (!known?.gateway || known.kind === 'bridge') return undefined

@@ -1,4 +1,4 @@
-import type { Limits } from '../../../peers/limits/limits.ts'
+import type { Limits } from '../../../clients/limits/limits.ts'
 import { minMemoryBytes } from '../memory.ts'
 import type { ConfLine } from './lines.ts'
 import type { Section } from './sections.ts'

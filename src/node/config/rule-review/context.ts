@@ -1,4 +1,4 @@
-import { allowsEverySubscription, compileRules, type Policy, type Rule } from '../../../peers/access/rules/rules.ts'
+import { allowsEverySubscription, compileRules, type Policy, type Rule } from '../../../clients/access/rules/rules.ts'
 import type { AuthConfig } from '../auth.ts'
 import type { Config } from '../config.ts'
 import type { Problem } from '../problem.ts'

@@ -1,4 +1,4 @@
-import type { Who } from '../../../peers/access/rules/rules.ts'
+import type { Who } from '../../../clients/access/rules/rules.ts'
 import { didYouMean } from '../suggest.ts'
 import { isList, isNamePattern, type Mistake } from './spelling.ts'
 

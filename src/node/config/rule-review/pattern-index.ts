@@ -1,5 +1,5 @@
-import { hasPlaceholder, type TopicLevels } from '../../../peers/access/rules/placeholders.ts'
-import { joined } from '../../../peers/access/rules/rule-tree.ts'
+import { hasPlaceholder, type TopicLevels } from '../../../clients/access/rules/placeholders.ts'
+import { joined } from '../../../clients/access/rules/rule-tree.ts'
 
 // Compares the topics of rules with each other. Unlike a `RuleTree`, it needs no client to fill in placeholders, and
 // a search ends at its first result.

@@ -1,4 +1,4 @@
-import type { Pattern, TopicLevels } from '../../../peers/access/rules/placeholders.ts'
+import type { Pattern, TopicLevels } from '../../../clients/access/rules/placeholders.ts'
 import {
   Act,
   type Action,
@@ -8,7 +8,7 @@ import {
   type Policy,
   type Statement,
   type Who,
-} from '../../../peers/access/rules/rules.ts'
+} from '../../../clients/access/rules/rules.ts'
 import type { Definitions } from '../../../destinations/definition.ts'
 import { KnownNames, type NameSources } from './names.ts'
 import { covers, overlaps, PatternIndex } from './pattern-index.ts'

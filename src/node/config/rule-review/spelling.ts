@@ -1,5 +1,5 @@
-import { hasPlaceholder, type Pattern } from '../../../peers/access/rules/placeholders.ts'
-import type { Statement } from '../../../peers/access/rules/rules.ts'
+import { hasPlaceholder, type Pattern } from '../../../clients/access/rules/placeholders.ts'
+import type { Statement } from '../../../clients/access/rules/rules.ts'
 import { filterWarning } from '../filter-warnings.ts'
 
 /** What is wrong with a part of a rule, such as `topics.0`, and how to correct it. */

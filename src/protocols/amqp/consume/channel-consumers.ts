@@ -70,7 +70,7 @@ export class ChannelConsumers {
 
   flow(isActive: boolean): void {
     this.#window.isPaused = !isActive
-    this.#context.broker.consuming.port.feedsOf(this.#channel.peer).wake()
+    this.#context.broker.consuming.port.feedsOf(this.#channel.client).wake()
   }
 
   consume(fields: Consume): void {
@@ -88,7 +88,7 @@ export class ChannelConsumers {
     this.#consumers.get(tag)?.close()
     this.#consumers.delete(tag)
     if (tag !== this.#replyTag) return
-    this.#context.queues.discard(this.#channel.peer, this.replyQueue!)
+    this.#context.queues.discard(this.#channel.client, this.replyQueue!)
     this.replyQueue = this.#replyTag = undefined
   }
 
@@ -148,15 +148,15 @@ export class ChannelConsumers {
     for (const tag of this.#consumers.keys()) this.cancel(tag)
     for (const getter of this.#getters.values()) getter.close()
     this.#deliveries.rollback()
-    this.#deliveries.returnAll(this.#channel.peer.ended)
+    this.#deliveries.returnAll(this.#channel.client.ended)
   }
 
   /** A subscription checks the permissions by itself. Only a client that has them may learn that there is no such queue. */
   #find(name: string, then: (queue: FoundQueue) => void): void {
     const { queues, channel } = this.#context
-    const found = queues.find(channel.peer, name)
+    const found = queues.find(channel.client, name)
     if (found instanceof AmqpError)
-      channel.ask((answer) => queues.findPermitted(channel.peer, name, 'subscribe', answer), then)
+      channel.ask((answer) => queues.findPermitted(channel.client, name, 'subscribe', answer), then)
     else then(found)
   }
 
@@ -165,7 +165,7 @@ export class ChannelConsumers {
     const options = queue.kind === 'stream' ? this.#streamOptions(name, fields) : { isExclusive: fields.exclusive }
     const ended = (): void => {
       this.cancel(tag)
-      if (channel.peer.capabilities.has('consumer_cancel_notify'))
+      if (channel.client.capabilities.has('consumer_cancel_notify'))
         channel.send(methods.basicCancel, { consumerTag: tag, noWait: true })
     }
     const { noAck } = fields
@@ -181,7 +181,7 @@ export class ChannelConsumers {
       (answer) => consumer.open(name, options, answer),
       () => {
         if (!fields.noWait) channel.send(methods.basicConsumeOk, { consumerTag: tag })
-        this.#ignored.warn(channel.peer, queue.kind, name, fields.arguments)
+        this.#ignored.warn(channel.client, queue.kind, name, fields.arguments)
         consumer.start()
       },
     )
@@ -201,8 +201,8 @@ export class ChannelConsumers {
     if (this.replyQueue !== undefined) throw new AmqpError('preconditionFailed', 'reply consumer already set')
     channel.ask<QueueStatus>(
       (answer) =>
-        queues.declareForReplies(channel.peer, (result) => {
-          if (!channel.isOpen && !(result instanceof AmqpError)) queues.discard(channel.peer, result.name)
+        queues.declareForReplies(channel.client, (result) => {
+          if (!channel.isOpen && !(result instanceof AmqpError)) queues.discard(channel.client, result.name)
           answer(result)
         }),
       ({ name }) =>

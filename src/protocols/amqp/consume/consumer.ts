@@ -1,6 +1,6 @@
 import { Outcome, type Ticket } from '../../../destinations/consumer.ts'
 import type { FeedLink } from '../../../destinations/consumers/feed.ts'
-import type { ConsumerResult } from '../../../destinations/consumers/peer-feeds.ts'
+import type { ConsumerResult } from '../../../destinations/consumers/protocol-feeds.ts'
 import { unlimited } from '../../../destinations/definition.ts'
 import type { Clock } from '../../../base/host.ts'
 import type { Message } from '../../../base/message/message.ts'
@@ -69,11 +69,11 @@ export class AmqpConsumer extends Subscription implements Receiver {
 
   constructor(context: SubscriptionContext, queue: FoundQueue, options: ConsumerOptions) {
     super(context, queue)
-    const { peer, number } = context.channel
+    const { client, number } = context.channel
     this.options = options
     this.ownPrefetch = options.prefetch
     this.#window = options.window
-    this.#frames = new DeliverFrames(peer.output, number, peer.frameMax, options.tag)
+    this.#frames = new DeliverFrames(client.output, number, client.frameMax, options.tag)
   }
 
   /**

@@ -4,7 +4,7 @@ import { routeOf } from '../../../base/message/amqp/names.ts'
 import { copyBytes, copyInto } from '../../../base/message/bytes.ts'
 import type { Message } from '../../../base/message/message.ts'
 import type { Topic } from '../../../base/message/topic.ts'
-import type { Output } from '../../../mqtt/output.ts'
+import type { SendBuffer } from '../../../mqtt/send-buffer.ts'
 import { largeMessageBytes } from '../../../sessions/message-memory.ts'
 import {
   basicClassId,
@@ -24,13 +24,13 @@ const routes = new WeakMap<Topic, Uint8Array>()
 
 /** The deliveries of one consumer. */
 export class DeliverFrames {
-  readonly #output: Output
+  readonly #output: SendBuffer
   readonly #channel: number
   readonly #maxPartBytes: number
   /** The id of the method, and the consumer tag. */
   readonly #head: Uint8Array
 
-  constructor(output: Output, channel: number, frameMax: number, consumerTag: string) {
+  constructor(output: SendBuffer, channel: number, frameMax: number, consumerTag: string) {
     this.#output = output
     this.#channel = channel
     this.#maxPartBytes = frameMax - frameOverheadBytes

@@ -1,6 +1,6 @@
 import type { Outcome, Ticket } from '../../../destinations/consumer.ts'
 import type { FeedLink } from '../../../destinations/consumers/feed.ts'
-import type { ConsumerResult } from '../../../destinations/consumers/peer-feeds.ts'
+import type { ConsumerResult } from '../../../destinations/consumers/protocol-feeds.ts'
 import { routeOf } from '../../../base/message/amqp/names.ts'
 import type { Message } from '../../../base/message/message.ts'
 import type { FoundQueue } from '../model/queues.ts'
@@ -74,14 +74,14 @@ export class Getter extends Subscription implements Receiver {
   protected deliver(message: Message, properties: Uint8Array, ticket: Ticket, link: FeedLink): ConsumerResult {
     const { channel, deliveries } = this.context
     // A message for a socket that has ended returns with the channel.
-    const isSettled = this.#request?.noAck === true && !channel.peer.ended
+    const isSettled = this.#request?.noAck === true && !channel.client.ended
     const fields = {
       ...routeOf(message),
       deliveryTag: isSettled ? deliveries.nextTag() : deliveries.add(ticket, link, this),
       redelivered: ticket.isRedelivered === true,
       messageCount: ticket.remaining ?? 0,
     }
-    channel.peer.output.traffic.messagesOut++
+    channel.client.output.traffic.messagesOut++
     channel.sendContent(methods.basicGetOk, fields, properties, message.keep())
     this.#finish(true)
     return isSettled ? 'settled' : 'unsettled'
@@ -106,7 +106,7 @@ export class Getter extends Subscription implements Receiver {
   }
 
   #unreachable(): AmqpError {
-    const queue = `queue '${this.#name}' in vhost '${this.context.channel.peer.virtualHost}'`
+    const queue = `queue '${this.#name}' in vhost '${this.context.channel.client.virtualHost}'`
     return queueUnavailable(this.broker.parts.store, `the node of ${queue} is down or inaccessible`)
   }
 }

@@ -1,6 +1,6 @@
 import type { Ticket } from '../../../destinations/consumer.ts'
 import type { FeedLink } from '../../../destinations/consumers/feed.ts'
-import type { ConsumerResult } from '../../../destinations/consumers/peer-feeds.ts'
+import type { ConsumerResult } from '../../../destinations/consumers/protocol-feeds.ts'
 import { decodeContentProperties, encodeContentProperties } from '../../../base/message/amqp/content-properties.ts'
 import { emptyTable, encodeTable, type FieldValue, splitTable } from '../../../base/message/amqp/field-table.ts'
 import type { Message } from '../../../base/message/message.ts'
@@ -24,7 +24,7 @@ export abstract class Subscription extends QueueFeed {
   protected readonly context: SubscriptionContext
 
   constructor(context: SubscriptionContext, queue: FoundQueue) {
-    super(context.broker, context.channel.peer, queue)
+    super(context.broker, context.channel.client, queue)
     this.context = context
   }
 
@@ -36,7 +36,7 @@ export abstract class Subscription extends QueueFeed {
     if (this.queue.kind === 'stream') properties = withHeader(properties, streamOffsetName, ticket.offset)
     else if (ticket.failures) properties = withHeader(properties, 'x-delivery-count', ticket.failures)
     // A content header cannot be divided.
-    if (frameOverheadBytes + contentHeadBytes + properties.length > this.context.channel.peer.frameMax)
+    if (frameOverheadBytes + contentHeadBytes + properties.length > this.context.channel.client.frameMax)
       return 'too-large'
     return this.deliver(message, properties, ticket, link)
   }

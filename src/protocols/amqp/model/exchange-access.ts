@@ -1,7 +1,7 @@
 // The permissions that exchanges and bindings need.
-import { notAllowed } from '../../../peers/access/authorization/authorization.ts'
+import { notAllowed } from '../../../clients/access/authorization/authorization.ts'
 import type { BrokerParts } from '../../../broker/parts.ts'
-import type { Peer } from '../../../peers/connections/peer.ts'
+import type { Client } from '../../../clients/connections/client.ts'
 import { filterOf } from '../../../destinations/bindings/binding.ts'
 import { notBindable } from '../../../destinations/bindings/reserved-filters.ts'
 import {
@@ -25,24 +25,24 @@ export type Refuse = () => AmqpError
  */
 export function authorizeBinding(
   parts: BrokerParts,
-  peer: Peer,
+  client: Client,
   filters: readonly string[],
   then: (refuse: Refuse | undefined) => void,
 ): void {
-  const checks = filters.map((filter) => checkOf(peer, filter))
-  authorizeFilters(parts, peer, checks, () => {
+  const checks = filters.map((filter) => checkOf(client, filter))
+  authorizeFilters(parts, client, checks, () => {
     const refused = checks.find(({ denied }) => denied !== undefined)
     if (refused === undefined) return then(undefined)
     const { filter } = refused.entry
     then(() => {
-      countRefusedFilter(parts, peer, filter, refused.denied)
+      countRefusedFilter(parts, client, filter, refused.denied)
       return new AmqpError('accessRefused', `the binding was denied: no permission to subscribe to ${filter}`)
     })
   })
 }
 
 /** The first of the filters that matches a topic which the client may not receive. */
-export function partlyHiddenFilter({ session, topicPrefix }: Peer, filters: readonly string[]): string | undefined {
+export function partlyHiddenFilter({ session, topicPrefix }: Client, filters: readonly string[]): string | undefined {
   const { rights } = session!
   return filters.find((filter) => rights?.receivesAll(parseFilter((topicPrefix?.text ?? '') + filter).filter) === false)
 }
@@ -50,11 +50,11 @@ export function partlyHiddenFilter({ session, topicPrefix }: Peer, filters: read
 /** A dead letter or a hashed message has a new topic, so the rules for its first topic no longer keep it from a consumer. */
 export function refuseHiddenTopics(
   parts: BrokerParts,
-  peer: Peer,
+  client: Client,
   filter: string,
   by = 'a dead-letter exchange',
 ): AmqpError {
-  countRefusedFilter(parts, peer, filter, notAllowed.subscribe)
+  countRefusedFilter(parts, client, filter, notAllowed.subscribe)
   const why = `no permission to receive all of ${filter}, which ${by} could pass on`
   return new AmqpError('accessRefused', `the binding was denied: ${why}; bind a narrower key, or allow receive`)
 }
@@ -62,17 +62,17 @@ export function refuseHiddenTopics(
 /** For a new exchange, which needs the permission to publish or to subscribe to its topics. */
 export function authorizeExchange(
   parts: BrokerParts,
-  peer: Peer,
+  client: Client,
   { name, subject }: { readonly name: string; readonly subject: string },
   then: Decided,
 ): void {
   const filter = filterOf({ exchange: name, type: 'fanout', routingKey: '' })
-  const reading = checkOf(peer, filter)
-  authorizeFilters(parts, peer, [reading], () => {
+  const reading = checkOf(client, filter)
+  authorizeFilters(parts, client, [reading], () => {
     if (reading.denied === undefined) return then(undefined)
-    publishDenial(parts, peer, filter, (denied) => {
+    publishDenial(parts, client, filter, (denied) => {
       if (denied === undefined) return then(undefined)
-      countRefusedFilter(parts, peer, filter, reading.denied)
+      countRefusedFilter(parts, client, filter, reading.denied)
       const why = `access to ${subject} refused: no permission to publish or subscribe to ${filter}`
       then(new AmqpError('accessRefused', why))
     })
@@ -80,7 +80,7 @@ export function authorizeExchange(
 }
 
 /** As the filter that creates a queue, it takes disk space, so an `acl_file` must have a line for it. */
-function checkOf({ topicPrefix, session }: Peer, filter: string): FilterToCheck {
+function checkOf({ topicPrefix, session }: Client, filter: string): FilterToCheck {
   const entry = { filter, qos: 1 } as const
   if (notBindable.test(filter)) return { entry, parsed: undefined, denied: reservedFilter }
   const denied = session!.rights?.mayConsume(filter, undefined) === false ? notAllowed.subscribe : undefined

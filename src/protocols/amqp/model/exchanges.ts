@@ -1,6 +1,6 @@
 import type { Broker } from '../../../broker/broker.ts'
 import { json, writing } from '../../../coordination/port/wire/fields.ts'
-import type { Peer } from '../../../peers/connections/peer.ts'
+import type { Client } from '../../../clients/connections/client.ts'
 import { encodeArguments, type ExchangeBinding, filterOf, hashType } from '../../../destinations/bindings/binding.ts'
 import {
   bindingCall,
@@ -44,7 +44,7 @@ export interface BindRequest {
   readonly arguments: FieldTable
 }
 
-type ExchangePeer = (Peer & Namespace) | Operator
+type ExchangeClient = (Client & Namespace) | Operator
 type Done = Answer<undefined>
 
 interface CheckedBinding {
@@ -78,8 +78,8 @@ export class Exchanges {
     return this.#bindings.exchanges.version
   }
 
-  find(peer: Pick<Peer, 'topicPrefix'>, name: string): Exchange | undefined {
-    return this.#bindings.exchanges.find(prefixOf(peer), name)
+  find(client: Pick<Client, 'topicPrefix'>, name: string): Exchange | undefined {
+    return this.#bindings.exchanges.find(prefixOf(client), name)
   }
 
   /** Whether a queue, a stream or a subscriber on any node would take the message. */
@@ -88,102 +88,103 @@ export class Exchanges {
   }
 
   /** A passive declaration. */
-  inspect(peer: ExchangePeer, name: string, answer: Done): void {
-    answer(name === '' ? onDefault : this.find(peer, name) ? undefined : missing(peer, name))
+  inspect(client: ExchangeClient, name: string, answer: Done): void {
+    answer(name === '' ? onDefault : this.find(client, name) ? undefined : missing(client, name))
   }
 
   /** Repeating a declaration changes nothing, and needs no permission. */
-  declare(peer: ExchangePeer, declaration: ExchangeDeclaration, answer: Done): void {
+  declare(client: ExchangeClient, declaration: ExchangeDeclaration, answer: Done): void {
     const { name } = declaration
-    const subject = subjectOf(peer, name)
+    const subject = subjectOf(client, name)
     const wanted = exchangeOf(declaration, subject)
     if (typeof wanted === 'string') return answer(failed(wanted))
     if (name === '') return answer(onDefault)
     const declare = (): void => {
       const { version } = this
-      const known = this.find(peer, name)
+      const known = this.find(client, name)
       const why = known
         ? undefined
-        : (this.#whyFull() ?? this.#bindings.exchanges.declare(prefixOf(peer), wanted, ownerOf(peer)))
+        : (this.#whyFull() ?? this.#bindings.exchanges.declare(prefixOf(client), wanted, ownerOf(client)))
       if (why !== undefined) return answer(this.#cannot(`declare ${subject}`, why))
       // Another node may have declared it at the same time.
       this.#confirm(version, (error) =>
-        answer(error ?? failed(difference(wanted, this.find(peer, name) ?? wanted, subject))),
+        answer(error ?? failed(difference(wanted, this.find(client, name) ?? wanted, subject))),
       )
     }
     const checkAlternate = (): void =>
-      wanted.alternate === undefined ? declare() : this.#ifWritable(peer, wanted.alternate, answer, declare)
-    if (this.find(peer, name)) declare()
+      wanted.alternate === undefined ? declare() : this.#ifWritable(client, wanted.alternate, answer, declare)
+    if (this.find(client, name)) declare()
     else if (name.startsWith('amq.'))
       answer(new AmqpError('accessRefused', `exchange name '${name}' contains reserved prefix 'amq.*'`))
-    else if (peer instanceof Operator) declare()
-    else authorizeExchange(this.#broker.parts, peer, { name, subject }, unlessDenied(answer, checkAlternate))
+    else if (client instanceof Operator) declare()
+    else authorizeExchange(this.#broker.parts, client, { name, subject }, unlessDenied(answer, checkAlternate))
   }
 
   /** An exchange that does not exist is no error. */
-  delete(peer: ExchangePeer, name: string, ifUnused: boolean, answer: Done): void {
-    const subject = subjectOf(peer, name)
+  delete(client: ExchangeClient, name: string, ifUnused: boolean, answer: Done): void {
+    const subject = subjectOf(client, name)
     if (name === '') return answer(onDefault)
     if (name.startsWith('amq.'))
       return answer(new AmqpError('accessRefused', `deletion of system ${subject} not allowed`))
     const remove = (): void => {
       this.#broker.destinations.declared.deleteEnded()
-      if (ifUnused && this.#bindings.isUsed(prefixOf(peer), name))
+      if (ifUnused && this.#bindings.isUsed(prefixOf(client), name))
         return answer(new AmqpError('preconditionFailed', `${subject} in use`))
       const { version } = this
-      this.#bindings.deleteExchange(prefixOf(peer), name)
+      this.#bindings.deleteExchange(prefixOf(client), name)
       this.#confirm(version, answer)
     }
-    this.#ifWritable(peer, name, answer, remove)
+    this.#ifWritable(client, name, answer, remove)
   }
 
-  bindQueue(peer: ExchangePeer, request: BindRequest, answer: Done): void {
-    this.#changeQueue(peer, request, false, answer)
+  bindQueue(client: ExchangeClient, request: BindRequest, answer: Done): void {
+    this.#changeQueue(client, request, false, answer)
   }
 
   /** A binding, exchange or queue that does not exist is no error. */
-  unbindQueue(peer: ExchangePeer, request: BindRequest, answer: Done): void {
-    this.#changeQueue(peer, request, true, answer)
+  unbindQueue(client: ExchangeClient, request: BindRequest, answer: Done): void {
+    this.#changeQueue(client, request, true, answer)
   }
 
   /** Removes the bindings that differ from this one only in their routing keys. */
-  unbindOthers(peer: ExchangePeer, kept: BindRequest, answer: Done): void {
-    const found = this.#queues.find(peer, kept.destination)
+  unbindOthers(client: ExchangeClient, kept: BindRequest, answer: Done): void {
+    const found = this.#queues.find(client, kept.destination)
     if (found instanceof AmqpError) return answer(found)
     const keys: string[] = []
-    for (const { address, binding } of this.#bindings.index.from(prefixOf(peer), kept.exchange).values())
+    for (const { address, binding } of this.#bindings.index.from(prefixOf(client), kept.exchange).values())
       if (address === found.address && binding.routingKey !== kept.routingKey) keys.push(binding.routingKey)
     const next = (): void => {
       const routingKey = keys.pop()
       if (routingKey === undefined) answer(undefined)
-      else this.unbindQueue(peer, { ...kept, routingKey }, unlessDenied(answer, next))
+      else this.unbindQueue(client, { ...kept, routingKey }, unlessDenied(answer, next))
     }
     next()
   }
 
   /** Repeating a binding changes nothing, and needs no permission. */
-  bindExchange(peer: ExchangePeer, request: BindRequest, answer: Done): void {
+  bindExchange(client: ExchangeClient, request: BindRequest, answer: Done): void {
     const { exchanges, index } = this.#bindings
     const { destination } = request
     // An ended queue may have been the last one of an auto-delete exchange.
     this.#broker.destinations.declared.deleteEnded()
-    const key = linkKey(prefixOf(peer), { ...request, arguments: encodeArguments(request.arguments) })
-    if (index.from(prefixOf(peer), request.exchange).has(key)) return this.#confirm(this.version, answer)
-    this.#permittedLink(peer, request, false, answer, ({ binding, hidden }) => {
+    const key = linkKey(prefixOf(client), { ...request, arguments: encodeArguments(request.arguments) })
+    if (index.from(prefixOf(client), request.exchange).has(key)) return this.#confirm(this.version, answer)
+    this.#permittedLink(client, request, false, answer, ({ binding, hidden }) => {
       // A queue with a dead-letter exchange may be bound to the destination on any node.
       if (hidden !== undefined) return answer(hidden())
-      if (!this.find(peer, destination)) return answer(missing(peer, destination))
+      if (!this.find(client, destination)) return answer(missing(client, destination))
       const { version } = this
-      const destinationDeclaredMs = exchanges.declaredMsOf(prefixOf(peer), destination)
-      const why = this.#whyFull() ?? exchanges.link(prefixOf(peer), { ...binding, destination, destinationDeclaredMs })
+      const destinationDeclaredMs = exchanges.declaredMsOf(prefixOf(client), destination)
+      const why =
+        this.#whyFull() ?? exchanges.link(prefixOf(client), { ...binding, destination, destinationDeclaredMs })
       if (why === undefined) this.#confirm(version, answer)
-      else answer(this.#cannot(`bind ${subjectOf(peer, destination)}`, why))
+      else answer(this.#cannot(`bind ${subjectOf(client, destination)}`, why))
     })
   }
 
-  unbindExchange(peer: ExchangePeer, request: BindRequest, answer: Done): void {
-    const prefix = prefixOf(peer)
-    this.#permittedLink(peer, request, true, answer, ({ binding }) => {
+  unbindExchange(client: ExchangeClient, request: BindRequest, answer: Done): void {
+    const prefix = prefixOf(client)
+    this.#permittedLink(client, request, true, answer, ({ binding }) => {
       const { version } = this
       const key = linkKey(prefix, { ...binding, destination: request.destination })
       if (this.#bindings.index.from(prefix, binding.exchange).has(key)) {
@@ -194,17 +195,17 @@ export class Exchanges {
     })
   }
 
-  #changeQueue(peer: ExchangePeer, request: BindRequest, isRemoval: boolean, answer: Done): void {
+  #changeQueue(client: ExchangeClient, request: BindRequest, isRemoval: boolean, answer: Done): void {
     const { exchanges, index } = this.#bindings
-    const subject = `queue '${request.destination}' in vhost '${peer.virtualHost ?? '/'}'`
-    this.#checkBinding(peer, request, isRemoval, answer, ({ binding, denied, hidden }) =>
-      this.#findQueue(peer, request.destination, isRemoval, (found) => {
+    const subject = `queue '${request.destination}' in vhost '${client.virtualHost ?? '/'}'`
+    this.#checkBinding(client, request, isRemoval, answer, ({ binding, denied, hidden }) =>
+      this.#findQueue(client, request.destination, isRemoval, (found) => {
         if (found instanceof AmqpError)
           return answer(denied?.() ?? (isRemoval && found.replyCode === 404 ? undefined : found))
         const { address } = found
         const refuse = denied ?? (hidden && binding.type === hashType ? () => hidden(hashType) : undefined)
         // The node of the queue decides what a repetition is, but one of 0.7.0 would create a missing binding.
-        if (refuse && (isRemoval || !index.binds(prefixOf(peer), address, binding))) return answer(refuse())
+        if (refuse && (isRemoval || !index.binds(prefixOf(client), address, binding))) return answer(refuse())
         const change = {
           address,
           binding,
@@ -212,7 +213,7 @@ export class Exchanges {
           hasHiddenTopics: hidden !== undefined,
           isRepetition: refuse !== undefined,
         }
-        this.#askPermitted(peer, found, change, subject, (result) => {
+        this.#askPermitted(client, found, change, subject, (result) => {
           if (result instanceof AmqpError) return answer(result)
           if (result.outcome === 'locked') return answer(new AmqpError('resourceLocked', lockedText(subject)))
           if (result.outcome === 'revealing') return answer(hidden!())
@@ -220,8 +221,8 @@ export class Exchanges {
           const refusal = result.outcome === 'outage' ? cannotNow : cannot
           if (result.why !== undefined)
             return answer(refusal(`${isRemoval ? 'unbind' : 'bind'} ${subject}`, result.why))
-          const isTooLate = !isRemoval && exchanges.hasEnded(prefixOf(peer), binding.exchange, binding.declaredMs)
-          answer(isTooLate ? missing(peer, binding.exchange) : undefined)
+          const isTooLate = !isRemoval && exchanges.hasEnded(prefixOf(client), binding.exchange, binding.declaredMs)
+          answer(isTooLate ? missing(client, binding.exchange) : undefined)
         })
       }),
     )
@@ -229,17 +230,17 @@ export class Exchanges {
 
   /** The bindings of a stream decide what is written into it. Only the node of the stream knows its creator, who needs no permission for that. */
   #askPermitted(
-    peer: ExchangePeer,
+    client: ExchangeClient,
     { name }: FoundQueue,
     change: BindingChange,
     subject: string,
     answer: Answer<BindingResult>,
   ): void {
-    if (peer instanceof Operator) return this.#ask(change, answer)
+    if (client instanceof Operator) return this.#ask(change, answer)
     this.#ask({ ...change, isOfReader: true }, (result) => {
       if (result instanceof AmqpError || result.outcome !== 'foreign') return answer(result)
-      if (peer.state === 'closed') return answer(new AmqpError('connectionForced', 'the connection has closed'))
-      authorizePublishing(this.#broker.parts, peer, `$stream/${name}`, subject, (denied) =>
+      if (client.state === 'closed') return answer(new AmqpError('connectionForced', 'the connection has closed'))
+      authorizePublishing(this.#broker.parts, client, `$stream/${name}`, subject, (denied) =>
         denied ? answer(denied) : this.#ask(change, answer),
       )
     })
@@ -254,58 +255,58 @@ export class Exchanges {
     this.#queues.onNodeOf(change.address, calls.channel, attempt, answer)
   }
 
-  #findQueue(peer: ExchangePeer, name: string, isRemoval: boolean, answer: Answer<FoundQueue>): void {
-    if (peer instanceof Operator) answer(this.#queues.find(peer, name))
-    else this.#queues.findPermitted(peer, name, isRemoval ? 'subscribe' : 'use', answer)
+  #findQueue(client: ExchangeClient, name: string, isRemoval: boolean, answer: Answer<FoundQueue>): void {
+    if (client instanceof Operator) answer(this.#queues.find(client, name))
+    else this.#queues.findPermitted(client, name, isRemoval ? 'subscribe' : 'use', answer)
   }
 
   /** A link also changes what the exchange at its end gets. So it needs the permission to publish there, too. */
-  #permittedLink(peer: ExchangePeer, request: BindRequest, isRemoval: boolean, answer: Done, then: Checked): void {
+  #permittedLink(client: ExchangeClient, request: BindRequest, isRemoval: boolean, answer: Done, then: Checked): void {
     const name = request.destination
     if (name === '') return answer(onDefault)
-    const filters = peer instanceof Operator ? [] : filtersToWrite(peer, name)
-    this.#ifPublishable(peer, name, filters, answer, () =>
-      this.#checkBinding(peer, request, isRemoval, answer, (checked) =>
+    const filters = client instanceof Operator ? [] : filtersToWrite(client, name)
+    this.#ifPublishable(client, name, filters, answer, () =>
+      this.#checkBinding(client, request, isRemoval, answer, (checked) =>
         checked.denied ? answer(checked.denied()) : then(checked),
       ),
     )
   }
 
-  #ifWritable(peer: ExchangePeer, exchange: string, answer: Done, then: () => void): void {
-    if (peer instanceof Operator) return then()
-    authorizeWriting(this.#broker.parts, peer, { exchange }, subjectOf(peer, exchange), unlessDenied(answer, then))
+  #ifWritable(client: ExchangeClient, exchange: string, answer: Done, then: () => void): void {
+    if (client instanceof Operator) return then()
+    authorizeWriting(this.#broker.parts, client, { exchange }, subjectOf(client, exchange), unlessDenied(answer, then))
   }
 
-  #ifPublishable(peer: ExchangePeer, exchange: string, filters: string[], answer: Done, then: () => void): void {
+  #ifPublishable(client: ExchangeClient, exchange: string, filters: string[], answer: Done, then: () => void): void {
     const [filter, ...others] = filters
-    if (filter === undefined || peer instanceof Operator) return then()
-    const next = unlessDenied(answer, () => this.#ifPublishable(peer, exchange, others, answer, then))
-    authorizePublishing(this.#broker.parts, peer, filter, subjectOf(peer, exchange), next)
+    if (filter === undefined || client instanceof Operator) return then()
+    const next = unlessDenied(answer, () => this.#ifPublishable(client, exchange, others, answer, then))
+    authorizePublishing(this.#broker.parts, client, filter, subjectOf(client, exchange), next)
   }
 
   /** Answers a faulty request itself. `then` learns whether the client may read all that the binding brings. */
-  #checkBinding(peer: ExchangePeer, request: BindRequest, isRemoval: boolean, answer: Done, then: Checked): void {
+  #checkBinding(client: ExchangeClient, request: BindRequest, isRemoval: boolean, answer: Done, then: Checked): void {
     const { exchanges, index } = this.#bindings
     const { exchange, routingKey } = request
     if (exchange === '') return answer(onDefault)
     // An ended queue may have been the last one of an auto-delete exchange.
     this.#broker.destinations.declared.deleteEnded()
-    const type = this.find(peer, exchange)?.type
-    if (type === undefined) return answer(isRemoval ? undefined : missing(peer, exchange))
-    const declaredMs = exchanges.declaredMsOf(prefixOf(peer), exchange)
+    const type = this.find(client, exchange)?.type
+    if (type === undefined) return answer(isRemoval ? undefined : missing(client, exchange))
+    const declaredMs = exchanges.declaredMsOf(prefixOf(client), exchange)
     const encoded = encodeArguments(request.arguments)
-    const binding = { exchange, type, declaredMs, routingKey, arguments: encoded, owner: ownerOf(peer) }
+    const binding = { exchange, type, declaredMs, routingKey, arguments: encoded, owner: ownerOf(client) }
     const fault = isRemoval ? undefined : bindingFault(binding, request.arguments)
     if (fault !== undefined) return answer(failed(fault))
-    if (peer instanceof Operator) return then({ binding })
+    if (client instanceof Operator) return then({ binding })
     const { parts } = this.#broker
-    const filters = [filterOf(binding), ...(isRemoval ? [] : index.filtersBefore(prefixOf(peer), exchange))]
-    authorizeBinding(parts, peer, filtersToRead(peer, filters), (denied) => {
-      const hidden = isRemoval ? undefined : partlyHiddenFilter(peer, filters)
+    const filters = [filterOf(binding), ...(isRemoval ? [] : index.filtersBefore(prefixOf(client), exchange))]
+    authorizeBinding(parts, client, filtersToRead(client, filters), (denied) => {
+      const hidden = isRemoval ? undefined : partlyHiddenFilter(client, filters)
       then({
         binding,
         denied,
-        hidden: hidden === undefined ? undefined : (by) => refuseHiddenTopics(parts, peer, hidden, by),
+        hidden: hidden === undefined ? undefined : (by) => refuseHiddenTopics(parts, client, hidden, by),
       })
     })
   }
@@ -336,20 +337,20 @@ export class Exchanges {
   }
 }
 
-function prefixOf({ topicPrefix }: Pick<Peer, 'topicPrefix'>): string {
+function prefixOf({ topicPrefix }: Pick<Client, 'topicPrefix'>): string {
   return topicPrefix?.text ?? ''
 }
 
-function ownerOf(peer: ExchangePeer): string {
-  return peer instanceof Operator ? peer.owner : peer.session!.owner
+function ownerOf(client: ExchangeClient): string {
+  return client instanceof Operator ? client.owner : client.session!.owner
 }
 
-function subjectOf({ virtualHost = '/' }: ExchangePeer, name: string): string {
+function subjectOf({ virtualHost = '/' }: ExchangeClient, name: string): string {
   return `exchange '${name}' in vhost '${virtualHost}'`
 }
 
-function missing(peer: ExchangePeer, name: string): AmqpError {
-  return new AmqpError('notFound', `no ${subjectOf(peer, name)}`)
+function missing(client: ExchangeClient, name: string): AmqpError {
+  return new AmqpError('notFound', `no ${subjectOf(client, name)}`)
 }
 
 function cannot(action: string, why: string): AmqpError {

@@ -1,16 +1,16 @@
-import type { Output } from '../../../mqtt/output.ts'
+import type { SendBuffer } from '../../../mqtt/send-buffer.ts'
 import type { Timed, TimingWheel } from '../../../sessions/wheel.ts'
 
 /** Sends a heartbeat twice in each interval, also to a client that is held. */
 export class Heartbeats implements Timed {
   dueMs = Infinity
   tick = -1
-  #output: Output | undefined
+  #output: SendBuffer | undefined
   readonly #frame: Uint8Array
   readonly #everyMs: number
   readonly #wheel: TimingWheel
 
-  constructor(output: Output, frame: Uint8Array, intervalSeconds: number, wheel: TimingWheel, nowMs: number) {
+  constructor(output: SendBuffer, frame: Uint8Array, intervalSeconds: number, wheel: TimingWheel, nowMs: number) {
     this.#output = output
     this.#frame = frame
     this.#everyMs = intervalSeconds * 500

@@ -1,5 +1,5 @@
 // Builds a `Message` from the parts that an AMQP client sends, and gives the properties of any message for such a client.
-import type { Peer } from '../../../peers/connections/peer.ts'
+import type { Client } from '../../../clients/connections/client.ts'
 import { decodeContentProperties, encodeContentProperties } from '../../../base/message/amqp/content-properties.ts'
 import { delayMsOf } from '../../../base/message/amqp/delay.ts'
 import { DeliveryMode, mqttPropertiesOf } from '../../../base/message/amqp/mqtt-properties.ts'
@@ -35,7 +35,7 @@ export class MessageTemplate {
    * @param replyQueue replaces `directReplyName`
    * @throws AmqpError 406, or AmqpSyntaxError
    */
-  constructor(sent: Uint8Array, from: Pick<Peer, 'username'>, limits: PropertyLimits, replyQueue?: string) {
+  constructor(sent: Uint8Array, from: Pick<Client, 'username'>, limits: PropertyLimits, replyQueue?: string) {
     const properties = decodeContentProperties(sent)
     if (properties.userId !== undefined) checkUser(properties.userId.toString(), from.username)
     this.routing = routingHeadersOf(properties.headers)
@@ -65,7 +65,15 @@ export class MessageTemplate {
   }
 
   /** The message refers to `source[start, end)` without a copy. */
-  message(from: Peer, topic: Topic, qos: QoS, source: Uint8Array, start: number, end: number, nowMs: number): Message {
+  message(
+    from: Client,
+    topic: Topic,
+    qos: QoS,
+    source: Uint8Array,
+    start: number,
+    end: number,
+    nowMs: number,
+  ): Message {
     const expiresAtMs = this.#expirationMs === Infinity ? Infinity : nowMs + this.#expirationMs
     const message = new Message(topic, qos, false, source, start, end, this.#mqttProperties, expiresAtMs, from.session)
     message.origin = this.#origin

@@ -1,6 +1,6 @@
 // A log-in decides the tenant of a client. On a broker without log-ins, the virtual host does.
 import type { BrokerParts } from '../../../broker/parts.ts'
-import type { Peer } from '../../../peers/connections/peer.ts'
+import type { Client } from '../../../clients/connections/client.ts'
 import { AmqpError } from '../wire/errors.ts'
 
 export function hasLogIns({ sessions }: BrokerParts): boolean {
@@ -8,9 +8,9 @@ export function hasLogIns({ sessions }: BrokerParts): boolean {
 }
 
 /** Call it before `logIn`, which applies the limits and bans of the tenant. With log-ins, it does nothing. @throws AmqpError */
-export function enterOpenTenant(parts: BrokerParts, peer: Peer, tenant: string | undefined): void {
+export function enterOpenTenant(parts: BrokerParts, client: Client, tenant: string | undefined): void {
   if (tenant === undefined || hasLogIns(parts)) return
   const why = parts.tenants.whyTooMany(tenant)
   if (why !== undefined) throw new AmqpError('notAllowed', why)
-  peer.topicPrefix = parts.tenants.get(tenant).topicPrefix
+  client.topicPrefix = parts.tenants.get(tenant).topicPrefix
 }

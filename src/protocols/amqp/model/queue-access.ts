@@ -1,7 +1,7 @@
 // The permissions that requests about a queue need, by the rules and by the hooks.
-import { notAllowed } from '../../../peers/access/authorization/authorization.ts'
+import { notAllowed } from '../../../clients/access/authorization/authorization.ts'
 import type { BrokerParts } from '../../../broker/parts.ts'
-import { clientInfo, type Peer } from '../../../peers/connections/peer.ts'
+import { clientInfo, type Client } from '../../../clients/connections/client.ts'
 import {
   authorizeFilters,
   countRefusedFilter,
@@ -22,21 +22,21 @@ type Decided = (denied: AmqpError | undefined) => void
  */
 export function authorizeQueue(
   parts: BrokerParts,
-  peer: Peer,
+  client: Client,
   { topic, subject, need }: { readonly topic: string; readonly subject: string; readonly need: 'use' | 'subscribe' },
   then: (denied: AmqpError | undefined, maySubscribe: boolean) => void,
 ): void {
-  const parsed = parseFilter((peer.topicPrefix?.text ?? '') + topic)
+  const parsed = parseFilter((client.topicPrefix?.text ?? '') + topic)
   const reading: FilterToCheck = { entry: { filter: topic, qos: 1 }, parsed, denied: undefined }
   const deny = (): void => {
-    countRefusedFilter(parts, peer, topic, reading.denied)
+    countRefusedFilter(parts, client, topic, reading.denied)
     const actions = need === 'use' ? 'publish or subscribe' : 'subscribe'
     then(new AmqpError('accessRefused', `access to ${subject} refused: no permission to ${actions} to ${topic}`), false)
   }
-  authorizeFilters(parts, peer, [reading], () => {
+  authorizeFilters(parts, client, [reading], () => {
     if (reading.denied === undefined) then(undefined, true)
     else if (need === 'subscribe') deny()
-    else publishDenial(parts, peer, topic, (denied) => (denied ? deny() : then(undefined, false)))
+    else publishDenial(parts, client, topic, (denied) => (denied ? deny() : then(undefined, false)))
   })
 }
 
@@ -46,7 +46,7 @@ export function authorizeQueue(
  */
 export function authorizeCreation(
   parts: BrokerParts,
-  peer: Peer,
+  client: Client,
   {
     topic,
     subject,
@@ -58,15 +58,16 @@ export function authorizeCreation(
   const { isExclusive, isServerNamed } = definition.declared!
   const target = definition.kind === 'queue' ? definition.deadLetterExchange : undefined
   const deny = (feature: string, actions: string): void => {
-    countRefusedFilter(parts, peer, topic, notAllowed.consume)
+    countRefusedFilter(parts, client, topic, notAllowed.consume)
     const why = `no permission to ${actions} ${topic}, which ${feature} needs; allow that, or let a consumer declare the queue first`
     then(new AmqpError('accessRefused', `access to ${subject} refused: ${why}`))
   }
   if (isExclusive && !isServerNamed && !maySubscribe) return deny('an exclusive queue', 'subscribe to')
   if (target === undefined) return then(undefined)
-  const receives = peer.session!.rights?.receives(parts.topics.named((peer.topicPrefix?.text ?? '') + topic)) !== false
+  const receives =
+    client.session!.rights?.receives(parts.topics.named((client.topicPrefix?.text ?? '') + topic)) !== false
   if (!maySubscribe || !receives) return deny('x-dead-letter-exchange', 'subscribe to and receive')
-  authorizeWriting(parts, peer, target, 'the dead-letter exchange', then)
+  authorizeWriting(parts, client, target, 'the dead-letter exchange', then)
 }
 
 /**
@@ -76,27 +77,27 @@ export function authorizeCreation(
  */
 export function authorizeWriting(
   parts: BrokerParts,
-  peer: Peer,
+  client: Client,
   { exchange, routingKey }: DeadLetterExchange,
   subject: string,
   then: Decided,
 ): void {
   const topic = routingKey === undefined ? filterOfExchange(exchange) : topicOfRoute(exchange, routingKey)
-  authorizePublishing(parts, peer, topic, subject, then)
+  authorizePublishing(parts, client, topic, subject, then)
 }
 
 /** As `publishDenial`, and reports a denial. */
 export function authorizePublishing(
   parts: BrokerParts,
-  peer: Peer,
+  client: Client,
   topic: string,
   subject: string,
   then: Decided,
 ): void {
-  publishDenial(parts, peer, topic, (denied) => {
+  publishDenial(parts, client, topic, (denied) => {
     if (denied === undefined) return then(undefined)
-    parts.audit.refused(peer, 'publish', topic, denied.message)
-    parts.refusals.message(peer, topic, denied, 'not-authorized')
+    parts.audit.refused(client, 'publish', topic, denied.message)
+    parts.refusals.message(client, topic, denied, 'not-authorized')
     then(new AmqpError('accessRefused', `access to ${subject} refused: no permission to publish to ${topic}`))
   })
 }
@@ -109,17 +110,17 @@ function filterOfExchange(exchange: string): string {
 /** @param shown a topic or a filter, without the tenant */
 export function publishDenial(
   { hooks, hookRunner }: BrokerParts,
-  peer: Peer,
+  client: Client,
   shown: string,
   then: (denied: MqttError | undefined) => void,
 ): void {
-  const topic = (peer.topicPrefix?.text ?? '') + shown
-  if (peer.session!.rights?.publishesAll(shown) === false) return then(notAllowed.publish)
+  const topic = (client.topicPrefix?.text ?? '') + shown
+  if (client.session!.rights?.publishesAll(shown) === false) return then(notAllowed.publish)
   if (!hooks.authorizePublish) return then(undefined)
   const writing = { topic, payload: Buffer.alloc(0), qos: 1, retain: false, will: false } as const
   hookRunner.run(
-    peer,
-    () => hooks.authorizePublish!(clientInfo(peer), writing),
+    client,
+    () => hooks.authorizePublish!(clientInfo(client), writing),
     (result) => then('denied' in result ? result.denied : undefined),
   )
 }

@@ -1,5 +1,5 @@
 import type { Broker } from '../../../broker/broker.ts'
-import type { Peer } from '../../../peers/connections/peer.ts'
+import type { Client } from '../../../clients/connections/client.ts'
 import { type ClientDefinition, declarationOf, isExclusive, isTemporary } from '../../../destinations/definition.ts'
 import type { HostedDestination } from '../../../destinations/hosted-destination.ts'
 import { MqttError } from '../../../base/message/reason.ts'
@@ -43,7 +43,7 @@ export class QueueHost {
   }
 
   /** The node of the client has checked its access to an exclusive queue. @param creator a temporary queue needs it */
-  serve(request: QueueRequest, creator: Peer | undefined, reply: Reply): void {
+  serve(request: QueueRequest, creator: Client | undefined, reply: Reply): void {
     const hosted = this.served(request.address)
     if (hosted === undefined)
       return request.type === 'declare' && !request.isRepetition ? this.#create(request, creator, reply) : reply({})
@@ -80,7 +80,7 @@ export class QueueHost {
     this.#whenEffective(hosted, () => reply({ counts: countsOf(hosted) }))
   }
 
-  #create(request: DeclareRequest, creator: Peer | undefined, reply: Reply): void {
+  #create(request: DeclareRequest, creator: Client | undefined, reply: Reply): void {
     const { destinations } = this.#broker
     const { address, definition, owner, subject } = request
     const isTaken = (): boolean =>
@@ -112,10 +112,10 @@ export class QueueHost {
 
   #overLimit(
     { address, client, owner, definition, subject }: DeclareRequest,
-    peer: Peer | undefined,
+    connection: Client | undefined,
   ): QueueReply | undefined {
     const { clientLimits, declared } = this.#broker.destinations
-    const creator = peer && isTemporary(definition) ? { queues: declared.countOf(peer) } : undefined
+    const creator = connection && isTemporary(definition) ? { queues: declared.countOf(connection) } : undefined
     if (!creator && this.#broker.parts.store.replica?.refuses) return { obstacle: replicaUnreachable.message }
     try {
       return void clientLimits.check({ address, client, owner }, creator)

@@ -1,7 +1,7 @@
 import type { Broker } from '../../../broker/broker.ts'
 import { type Channel, ChannelKind } from '../../../coordination/port/channel.ts'
 import { gather, NodeCalls, servingJson } from '../../../coordination/port/node-calls.ts'
-import type { Peer } from '../../../peers/connections/peer.ts'
+import type { Client } from '../../../clients/connections/client.ts'
 import { isDestinationName, shownAddress } from '../../../destinations/address.ts'
 import { type ClientDefinition, isExclusive, isTemporary } from '../../../destinations/definition.ts'
 import { emptyTable, type FieldTable } from '../../../base/message/amqp/field-table.ts'
@@ -36,7 +36,7 @@ export interface QueueStatus extends QueueCounts {
   readonly name: string
 }
 
-type QueuePeer = Peer & Namespace
+type QueueClient = Client & Namespace
 
 /** Asks one node. Without a result, the call is repeated. */
 type Attempt<Result> = (node: string, done: (result: Result | AmqpError | undefined) => void) => void
@@ -64,31 +64,31 @@ export class Queues {
   }
 
   /** Checks no permission, so the caller must do that first. */
-  find(peer: Namespace, name: string): FoundQueue | AmqpError {
+  find(client: Namespace, name: string): FoundQueue | AmqpError {
     this.#broker.destinations.declared.deleteEnded()
-    const found = this.#existing(peer, name)
-    if (found === undefined) return new AmqpError('notFound', `no ${subjectOf(peer, name)}`)
-    return this.#isLocked(peer, found.address) ? locked(peer, name) : found
+    const found = this.#existing(client, name)
+    if (found === undefined) return new AmqpError('notFound', `no ${subjectOf(client, name)}`)
+    return this.#isLocked(client, found.address) ? locked(client, name) : found
   }
 
   /** `find` after a check of the permissions, so that a client without them learns nothing. @param need see `authorizeQueue` */
-  findPermitted(peer: QueuePeer, name: string, need: 'use' | 'subscribe', answer: Answer<FoundQueue>): void {
-    this.#authorize(peer, name, this.#existing(peer, name)?.kind ?? 'queue', need, answer, () =>
-      answer(this.find(peer, name)),
+  findPermitted(client: QueueClient, name: string, need: 'use' | 'subscribe', answer: Answer<FoundQueue>): void {
+    this.#authorize(client, name, this.#existing(client, name)?.kind ?? 'queue', need, answer, () =>
+      answer(this.find(client, name)),
     )
   }
 
   /** The topic for a routing key of the default exchange, without the tenant. Undefined: there is no such queue. */
-  topicOf(peer: Namespace, key: string): string | undefined {
-    const found = this.#existing(peer, key)
+  topicOf(client: Namespace, key: string): string | undefined {
+    const found = this.#existing(client, key)
     return found && `$${found.kind}/${found.name}`
   }
 
-  declare(peer: QueuePeer, declaration: QueueDeclaration, answer: Answer<QueueStatus>): void {
+  declare(client: QueueClient, declaration: QueueDeclaration, answer: Answer<QueueStatus>): void {
     const { name } = declaration
     const fault = nameFault(name)
     if (fault !== undefined) return answer(fault)
-    this.#declare(peer, name || generatedPrefix + this.randomText(), declaration, answer)
+    this.#declare(client, name || generatedPrefix + this.randomText(), declaration, answer)
   }
 
   /** Checks a declaration of the operator. */
@@ -108,58 +108,60 @@ export class Queues {
   }
 
   /** Creates the temporary queue for the direct replies to one channel. `discard` deletes it. */
-  declareForReplies(peer: QueuePeer, answer: Answer<QueueStatus>): void {
+  declareForReplies(client: QueueClient, answer: Answer<QueueStatus>): void {
     const declaration = { name: '', isDurable: false, isExclusive: true, isAutoDelete: false, arguments: emptyTable }
-    this.#declare(peer, `${directReplyName}.${this.randomText()}`, declaration, answer)
+    this.#declare(client, `${directReplyName}.${this.randomText()}`, declaration, answer)
   }
 
-  /** Deletes a temporary queue of the peer, if it still exists. */
-  discard(peer: Peer, name: string): void {
+  /** Deletes a temporary queue of the client, if it still exists. */
+  discard(client: Client, name: string): void {
     const { destinations } = this.#broker
-    const address = addressOf(peer, 'queue', encodeName(name))
+    const address = addressOf(client, 'queue', encodeName(name))
     const hosted = destinations.hosted.get(address)
-    if (hosted?.creator === peer) destinations.declared.end(hosted)
+    if (hosted?.creator === client) destinations.declared.end(hosted)
   }
 
   /** A passive declaration. Servers use it to ask whether the client of a direct reply is still there. */
-  inspect(peer: QueuePeer, name: string, answer: Answer<QueueStatus>): void {
+  inspect(client: QueueClient, name: string, answer: Answer<QueueStatus>): void {
     if (name === directReplyName) return answer({ name, ...replyCounts })
-    this.findPermitted(peer, name, 'use', (found) => {
+    this.findPermitted(client, name, 'use', (found) => {
       if (!(found instanceof AmqpError))
-        this.#askPartitions(found, 'inspect', subjectOf(peer, name), named(name, answer))
+        this.#askPartitions(found, 'inspect', subjectOf(client, name), named(name, answer))
       else if (found.replyCode === 405 && name.startsWith(`${directReplyName}.`)) answer({ name, ...replyCounts })
       else answer(found)
     })
   }
 
   /** Removes the messages that no consumer has. */
-  purge(peer: QueuePeer, name: string, answer: Answer<QueueCounts>): void {
-    this.findPermitted(peer, name, 'subscribe', (found) =>
-      found instanceof AmqpError ? answer(found) : this.#askPartitions(found, 'purge', subjectOf(peer, name), answer),
+  purge(client: QueueClient, name: string, answer: Answer<QueueCounts>): void {
+    this.findPermitted(client, name, 'subscribe', (found) =>
+      found instanceof AmqpError ? answer(found) : this.#askPartitions(found, 'purge', subjectOf(client, name), answer),
     )
   }
 
   /** A queue that does not exist is no error. */
   delete(
-    peer: QueuePeer,
+    client: QueueClient,
     name: string,
     { ifUnused, ifEmpty }: Pick<DeleteRequest, 'ifUnused' | 'ifEmpty'>,
     answer: Answer<QueueCounts>,
   ): void {
     const done: Answer<QueueCounts> = (result) =>
-      answer(result instanceof AmqpError && result.replyCode === 404 && !this.#existing(peer, name) ? noCounts : result)
-    this.findPermitted(peer, name, 'subscribe', (found) => {
+      answer(
+        result instanceof AmqpError && result.replyCode === 404 && !this.#existing(client, name) ? noCounts : result,
+      )
+    this.findPermitted(client, name, 'subscribe', (found) => {
       if (found instanceof AmqpError) return done(found)
-      const subject = subjectOf(peer, name)
+      const subject = subjectOf(client, name)
       const request = { type: 'delete', address: found.address, subject, ifUnused, ifEmpty } as const
-      if (found.kind === 'stream') this.#deleteStream(peer, found, request, done)
+      if (found.kind === 'stream') this.#deleteStream(client, found, request, done)
       else this.#ask(request, done)
     })
   }
 
   /** Deletes the temporary queues of a connection. */
-  closed(peer: Peer): void {
-    this.#broker.destinations.declared.closed(peer)
+  closed(client: Client): void {
+    this.#broker.destinations.declared.closed(client)
   }
 
   /**
@@ -190,22 +192,22 @@ export class Queues {
     next()
   }
 
-  #declare(peer: QueuePeer, name: string, declaration: QueueDeclaration, answer: Answer<QueueStatus>): void {
+  #declare(connection: QueueClient, name: string, declaration: QueueDeclaration, answer: Answer<QueueStatus>): void {
     const { parts } = this.#broker
-    const subject = subjectOf(peer, name)
+    const subject = subjectOf(connection, name)
     const definition = definitionOf(declaration, subject)
     if (definition instanceof AmqpError) return answer(definition)
-    const { clientId: client, owner } = peer.session!
-    const kind = this.#existing(peer, name)?.kind ?? definition.kind
-    this.#authorize(peer, name, kind, 'use', answer, (maySubscribe) => {
+    const { clientId: client, owner } = connection.session!
+    const kind = this.#existing(connection, name)?.kind ?? definition.kind
+    this.#authorize(connection, name, kind, 'use', answer, (maySubscribe) => {
       const permitted = maySubscribe ? definition : provisionalOf(definition)
       const request = { type: 'declare', subject, definition: permitted, client, owner } as const
       const topic = `$${definition.kind}/${encodeName(name)}`
       const mayCreate = (then: () => void): void =>
-        authorizeCreation(parts, peer, { topic, subject, maySubscribe }, definition, (denied) =>
+        authorizeCreation(parts, connection, { topic, subject, maySubscribe }, definition, (denied) =>
           denied ? answer(denied) : then(),
         )
-      this.#declarePermitted(peer, name, request, mayCreate, named(name, answer))
+      this.#declarePermitted(connection, name, request, mayCreate, named(name, answer))
     })
   }
 
@@ -214,7 +216,7 @@ export class Queues {
    * @param mayCreate is asked once, when the queue is found to be missing. It answers a denial itself
    */
   #declarePermitted(
-    peer: QueuePeer | Operator,
+    connection: QueueClient | Operator,
     name: string,
     wanted: Omit<DeclareRequest, 'address'>,
     mayCreate: (then: () => void) => void,
@@ -223,7 +225,7 @@ export class Queues {
     const { destinations, parts } = this.#broker
     const { definition, subject } = wanted
     const endMs = parts.now() + restartWaitMs
-    const client = 'session' in peer ? peer : undefined
+    const client = 'session' in connection ? connection : undefined
     let isCreationAllowed = false
     const create = (): void => {
       isCreationAllowed = true
@@ -232,10 +234,10 @@ export class Queues {
     const next = (): void => {
       if (client?.state === 'closed') return answer(new AmqpError('connectionForced', 'the connection has closed'))
       destinations.declared.deleteEnded()
-      const found = this.#existing(peer, name)
-      const request = { ...wanted, address: found?.address ?? addressOf(peer, definition.kind, encodeName(name)) }
+      const found = this.#existing(connection, name)
+      const request = { ...wanted, address: found?.address ?? addressOf(connection, definition.kind, encodeName(name)) }
       const { address } = request
-      if (found && this.#isLocked(peer, address)) return answer(locked(peer, name))
+      if (found && this.#isLocked(connection, address)) return answer(locked(connection, name))
       if (found)
         return this.#ask({ ...request, isRepetition: !isCreationAllowed }, (result) => {
           if (!(result instanceof AmqpError) && destinations.partitions.countOf(address) > 1)
@@ -257,17 +259,17 @@ export class Queues {
   }
 
   /** Reading a stream removes nothing, so a deletion also needs `publish`. Only the node of the stream knows its creator, who does not. */
-  #deleteStream(peer: QueuePeer, { name }: FoundQueue, request: DeleteRequest, answer: Answer<QueueCounts>): void {
-    this.#ask({ ...request, reader: peer.session!.owner }, (result) => {
-      if (!(result instanceof AmqpError) || result.replyCode !== 403 || peer.state === 'closed') return answer(result)
-      authorizePublishing(this.#broker.parts, peer, `$stream/${name}`, request.subject, (denied) =>
+  #deleteStream(client: QueueClient, { name }: FoundQueue, request: DeleteRequest, answer: Answer<QueueCounts>): void {
+    this.#ask({ ...request, reader: client.session!.owner }, (result) => {
+      if (!(result instanceof AmqpError) || result.replyCode !== 403 || client.state === 'closed') return answer(result)
+      authorizePublishing(this.#broker.parts, client, `$stream/${name}`, request.subject, (denied) =>
         denied ? answer(denied) : this.#ask(request, answer),
       )
     })
   }
 
   #authorize(
-    peer: QueuePeer,
+    client: QueueClient,
     name: string,
     kind: FoundQueue['kind'],
     need: 'use' | 'subscribe',
@@ -275,8 +277,11 @@ export class Queues {
     then: (maySubscribe: boolean) => void,
   ): void {
     const topic = `$${kind}/${encodeName(name)}`
-    authorizeQueue(this.#broker.parts, peer, { topic, subject: subjectOf(peer, name), need }, (denied, maySubscribe) =>
-      denied ? refuse(denied) : then(maySubscribe),
+    authorizeQueue(
+      this.#broker.parts,
+      client,
+      { topic, subject: subjectOf(client, name), need },
+      (denied, maySubscribe) => (denied ? refuse(denied) : then(maySubscribe)),
     )
   }
 
@@ -298,9 +303,9 @@ export class Queues {
     this.onNodeOf(request.address, this.#calls.channel, attempt, answer)
   }
 
-  #call(node: string, request: QueueRequest, then: (reply: QueueReply | undefined) => void, peer?: Peer): void {
+  #call(node: string, request: QueueRequest, then: (reply: QueueReply | undefined) => void, client?: Client): void {
     const { channel } = this.#calls
-    if (node === channel.self) this.#host.serve(request, peer, then)
+    if (node === channel.self) this.#host.serve(request, client, then)
     else if (channel.nodes().includes(node)) this.#calls.callJson(node, callMs, queueCall, request, then)
     else then(undefined)
   }
@@ -313,10 +318,10 @@ export class Queues {
   }
 
   /** If a queue and a stream have the same name, the client gets the queue. */
-  #existing(peer: Namespace, amqpName: string): FoundQueue | undefined {
+  #existing(client: Namespace, amqpName: string): FoundQueue | undefined {
     const name = encodeName(amqpName)
     for (const kind of kinds) {
-      const address = addressOf(peer, kind, name)
+      const address = addressOf(client, kind, name)
       if (this.#exists(address)) return { kind, name, address }
     }
     return undefined
@@ -332,11 +337,11 @@ export class Queues {
     return hosted.get(address)?.isTemporary ? self : directory.nodesOf(address)[0]
   }
 
-  #isLocked(peer: Namespace, address: string): boolean {
+  #isLocked(client: Namespace, address: string): boolean {
     const { hosted, directory } = this.#broker.destinations
     const own = hosted.get(address)
     if (own === undefined) return directory.temporary.isExclusive(address)
-    return isExclusive(own.state.definition) && own.creator !== peer
+    return isExclusive(own.state.definition) && own.creator !== client
   }
 
   /** The random part cannot be guessed, and the number makes it unique on this node. */
@@ -362,8 +367,8 @@ function subjectOf({ virtualHost = '/' }: Namespace, name: string): string {
   return `queue '${name}' in vhost '${virtualHost}'`
 }
 
-function locked(peer: Namespace, name: string): AmqpError {
-  return new AmqpError('resourceLocked', lockedText(subjectOf(peer, name)))
+function locked(client: Namespace, name: string): AmqpError {
+  return new AmqpError('resourceLocked', lockedText(subjectOf(client, name)))
 }
 
 function resultOf(reply: QueueReply | undefined): QueueCounts | AmqpError | undefined {

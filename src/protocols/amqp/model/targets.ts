@@ -1,5 +1,5 @@
 // Finds the topic for a message that a client publishes to an exchange.
-import type { Peer } from '../../../peers/connections/peer.ts'
+import type { Client } from '../../../clients/connections/client.ts'
 import { addressOfTopic } from '../../../destinations/address.ts'
 import { type FullRecipient, skipFullQueues } from '../../../destinations/bindings/full-recipients.ts'
 import { mqttExchange, type Route, topicOfRoute } from '../../../base/message/amqp/names.ts'
@@ -10,7 +10,7 @@ import { AmqpError } from '../wire/errors.ts'
 import type { Exchange } from './exchanges.ts'
 import type { QueueModel } from './model.ts'
 
-type Publisher = Peer & { readonly virtualHost: string }
+type Publisher = Client & { readonly virtualHost: string }
 
 /** Where the messages of one publisher go. It remembers the last route, which usually repeats. */
 export class PublishTarget {
@@ -18,7 +18,7 @@ export class PublishTarget {
   topic!: Topic
   /** Set by `select`: the route names the default exchange and no queue. */
   lacksQueue = false
-  readonly #peer: Publisher
+  readonly #client: Publisher
   readonly #context: QueueModel
   #route: Route | undefined = undefined
   #version = 0
@@ -29,8 +29,8 @@ export class PublishTarget {
   /** Of the queue that `topic` names. Undefined: it was not needed yet. */
   #address: string | undefined = undefined
 
-  constructor(peer: Publisher, context: QueueModel) {
-    this.#peer = peer
+  constructor(client: Publisher, context: QueueModel) {
+    this.#client = client
     this.#context = context
   }
 
@@ -47,11 +47,11 @@ export class PublishTarget {
     const { exchanges, queues } = this.#context
     if (route.exchange === '') {
       if (route === this.#route && this.#hasQueueHere()) return
-      const name = queues.topicOf(this.#peer, route.routingKey)
+      const name = queues.topicOf(this.#client, route.routingKey)
       this.lacksQueue = name === undefined
       this.#use(route, undefined, name ?? topicOfRoute('', route.routingKey))
     } else if (route !== this.#route || exchanges.version !== this.#version) {
-      const exchange = exchanges.find(this.#peer, route.exchange)
+      const exchange = exchanges.find(this.#client, route.exchange)
       if (exchange === undefined || exchange.isInternal) throw this.#refusal(route, exchange)
       this.lacksQueue = false
       this.#version = exchanges.version
@@ -61,11 +61,11 @@ export class PublishTarget {
 
   /** Whether the rules allow the selected route, and each key of CC and BCC in its exchange. */
   isPermitted(furtherKeys: readonly string[]): boolean {
-    if (!this.#peer.session!.mayPublish(this.topic)) return false
+    if (!this.#client.session!.mayPublish(this.topic)) return false
     if (furtherKeys.length === 0) return true
     const keys = [this.#route!.routingKey, ...furtherKeys]
     for (const topic of this.#context.broker.parts.furtherCopies.topicsOf(this.topic, keys))
-      if (!this.#peer.session!.mayPublish(topic)) return false
+      if (!this.#client.session!.mayPublish(topic)) return false
     return true
   }
 
@@ -84,13 +84,13 @@ export class PublishTarget {
       const name: string = exchange.alternate
       visited.push(name)
       if (name === '') {
-        const topic = this.#context.queues.topicOf(this.#peer, routingKey)
+        const topic = this.#context.queues.topicOf(this.#client, routingKey)
         const named = this.#redirected(sent, topic ?? topicOfRoute('', routingKey))
         return topic === undefined ? this.#byFurtherKeys(named) : named
       }
       // Such a key would name a queue or a topic of the broker, for which nobody's permission was checked.
       if (name === mqttExchange && routingKey.startsWith('$')) return undefined
-      exchange = exchanges.find(this.#peer, name)
+      exchange = exchanges.find(this.#client, name)
       const copy = exchange && this.#redirected(sent, topicOfRoute(name, routingKey))
       if (copy && exchanges.isRoutable(copy)) return copy
     }
@@ -103,7 +103,7 @@ export class PublishTarget {
    * @throws AmqpError 406
    */
   delayed(sent: Message, delayMs: number): Message | undefined {
-    if (delayMs === 0 || !this.#peer.session!.mayPublish(sent.topic)) return undefined
+    if (delayMs === 0 || !this.#client.session!.mayPublish(sent.topic)) return undefined
     const result = this.#context.broker.parts.delayedRoutes.delayed(sent, delayMs)
     if (typeof result !== 'string') return result
     throw new AmqpError('preconditionFailed', `a message for ${sent.topic.shown} was rejected: ${result}`)
@@ -114,7 +114,7 @@ export class PublishTarget {
     const { parts, destinations, publishing } = this.#context.broker
     if (!parts.fullQueues.any) return undefined
     // The repetition of a message with an id would count as a duplicate, and never reach the queue that was full.
-    return skipFullQueues(parts, destinations, message, !publishing.isDeduplicated(this.#peer, message))
+    return skipFullQueues(parts, destinations, message, !publishing.isDeduplicated(this.#client, message))
   }
 
   /** For a message whose own key names no queue. */
@@ -138,7 +138,7 @@ export class PublishTarget {
   }
 
   #topicNamed(name: string): Topic {
-    return this.#context.broker.parts.topics.named((this.#peer.topicPrefix?.text ?? '') + name)
+    return this.#context.broker.parts.topics.named((this.#client.topicPrefix?.text ?? '') + name)
   }
 
   #redirected(sent: Message, name: string): Message {
@@ -150,9 +150,9 @@ export class PublishTarget {
 
   /** A client that may not publish there does not learn whether the exchange exists. */
   #refusal({ exchange: name, routingKey }: Route, exchange: Exchange | undefined): AmqpError {
-    const named = `exchange '${name}' in vhost '${this.#peer.virtualHost}'`
+    const named = `exchange '${name}' in vhost '${this.#client.virtualHost}'`
     const topic = this.#topicNamed(topicOfRoute(name, routingKey))
-    if (!this.#peer.session!.mayPublish(topic))
+    if (!this.#client.session!.mayPublish(topic))
       return new AmqpError('accessRefused', `no ACL rule allows publishing to ${topic.shown}`)
     if (exchange === undefined) return new AmqpError('notFound', `no ${named}`)
     return new AmqpError('accessRefused', `cannot publish to internal ${named}`)

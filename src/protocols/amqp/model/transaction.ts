@@ -1,8 +1,8 @@
-import { checkClient, type Peer } from '../../../peers/connections/peer.ts'
+import { checkClient, type Client } from '../../../clients/connections/client.ts'
 import { AmqpError, type Answer } from '../wire/errors.ts'
 import type { QueueModel } from './model.ts'
 
-type Publisher = Peer & { countIncoming(bytes: number): void }
+type Publisher = Client & { countIncoming(bytes: number): void }
 
 /** The memory of a kept message in addition to its body and properties. */
 const overheadBytes = 512
@@ -14,7 +14,7 @@ const messagesPerStep = 1000
  * refusal can leave a part of them.
  */
 export class Transaction {
-  readonly #peer: Publisher
+  readonly #client: Publisher
   readonly #context: QueueModel
   /** Each one publishes a message. */
   #sends: (() => void)[] = []
@@ -28,8 +28,8 @@ export class Transaction {
   #isInStep = false
 
   /** @param outstanding earlier messages whose receipts are still to come */
-  constructor(peer: Publisher, context: QueueModel, outstanding: number) {
-    this.#peer = peer
+  constructor(client: Publisher, context: QueueModel, outstanding: number) {
+    this.#client = client
     this.#context = context
     this.#received = -outstanding
   }
@@ -44,19 +44,19 @@ export class Transaction {
       throw new AmqpError('preconditionFailed', `a transaction must not exceed ${maxBytes} bytes: commit more often`)
     this.#sends.push(send)
     this.#bytes += bytes
-    this.#peer.countIncoming(bytes)
+    this.#client.countIncoming(bytes)
   }
 
   /** Answers when all messages are safe. */
   commit(answer: Answer<void>): void {
     const { blocked } = this.#context
     this.#answer = answer
-    const waits = this.#sends.length > 0 && blocked.isActive && blocked.hold(this.#peer, this.#step)
+    const waits = this.#sends.length > 0 && blocked.isActive && blocked.hold(this.#client, this.#step)
     if (!waits) this.#step()
   }
 
   rollback(): void {
-    this.#peer.countIncoming(-this.#bytes)
+    this.#client.countIncoming(-this.#bytes)
     this.#sends = []
     this.#received -= this.#sent
     this.#bytes = this.#sent = 0
@@ -75,7 +75,7 @@ export class Transaction {
   }
 
   readonly #step = (): void => {
-    const session = this.#peer.session!
+    const session = this.#client.session!
     const end = Math.min(this.#sends.length, this.#sent + messagesPerStep)
     if (this.#answer === undefined) return
     if (this.#refusal !== undefined)
@@ -93,7 +93,7 @@ export class Transaction {
   }
 
   #stepLater(): void {
-    this.#context.broker.parts.clock.endOfTurn(() => checkClient(this.#peer, this.#step))
+    this.#context.broker.parts.clock.endOfTurn(() => checkClient(this.#client, this.#step))
   }
 
   #finish(error: AmqpError | undefined): void {

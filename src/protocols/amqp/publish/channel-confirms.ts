@@ -37,9 +37,9 @@ export class ChannelConfirms {
     const count = this.#tag - this.#answeredTag
     if (count < 1) return
     this.#answeredTag = this.#tag
-    const { peer, number } = this.#channel
+    const { client, number } = this.#channel
     // `AmqpChannel.send` would drop the last confirms of a channel that is closing.
-    peer.send(number, methods.basicAck, { deliveryTag: this.#tag, multiple: count > 1 })
+    client.send(number, methods.basicAck, { deliveryTag: this.#tag, multiple: count > 1 })
   }
 
   readonly #endTurn = (): void => {

@@ -41,7 +41,7 @@ export class ChannelPublisher implements ReceiptTaker {
   constructor(channel: AmqpChannel, context: AmqpContext) {
     this.#channel = channel
     this.#context = context
-    this.#target = new PublishTarget(channel.peer, context)
+    this.#target = new PublishTarget(channel.client, context)
   }
 
   /** The body is `source[start, end)`. @throws AmqpError */
@@ -65,7 +65,7 @@ export class ChannelPublisher implements ReceiptTaker {
   selectTransactions(): void {
     if (this.#confirms !== undefined) throw new AmqpError('preconditionFailed', 'cannot switch from confirm to tx mode')
     if (this.#transaction !== undefined) return
-    this.#transaction = new Transaction(this.#channel.peer, this.#context, this.#outstanding)
+    this.#transaction = new Transaction(this.#channel.client, this.#context, this.#outstanding)
     this.#channel.consumers.beginTransaction()
   }
 
@@ -100,8 +100,8 @@ export class ChannelPublisher implements ReceiptTaker {
   #templateOf(properties: Uint8Array): MessageTemplate {
     // The queue for direct replies changes with its consumer.
     if (properties === this.#properties && !this.#template!.asksDirectReply) return this.#template!
-    const { peer, consumers } = this.#channel
-    const template = new MessageTemplate(properties, peer, this.#context.broker.parts.limits, consumers.replyQueue)
+    const { client, consumers } = this.#channel
+    const template = new MessageTemplate(properties, client, this.#context.broker.parts.limits, consumers.replyQueue)
     if (template.routing.showsBlindCopy) throw invalid('the BCC header must be a list of routing keys')
     if (properties.length > maxKeptPropertiesBytes) return template
     this.#properties = properties
@@ -139,7 +139,7 @@ export class ChannelPublisher implements ReceiptTaker {
     end: number,
   ): boolean {
     const body = source.subarray(start, end)
-    return this.#context.blocked.hold(this.#channel.peer, () => this.#guarded(route, template, body))
+    return this.#context.blocked.hold(this.#channel.client, () => this.#guarded(route, template, body))
   }
 
   /** `#send` for a message that was kept. Its exchange may be gone. */
@@ -153,12 +153,12 @@ export class ChannelPublisher implements ReceiptTaker {
   }
 
   #send(route: PublishRoute, template: MessageTemplate, source: Uint8Array, start: number, end: number): void {
-    const { peer } = this.#channel
+    const { client } = this.#channel
     const { publishing, parts } = this.#context.broker
     const target = this.#target
     target.select(route)
     const qos = this.#needsQos1(route, template) ? 1 : 0
-    const sent = template.message(peer, target.topic, qos, source, start, end, parts.now())
+    const sent = template.message(client, target.topic, qos, source, start, end, parts.now())
     const { keys } = template.routing
     if (keys.length > 0) sent.origin = withAmqp(sent.origin, { routingKeys: [route.routingKey, ...keys] })
     // The port denies a message that the client may not publish, before an alternate exchange or a return reveals anything.
@@ -166,12 +166,12 @@ export class ChannelPublisher implements ReceiptTaker {
     const delayed = target.delayed(sent, template.delayMs)
     const routable = delayed ?? (isExamined ? target.routable(sent) : sent)
     const full = delayed ? undefined : routable && target.skipFullQueues(routable)
-    const id = peer.confirms.publishing(this, qos === 1, full)
+    const id = client.confirms.publishing(this, qos === 1, full)
     this.#outstanding += qos
     this.#wasPersistent = template.isPersistent
     this.#isPublishing = true
-    if (routable === undefined && target.lacksQueue) publishing.discard(peer, sent, id)
-    else publishing.publish(peer, routable ?? sent, id)
+    if (routable === undefined && target.lacksQueue) publishing.discard(client, sent, id)
+    else publishing.publish(client, routable ?? sent, id)
     this.#isPublishing = false
     // The other queues have got the message, so the port has not refused it.
     if (full?.noSpace && full.isRouted && this.#channel.isOpen) this.refused(full.noSpace, 'quota-exceeded')

@@ -21,7 +21,7 @@ export function publishService({ blocked }: AmqpContext): AmqpService {
         channel.send(methods.txRollbackOk, {})
       }),
     ],
-    closed: (peer) => blocked.closed(peer),
+    closed: (client) => blocked.closed(client),
     tick: () => blocked.tick(),
   }
 }

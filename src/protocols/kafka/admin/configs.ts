@@ -1,6 +1,6 @@
 import { type StreamDefinition, streamDefaults } from '../../../destinations/definition.ts'
 import { withOperatorLimit } from '../../../destinations/kafka-topic.ts'
-import type { Limits } from '../../../peers/limits/limits.ts'
+import type { Limits } from '../../../clients/limits/limits.ts'
 import type { ListenerRules } from '../../../mqtt/listener-rules.ts'
 import { cutText } from '../../../base/message/own-text.ts'
 import { isList, itemsOf } from './setting-types.ts'

@@ -1,5 +1,5 @@
-import { notAllowed } from '../../../peers/access/authorization/authorization.ts'
-import { clientInfo } from '../../../peers/connections/peer.ts'
+import { notAllowed } from '../../../clients/access/authorization/authorization.ts'
+import { clientInfo } from '../../../clients/connections/client.ts'
 import { destinationNameRule, shownAddress, topicOfAddress } from '../../../destinations/address.ts'
 import { authorizeFilters, type FilterToCheck } from '../../../destinations/consumers/subscribe-checks.ts'
 import type { MqttError } from '../../../base/message/reason.ts'
@@ -12,38 +12,38 @@ import { type Done, refused } from './topic-changes.ts'
 /** A change needs the permissions to write and to read the stream, by the rules and by the hooks. */
 export function authorizeChange(
   context: KafkaContext,
-  peer: KafkaConnection,
+  client: KafkaConnection,
   name: string,
   refuse: Done,
   then: (base: string, owner: string) => void,
 ): void {
   const { parts } = context.broker
   const { hooks, hookRunner, audit, refusals } = parts
-  const base = context.topics.baseOf(peer, name)
+  const base = context.topics.baseOf(client, name)
   if (base === undefined)
     return refuse(refused(ErrorCode.invalidTopic, `a name must consist of ${destinationNameRule}`))
-  const session = peer.session!
+  const session = client.session!
   const filter = shownAddress(base)
   const topic = topicOfAddress(base)
   const deny = (action: 'publish' | 'subscribe', denied: MqttError): void => {
-    audit.refused(peer, action, filter, denied.message)
-    if (action === 'subscribe') refusals.subscription(peer, filter, denied)
-    else refusals.message(peer, filter, denied, 'not-authorized')
+    audit.refused(client, action, filter, denied.message)
+    if (action === 'subscribe') refusals.subscription(client, filter, denied)
+    else refusals.message(client, filter, denied, 'not-authorized')
     refuse(refused(ErrorCode.topicAuthorizationFailed, `no permission to ${action} to ${filter}`))
   }
   const reading: FilterToCheck = { entry: { filter, qos: 1 }, parsed: parseFilter(topic), denied: undefined }
   const checkRest = (): void =>
-    authorizeFilters(parts, peer, [reading], () => {
+    authorizeFilters(parts, client, [reading], () => {
       if (reading.denied) deny('subscribe', reading.denied)
       else if (session.rights?.publishes(parts.topics.named(topic)) === false) deny('publish', notAllowed.publish)
-      else if (peer.state === 'connected') then(base, session.owner)
+      else if (client.state === 'connected') then(base, session.owner)
     })
-  peer.allowance?.charge([filter])
+  client.allowance?.charge([filter])
   if (!hooks.authorizePublish) return checkRest()
   const writing = { topic, payload: Buffer.alloc(0), qos: 1, retain: false, will: false } as const
   hookRunner.run(
-    peer,
-    () => hooks.authorizePublish!(clientInfo(peer), writing),
+    client,
+    () => hooks.authorizePublish!(clientInfo(client), writing),
     (result) => ('denied' in result ? deny('publish', result.denied) : checkRest()),
   )
 }

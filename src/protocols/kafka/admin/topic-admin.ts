@@ -1,4 +1,4 @@
-import { checkClient } from '../../../peers/connections/peer.ts'
+import { checkClient } from '../../../clients/connections/client.ts'
 import { shownAddress } from '../../../destinations/address.ts'
 import { type StreamDefinition, streamDefaults } from '../../../destinations/definition.ts'
 import { cutText } from '../../../base/message/own-text.ts'
@@ -48,22 +48,22 @@ export class TopicAdmin implements KafkaService {
 
   create(
     { topics, validatesOnly }: RequestOf<typeof createTopics>,
-    { peer, respond }: Pick<Call<typeof createTopics>, 'peer' | 'respond'>,
+    { client, respond }: Pick<Call<typeof createTopics>, 'client' | 'respond'>,
   ): void {
-    const { topicPartitions } = peer.listener
+    const { topicPartitions } = client.listener
     const asked = topics.map((topic) => (topic.partitions === -1 ? { ...topic, partitions: topicPartitions } : topic))
     this.#each(
-      peer,
+      client,
       asked,
       (topic, done) => {
         const { name, partitions: count } = topic
         if (name === '.' || name === '..') return done(refused(ErrorCode.invalidTopic, 'a name cannot be . or ..'))
-        authorizeChange(this.#context, peer, name, done, (base, owner) => {
+        authorizeChange(this.#context, client, name, done, (base, owner) => {
           const wanted = definitionOf(topic, this.#context.broker.parts)
           // Kafka Connect asks for three replicas of its topics at each start, and goes on if they exist.
           if ('errorCode' in wanted) return done(this.#context.topics.partitionsOf(base).length > 0 ? existing : wanted)
-          const definition = { ...wanted, account: peer.session!.account }
-          this.#change(peer, { action: 'create', base, owner, count, definition, validatesOnly }, done)
+          const definition = { ...wanted, account: client.session!.account }
+          this.#change(client, { action: 'create', base, owner, count, definition, validatesOnly }, done)
         })
       },
       (results) =>
@@ -72,7 +72,7 @@ export class TopicAdmin implements KafkaService {
             name,
             ...outcome,
             ...(outcome.errorCode === ErrorCode.none && {
-              id: this.#context.topics.idOf(peer, name),
+              id: this.#context.topics.idOf(client, name),
               partitions,
               replicationFactor: 1,
             }),
@@ -83,30 +83,30 @@ export class TopicAdmin implements KafkaService {
 
   #grow(
     { topics, validatesOnly }: RequestOf<typeof createPartitions>,
-    { peer, respond }: Call<typeof createPartitions>,
+    { client, respond }: Call<typeof createPartitions>,
   ): void {
     this.#each(
-      peer,
+      client,
       topics,
       ({ name, count, assignments }, done) => {
         if (assignments?.length) return done(noAssignments)
-        authorizeChange(this.#context, peer, name, done, (base, owner) =>
-          this.#change(peer, { action: 'grow', base, owner, count, validatesOnly }, done),
+        authorizeChange(this.#context, client, name, done, (base, owner) =>
+          this.#change(client, { action: 'grow', base, owner, count, validatesOnly }, done),
         )
       },
       (results) => respond({ topics: results.map(([{ name }, outcome]) => ({ name, ...outcome })) }),
     )
   }
 
-  #delete({ topics, names }: RequestOf<typeof deleteTopics>, { peer, respond }: Call<typeof deleteTopics>): void {
+  #delete({ topics, names }: RequestOf<typeof deleteTopics>, { client, respond }: Call<typeof deleteTopics>): void {
     this.#each(
-      peer,
+      client,
       [...topics, ...names.map((name) => ({ name, id: uuid.fallback }))],
       (topic, done) => {
-        const name = topic.name ?? visibleName(this.#context, peer, topic.id)
+        const name = topic.name ?? visibleName(this.#context, client, topic.id)
         if (name === undefined) return done({ errorCode: ErrorCode.unknownTopicId })
-        authorizeChange(this.#context, peer, name, done, (base, owner) =>
-          this.#change(peer, { action: 'delete', base, owner }, done),
+        authorizeChange(this.#context, client, name, done, (base, owner) =>
+          this.#change(client, { action: 'delete', base, owner }, done),
         )
       },
       (results) => respond({ topics: results.map(([topic, outcome]) => ({ ...topic, ...outcome })) }),
@@ -115,11 +115,11 @@ export class TopicAdmin implements KafkaService {
 
   #alter(
     { resources, validatesOnly }: RequestOf<typeof alterConfigs>,
-    { peer, respond }: Call<typeof alterConfigs>,
+    { client, respond }: Call<typeof alterConfigs>,
     isIncremental: boolean,
   ): void {
     this.#each(
-      peer,
+      client,
       resources,
       ({ type, name, configs }, done) => {
         if (type !== Resource.topic) return done(onlyTopics)
@@ -128,8 +128,8 @@ export class TopicAdmin implements KafkaService {
           const why = `${cutText(malformed.name, 100)} has an unknown operation, or lacks a value`
           return done(refused(ErrorCode.invalidRequest, why))
         }
-        authorizeChange(this.#context, peer, name, done, (base, owner) =>
-          this.#change(peer, { action: 'alter', base, owner, configs, isIncremental, validatesOnly }, done),
+        authorizeChange(this.#context, client, name, done, (base, owner) =>
+          this.#change(client, { action: 'alter', base, owner, configs, isIncremental, validatesOnly }, done),
         )
       },
       (results) => respond({ resources: results.map(([{ type, name }, outcome]) => ({ type, name, ...outcome })) }),
@@ -138,21 +138,24 @@ export class TopicAdmin implements KafkaService {
 
   #describe(
     { resources, includesSynonyms }: RequestOf<typeof describeConfigs>,
-    { peer, respond }: Call<typeof describeConfigs>,
+    { client, respond }: Call<typeof describeConfigs>,
   ): void {
     const { broker, topics } = this.#context
     this.#each(
-      peer,
+      client,
       resources,
       ({ type, name }, done) => {
         if (type === Resource.broker)
           return done({
             errorCode: ErrorCode.none,
-            configs: brokerConfigs(broker.parts.limits, peer.listener),
+            configs: brokerConfigs(broker.parts.limits, client.listener),
           })
-        const errorCode = type === Resource.topic ? topicError(this.#context, peer, name) : ErrorCode.invalidRequest
+        const errorCode = type === Resource.topic ? topicError(this.#context, client, name) : ErrorCode.invalidRequest
         if (errorCode !== ErrorCode.none) return done({ errorCode })
-        this.#changes.run({ action: 'describe', base: topics.baseOf(peer, name)!, owner: peer.session!.owner }, done)
+        this.#changes.run(
+          { action: 'describe', base: topics.baseOf(client, name)!, owner: client.session!.owner },
+          done,
+        )
       },
       (results) =>
         respond({
@@ -168,21 +171,21 @@ export class TopicAdmin implements KafkaService {
     )
   }
 
-  #change(peer: KafkaConnection, command: TopicCommand, done: Done): void {
+  #change(client: KafkaConnection, command: TopicCommand, done: Done): void {
     const { audit } = this.#context.broker.parts
     const { action, base, validatesOnly } = command
     this.#changes.run(command, (outcome) => {
       const { errorCode, errorMessage = '' } = outcome
       if (errorCode === ErrorCode.topicAuthorizationFailed)
-        audit.refused(peer, action, shownAddress(base), errorMessage)
-      else if (errorCode === ErrorCode.none && !validatesOnly) audit.changedStream(peer, action, shownAddress(base))
+        audit.refused(client, action, shownAddress(base), errorMessage)
+      else if (errorCode === ErrorCode.none && !validatesOnly) audit.changedStream(client, action, shownAddress(base))
       done(outcome)
     })
   }
 
   /** Handles one entry in each turn, so that other clients do not wait. */
   #each<T>(
-    peer: KafkaConnection,
+    client: KafkaConnection,
     entries: readonly T[],
     step: (entry: T, done: Done) => void,
     then: (results: readonly (readonly [T, Outcome])[]) => void,
@@ -191,10 +194,10 @@ export class TopicAdmin implements KafkaService {
     const results: (readonly [T, Outcome])[] = []
     const next = (): void => {
       const entry = entries[results.length]
-      if (entry === undefined || peer.state === 'closed') return then(results)
+      if (entry === undefined || client.state === 'closed') return then(results)
       step(entry, (outcome) => {
         results.push([entry, outcome])
-        this.#context.broker.parts.clock.endOfTurn(() => checkClient(peer, next))
+        this.#context.broker.parts.clock.endOfTurn(() => checkClient(client, next))
       })
     }
     next()

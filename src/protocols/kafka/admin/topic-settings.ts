@@ -1,6 +1,6 @@
-import type { BrokerServices } from '../../../peers/broker-services.ts'
+import type { BrokerServices } from '../../../clients/broker-services.ts'
 import { type KafkaRules, type StreamDefinition, streamDefaults } from '../../../destinations/definition.ts'
-import type { Limits } from '../../../peers/limits/limits.ts'
+import type { Limits } from '../../../clients/limits/limits.ts'
 import {
   flag,
   gzipLevel,

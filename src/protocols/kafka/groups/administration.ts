@@ -1,5 +1,5 @@
 import { gather } from '../../../coordination/port/node-calls.ts'
-import type { Peer } from '../../../peers/connections/peer.ts'
+import type { Client } from '../../../clients/connections/client.ts'
 import { type Api, type Call, type Handler, handler } from '../api.ts'
 import { ErrorCode } from '../wire/errors.ts'
 import { array, boolean, bytes, int16, int32, nullableString, string, struct, type Written } from '../wire/fields.ts'
@@ -62,17 +62,17 @@ export const deleteGroups = {
 export function administrationHandlers(coordinator: Coordinator): Handler[] {
   return [
     handler(listGroups, ({ states }, call) => list(coordinator, states, call)),
-    handler(describeGroups, ({ groups: names, includesOperations }, { peer, respond }) => {
+    handler(describeGroups, ({ groups: names, includesOperations }, { client, respond }) => {
       const ask = (group: string, answer: (result: Description) => void, stored: Stored): void =>
-        describe(coordinator, peer, group, stored, (found) =>
+        describe(coordinator, client, group, stored, (found) =>
           answer(includesOperations ? withOperations(found) : found),
         )
-      forGroups(coordinator, peer, names, ask, (groups) => respond({ groups }))
+      forGroups(coordinator, client, names, ask, (groups) => respond({ groups }))
     }),
-    handler(deleteGroups, ({ groups: names }, { peer, respond }) => {
+    handler(deleteGroups, ({ groups: names }, { client, respond }) => {
       const ask = (group: string, answer: (result: Description) => void, stored: Stored): void =>
-        remove(coordinator, peer, group, stored, (errorCode) => answer({ group, errorCode }))
-      forGroups(coordinator, peer, names, ask, (groups) => respond({ groups }))
+        remove(coordinator, client, group, stored, (errorCode) => answer({ group, errorCode }))
+      forGroups(coordinator, client, names, ask, (groups) => respond({ groups }))
     }),
   ]
 }
@@ -88,20 +88,20 @@ type Stored = readonly string[] | ErrorCode
 /** Asks the nodes once, however many groups a request names. @param names undefined: all that this node coordinates */
 function forGroups(
   coordinator: Coordinator,
-  peer: Peer,
+  client: Client,
   names: readonly string[] | undefined,
   ask: (group: string, answer: (result: Description) => void, stored: Stored) => void,
   then: (results: Description[], error: ErrorCode) => void,
 ): void {
-  coordinator.list(peer, names?.length === 1 ? names[0] : undefined, (rows) => {
+  coordinator.list(client, names?.length === 1 ? names[0] : undefined, (rows) => {
     const error = typeof rows === 'number' ? rows : ErrorCode.none
     const stored = new Map<string, string[]>()
     for (const [group, address] of typeof rows === 'number' ? [] : rows)
       if (!stored.get(group)?.push(address)) stored.set(group, [address])
     gather<string, Description>(
-      [...new Set(names ?? [...coordinator.names(peer), ...stored.keys()])],
+      [...new Set(names ?? [...coordinator.names(client), ...stored.keys()])],
       (group, answer) => {
-        const errorCode = coordinator.refusal(peer, group)
+        const errorCode = coordinator.refusal(client, group)
         if (errorCode === undefined) ask(group, answer, error || (stored.get(group) ?? []))
         else answer({ group, errorCode })
       },
@@ -110,32 +110,32 @@ function forGroups(
   })
 }
 
-function list(coordinator: Coordinator, states: readonly string[], { peer, respond }: Call<typeof listGroups>): void {
+function list(coordinator: Coordinator, states: readonly string[], { client, respond }: Call<typeof listGroups>): void {
   const wanted = new Set(states.map((state) => state.toLowerCase()))
   const isListed = ({ errorCode, state = '' }: Description): boolean =>
     errorCode === ErrorCode.none && (wanted.size === 0 || wanted.has(state.toLowerCase()))
   forGroups(
     coordinator,
-    peer,
+    client,
     undefined,
-    (group, answer, stored) => describe(coordinator, peer, group, stored, answer),
+    (group, answer, stored) => describe(coordinator, client, group, stored, answer),
     (groups, errorCode) => respond({ errorCode, groups: groups.filter(isListed) }),
   )
 }
 
 function describe(
   coordinator: Coordinator,
-  peer: Peer,
+  client: Client,
   name: string,
   stored: Stored,
   then: (result: Description) => void,
 ): void {
   const groups = coordinator
-    .groups(peer, name)
-    .map((group) => ({ topics: topicsOfOthers(peer, [group]), found: describeMembers(group) }))
+    .groups(client, name)
+    .map((group) => ({ topics: topicsOfOthers(client, [group]), found: describeMembers(group) }))
   const idle = typeof stored === 'number' ? [] : stored.map(topicOf)
   const asked = [...idle, ...groups.flatMap(({ topics }) => topics ?? [])]
-  deniedTopics(coordinator.context, peer, name, asked, 'filter', (denied) => {
+  deniedTopics(coordinator.context, client, name, asked, 'filter', (denied) => {
     const isAllowed = (topic: string): boolean => !denied.has(topic)
     const visible = groups.filter(({ topics }) => topics?.every(isAllowed)).map(({ found }) => found)
     const isPartlyVisible = groups.some(({ topics }) => topics?.some(isAllowed))
@@ -163,7 +163,7 @@ function describeMembers(group: Group): Omit<Description, 'group' | 'errorCode'>
 
 function remove(
   coordinator: Coordinator,
-  peer: Peer,
+  client: Client,
   name: string,
   stored: Stored,
   then: (error: ErrorCode) => void,
@@ -171,16 +171,16 @@ function remove(
   if (typeof stored === 'number') return then(stored)
   // The offsets on an unreachable node cannot be deleted, and the group must not lose only the others.
   if (!coordinator.knowsAllStreams) return then(tryAgain.error)
-  deniedTopics(coordinator.context, peer, name, stored.map(topicOf), 'use', (denied) => {
+  deniedTopics(coordinator.context, client, name, stored.map(topicOf), 'use', (denied) => {
     const permitted = stored.filter((address) => !denied.has(topicOf(address)))
     if (denied.size > 0 && permitted.length === 0) return then(ErrorCode.groupAuthorizationFailed)
-    const groups = coordinator.groups(peer, name)
+    const groups = coordinator.groups(client, name)
     const active = stored.length === 0 ? groups : groupsReading(groups, permitted.map(topicOf))
-    if (active.length > 0 || coordinator.group(peer, name)) return then(ErrorCode.nonEmptyGroup)
+    if (active.length > 0 || coordinator.group(client, name)) return then(ErrorCode.nonEmptyGroup)
     if (stored.length === 0) return then(ErrorCode.groupIdNotFound)
     gather<string, OffsetResult>(
       permitted,
-      (address, answer) => coordinator.offsetsOf(peer, name)(address, { type: 'delete' }, answer),
+      (address, answer) => coordinator.offsetsOf(client, name)(address, { type: 'delete' }, answer),
       (results) => then(firstError(results) ?? ErrorCode.none),
     )
   })

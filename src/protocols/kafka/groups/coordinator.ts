@@ -1,4 +1,4 @@
-import type { Peer } from '../../../peers/connections/peer.ts'
+import type { Client } from '../../../clients/connections/client.ts'
 import { ChannelKind } from '../../../coordination/port/channel.ts'
 import { gather, NodeCalls, servingJson } from '../../../coordination/port/node-calls.ts'
 import { topicPrefixOf } from '../../../destinations/address.ts'
@@ -78,58 +78,58 @@ export class Coordinator {
   }
 
   /** Undefined: this node does not know the others yet. */
-  nodeOf(peer: Peer, name: string): string | undefined {
-    return this.#nodeOf(keyOf(peer, name))
+  nodeOf(client: Client, name: string): string | undefined {
+    return this.#nodeOf(keyOf(client, name))
   }
 
   /** Why this node takes no requests for a group. */
-  refusal(peer: Peer, name: string): ErrorCode | undefined {
+  refusal(client: Client, name: string): ErrorCode | undefined {
     if (name === '') return ErrorCode.invalidGroupId
-    return this.nodeOf(peer, name) === this.context.brokers.self ? undefined : ErrorCode.notCoordinator
+    return this.nodeOf(client, name) === this.context.brokers.self ? undefined : ErrorCode.notCoordinator
   }
 
   /** Any node reads committed offsets, because librdkafka does not repeat that request after NOT_COORDINATOR. */
-  fetchRefusal(peer: Peer, name: string): ErrorCode | undefined {
+  fetchRefusal(client: Client, name: string): ErrorCode | undefined {
     if (name === '') return ErrorCode.invalidGroupId
-    return this.nodeOf(peer, name) === undefined ? tryAgain.error : undefined
+    return this.nodeOf(client, name) === undefined ? tryAgain.error : undefined
   }
 
   /** The groups of all users. */
-  groups(peer: Peer, name: string): Group[] {
-    return this.#groups.get(keyOf(peer, name))?.filter(isOccupied) ?? []
+  groups(client: Client, name: string): Group[] {
+    return this.#groups.get(keyOf(client, name))?.filter(isOccupied) ?? []
   }
 
   /** Undefined: the client's user has no members in it. */
-  group(peer: Peer, name: string): Group | undefined {
-    return groupOfOwner(this.groups(peer, name), peer.session!.owner)
+  group(client: Client, name: string): Group | undefined {
+    return groupOfOwner(this.groups(client, name), client.session!.owner)
   }
 
   /** For the request of a member. */
-  find(peer: Peer, name: string): Group | ErrorCode {
-    return this.refusal(peer, name) ?? this.group(peer, name) ?? ErrorCode.unknownMemberId
+  find(client: Client, name: string): Group | ErrorCode {
+    return this.refusal(client, name) ?? this.group(client, name) ?? ErrorCode.unknownMemberId
   }
 
   /** The groups of a client's tenant that have members here. */
-  names(peer: Peer): string[] {
-    const prefix = keyOf(peer, '')
+  names(client: Client): string[] {
+    const prefix = keyOf(client, '')
     const own = [...this.#groups].flatMap(([key, groups]) => (key.startsWith(prefix) ? groups : []))
     return own.flatMap(({ members }) => members.values().next().value?.request.group ?? [])
   }
 
-  join(peer: Peer, name: string, request: JoinRequest, answer: Answer<Joined>): void {
-    const key = keyOf(peer, name)
+  join(client: Client, name: string, request: JoinRequest, answer: Answer<Joined>): void {
+    const key = keyOf(client, name)
     this.#placement.follow(this.context.brokers.nodes(), this.#groupContext.now())
     const create = (): Group => new Group(this.#nextEpoch(), this.#groupContext, this.#placement.formerMembersOf(key))
-    const groups = joinOneOf(this.groups(peer, name), request, answer, create)
+    const groups = joinOneOf(this.groups(client, name), request, answer, create)
     if (groups.length === 0) return
     this.#groups.set(key, groups)
     this.#announce(key, groups)
   }
 
   /** Reads or changes the offsets of a group on the nodes of its partitions. All calls have one epoch, also after one was fenced. */
-  offsetsOf(peer: Peer, name: string): OffsetAccess {
-    const group = this.group(peer, name)
-    const { owner } = peer.session!
+  offsetsOf(client: Client, name: string): OffsetAccess {
+    const group = this.group(client, name)
+    const { owner } = client.session!
     return (address, action, then) => {
       const sent = action.type === 'prepare' ? { ...action, isUnfenced: group?.unfenced.has(address) } : action
       const call = { ...sent, address, group: name, owner, epoch: group?.epoch }
@@ -155,14 +155,14 @@ export class Coordinator {
   }
 
   /** Where the groups of a tenant have offsets. The copies answer for unreachable nodes. @param group undefined: all */
-  list(peer: Peer, group: string | undefined, then: Answer<readonly GroupPartition[]>): void {
+  list(client: Client, group: string | undefined, then: Answer<readonly GroupPartition[]>): void {
     const { channel } = this.#calls
     if (!this.context.broker.parts.cluster.ready) return then(tryAgain.error)
-    const call = { type: 'list', tenant: peer.topicPrefix?.tenant, group } as const
+    const call = { type: 'list', tenant: client.topicPrefix?.tenant, group } as const
     const askNodes = (copied: OffsetResult[]): void =>
       gather<string, OffsetResult>(
         [channel.self, ...channel.nodes()],
-        (node, answer) => this.#withinQuota(peer.session!.owner, 0, (end) => this.#call(node, call, end), answer),
+        (node, answer) => this.#withinQuota(client.session!.owner, 0, (end) => this.#call(node, call, end), answer),
         (results) =>
           then(firstError([...results, ...copied]) ?? [...results, ...copied].flatMap(({ rows = [] }) => rows)),
       )
@@ -254,7 +254,7 @@ export class Coordinator {
   }
 }
 
-function keyOf({ topicPrefix }: Peer, name: string): string {
+function keyOf({ topicPrefix }: Client, name: string): string {
   return groupKey(topicPrefix?.tenant, name)
 }
 

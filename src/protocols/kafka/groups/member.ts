@@ -1,4 +1,4 @@
-import type { ClientFacts } from '../../../peers/connections/peer.ts'
+import type { ClientFacts } from '../../../clients/connections/client.ts'
 import type { ErrorCode } from '../wire/errors.ts'
 
 /** A way to assign partitions, with the input of one member for it. */

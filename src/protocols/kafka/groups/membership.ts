@@ -1,4 +1,4 @@
-import { addressOf, type Peer } from '../../../peers/connections/peer.ts'
+import { addressOf, type Client } from '../../../clients/connections/client.ts'
 import { type Api, type Call, type Handler, handler, type RequestOf, type ResponseOf } from '../api.ts'
 import type { KafkaConnection } from '../connection.ts'
 import { ErrorCode } from '../wire/errors.ts'
@@ -132,32 +132,34 @@ const noEndpoint = { nodeId: -1, host: '', port: -1 }
 
 export function membershipHandlers(coordinator: Coordinator): Handler[] {
   return [
-    handler(findCoordinator, ({ key, keyType, keys }, { peer, version, respond }) => {
-      const find = (name: string) => ({ key: name, ...locate(coordinator, peer, keyType, name) })
+    handler(findCoordinator, ({ key, keyType, keys }, { client, version, respond }) => {
+      const find = (name: string) => ({ key: name, ...locate(coordinator, client, keyType, name) })
       const answer = (): void => respond(version < 4 ? find(key) : { coordinators: keys.map(find) })
       if (keyType === CoordinatorType.transaction) coordinator.context.transactions.elect(answer)
       else answer()
     }),
     handler(joinGroup, (request, call) => join(coordinator, request, call)),
     handler(syncGroup, (request, call) => sync(coordinator, request, call)),
-    handler(heartbeat, (request, { peer, respond }) => respond({ errorCode: checkMember(coordinator, peer, request) })),
-    handler(leaveGroup, ({ group: name, memberId, members }, { peer, version, respond }) => {
-      const refusal = members.length > maxMembers ? ErrorCode.invalidRequest : coordinator.refusal(peer, name)
+    handler(heartbeat, (request, { client, respond }) =>
+      respond({ errorCode: checkMember(coordinator, client, request) }),
+    ),
+    handler(leaveGroup, ({ group: name, memberId, members }, { client, version, respond }) => {
+      const refusal = members.length > maxMembers ? ErrorCode.invalidRequest : coordinator.refusal(client, name)
       const leave = (member: Omit<MemberClaim, 'owner'>): ErrorCode =>
-        coordinator.group(peer, name)?.leave(claimOf(peer, member)) ?? ErrorCode.unknownMemberId
+        coordinator.group(client, name)?.leave(claimOf(client, member)) ?? ErrorCode.unknownMemberId
       if (refusal !== undefined || version < 3) respond({ errorCode: refusal ?? leave({ memberId, instanceId: null }) })
       else respond({ errorCode: ErrorCode.none, members: members.map((one) => ({ ...one, errorCode: leave(one) })) })
     }),
   ]
 }
 
-export function claimOf({ session }: Peer, { memberId, instanceId }: Omit<MemberClaim, 'owner'>): MemberClaim {
+export function claimOf({ session }: Client, { memberId, instanceId }: Omit<MemberClaim, 'owner'>): MemberClaim {
   return { owner: session!.owner, memberId, instanceId: instanceId || null }
 }
 
 const CoordinatorType = { group: 0, transaction: 1 } as const
 
-function locate(coordinator: Coordinator, peer: KafkaConnection, keyType: number, name: string) {
+function locate(coordinator: Coordinator, client: KafkaConnection, keyType: number, name: string) {
   const isForGroup = keyType === CoordinatorType.group
   if (!isForGroup && keyType !== CoordinatorType.transaction)
     return {
@@ -165,22 +167,22 @@ function locate(coordinator: Coordinator, peer: KafkaConnection, keyType: number
       errorCode: ErrorCode.unsupportedVersion,
       errorMessage: 'godwit does not support share groups',
     }
-  const node = isForGroup ? coordinator.nodeOf(peer, name) : transactionServer(coordinator.context)
-  const endpoint = node === undefined ? undefined : coordinator.context.brokers.endpointOf(node, peer)
+  const node = isForGroup ? coordinator.nodeOf(client, name) : transactionServer(coordinator.context)
+  const endpoint = node === undefined ? undefined : coordinator.context.brokers.endpointOf(node, client)
   return { ...(endpoint ?? noEndpoint), errorCode: endpoint ? ErrorCode.none : ErrorCode.coordinatorNotAvailable }
 }
 
 function join(coordinator: Coordinator, sent: RequestOf<typeof joinGroup>, call: Call<typeof joinGroup>): void {
-  const { peer, respond } = call
+  const { client, respond } = call
   // The functions below must not refer to `sent`, which holds the whole request.
   const { group: name, memberId, protocolType } = sent
   const answer: Answer<Joined> = (result) => respond(joinResponse(result, memberId, protocolType))
-  const request = coordinator.refusal(peer, name) ?? parseJoin(peer, sent)
+  const request = coordinator.refusal(client, name) ?? parseJoin(client, sent)
   if (typeof request === 'number') return answer(request)
-  peer.allowance?.charge([name])
-  qualifyingTopics(coordinator.context, peer, name, request.topics, (topics) => {
+  client.allowance?.charge([name])
+  qualifyingTopics(coordinator.context, client, name, request.topics, (topics) => {
     if (topics === undefined) return answer(ErrorCode.groupAuthorizationFailed)
-    const isRevoked = revocationTest(coordinator.context, peer, name, topics)
+    const isRevoked = revocationTest(coordinator.context, client, name, topics)
     admit(coordinator, name, { ...request, isRevoked }, call, answer)
   })
 }
@@ -192,32 +194,32 @@ function admit(
   call: Call<typeof joinGroup>,
   answer: Answer<Joined>,
 ): void {
-  const { peer } = call
-  mayJoin(coordinator, peer, name, request, (errorCode) => {
-    if (peer.state === 'closed') return
-    if (errorCode === ErrorCode.groupAuthorizationFailed) coordinator.group(peer, name)?.leave(request)
+  const { client } = call
+  mayJoin(coordinator, client, name, request, (errorCode) => {
+    if (client.state === 'closed') return
+    if (errorCode === ErrorCode.groupAuthorizationFailed) coordinator.group(client, name)?.leave(request)
     if (errorCode !== ErrorCode.none) return answer(errorCode)
-    call.onClosed = () => coordinator.group(peer, name)?.abandon(answer)
-    coordinator.join(peer, name, request, answer)
+    call.onClosed = () => coordinator.group(client, name)?.abandon(answer)
+    coordinator.join(client, name, request, answer)
   })
 }
 
 /** Each user in a group needs the permission for the topics of all others. */
 function mayJoin(
   coordinator: Coordinator,
-  peer: Peer,
+  client: Client,
   name: string,
   request: JoinRequest,
   then: (errorCode: ErrorCode) => void,
 ): void {
   const { context } = coordinator
-  const groups = (): Group[] => affectedGroups(coordinator.groups(peer, name), request)
-  const asked = new Set([...request.topics, ...(topicsOfOthers(peer, groups()) ?? [])])
+  const groups = (): Group[] => affectedGroups(coordinator.groups(client, name), request)
+  const asked = new Set([...request.topics, ...(topicsOfOthers(client, groups()) ?? [])])
   const widening = wideningBy(request, groups())
-  deniedTopics(context, peer, name, [...asked], 'use', (denied) => {
+  deniedTopics(context, client, name, [...asked], 'use', (denied) => {
     if (denied.size > 0) return then(ErrorCode.groupAuthorizationFailed)
-    checkWidening(context, peer, name, widening, (mayAll) => {
-      const needed = topicsOfOthers(peer, groups())
+    checkWidening(context, client, name, widening, (mayAll) => {
+      const needed = topicsOfOthers(client, groups())
       if (!mayAll || needed === undefined) return then(ErrorCode.groupAuthorizationFailed)
       // Another user may have joined meanwhile.
       const isChecked = needed.every((topic) => asked.has(topic)) && isWithin(wideningBy(request, groups()), widening)
@@ -227,7 +229,7 @@ function mayJoin(
 }
 
 function parseJoin(
-  peer: KafkaConnection,
+  client: KafkaConnection,
   sent: RequestOf<typeof joinGroup>,
 ): Omit<JoinRequest, 'isRevoked'> | ErrorCode {
   const { sessionMs, rebalanceMs, protocolType, protocols } = sent
@@ -235,15 +237,15 @@ function parseJoin(
   if (protocols.length > maxProtocols) return ErrorCode.inconsistentGroupProtocol
   const topics = protocolType === consumerProtocol ? subscribedTopics(protocols) : []
   if (topics === undefined) return ErrorCode.inconsistentGroupProtocol
-  const { clientId, username, topicPrefix, remote, version, session } = peer
-  const transport = { certificate: peer.transport.certificate }
+  const { clientId, username, topicPrefix, remote, version, session } = client
+  const transport = { certificate: client.transport.certificate }
   return {
-    ...claimOf(peer, sent),
+    ...claimOf(client, sent),
     group: sent.group,
     // A copy, so that a member does not keep its closed connection.
     client: { clientId, username, topicPrefix, remote, version, session, transport },
-    clientId: peer.sentClientId,
-    host: addressOf(peer),
+    clientId: client.sentClientId,
+    host: addressOf(client),
     sessionMs,
     rebalanceMs: rebalanceMs > 0 ? rebalanceMs : sessionMs,
     protocolType,
@@ -269,30 +271,30 @@ function joinResponse(
 function sync(
   coordinator: Coordinator,
   sent: RequestOf<typeof syncGroup>,
-  { peer, respond }: Call<typeof syncGroup>,
+  { client, respond }: Call<typeof syncGroup>,
 ): void {
-  const group = coordinator.find(peer, sent.group)
+  const group = coordinator.find(client, sent.group)
   if (typeof group === 'number') return respond({ errorCode: group })
   const { protocolType, protocol, generation } = group
   const isOther = (sent.protocolType ?? protocolType) !== protocolType || (sent.protocol ?? protocol) !== protocol
   if (isOther && sent.generation === generation) return respond({ errorCode: ErrorCode.inconsistentGroupProtocol })
   const assignments = new Map(sent.assignments.map(({ memberId, assignment }) => [memberId, assignment]))
-  group.sync(claimOf(peer, sent), sent.generation, assignments, (result) => {
+  group.sync(claimOf(client, sent), sent.generation, assignments, (result) => {
     if (typeof result === 'number') respond({ errorCode: result })
     else respond({ errorCode: ErrorCode.none, protocolType, protocol, assignment: result })
   })
 }
 
 /** A member that has lost a permission leaves, so that others get its partitions. */
-function checkMember(coordinator: Coordinator, peer: Peer, sent: RequestOf<typeof heartbeat>): ErrorCode {
-  const group = coordinator.find(peer, sent.group)
+function checkMember(coordinator: Coordinator, client: Client, sent: RequestOf<typeof heartbeat>): ErrorCode {
+  const group = coordinator.find(client, sent.group)
   if (typeof group === 'number') return group
-  const claim = claimOf(peer, sent)
+  const claim = claimOf(client, sent)
   const errorCode = group.heartbeat(claim, sent.generation)
   const shareName = shareNameOf(sent.group)
   const isDenied = (topic: string): boolean =>
-    coordinator.context.topics.baseOf(peer, topic) !== undefined &&
-    peer.session!.rights?.mayConsume(`$stream/${topic}`, shareName) === false
+    coordinator.context.topics.baseOf(client, topic) !== undefined &&
+    client.session!.rights?.mayConsume(`$stream/${topic}`, shareName) === false
   if (errorCode !== ErrorCode.none || !group.members.get(claim.memberId)!.request.topics.some(isDenied))
     return errorCode
   group.leave(claim)

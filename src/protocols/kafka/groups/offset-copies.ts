@@ -1,4 +1,4 @@
-import type { BrokerServices } from '../../../peers/broker-services.ts'
+import type { BrokerServices } from '../../../clients/broker-services.ts'
 import type { ReplicatedTable } from '../../../coordination/tables/table.ts'
 import type { Quota } from '../../../base/quotas/quotas.ts'
 import { json } from '../../../coordination/port/wire/fields.ts'

@@ -1,4 +1,4 @@
-import type { Peer } from '../../../peers/connections/peer.ts'
+import type { Client } from '../../../clients/connections/client.ts'
 import { type Api, type Handler, handler, type RequestOf, type ResponseOf } from '../api.ts'
 import { ErrorCode } from '../wire/errors.ts'
 import { array, int16, int32, string, struct } from '../wire/fields.ts'
@@ -27,15 +27,16 @@ const retriable: readonly ErrorCode[] = [tryAgain.error, ErrorCode.notCoordinato
 
 /** Deletes the offsets of a group in topics that its members do not read (KIP-496). */
 export function offsetDeleteHandler(coordinator: Coordinator): Handler {
-  return handler(offsetDelete, (request, { peer, respond }) => {
+  return handler(offsetDelete, (request, { client, respond }) => {
     const { group } = request
-    peer.allowance?.charge([group])
-    const refusal = coordinator.refusal(peer, group)
+    client.allowance?.charge([group])
+    const refusal = coordinator.refusal(client, group)
     if (refusal !== undefined) return respond({ errorCode: refusal })
-    coordinator.list(peer, group, (stored) => {
+    coordinator.list(client, group, (stored) => {
       // While a node is unreachable, the group may have offsets there.
       const hasOffsets = typeof stored === 'number' || stored.length > 0
-      if (hasOffsets || coordinator.groups(peer, group).length > 0) deleteOffsets(coordinator, peer, request, respond)
+      if (hasOffsets || coordinator.groups(client, group).length > 0)
+        deleteOffsets(coordinator, client, request, respond)
       else respond({ errorCode: ErrorCode.groupIdNotFound })
     })
   })
@@ -43,23 +44,23 @@ export function offsetDeleteHandler(coordinator: Coordinator): Handler {
 
 function deleteOffsets(
   coordinator: Coordinator,
-  peer: Peer,
+  client: Client,
   { group, topics }: RequestOf<typeof offsetDelete>,
   respond: Respond,
 ): void {
   const { context } = coordinator
   const names = topics.map(({ name }) => name)
-  deniedTopics(context, peer, group, names, 'use', (denied) => {
+  deniedTopics(context, client, group, names, 'use', (denied) => {
     // Only consumers name their topics.
-    const protocolType = coordinator.group(peer, group)?.protocolType ?? consumerProtocol
+    const protocolType = coordinator.group(client, group)?.protocolType ?? consumerProtocol
     if (protocolType !== consumerProtocol) return respond({ errorCode: ErrorCode.nonEmptyGroup })
-    const members = coordinator.groups(peer, group).flatMap((each) => [...each.members.values()])
+    const members = coordinator.groups(client, group).flatMap((each) => [...each.members.values()])
     const subscribed = new Set(members.flatMap(({ request }) => request.topics))
-    const offsets = coordinator.offsetsOf(peer, group)
+    const offsets = coordinator.offsetsOf(client, group)
     forPartitions(
       withoutRepetitions(topics),
       (name, { index }, answer) => {
-        const address = context.topics.addressOf(peer, name, index)
+        const address = context.topics.addressOf(client, name, index)
         if (denied.has(name)) answer({ error: ErrorCode.groupAuthorizationFailed })
         else if (address === undefined) answer({ error: ErrorCode.unknownTopicOrPartition })
         else if (subscribed.has(name)) answer({ error: ErrorCode.groupSubscribedToTopic })

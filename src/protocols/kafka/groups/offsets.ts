@@ -1,5 +1,5 @@
 import { gather } from '../../../coordination/port/node-calls.ts'
-import type { Peer } from '../../../peers/connections/peer.ts'
+import type { Client } from '../../../clients/connections/client.ts'
 import { partitionIndex } from '../../../destinations/address.ts'
 import { inOrder } from '../../../base/util/in-order.ts'
 import { type Api, type Call, type Handler, handler, type RequestOf } from '../api.ts'
@@ -97,17 +97,17 @@ export function offsetHandlers(coordinator: Coordinator): Handler[] {
       if (request.retentionMs > 0 && !hasWarned) {
         hasWarned = true
         coordinator.context.broker.parts.host.log.warn(
-          call.peer.logFields,
+          call.client.logFields,
           'the retention time of an offset commit has no effect: offsets expire after limits.unusedSeconds',
         )
       }
       commit(coordinator, request, call)
     }),
-    handler(offsetFetch, (request, { peer, version, respond }) => {
+    handler(offsetFetch, (request, { client, version, respond }) => {
       const isStable = version < 7 ? undefined : request.requiresStable
       const fetch = (asked: AskedGroup, then: (group: FetchedGroup) => void): void =>
-        fetchGroup(coordinator, peer, { ...asked, isStable }, (group) => {
-          const mayBeUnstable = request.requiresStable && coordinator.group(peer, asked.group) !== undefined
+        fetchGroup(coordinator, client, { ...asked, isStable }, (group) => {
+          const mayBeUnstable = request.requiresStable && coordinator.group(client, asked.group) !== undefined
           then(version < 2 ? group : forRetry(group, mayBeUnstable))
         })
       if (version < 8) return fetch(request, respond)
@@ -133,19 +133,19 @@ export function offsetHandlers(coordinator: Coordinator): Handler[] {
 function commit(
   coordinator: Coordinator,
   sent: RequestOf<typeof offsetCommit>,
-  { peer, respond }: Call<typeof offsetCommit>,
+  { client, respond }: Call<typeof offsetCommit>,
 ): void {
   const { context } = coordinator
   const { group, topics } = sent
-  peer.allowance?.charge([group])
-  const refusal = coordinator.refusal(peer, group)
-  deniedTopics(context, peer, group, refusal ? [] : topics.map(({ name }) => name), 'use', (denied) => {
-    const error = refusal ?? checkCommitter(coordinator, peer, sent)
-    const offsets = coordinator.offsetsOf(peer, group)
+  client.allowance?.charge([group])
+  const refusal = coordinator.refusal(client, group)
+  deniedTopics(context, client, group, refusal ? [] : topics.map(({ name }) => name), 'use', (denied) => {
+    const error = refusal ?? checkCommitter(coordinator, client, sent)
+    const offsets = coordinator.offsetsOf(client, group)
     forPartitions(
       topics,
       (name, { index, offset, metadata }, answer) => {
-        const address = context.topics.addressOf(peer, name, index)
+        const address = context.topics.addressOf(client, name, index)
         const invalid = commitRefusal(offset, metadata)
         if (denied.has(name)) answer({ error: ErrorCode.groupAuthorizationFailed })
         else if (error !== ErrorCode.none) answer({ error })
@@ -164,37 +164,37 @@ export function commitRefusal(offset: number, metadata: string): ErrorCode | und
 }
 
 /** Whether other users read one of the topics under the name of the group, in which the client's user is no member. */
-export function isReadByOthers(coordinator: Coordinator, peer: Peer, sent: Committer): boolean {
-  const own = coordinator.group(peer, sent.group)
-  const others = coordinator.groups(peer, sent.group).filter((each) => each !== own)
+export function isReadByOthers(coordinator: Coordinator, client: Client, sent: Committer): boolean {
+  const own = coordinator.group(client, sent.group)
+  const others = coordinator.groups(client, sent.group).filter((each) => each !== own)
   const names = sent.topics.map(({ name }) => name)
   return groupsReading(others, names).length > 0
 }
 
 /** A client that selects its partitions itself has no generation. It may commit while the group has no members. */
-export function checkCommitter(coordinator: Coordinator, peer: Peer, sent: Committer): ErrorCode {
-  if (isReadByOthers(coordinator, peer, sent)) return ErrorCode.unknownMemberId
-  const group = coordinator.group(peer, sent.group)
-  if (group) return group.checkCommit(claimOf(peer, sent), sent.generation)
+export function checkCommitter(coordinator: Coordinator, client: Client, sent: Committer): ErrorCode {
+  if (isReadByOthers(coordinator, client, sent)) return ErrorCode.unknownMemberId
+  const group = coordinator.group(client, sent.group)
+  if (group) return group.checkCommit(claimOf(client, sent), sent.generation)
   return sent.generation < 0 ? ErrorCode.none : ErrorCode.unknownMemberId
 }
 
 function fetchGroup(
   coordinator: Coordinator,
-  peer: Peer,
+  client: Client,
   { group, topics, isStable }: AskedGroup,
   then: (fetched: FetchedGroup) => void,
 ): void {
   const { context } = coordinator
-  const refusal = topics === null ? coordinator.refusal(peer, group) : coordinator.fetchRefusal(peer, group)
-  if (topics === null && refusal === undefined) return fetchAll(coordinator, peer, { group, topics, isStable }, then)
-  const offsets = coordinator.offsetsOf(peer, group)
+  const refusal = topics === null ? coordinator.refusal(client, group) : coordinator.fetchRefusal(client, group)
+  if (topics === null && refusal === undefined) return fetchAll(coordinator, client, { group, topics, isStable }, then)
+  const offsets = coordinator.offsetsOf(client, group)
   const asked = withoutRepetitions(topics ?? [])
-  deniedTopics(context, peer, group, refusal ? [] : asked.map(({ name }) => name), 'use', (denied) =>
+  deniedTopics(context, client, group, refusal ? [] : asked.map(({ name }) => name), 'use', (denied) =>
     forPartitions(
       asked,
       (name, { index }, answer) => {
-        const address = context.topics.addressOf(peer, name, index)
+        const address = context.topics.addressOf(client, name, index)
         if (refusal !== undefined || denied.has(name)) answer({ error: refusal ?? ErrorCode.groupAuthorizationFailed })
         else if (address === undefined) answer(coordinator.knowsAllStreams ? { error: ErrorCode.none } : tryAgain)
         else
@@ -235,19 +235,19 @@ function forRetry(answer: FetchedGroup, mayBeUnstable: boolean): FetchedGroup {
 
 function fetchAll(
   coordinator: Coordinator,
-  peer: Peer,
+  client: Client,
   { group, isStable }: AskedGroup,
   then: (fetched: FetchedGroup) => void,
 ): void {
-  coordinator.list(peer, group, (rows) => {
+  coordinator.list(client, group, (rows) => {
     if (typeof rows === 'number') return then({ group, topics: [], errorCode: rows })
     const all = rows.map(([, address]) => ({
       name: topicOf(address),
       partitions: [partitionIndex(address)],
     }))
     const names = all.map(({ name }) => name)
-    deniedTopics(coordinator.context, peer, group, names, 'filter', (denied) =>
-      fetchGroup(coordinator, peer, { group, isStable, topics: all.filter(({ name }) => !denied.has(name)) }, then),
+    deniedTopics(coordinator.context, client, group, names, 'filter', (denied) =>
+      fetchGroup(coordinator, client, { group, isStable, topics: all.filter(({ name }) => !denied.has(name)) }, then),
     )
   })
 }

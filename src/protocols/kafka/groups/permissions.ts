@@ -1,6 +1,6 @@
-import { notAllowed } from '../../../peers/access/authorization/authorization.ts'
-import { certificateOf } from '../../../peers/connections/certificate-facts.ts'
-import { checkClient, type ClientFacts, type Peer } from '../../../peers/connections/peer.ts'
+import { notAllowed } from '../../../clients/access/authorization/authorization.ts'
+import { certificateOf } from '../../../clients/connections/certificate-facts.ts'
+import { checkClient, type ClientFacts, type Client } from '../../../clients/connections/client.ts'
 import { shownAddress } from '../../../destinations/address.ts'
 import {
   authorizeFilters,
@@ -35,19 +35,19 @@ const deniedToMember = new MqttError(
  */
 export function deniedTopics(
   { broker, topics }: KafkaContext,
-  peer: Peer,
+  client: Client,
   group: string,
   names: readonly string[],
   purpose: 'use' | 'filter',
   then: (denied: ReadonlySet<string>) => void,
-  subject: ClientFacts = peer,
+  subject: ClientFacts = client,
 ): void {
-  if (peer.state === 'closed') return
-  const valid = [...new Set(names)].filter((name) => topics.baseOf(peer, name) !== undefined)
+  if (client.state === 'closed') return
+  const valid = [...new Set(names)].filter((name) => topics.baseOf(client, name) !== undefined)
   const shareName = shareNameOf(group)
   const checkOf = (name: string): FilterToCheck => {
     const filter = `$share/${shareName}/$stream/${name}`
-    const parsed = parseFilter(peer.topicPrefix?.filter(filter) ?? filter)
+    const parsed = parseFilter(client.topicPrefix?.filter(filter) ?? filter)
     return { entry: { filter, qos: 1 }, parsed, denied: undefined }
   }
   const refused = new Set<string>()
@@ -56,12 +56,12 @@ export function deniedTopics(
     const noteDenials = (): void => {
       for (const [at, { entry, denied }] of checks.entries()) {
         if (!denied) continue
-        if (refused.size === 0 && purpose === 'use') countRefusedFilter(broker.parts, peer, entry.filter, denied)
+        if (refused.size === 0 && purpose === 'use') countRefusedFilter(broker.parts, client, entry.filter, denied)
         refused.add(valid[first + at]!)
       }
       next()
     }
-    authorizeFilters(broker.parts, peer, checks, noteDenials, subject)
+    authorizeFilters(broker.parts, client, checks, noteDenials, subject)
   }
   const firsts = Array.from({ length: Math.ceil(valid.length / filtersPerStep) }, (_, at) => at * filtersPerStep)
   inOrder(firsts, step, () => then(refused))
@@ -73,22 +73,22 @@ export function deniedTopics(
  */
 export function qualifyingTopics(
   context: KafkaContext,
-  peer: Peer,
+  client: Client,
   group: string,
   named: readonly string[],
   then: (topics: readonly string[] | undefined) => void,
 ): void {
   const { broker, topics } = context
-  const valid = named.filter((name) => topics.baseOf(peer, name) !== undefined)
+  const valid = named.filter((name) => topics.baseOf(client, name) !== undefined)
   if (valid.length > 0) return then(valid)
   const shareName = shareNameOf(group)
-  if (!broker.parts.hooks.authorizeSubscribe && peer.session!.rights?.mayConsume('$stream/+', shareName) !== false)
+  if (!broker.parts.hooks.authorizeSubscribe && client.session!.rights?.mayConsume('$stream/+', shareName) !== false)
     return then(['+'])
-  const all = [...topics.namesOf(peer).values()]
-  deniedTopics(context, peer, group, all, 'filter', (denied) => {
-    const found = all.find((name) => !denied.has(name) && topics.baseOf(peer, name) !== undefined)
+  const all = [...topics.namesOf(client).values()]
+  deniedTopics(context, client, group, all, 'filter', (denied) => {
+    const found = all.find((name) => !denied.has(name) && topics.baseOf(client, name) !== undefined)
     if (found !== undefined) return then([found])
-    countRefusedFilter(broker.parts, peer, `$share/${shareName}/$stream/+`, notAllowed.consumeInGroup)
+    countRefusedFilter(broker.parts, client, `$share/${shareName}/$stream/+`, notAllowed.consumeInGroup)
     then(undefined)
   })
 }
@@ -96,13 +96,13 @@ export function qualifyingTopics(
 /** Tells whether a member was banned or deleted, or has lost a permission. It also works after its connection has ended. */
 export function revocationTest(
   { broker }: KafkaContext,
-  peer: Peer,
+  client: Client,
   group: string,
   topics: readonly string[],
 ): () => boolean {
   const { pastBans, sessions } = broker.parts
-  const session = peer.session!
-  const { username, remote, transport } = peer
+  const session = client.session!
+  const { username, remote, transport } = client
   const fingerprint = certificateOf(transport)?.fingerprint
   const who = { client: session.clientId, username, account: session.account, remote, fingerprint }
   const by = { ...who, leftMs: pastBans.leftMs(who) }
@@ -121,10 +121,10 @@ export function revocationTest(
  * The topics that other users read in a group. A client needs the permission for them, because a leader assigns them.
  * Undefined: they are not known, because the members are not consumers.
  */
-export function topicsOfOthers(peer: Peer, groups: readonly Group[]): string[] | undefined {
+export function topicsOfOthers(client: Client, groups: readonly Group[]): string[] | undefined {
   const others = groups
     .flatMap(({ members }) => [...members.values()])
-    .filter(({ request }) => request.owner !== peer.session!.owner)
+    .filter(({ request }) => request.owner !== client.session!.owner)
   if (others.some(({ request }) => request.protocolType !== consumerProtocol)) return undefined
   return [...new Set(others.flatMap(({ request }) => request.topics))]
 }
@@ -165,7 +165,7 @@ export function isWithin({ topics, users }: Widening, checked: Widening): boolea
 /** Whether all users may read the added topics. Otherwise the join would lock them out of their group. */
 export function checkWidening(
   context: KafkaContext,
-  peer: Peer,
+  connection: Client,
   group: string,
   { topics, users }: Widening,
   then: (mayAll: boolean) => void,
@@ -174,12 +174,12 @@ export function checkWidening(
   const step = ({ client, known }: AffectedUser, next: () => void): void => {
     const decide = ([denied]: ReadonlySet<string>): void => {
       // One user in each turn, so that other clients do not wait.
-      if (denied === undefined) return parts.clock.endOfTurn(() => checkClient(peer, next))
-      countRefusedFilter(parts, peer, `$share/${shareNameOf(group)}/$stream/${denied}`, deniedToMember)
+      if (denied === undefined) return parts.clock.endOfTurn(() => checkClient(connection, next))
+      countRefusedFilter(parts, connection, `$share/${shareNameOf(group)}/$stream/${denied}`, deniedToMember)
       then(false)
     }
     const added = [...topics].filter((topic) => !known.has(topic))
-    deniedTopics(context, peer, group, added, 'filter', decide, client)
+    deniedTopics(context, connection, group, added, 'filter', decide, client)
   }
   inOrder([...users.values()], step, () => then(true))
 }

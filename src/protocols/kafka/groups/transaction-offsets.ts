@@ -1,4 +1,4 @@
-import type { Peer } from '../../../peers/connections/peer.ts'
+import type { Client } from '../../../clients/connections/client.ts'
 import { type Api, type Call, type Handler, handler, type RequestOf } from '../api.ts'
 import { ErrorCode } from '../wire/errors.ts'
 import { array, int16, int32, int64, nullableString, string, struct } from '../wire/fields.ts'
@@ -37,13 +37,13 @@ type Request = RequestOf<typeof txnOffsetCommit>
 export function txnOffsetCommitHandler(coordinator: Coordinator): Handler {
   return handler(txnOffsetCommit, (request, call) => {
     const { group, topics } = request
-    const { peer } = call
-    peer.allowance?.charge([group])
-    const refusal = coordinator.refusal(peer, group)
+    const { client } = call
+    client.allowance?.charge([group])
+    const refusal = coordinator.refusal(client, group)
     if (refusal !== undefined) return refuse(request, call, refusal)
     const names = topics.map(({ name }) => name)
-    deniedTopics(coordinator.context, peer, group, names, 'use', (denied) => {
-      const error = denied.size > 0 ? ErrorCode.groupAuthorizationFailed : checkSender(coordinator, peer, request)
+    deniedTopics(coordinator.context, client, group, names, 'use', (denied) => {
+      const error = denied.size > 0 ? ErrorCode.groupAuthorizationFailed : checkSender(coordinator, client, request)
       if (error === ErrorCode.none) prepare(coordinator, request, call)
       else refuse(request, call, error)
     })
@@ -52,22 +52,22 @@ export function txnOffsetCommitHandler(coordinator: Coordinator): Handler {
 
 function prepare(coordinator: Coordinator, request: Request, call: Call<typeof txnOffsetCommit>): void {
   const { context } = coordinator
-  const { peer, respond } = call
+  const { client, respond } = call
   const topics = request.topics.map(({ name, partitions }) => ({
     name,
-    partitions: partitions.map((sent) => ({ ...sent, address: context.topics.addressOf(peer, name, sent.index) })),
+    partitions: partitions.map((sent) => ({ ...sent, address: context.topics.addressOf(client, name, sent.index) })),
   }))
   const addresses = new Set(topics.flatMap(({ partitions }) => partitions.flatMap(({ address }) => address ?? [])))
   const isLate = (): boolean =>
-    context.replaced.closeIfReplaced(peer, 'offsets', request.producerId, request.producerEpoch)
+    context.replaced.closeIfReplaced(client, 'offsets', request.producerId, request.producerEpoch)
   if (isLate()) return
-  context.transactions.addOffsets(peer, request, [...addresses], (transaction) => {
+  context.transactions.addOffsets(client, request, [...addresses], (transaction) => {
     // A call that was delayed between two nodes may have found the next transaction.
-    if (peer.state === 'closed' || isLate()) return
+    if (client.state === 'closed' || isLate()) return
     if (typeof transaction === 'number') return refuse(request, call, transaction)
-    const before = checkSender(coordinator, peer, request)
+    const before = checkSender(coordinator, client, request)
     if (before !== ErrorCode.none) return refuse(request, call, before)
-    const offsets = coordinator.offsetsOf(peer, request.group)
+    const offsets = coordinator.offsetsOf(client, request.group)
     forPartitions(
       topics,
       (_, { address, offset, metadata }, answer) => {
@@ -77,9 +77,9 @@ function prepare(coordinator: Coordinator, request: Request, call: Call<typeof t
         else offsets(address, { type: 'prepare', transaction, offset, metadata }, answer)
       },
       (results) => {
-        if (peer.state === 'closed') return
+        if (client.state === 'closed') return
         // After a rebalance, the next member may have fetched before these offsets were pending.
-        const after = checkSender(coordinator, peer, request)
+        const after = checkSender(coordinator, client, request)
         if (after === ErrorCode.none) respond({ topics: results })
         else refuse(request, call, after)
       },
@@ -88,12 +88,12 @@ function prepare(coordinator: Coordinator, request: Request, call: Call<typeof t
 }
 
 /** Before KIP-447, and in KafkaJS, a producer names no member. Only its transactional id fences it. */
-function checkSender(coordinator: Coordinator, peer: Peer, request: Request): ErrorCode {
-  const refusal = coordinator.refusal(peer, request.group)
+function checkSender(coordinator: Coordinator, client: Client, request: Request): ErrorCode {
+  const refusal = coordinator.refusal(client, request.group)
   if (refusal !== undefined) return refusal
   if (request.generation < 0 && request.memberId === '' && !request.instanceId)
-    return isReadByOthers(coordinator, peer, request) ? ErrorCode.unknownMemberId : ErrorCode.none
-  const error = checkCommitter(coordinator, peer, request)
+    return isReadByOthers(coordinator, client, request) ? ErrorCode.unknownMemberId : ErrorCode.none
+  const error = checkCommitter(coordinator, client, request)
   // The member has the new generation, and waits for its assignment. Kafka accepts that, and the error would be fatal in Java.
   return error === ErrorCode.rebalanceInProgress ? ErrorCode.none : error
 }

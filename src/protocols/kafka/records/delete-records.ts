@@ -1,4 +1,4 @@
-import { checkClient } from '../../../peers/connections/peer.ts'
+import { checkClient } from '../../../clients/connections/client.ts'
 import { inOrder } from '../../../base/util/in-order.ts'
 import { authorizeChange } from '../admin/permissions.ts'
 import { isCreatedBy } from '../admin/topic-changes.ts'
@@ -29,7 +29,7 @@ const highWatermark = -1
 
 export function deleteRecordsService(context: KafkaContext): KafkaService {
   const deletion = handler(deleteRecords, (request, call) =>
-    whenSynced(context, call.peer, request.topics, () => trimAll(context, request, call)),
+    whenSynced(context, call.client, request.topics, () => trimAll(context, request, call)),
   )
   return { handlers: [deletion] }
 }
@@ -37,24 +37,24 @@ export function deleteRecordsService(context: KafkaContext): KafkaService {
 function trimAll(
   context: KafkaContext,
   request: RequestOf<typeof deleteRecords>,
-  { peer, respond }: Call<typeof deleteRecords>,
+  { client, respond }: Call<typeof deleteRecords>,
 ): void {
   const topics = request.topics.map(({ name }) => ({ name, partitions: new Array<PartitionAnswer>() }))
   inOrder(
     request.topics.flatMap(({ partitions }, at) => partitions.map((each) => ({ ...each, topic: topics[at]! }))),
     ({ topic, index, offset }, next) => {
-      if (peer.state === 'closed') return
+      if (client.state === 'closed') return
       const done = (answer: PartitionAnswer): void => {
         topic.partitions.push(answer)
         // A removal reads a segment, so other clients get a turn.
-        context.broker.destinations.tasks.create(() => checkClient(peer, next))()
+        context.broker.destinations.tasks.create(() => checkClient(client, next))()
       }
       authorizeChange(
         context,
-        peer,
+        client,
         topic.name,
         ({ errorCode }) => done({ index, errorCode }),
-        () => trim(context, peer, { name: topic.name, index, offset }, done),
+        () => trim(context, client, { name: topic.name, index, offset }, done),
       )
     },
     () => respond({ topics }),
@@ -63,16 +63,16 @@ function trimAll(
 
 function trim(
   context: KafkaContext,
-  peer: KafkaConnection,
+  client: KafkaConnection,
   { name, index, offset }: { name: string; index: number; offset: number },
   done: (answer: PartitionAnswer) => void,
 ): void {
   const refuse = (errorCode: ErrorCode): void => done({ index, errorCode })
-  const hosted = ledPartition(context, peer, name, index)
+  const hosted = ledPartition(context, client, name, index)
   if (typeof hosted === 'number') return refuse(hosted)
   const { audit } = context.broker.parts
-  if (!isCreatedBy(context, hosted, peer.session!.owner)) {
-    audit.refused(peer, 'trim', `$stream/${name}`, 'its user has not created the topic')
+  if (!isCreatedBy(context, hosted, client.session!.owner)) {
+    audit.refused(client, 'trim', `$stream/${name}`, 'its user has not created the topic')
     return refuse(ErrorCode.topicAuthorizationFailed)
   }
   // The new node may have copied these records already.
@@ -82,7 +82,7 @@ function trim(
   if (end < 0 || end > stream.log.durable) return refuse(ErrorCode.offsetOutOfRange)
   stream.trim(end)
   stream.flush()
-  audit.changedStream(peer, 'trim', `$stream/${name}`)
+  audit.changedStream(client, 'trim', `$stream/${name}`)
   context.holders.of(stream.address).awaitStore(
     (recorded) => stream.whenRecorded(recorded),
     (outcome) => {

@@ -1,9 +1,9 @@
-import { checkClient } from '../../../peers/connections/peer.ts'
+import { checkClient } from '../../../clients/connections/client.ts'
 import type { ReadEnd, ReadRange } from '../../../destinations/consumers/offset-reader.ts'
 import { usedOffsets } from '../../../destinations/log/gaps.ts'
 import type { PositionHolder } from '../../../destinations/output/positions.ts'
 import type { MessageStream } from '../../../destinations/stream/stream.ts'
-import { congestedBytes } from '../../../mqtt/output.ts'
+import { congestedBytes } from '../../../mqtt/send-buffer.ts'
 import { largeMessageBytes } from '../../../sessions/message-memory.ts'
 import { MiB } from '../../../base/util/units.ts'
 import type { AnswerMemory } from '../answer-memory.ts'
@@ -118,8 +118,8 @@ export function fetchService(context: KafkaContext): KafkaService {
   const open = new Set<OpenFetch>()
   const handle = (request: RequestOf<typeof fetch>, call: Call<typeof fetch>): void => {
     if (request.sessionEpoch > 0) return call.respond({ errorCode: ErrorCode.fetchSessionIdNotFound, topics: [] })
-    const history = histories.get(call.peer) ?? { count: 0, gaps: new WeakMap() }
-    histories.set(call.peer, history)
+    const history = histories.get(call.client) ?? { count: 0, gaps: new WeakMap() }
+    histories.set(call.client, history)
     new OpenFetch(context, request, call, history, open).begin()
   }
   return {
@@ -128,7 +128,7 @@ export function fetchService(context: KafkaContext): KafkaService {
       for (const each of open) each.tick(nowMs)
       for (const { answerMemory } of histories.keys()) answerMemory.tick(nowMs)
     },
-    closed: (peer) => histories.delete(peer),
+    closed: (client) => histories.delete(client),
   }
 }
 
@@ -163,18 +163,18 @@ class OpenFetch implements PositionHolder {
     this.#call = call
     this.#history = history
     this.#open = open
-    this.#memory = call.peer.answerMemory
+    this.#memory = call.client.answerMemory
     this.#dueMs = broker.parts.now() + Math.min(request.maxWaitMs, maxWaitMs)
-    this.onReadable = broker.destinations.tasks.create(() => checkClient(call.peer, () => this.#run()))
+    this.onReadable = broker.destinations.tasks.create(() => checkClient(call.client, () => this.#run()))
     this.#byTopic = request.topics.map((topic) => {
-      const name = call.version < 13 ? topic.name : topics.nameOfId(call.peer, topic.id)
+      const name = call.version < 13 ? topic.name : topics.nameOfId(call.client, topic.id)
       return topic.partitions.map((partition) => ({ ...partition, name, errorCode: ErrorCode.none }))
     })
   }
 
   begin(): void {
     const names = this.#byTopic.flatMap(([first]) => first?.name ?? [])
-    authorizeReading(this.#context, this.#call.peer, names, () => {
+    authorizeReading(this.#context, this.#call.client, names, () => {
       this.#rulesVersion = this.#context.broker.parts.sessions.rulesVersion
       this.#open.add(this)
       this.#memory.beginFetch(this.onReadable)
@@ -216,7 +216,7 @@ class OpenFetch implements PositionHolder {
     const { name, index, offset, maxBytes } = partition
     if (this.#call.version < fetch.recordsFrom) return ErrorCode.unsupportedVersion
     if (name === undefined) return ErrorCode.unknownTopicId
-    const hosted = readablePartition(this.#context, this.#call.peer, name, index)
+    const hosted = readablePartition(this.#context, this.#call.client, name, index)
     if (typeof hosted === 'number') return hosted
     const stream: MessageStream = hosted.destination
     const { log, outputs, definition } = stream
@@ -260,7 +260,7 @@ class OpenFetch implements PositionHolder {
 
   #run(): void {
     if (!this.#open.has(this)) return
-    const cursors = this.#call.peer.ended || this.#isAbandoned ? [] : this.#cursors
+    const cursors = this.#call.client.ended || this.#isAbandoned ? [] : this.#cursors
     let isFull = false
     for (let left = cursors.length; left > 0; left--, this.#first++) {
       const end = this.#read(cursors[this.#first % cursors.length]!)
@@ -313,7 +313,7 @@ class OpenFetch implements PositionHolder {
     const isFilled = (): boolean => this.#bytes > 0 && maxBytes - batch.bytes < Math.min(cursor.maxBytes, 1024)
     // Otherwise each partition would read a segment, only to find that nothing fits.
     if (isFilled() || !this.#memory.reserve(this.#deferredBytes(cursor))) return 'full'
-    const reader = consuming.port.offsetReaderOf(this.#call.peer)
+    const reader = consuming.port.offsetReaderOf(this.#call.client)
     let isAnswerReserved = false
     const end = reader.read(stream, cursor, (entry) => {
       if (isAnswerReserved) return batch.add(entry, maxBytes)
@@ -346,7 +346,7 @@ class OpenFetch implements PositionHolder {
   #answer({ name, index, offset, errorCode, cursor }: FetchedPartition): Written<typeof partitionAnswer> {
     if (cursor === undefined) return { index, errorCode }
     const { stream, batch, first, next, isCommittedOnly } = cursor
-    const hosted = readablePartition(this.#context, this.#call.peer, name!, index)
+    const hosted = readablePartition(this.#context, this.#call.client, name!, index)
     if (typeof hosted === 'number') return { index, errorCode: hosted }
     if (hosted.destination !== stream) return { index, errorCode: ErrorCode.notLeaderOrFollower }
     const { durable, committed } = stream.log

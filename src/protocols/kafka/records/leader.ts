@@ -1,4 +1,4 @@
-import { checkClient, type Peer } from '../../../peers/connections/peer.ts'
+import { checkClient, type Client } from '../../../clients/connections/client.ts'
 import { gather } from '../../../coordination/port/node-calls.ts'
 import { baseAddress, publicFilters } from '../../../destinations/address.ts'
 import type { HostedDestination } from '../../../destinations/hosted-destination.ts'
@@ -13,8 +13,13 @@ export const readCommitted = 1
 export type HostedStream = HostedDestination & { readonly destination: MessageStream }
 
 /** A partition, if this node or one of its stand-ins may give out its offsets now. It checks no permissions. */
-export function ledPartition(context: KafkaContext, peer: Peer, name: string, index: number): HostedStream | ErrorCode {
-  return ledStream(context, context.topics.addressOf(peer, name, index))
+export function ledPartition(
+  context: KafkaContext,
+  client: Client,
+  name: string,
+  index: number,
+): HostedStream | ErrorCode {
+  return ledStream(context, context.topics.addressOf(client, name, index))
 }
 
 /** As `ledPartition`. @param address undefined: this node knows no such partition */
@@ -45,11 +50,16 @@ interface AskedTopic {
  * Calls `then` when the offsets of these partitions include the messages that have arrived, because a sync that nobody awaits is
  * deferred. During an outage of the replica, it is called without them.
  */
-export function whenSynced(context: KafkaContext, peer: Peer, topics: readonly AskedTopic[], then: () => void): void {
+export function whenSynced(
+  context: KafkaContext,
+  client: Client,
+  topics: readonly AskedTopic[],
+  then: () => void,
+): void {
   const behind = new Set<PartitionHolder>()
   for (const { name, partitions } of topics)
     for (const { index } of partitions) {
-      const hosted = ledPartition(context, peer, name, index)
+      const hosted = ledPartition(context, client, name, index)
       if (typeof hosted === 'number') continue
       const { log, address } = hosted.destination
       if (log.durable < log.end) behind.add(context.holders.of(address))
@@ -60,30 +70,30 @@ export function whenSynced(context: KafkaContext, peer: Peer, topics: readonly A
     holder.awaitStore((done) => store.whenDurable(store.sync(), done), synced)
   }
   // The logs learn of the sync after those who wait for it.
-  const later = context.broker.destinations.tasks.create(() => checkClient(peer, then))
+  const later = context.broker.destinations.tasks.create(() => checkClient(client, then))
   gather([...behind], sync, later)
 }
 
 /** Comes before `readablePartition`. */
 export function authorizeReading(
   { broker, topics }: KafkaContext,
-  peer: Peer,
+  client: Client,
   names: readonly string[],
   then: () => void,
 ): void {
-  const bases = names.flatMap((name) => topics.baseOf(peer, name) ?? [])
-  broker.consuming.port.offsetReaderOf(peer).authorize(bases, then)
+  const bases = names.flatMap((name) => topics.baseOf(client, name) ?? [])
+  broker.consuming.port.offsetReaderOf(client).authorize(bases, then)
 }
 
 export function readablePartition(
   context: KafkaContext,
-  peer: Peer,
+  client: Client,
   name: string,
   index: number,
 ): HostedStream | ErrorCode {
-  const base = context.topics.baseOf(peer, name)
-  const isDenied = base !== undefined && !context.broker.consuming.port.offsetReaderOf(peer).mayRead(base)
-  return isDenied ? ErrorCode.topicAuthorizationFailed : ledPartition(context, peer, name, index)
+  const base = context.topics.baseOf(client, name)
+  const isDenied = base !== undefined && !context.broker.consuming.port.offsetReaderOf(client).mayRead(base)
+  return isDenied ? ErrorCode.topicAuthorizationFailed : ledPartition(context, client, name, index)
 }
 
 export function logStartOf({ log }: MessageStream): number {

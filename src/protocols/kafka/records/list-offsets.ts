@@ -1,4 +1,4 @@
-import { checkClient } from '../../../peers/connections/peer.ts'
+import { checkClient } from '../../../clients/connections/client.ts'
 import { firstOfLatest, firstSince, type TimedOffset } from '../../../destinations/log/timestamps.ts'
 import type { MessageStream } from '../../../destinations/stream/stream.ts'
 import { inOrder } from '../../../base/util/in-order.ts'
@@ -46,7 +46,7 @@ export function listOffsetsService(context: KafkaContext): KafkaService {
       handler(listOffsets, (request, call) => {
         const names = request.topics.map(({ name }) => name)
         const answer = (): void => list(context, request, call)
-        authorizeReading(context, call.peer, names, () => whenSynced(context, call.peer, request.topics, answer))
+        authorizeReading(context, call.client, names, () => whenSynced(context, call.client, request.topics, answer))
       }),
     ],
   }
@@ -55,7 +55,7 @@ export function listOffsetsService(context: KafkaContext): KafkaService {
 function list(
   context: KafkaContext,
   request: RequestOf<typeof listOffsets>,
-  { peer, respond }: Call<typeof listOffsets>,
+  { client, respond }: Call<typeof listOffsets>,
 ): void {
   const topics = request.topics.map(({ name }) => ({ name, partitions: new Array<PartitionAnswer>() }))
   const asked = request.topics.flatMap(({ partitions }, at) =>
@@ -63,7 +63,7 @@ function list(
   )
   const seen = new Set<object>()
   const answer = (name: string, index: number, timestamp: number): PartitionAnswer => {
-    const hosted = readablePartition(context, peer, name, index)
+    const hosted = readablePartition(context, client, name, index)
     if (typeof hosted === 'number') return { index, errorCode: hosted }
     if (seen.has(hosted) || timestamp < Place.maxTimestamp) return { index, errorCode: ErrorCode.invalidRequest }
     seen.add(hosted)
@@ -73,10 +73,10 @@ function list(
   inOrder(
     asked,
     ({ topic, index, timestamp }, next) => {
-      if (peer.state === 'closed') return
+      if (client.state === 'closed') return
       topic.partitions.push(answer(topic.name, index, timestamp))
       // A search reads a segment, so other clients get a turn.
-      context.broker.destinations.tasks.create(() => checkClient(peer, next))()
+      context.broker.destinations.tasks.create(() => checkClient(client, next))()
     },
     () => respond({ topics }),
   )

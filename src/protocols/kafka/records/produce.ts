@@ -1,4 +1,4 @@
-import type { Peer } from '../../../peers/connections/peer.ts'
+import type { Client } from '../../../clients/connections/client.ts'
 import { topicOfAddress } from '../../../destinations/address.ts'
 import type { StreamDefinition } from '../../../destinations/definition.ts'
 import { asBuffer } from '../../../base/message/bytes.ts'
@@ -74,7 +74,7 @@ interface PendingAnswer {
 export class Producers implements KafkaService {
   readonly handlers = [
     handler(produce, (request, call) =>
-      this.#context.gate.pass(call.peer, request.acks !== 0, () => this.#produce(request, call)),
+      this.#context.gate.pass(call.client, request.acks !== 0, () => this.#produce(request, call)),
     ),
   ]
   readonly #context: KafkaContext
@@ -89,11 +89,11 @@ export class Producers implements KafkaService {
     this.#hookMemory = new HookMemory(context.broker.parts)
   }
 
-  closed(peer: Peer): void {
-    this.#hookMemory.release(peer)
+  closed(client: Client): void {
+    this.#hookMemory.release(client)
   }
 
-  #produce({ acks, topics }: RequestOf<typeof produce>, { peer, respond }: Call<typeof produce>): void {
+  #produce({ acks, topics }: RequestOf<typeof produce>, { client, respond }: Call<typeof produce>): void {
     const packetBytes = Math.max(MiB, this.#context.broker.parts.limits.packetBytes)
     const budget = new Budget(Math.min(maxExpansion.factor * packetBytes, packetBytes + maxExpansion.bytes))
     const byTopic = topics.map(({ name, partitions }) =>
@@ -113,18 +113,18 @@ export class Producers implements KafkaService {
       const failed = all.find(({ answer }) => answer.errorCode !== undefined)?.answer
       if (failed === undefined) return respond(undefined)
       // Without an answer, only this makes the client look for the leader again.
-      peer.fail(
+      client.fail(
         malformedRequest(`records with acks=0 were rejected: error ${failed.errorCode}`, Reason.unspecifiedError),
       )
     }
     inOrder(
       all,
       (partition, next) =>
-        this.#hookMemory.admit(peer, () =>
-          this.#append(peer, partition, budget, (answer) => {
-            this.#hookMemory.release(peer)
+        this.#hookMemory.admit(client, () =>
+          this.#append(client, partition, budget, (answer) => {
+            this.#hookMemory.release(client)
             if (answer) pending.push(answer)
-            if (peer.state !== 'closed') next()
+            if (client.state !== 'closed') next()
           }),
         ),
       finish,
@@ -144,18 +144,18 @@ export class Producers implements KafkaService {
 
   /** Fills in the answer. @param then gets nothing if the answer is final */
   #append(
-    peer: KafkaConnection,
+    client: KafkaConnection,
     partition: ProducedPartition,
     budget: Budget,
     then: (pending?: PendingAnswer) => void,
   ): void {
     const { name, answer, records } = partition
     const { broker, topics, holders, replaced } = this.#context
-    const address = topics.addressOf(peer, name, answer.index)
-    const base = topics.baseOf(peer, name)
-    const place = base === undefined ? undefined : placeOf(peer, base, partition)
+    const address = topics.addressOf(client, name, answer.index)
+    const base = topics.baseOf(client, name)
+    const place = base === undefined ? undefined : placeOf(client, base, partition)
     const setError = (cause: ErrorCode, why?: string): void => {
-      const errorCode = address === undefined ? cause : this.#refusals.errorFor(peer, address, cause)
+      const errorCode = address === undefined ? cause : this.#refusals.errorFor(client, address, cause)
       answer.errorCode = place
         ? this.#resumed.errorFor(place.key, place.first, errorCode, broker.parts.now())
         : errorCode
@@ -169,19 +169,19 @@ export class Producers implements KafkaService {
     const holder = holders.of(address ?? base)
     const { store } = holder.broker.parts
     const topic = broker.parts.topics.named(topicOfAddress(base))
-    const find = (): HostedStream | ErrorCode => ledPartition(this.#context, peer, name, answer.index)
+    const find = (): HostedStream | ErrorCode => ledPartition(this.#context, client, name, answer.index)
     // A client learns nothing about streams that it may not use. The port counts its refusal.
-    const hosted = peer.session!.mayPublish(topic) ? find() : undefined
+    const hosted = client.session!.mayPublish(topic) ? find() : undefined
     if (typeof hosted === 'number') return refuse(hosted)
     const definition = hosted?.destination.definition
     const nowMs = Math.floor(broker.parts.clock.wall())
-    const batch = this.#read(peer, topic, definition, nowMs, records, budget)
+    const batch = this.#read(client, topic, definition, nowMs, records, budget)
     const refuseRecords = ({ refusal, message, records: recordErrors }: RefusedBatch, remedy: string): void => {
       const isTooLarge = refusal === 'too-large'
       const reason = isTooLarge ? Reason.packetTooLarge : Reason.payloadFormatInvalid
       const facts = { remedy: isTooLarge ? remedies.kafkaSizes : remedy }
       broker.parts.refusals.message(
-        peer,
+        client,
         topic.shown,
         { reason, message, facts },
         isTooLarge ? 'quota-exceeded' : 'invalid-records',
@@ -195,14 +195,14 @@ export class Producers implements KafkaService {
     // A late batch of an aborted transaction can have the sequence number that the partition expects.
     if (
       batch.sequence?.isTransactional &&
-      replaced.closeIfReplaced(peer, 'records', batch.sequence.producer, batch.sequence.epoch)
+      replaced.closeIfReplaced(client, 'records', batch.sequence.producer, batch.sequence.epoch)
     )
       return then()
     answer.logStartOffset = hosted && logStartOf(hosted.destination)
     const mayResume = place !== undefined && this.#resumed.mayResume(place.key, place.first)
     const sequence = batch.sequence && { ...batch.sequence, mayResume }
     broker.publishing.batches.publish(
-      peer,
+      client,
       { ...batch, sequence, store, target: () => (find() === hosted ? hosted : undefined) },
       (result) => {
         if ('refusal' in result) {
@@ -218,11 +218,11 @@ export class Producers implements KafkaService {
             withdraw: () => setError(ErrorCode.notLeaderOrFollower),
           })
         }
-        this.#refusals.end(peer, result.stream.address)
+        this.#refusals.end(client, result.stream.address)
         if (place) this.#resumed.accepted(place.key)
         answer.baseOffset = result.offset
         if (definition?.kafka?.usesAppendTime) answer.logAppendTimeMs = nowMs
-        else if (definition?.kafka?.maxFutureMs === undefined) this.#warnOfFuture(peer, result.stream, records, nowMs)
+        else if (definition?.kafka?.maxFutureMs === undefined) this.#warnOfFuture(client, result.stream, records, nowMs)
         then({
           holder,
           wait: (done) => result.stream.log.whenDurable(done),
@@ -232,19 +232,24 @@ export class Producers implements KafkaService {
     )
   }
 
-  #warnOfFuture(peer: KafkaConnection, stream: { readonly address: string }, records: Uint8Array, nowMs: number): void {
+  #warnOfFuture(
+    client: KafkaConnection,
+    stream: { readonly address: string },
+    records: Uint8Array,
+    nowMs: number,
+  ): void {
     const timestamp = Number(asBuffer(records).readBigInt64BE(BatchField.maxTimestamp))
     if (timestamp - nowMs <= usualFutureMs || this.#warned.has(stream)) return
     this.#warned.add(stream)
     this.#context.broker.parts.host.log.warn(
-      { ...peer.logFields, address: stream.address, timestamp },
+      { ...client.logFields, address: stream.address, timestamp },
       'a record is more than an hour in the future: check the clocks, and that the producer sends milliseconds; ' +
         'set message.timestamp.after.max.ms to reject such records',
     )
   }
 
   #read(
-    peer: Peer,
+    client: Client,
     topic: Topic,
     definition: StreamDefinition | undefined,
     nowMs: number,
@@ -256,7 +261,7 @@ export class Producers implements KafkaService {
     try {
       const batch = readBatch(asBuffer(records), {
         topic,
-        publisher: peer.session,
+        publisher: client.session,
         limits,
         budget,
         areKept: !store.hasDisk,
@@ -264,7 +269,10 @@ export class Producers implements KafkaService {
         rules: definition?.kafka,
         nowMs,
       })
-      this.#hookMemory.take(peer, records.length + leftBytes - budget.leftBytes + messageBytes * batch.messages.length)
+      this.#hookMemory.take(
+        client,
+        records.length + leftBytes - budget.leftBytes + messageBytes * batch.messages.length,
+      )
       return batch
     } catch (error) {
       if (error instanceof RefusedBatch) return error
@@ -284,7 +292,7 @@ function errorCodeOf(refusal: keyof typeof errorCodes, records: Uint8Array): Err
 
 /** Reads only the header, because a batch can be refused before it is decoded. Undefined: it is not idempotent. */
 function placeOf(
-  peer: Peer,
+  client: Client,
   base: string,
   { records, answer }: ProducedPartition,
 ): { key: string; first: number } | undefined {
@@ -292,7 +300,7 @@ function placeOf(
   if (batch.length < BatchField.records || batch.readInt8(BatchField.producerId) < 0) return undefined
   const producerAndEpoch = batch.toString('hex', BatchField.producerId, BatchField.baseSequence)
   return {
-    key: `${base}/${answer.index}/${producerAndEpoch}/${peer.session!.owner}`,
+    key: `${base}/${answer.index}/${producerAndEpoch}/${client.session!.owner}`,
     first: batch.readInt32BE(BatchField.baseSequence),
   }
 }

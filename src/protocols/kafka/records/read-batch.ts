@@ -1,7 +1,7 @@
 import type { KafkaRules } from '../../../destinations/definition.ts'
 import type { BatchSequence } from '../../../destinations/log/producer-sequences.ts'
 import { maxTimestampMs } from '../../../payloads/formats/kafka-record.ts'
-import type { Limits } from '../../../peers/limits/limits.ts'
+import type { Limits } from '../../../clients/limits/limits.ts'
 import { Message } from '../../../base/message/message.ts'
 import type { Topic } from '../../../base/message/topic.ts'
 import { MiB } from '../../../base/util/units.ts'

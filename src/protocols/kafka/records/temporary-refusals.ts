@@ -1,4 +1,4 @@
-import type { Peer } from '../../../peers/connections/peer.ts'
+import type { Client } from '../../../clients/connections/client.ts'
 import { ErrorCode } from '../wire/errors.ts'
 
 /** An idempotent producer has at most five batches in flight. */
@@ -15,13 +15,13 @@ interface Refusal {
  */
 export class TemporaryRefusals {
   /** By the address of the partition. */
-  readonly #last = new WeakMap<Peer, Map<string, Refusal>>()
+  readonly #last = new WeakMap<Client, Map<string, Refusal>>()
 
   /** Call it for each refused batch. @returns the error for the client */
-  errorFor(peer: Peer, address: string, errorCode: ErrorCode): ErrorCode {
-    const refusals = this.#last.get(peer) ?? new Map<string, Refusal>()
+  errorFor(client: Client, address: string, errorCode: ErrorCode): ErrorCode {
+    const refusals = this.#last.get(client) ?? new Map<string, Refusal>()
     if (errorCode === ErrorCode.notLeaderOrFollower || errorCode === ErrorCode.notEnoughReplicas)
-      this.#last.set(peer, refusals.set(address, { errorCode, repeatsLeft: batchesBehind }))
+      this.#last.set(client, refusals.set(address, { errorCode, repeatsLeft: batchesBehind }))
     const isGap = errorCode === ErrorCode.outOfOrderSequenceNumber || errorCode === ErrorCode.unknownProducerId
     const last = refusals.get(address)
     if (!isGap || last === undefined) return errorCode
@@ -30,7 +30,7 @@ export class TemporaryRefusals {
   }
 
   /** A batch was accepted. */
-  end(peer: Peer, address: string): void {
-    this.#last.get(peer)?.delete(address)
+  end(client: Client, address: string): void {
+    this.#last.get(client)?.delete(address)
   }
 }

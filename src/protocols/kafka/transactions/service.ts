@@ -25,10 +25,10 @@ export function transactionService(context: KafkaContext): KafkaService {
       handler(addPartitionsToTxn, (request, call) => addPartitions(context, request, call)),
       // The rules for a group depend on its topics, so TxnOffsetCommit checks them.
       handler(addOffsetsToTxn, (request, call) =>
-        ask(context, call, beginning(call.peer, request, []), ({ error }) => call.respond({ errorCode: error })),
+        ask(context, call, beginning(call.client, request, []), ({ error }) => call.respond({ errorCode: error })),
       ),
       handler(endTxn, (request, call) =>
-        ask(context, call, { ...callerOf(call.peer, request), type: 'end', commits: request.commits }, ({ error }) =>
+        ask(context, call, { ...callerOf(call.client, request), type: 'end', commits: request.commits }, ({ error }) =>
           call.respond({ errorCode: error }),
         ),
       ),
@@ -56,11 +56,11 @@ function init(
   call: Call<typeof initProducerId>,
 ): void {
   const { transactionalId, timeoutMs } = request
-  const { peer, respond } = call
+  const { client, respond } = call
   const answer: Answer = ({ error, producer }) =>
     respond({ errorCode: error, producerId: BigInt(producer?.producerId ?? -1), producerEpoch: producer?.epoch ?? -1 })
   const refuse = (error: ErrorCode, message: string): void => {
-    report(context, peer, { reason: Reason.protocolError, message, facts: { remedy: remedies.kafkaProducer } })
+    report(context, client, { reason: Reason.protocolError, message, facts: { remedy: remedies.kafkaProducer } })
     answer({ error })
   }
   if (!transactionalId) {
@@ -71,7 +71,7 @@ function init(
     return refuse(ErrorCode.invalidRequest, `transactional.id has more than ${maxIdChars} characters`)
   if (timeoutMs < 1 || timeoutMs > maxTimeoutMs)
     return refuse(ErrorCode.invalidTransactionTimeout, `transaction.timeout.ms must be from 1 to ${maxTimeoutMs}`)
-  const caller = callerOf(peer, { ...request, transactionalId })
+  const caller = callerOf(client, { ...request, transactionalId })
   ask(context, call, { ...caller, type: 'init', timeoutMs }, answer)
 }
 
@@ -80,8 +80,8 @@ function addPartitions(
   request: RequestOf<typeof addPartitionsToTxn>,
   call: Call<typeof addPartitionsToTxn>,
 ): void {
-  const { peer, respond } = call
-  const found = request.topics.map(({ name, partitions }) => writablePartitions(context, peer, name, partitions))
+  const { client, respond } = call
+  const found = request.topics.map(({ name, partitions }) => writablePartitions(context, client, name, partitions))
   const answer: Answer = ({ error }) => {
     const errorOf = (result: string | ErrorCode): ErrorCode => (typeof result === 'number' ? result : error)
     const topics = request.topics.map(({ name, partitions }, topic) => ({
@@ -93,55 +93,55 @@ function addPartitions(
   const partitions = [...new Set(found.flat())]
   if (!partitions.every((result) => typeof result === 'string'))
     return answer({ error: ErrorCode.operationNotAttempted })
-  ask(context, call, beginning(peer, request, partitions), answer)
+  ask(context, call, beginning(client, request, partitions), answer)
 }
 
-function beginning(peer: KafkaConnection, producer: ProducerFields, partitions: readonly string[]): CallTo<'add'> {
-  const { account } = peer.session!
-  return { ...callerOf(peer, producer), type: 'add', mayBegin: true, account, partitions, offsetPartitions: [] }
+function beginning(client: KafkaConnection, producer: ProducerFields, partitions: readonly string[]): CallTo<'add'> {
+  const { account } = client.session!
+  return { ...callerOf(client, producer), type: 'add', mayBegin: true, account, partitions, offsetPartitions: [] }
 }
 
 /** The address or the error of each partition. A client learns nothing about a stream to which it may not write. */
 function writablePartitions(
   context: KafkaContext,
-  peer: KafkaConnection,
+  client: KafkaConnection,
   name: string,
   indexes: readonly number[],
 ): (string | ErrorCode)[] {
   const { topics, broker } = context
-  const base = topics.baseOf(peer, name)
+  const base = topics.baseOf(client, name)
   if (base === undefined) return indexes.map(() => ErrorCode.invalidTopic)
   const topic = broker.parts.topics.named(topicOfAddress(base))
-  if (peer.session!.mayPublish(topic))
-    return indexes.map((index) => topics.addressOf(peer, name, index) ?? ErrorCode.unknownTopicOrPartition)
+  if (client.session!.mayPublish(topic))
+    return indexes.map((index) => topics.addressOf(client, name, index) ?? ErrorCode.unknownTopicOrPartition)
   const message = 'the ACL rules do not allow the client to write to this stream'
-  report(context, peer, { reason: Reason.notAuthorized, message, facts: { remedy: remedies.publish } }, topic.shown)
+  report(context, client, { reason: Reason.notAuthorized, message, facts: { remedy: remedies.publish } }, topic.shown)
   return indexes.map(() => ErrorCode.topicAuthorizationFailed)
 }
 
 function ask(
   context: KafkaContext,
-  { peer, version }: Pick<Call<typeof endTxn>, 'peer' | 'version'>,
+  { client, version }: Pick<Call<typeof endTxn>, 'client' | 'version'>,
   call: Exclude<CoordinatorCall, { type: 'check' }>,
   answer: Answer,
 ): void {
   const { transactions, replaced, gate } = context
-  gate.pass(peer, true, () => {
+  gate.pass(client, true, () => {
     // Requests do not name their transaction. One that is delayed between two nodes could end the next one.
     if (!servesCoordinator(context)) return answer({ error: ErrorCode.notCoordinator })
     // An InitProducerId that names its epoch changes nothing when it comes again.
-    if (call.type === 'init' && call.producerId < 0 && replaced.refusesStart(peer, call.id))
+    if (call.type === 'init' && call.producerId < 0 && replaced.refusesStart(client, call.id))
       return answer({ error: ErrorCode.notCoordinator })
-    if (call.type !== 'init' && replaced.closeIfReplaced(peer, 'coordinator', call.producerId, call.epoch)) return
-    peer.allowance?.lend(1, 0)
+    if (call.type !== 'init' && replaced.closeIfReplaced(client, 'coordinator', call.producerId, call.epoch)) return
+    client.allowance?.lend(1, 0)
     transactions.call(call, (result) => {
-      if (result.why !== undefined && peer.state === 'connected') report(context, peer, noCapacity(result.why))
+      if (result.why !== undefined && client.state === 'connected') report(context, client, noCapacity(result.why))
       const isUnknown = result.error === ErrorCode.producerFenced && version < fencedFrom[call.type]
       answer(isUnknown ? { error: ErrorCode.invalidProducerEpoch } : result)
     })
   })
 }
 
-function report({ broker }: KafkaContext, peer: KafkaConnection, refusal: Refusal, topic = ''): void {
-  broker.parts.refusals.message(peer, topic, refusal, 'transaction-failed')
+function report({ broker }: KafkaContext, client: KafkaConnection, refusal: Refusal, topic = ''): void {
+  broker.parts.refusals.message(client, topic, refusal, 'transaction-failed')
 }

@@ -5,7 +5,7 @@ import { NodeCalls, servingJson } from '../../../coordination/port/node-calls.ts
 import { transactionsAddress } from '../../../destinations/address.ts'
 import { streamDefaults } from '../../../destinations/definition.ts'
 import type { HostedDestination } from '../../../destinations/hosted-destination.ts'
-import type { Peer } from '../../../peers/connections/peer.ts'
+import type { Client } from '../../../clients/connections/client.ts'
 import { servedStream } from '../groups/group-positions.ts'
 import { ErrorCode } from '../wire/errors.ts'
 import {
@@ -47,7 +47,7 @@ type AbortOutcome = 'aborted' | 'not-open' | 'committing' | 'unavailable'
 /** A request may wait for the previous transaction, and then for its own partitions. */
 const callMs = 3 * holdMs
 
-export function callerOf({ session }: Peer, fields: ProducerFields): OwnedId & Producer {
+export function callerOf({ session }: Client, fields: ProducerFields): OwnedId & Producer {
   return {
     owner: session!.owner,
     id: fields.transactionalId,
@@ -100,12 +100,12 @@ export class KafkaTransactions {
 
   /** Makes the partitions that a group reads participants of the open transaction. @param then gets the errors of TxnOffsetCommit */
   addOffsets(
-    peer: Peer,
+    client: Client,
     producer: ProducerFields,
     offsetPartitions: readonly string[],
     then: (result: TransactionName | ErrorCode) => void,
   ): void {
-    const caller = callerOf(peer, producer)
+    const caller = callerOf(client, producer)
     this.call({ ...caller, type: 'add', mayBegin: false, partitions: [], offsetPartitions }, ({ error, number }) => {
       if (number !== undefined) return then({ ...caller, number })
       if (error === ErrorCode.producerFenced) return then(ErrorCode.invalidProducerEpoch)

@@ -4,7 +4,7 @@ import { Duplex } from 'node:stream'
 import { connect as connectTls } from 'node:tls'
 import { expect, onTestFinished, test, vi } from 'vitest'
 import type { Clock } from '../../../../src/base/host.ts'
-import { defaultLimits } from '../../../../src/peers/limits/limits.ts'
+import { defaultLimits } from '../../../../src/clients/limits/limits.ts'
 import { handshakeBytes } from '../../../../src/base/platform/net/handshake-memory.ts'
 import {
   type PendingConnection,

@@ -2,7 +2,7 @@ import type { ClientRequest } from 'node:http'
 import type { Duplex } from 'node:stream'
 import { connectAsync } from 'mqtt'
 import { expect, onTestFinished, test, vi } from 'vitest'
-import type { Peer } from '../../../../src/peers/connections/peer.ts'
+import type { Client } from '../../../../src/clients/connections/client.ts'
 import { Authority } from '../../../support/authority.ts'
 import { startBroker } from '../../../support/broker.ts'
 
@@ -27,7 +27,7 @@ test.each(
   const socket = below ?? client.stream
   onTestFinished(() => void client.end(true))
   await client.subscribeAsync('t')
-  const { output, transport }: Peer = broker.node.broker.sessions.get('slow')!.connection!
+  const { output, transport }: Client = broker.node.broker.sessions.get('slow')!.connection!
   const marks = new Set<number>()
   const pauseBriefly = (): void => {
     if (output.unsentBytes > 0) marks.add(output.writes - (transport.joinedBytes ?? 0))

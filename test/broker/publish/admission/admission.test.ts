@@ -1,5 +1,5 @@
 import { describe, expect, test } from 'vitest'
-import type { PublishRequest } from '../../../../src/peers/connections/hooks.ts'
+import type { PublishRequest } from '../../../../src/clients/connections/hooks.ts'
 import { publishAll } from '../../../../src/admin/messages/publishing.ts'
 import { adminServices } from '../../../../src/admin/services.ts'
 import { explainDelivery, explainPublish } from '../../../../src/admin/messages/why.ts'

@@ -1,6 +1,6 @@
 import type { IConnectPacket } from 'mqtt-packet'
 import { onTestFinished } from 'vitest'
-import type { Hooks } from '../../../../src/peers/connections/hooks.ts'
+import type { Hooks } from '../../../../src/clients/connections/hooks.ts'
 import type { Config } from '../../../../src/node/config/config.ts'
 import { clock } from '../../../../src/base/platform/host.ts'
 import { blockingHasher } from '../../../../src/base/platform/passwords/password-work.ts'

@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import { type Action, compileRules } from '../../../../src/peers/access/rules/rules.ts'
+import { type Action, compileRules } from '../../../../src/clients/access/rules/rules.ts'
 import { methods } from '../../../../src/protocols/amqp/wire/methods.ts'
 import { connectTo } from '../support/client.ts'
 import { ConsumerCluster, places } from './kit.ts'

@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest'
 import { methods } from '../../../../src/protocols/amqp/wire/methods.ts'
-import { PublisherOrigins } from '../../../../src/peers/access/authorization/publisher-origins.ts'
+import { PublisherOrigins } from '../../../../src/clients/access/authorization/publisher-origins.ts'
 import { encodeContentProperties } from '../../../../src/base/message/amqp/content-properties.ts'
 import { encodeTable, timestampField } from '../../../../src/base/message/amqp/field-table.ts'
 import { Message } from '../../../../src/base/message/message.ts'

@@ -1,4 +1,4 @@
-import { compileRules } from '../../../../src/peers/access/rules/rules.ts'
+import { compileRules } from '../../../../src/clients/access/rules/rules.ts'
 import { methods } from '../../../../src/protocols/amqp/wire/methods.ts'
 import type { Broker } from '../../../../src/broker/broker.ts'
 import type { FieldValue } from '../../../../src/base/message/amqp/field-table.ts'

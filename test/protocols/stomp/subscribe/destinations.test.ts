@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import { compileRules } from '../../../../src/peers/access/rules/rules.ts'
+import { compileRules } from '../../../../src/clients/access/rules/rules.ts'
 import { methods } from '../../../../src/protocols/amqp/wire/methods.ts'
 import { parseDestination } from '../../../../src/protocols/stomp/destinations.ts'
 import { connectTo, type Headers } from '../support/client.ts'

@@ -1,8 +1,8 @@
 import { attempt } from '../../../../base/util/attempt.ts'
 import { definedOnly } from '../../../../base/util/defined-only.ts'
-import { compileNamePattern } from '../../../../peers/access/rules/conditions.ts'
-import type { Who } from '../../../../peers/access/rules/rules.ts'
-import { parseNetwork } from '../../../../peers/connections/address.ts'
+import { compileNamePattern } from '../../../../clients/access/rules/conditions.ts'
+import type { Who } from '../../../../clients/access/rules/rules.ts'
+import { parseNetwork } from '../../../../clients/connections/address.ts'
 import { type Term, TermError } from './terms.ts'
 
 // Converts the client condition of a rule. Nested `and` and `or` are multiplied out, and each alternative becomes one `who`.

@@ -1,6 +1,6 @@
 import { attempt } from '../../../../base/util/attempt.ts'
-import { hasPlaceholder, levelsOf } from '../../../../peers/access/rules/placeholders.ts'
-import { Act, checkTopic, everyAction, type Rule, type Who } from '../../../../peers/access/rules/rules.ts'
+import { hasPlaceholder, levelsOf } from '../../../../clients/access/rules/placeholders.ts'
+import { Act, checkTopic, everyAction, type Rule, type Who } from '../../../../clients/access/rules/rules.ts'
 import { clientsOf, isAtom, listOf, quoted, textOf, Unsupported } from './clients.ts'
 import { type Position, type Term, TermError } from './terms.ts'
 

@@ -1,7 +1,7 @@
 // The definitions that RabbitMQ 3 and 4 export, for all virtual hosts or for one. Unknown fields are ignored, as RabbitMQ does.
 import { z } from 'zod'
 import { ConfigError } from '../../../../node/config/problem.ts'
-import { parseHash } from '../../../../peers/access/login/password-hash.ts'
+import { parseHash } from '../../../../clients/access/login/password-hash.ts'
 import { usageError } from '../../../support/io.ts'
 import { escapeControls } from '../../../support/terminal.ts'
 

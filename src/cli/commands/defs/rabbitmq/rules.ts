@@ -1,8 +1,8 @@
 // The rules for a new user, beside those that the broker has.
 import { groupBy } from '../../../../base/util/group-by.ts'
 import { covers, overlaps } from '../../../../node/config/rule-review/pattern-index.ts'
-import { levelsOf } from '../../../../peers/access/rules/placeholders.ts'
-import { type Action, actions, namesEverybody, type Rule, ruleText } from '../../../../peers/access/rules/rules.ts'
+import { levelsOf } from '../../../../clients/access/rules/placeholders.ts'
+import { type Action, actions, namesEverybody, type Rule, ruleText } from '../../../../clients/access/rules/rules.ts'
 import { allTopics, type Grants } from './grants.ts'
 
 /**

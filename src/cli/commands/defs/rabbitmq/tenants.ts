@@ -1,5 +1,5 @@
 import { isTenantName } from '../../../../base/message/tenant-name.ts'
-import { VirtualHosts } from '../../../../peers/limits/virtual-hosts.ts'
+import { VirtualHosts } from '../../../../clients/limits/virtual-hosts.ts'
 import type { DefinitionChange } from '../definitions.ts'
 import type { RabbitmqFile } from './file.ts'
 import type { Target } from './target.ts'

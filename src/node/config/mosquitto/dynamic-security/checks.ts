@@ -1,5 +1,5 @@
-import { hasPlaceholder, levelsOf } from '../../../../peers/access/rules/placeholders.ts'
-import type { Rule } from '../../../../peers/access/rules/rules.ts'
+import { hasPlaceholder, levelsOf } from '../../../../clients/access/rules/placeholders.ts'
+import type { Rule } from '../../../../clients/access/rules/rules.ts'
 import type { DynamicSecurity, PluginRole } from './file.ts'
 
 // The plugin has a list of checks for each action, in which the first match decides. In godwit the highest priority decides, and
