@@ -138,7 +138,7 @@ export interface ByteStream {
 /** Events of a stream. `closed` is the last one. */
 export interface StreamEvents {
   data(chunk: Bytes): void
-  /** Where a large packet, or its rest, belongs. A stream can read into it and at once pass that part to `data`, which saves a copy. */
+  /** Where the rest of a large packet belongs. A stream can read into it and at once pass that part to `data`, which saves a copy. */
   freeSpace?(): Bytes | undefined
   /** `fault` is undefined after an orderly close. */
   closed(error?: Error): void

@@ -159,7 +159,6 @@ export class Connection<S> extends ConnectionBase<S> implements StreamEvents {
    */
   data(chunk: Bytes): void {
     if (this.state === 'closed') return
-    if (this.#frames === undefined) chunk = this.#context.turn.largeReads.take(chunk)
     this.output.traffic.bytesIn += chunk.length
     if (this.output.waitingBytes > 2 * this.output.limitBytes) this.#stopReading()
     // The stream is paused only when more data arrives during a hold: most holds are shorter.
@@ -179,7 +178,7 @@ export class Connection<S> extends ConnectionBase<S> implements StreamEvents {
   }
 
   freeSpace(): Bytes | undefined {
-    return this.#frames === undefined ? this.#context.turn.largeReads.freeSpace() : this.#frames.freeSpace()
+    return this.#frames?.freeSpace()
   }
 
   #decode(chunk: Bytes): void {
@@ -189,8 +188,7 @@ export class Connection<S> extends ConnectionBase<S> implements StreamEvents {
     const seenMs = this.#lastSeenMs
     this.#lastSeenMs = clock.now()
     // Each byte of an incomplete packet adds a millisecond to the keep alive: enough for a slow link, but not for single bytes.
-    if (!frames.receive(chunk, turn.largeReads.hasSpaceBehind(chunk)))
-      this.#lastSeenMs = Math.min(this.#lastSeenMs, seenMs + chunk.length)
+    if (!frames.receive(chunk)) this.#lastSeenMs = Math.min(this.#lastSeenMs, seenMs + chunk.length)
     if (frames.isEmpty) this.#frames = undefined
     else this.#limitInput()
   }

@@ -1,4 +1,4 @@
-import { copyInto, varintLength, viewOf } from '../base/message/bytes.ts'
+import { copyInto, varintLength } from '../base/message/bytes.ts'
 import { malformed } from '../base/message/reader.ts'
 
 /** A shorter rest of a packet is not worth a read of its own. */
@@ -68,12 +68,9 @@ export class FrameDecoder {
     return bytes
   }
 
-  /**
-   * @param hasSpaceBehind the chunk begins with a packet, and its memory has space for the rest of that
-   * @returns whether a packet was passed on
-   */
-  receive(chunk: Uint8Array, hasSpaceBehind = false): boolean {
-    if (!this.#held && !this.#backlog) return this.#decode(chunk, hasSpaceBehind)
+  /** @returns whether a packet was passed on */
+  receive(chunk: Uint8Array): boolean {
+    if (!this.#held && !this.#backlog) return this.#decode(chunk)
     ;(this.#backlog ??= []).push(chunk)
     return false
   }
@@ -113,7 +110,7 @@ export class FrameDecoder {
   }
 
   /** @returns whether a packet was passed on */
-  #decode(chunk: Uint8Array, hasSpaceBehind = false): boolean {
+  #decode(chunk: Uint8Array): boolean {
     let at = this.#partial ? this.#continuePartial(chunk) : 0
     if (this.#partial) return false
     const end = chunk.length
@@ -140,7 +137,7 @@ export class FrameDecoder {
       this.#sink.frame(chunk, at, body, next)
       at = next
     }
-    if (at < end && !this.#closed) this.#startPartial(chunk, at, hasSpaceBehind)
+    if (at < end && !this.#closed) this.#startPartial(chunk, at)
     return at > 0
   }
 
@@ -160,11 +157,9 @@ export class FrameDecoder {
   }
 
   /** Keeps the start of a packet that continues in the next chunk. */
-  #startPartial(chunk: Uint8Array, at: number, hasSpaceBehind: boolean): void {
+  #startPartial(chunk: Uint8Array, at: number): void {
     this.#received = this.#frameBytes = 0
     this.#readHeader(chunk, at, chunk.length)
-    if (hasSpaceBehind && this.#capacityFor(chunk.length) === this.#frameBytes)
-      this.#setPartial(viewOf(chunk, 0, this.#frameBytes))
     this.#append(chunk, at, chunk.length)
   }
 

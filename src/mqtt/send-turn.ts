@@ -1,4 +1,3 @@
-import { LargeReads } from './large-reads.ts'
 import { SendPages } from './send-pages.ts'
 import { Traffic } from './traffic.ts'
 
@@ -24,7 +23,6 @@ const noOutputs: readonly DirtyBuffer[] = []
  */
 export class SendTurn {
   readonly pages = new SendPages()
-  readonly largeReads = new LargeReads()
   /** Memory is low, so clients count as congested earlier. */
   lowMemory = false
   /** The `inputBytes` of all clients. `makeSpace` closes clients until they are below the limit. */

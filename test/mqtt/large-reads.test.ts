@@ -6,60 +6,26 @@ const KiB = 1024
 const publish = (payload: Buffer) =>
   encode({ cmd: 'publish', topic: 't', payload, qos: 0, dup: false, retain: false }, 4)
 
-/** Reads as the epoll engine does. @returns how many bytes, and the memory that has got them */
+/** Reads as the epoll engine does. @returns the number of bytes */
 function read({ connection }: TestConnection, bytes: Buffer, most = Infinity) {
   const into = connection.freeSpace() ?? Buffer.allocUnsafeSlow(68 * KiB)
   const length = bytes.copy(into, 0, 0, Math.min(bytes.length, most))
   connection.data(into.subarray(0, length))
-  return { length, memory: into.buffer }
+  return length
 }
 
-/** @returns the memory of the first read */
-function receive(line: TestConnection, bytes: Buffer, most = Infinity) {
-  const first = read(line, bytes, most)
-  for (let at = first.length; at < bytes.length;) at += read(line, bytes.subarray(at), most).length
-  return first.memory
+function receive(line: TestConnection, bytes: Buffer) {
+  for (let at = 0; at < bytes.length;) at += read(line, bytes.subarray(at))
 }
-
-function afterPacketsOf(payloadBytes: number) {
-  const setup = new TestContext({ packetBytes: 1024 * KiB })
-  for (let count = 0; count < 5; count++) receive(setup.open(4), publish(Buffer.alloc(payloadBytes)))
-  return setup.open(4)
-}
-
-test.each([
-  [16 * KiB, Infinity],
-  [48 * KiB, Infinity],
-  [48 * KiB, 40 * KiB],
-  [64 * KiB, 40 * KiB],
-])('after similar packets, one of %i bytes stays where its first read of up to %d has put it', (bytes, most) => {
-  const line = afterPacketsOf(bytes)
-  const memory = receive(line, publish(Buffer.alloc(bytes, 7)), most)
-  expect(line.messages[0]!.source.buffer === memory).toBe(true)
-  expect(memory.byteLength).toBeLessThan(1.1 * bytes)
-})
 
 test.each([100, 1400, 20 * KiB])(
   'a client that has sent only %i bytes of a large packet gets no large buffer',
   (most) => {
-    const line = afterPacketsOf(64 * KiB)
+    const line = new TestContext({ packetBytes: 1024 * KiB }).open(4)
     read(line, publish(Buffer.alloc(64 * KiB)), most)
     expect(line.connection.inputBytes).toBe(2 * most)
   },
 )
-
-test.each([100, 20 * KiB, 50 * KiB])('a smaller packet of %i bytes does not keep the large buffer', (bytes) => {
-  const line = afterPacketsOf(64 * KiB)
-  const memory = receive(line, publish(Buffer.alloc(bytes)))
-  expect(line.messages[0]!.source.buffer === memory).toBe(false)
-})
-
-test('no buffer is offered after many small packets', () => {
-  const line = afterPacketsOf(16 * KiB)
-  expect(line.connection.freeSpace()).toBeDefined()
-  for (let count = 0; count < 1025; count++) receive(line, publish(Buffer.of(1)))
-  expect(line.connection.freeSpace()).toBeUndefined()
-})
 
 test.each([1, 2, 3])('no payload changes, whatever clients send and however it is read: seed %i', (seed) => {
   const random = new SeededRandom(seed)
@@ -76,7 +42,7 @@ test.each([1, 2, 3])('no payload changes, whatever clients send and however it i
     const isHeld = random.once(10)
     if (isHeld) client.line.connection.hold()
     const most = random.once(3) ? random.pick([2, 1400, 20 * KiB, 40 * KiB]) : Infinity
-    client.unread = client.unread.subarray(read(client.line, client.unread, most).length)
+    client.unread = client.unread.subarray(read(client.line, client.unread, most))
     if (isHeld) client.line.connection.release()
   }
   for (const { line, sent, unread } of clients) {
