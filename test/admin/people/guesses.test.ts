@@ -44,10 +44,10 @@ function company() {
   const server = new InProcessBroker({
     access: { logIns: { chain, scram: undefined, separate: false }, audit: undefined },
   })
-  const { parts, peers, bans } = server.broker
+  const { parts, clients, bans } = server.broker
   const people = new People({
     clock: parts.clock,
-    requests: peers.authentication.requests,
+    requests: clients.authentication.requests,
     bans: bans.index,
     sources: () => ({ chain, methods: ['sql'], fileUsers: undefined }),
     replacedBy: () => undefined,
