@@ -139,7 +139,7 @@ export interface Sink {
   continueAfter?(previous: Sink): void
   /** `close` follows soon. A batch of several requests starts no more of them, and may stay unanswered. */
   settle?(): void
-  /** Ends all connections and callbacks. `open` may follow. */
+  /** Ends all connections. The output ignores later callbacks. `open` may follow. */
   close(): void
   /**
    * Drops what the sink has learned about its target and could learn again, because several attempts in a row have failed. It keeps

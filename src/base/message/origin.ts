@@ -2,7 +2,7 @@
  * Who has published a message. These facts stay with it when an output publishes it again, in its dead letter, and in a replay.
  *
  * Add a new fact here, and the type checker shows each place that needs it: its default below, its tag in the store, its value
- * in `PublisherOrigins`, its field in the admin API, and its values in `test/outputs/publisher-facts.test.ts`. That test also
+ * in `PublisherOrigins`, its field in dead letters and the REST API, and its values in `test/outputs/publisher-facts.test.ts`. That test also
  * asks for its variable in expressions.
  *
  * Wills, delayed messages, transactions, samples, previews and the default body of a webhook take the whole record, and need no
