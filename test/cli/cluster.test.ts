@@ -106,7 +106,7 @@ a     self         -     -      -        0
 b     alive        -     -      -        1
 c     dead         -     -      -    1,200
 
-could not read clients, traffic and alarms: this path does not exist
+could not read clients, traffic and alarms: this path does not exist; GET /v1/openapi.json lists all paths
 `)
     expect((await cluster(['status', '--wide'], { terminal: true })).out).toBe(
       out.replace(
