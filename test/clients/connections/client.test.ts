@@ -13,7 +13,7 @@ async function logIn(site: Site, password?: Uint8Array): Promise<BatchClient> {
   return peer
 }
 
-test.each(schemes)('a peer has the current permissions of its user, with %s', async (scheme) => {
+test.each(schemes)('a client has the current permissions of its user, with %s', async (scheme) => {
   const site = await new Site(scheme).start()
   const door = await site.connect('door')
   await door.subscribe('door/#')
@@ -33,7 +33,7 @@ test.each(schemes)('a peer has the current permissions of its user, with %s', as
   expect(await topicsOf(door)).toEqual(['door/1', 'door/2'])
 })
 
-test('a peer needs the password, and is closed when its user is removed', async () => {
+test('a client needs the password, and is closed when its user is removed', async () => {
   const site = await new Site('rules').start()
   const peer = await logIn(site)
   expect([peer.state, (await logIn(site, Buffer.from('wrong'))).closedWith]).toEqual([
@@ -43,16 +43,16 @@ test('a peer needs the password, and is closed when its user is removed', async 
   await site.writeUsers(['door'])
   await site.reload()
   await expect.poll(() => peer.closedWith).toBe(notAuthorized)
-  expect(() => peer.broker.publishing.publish(peer, peer.message('door/1'), 0)).toThrow('a connected peer')
+  expect(() => peer.broker.publishing.publish(peer, peer.message('door/1'), 0)).toThrow('a connected client')
 })
 
-test('a peer is closed when another node reports the end of its account', async () => {
+test('a client is closed when another node reports the end of its account', async () => {
   const peer = await logIn(await new Site('rules').start())
   peer.broker.parts.accounts.remove('eve')
   await expect.poll(() => peer.closedWith).toBe(notAuthorized)
 })
 
-test('a ban closes a peer, and refuses its next log-in', () => {
+test('a ban closes a client, and refuses its next log-in', () => {
   const server = new InProcessBroker()
   const peer = new BatchClient(server.broker)
   server.broker.bans.add({ client: 'batch', reason: 'test', createdMs: 0 })
@@ -76,7 +76,7 @@ test.each([
   server.broker.checkInvariants()
 })
 
-test('the memory guard closes a peer that holds much, and refuses new ones', () => {
+test('the memory guard closes a client that holds much, and refuses new ones', () => {
   const gauge = { read: () => ({ residentBytes: 1e9, usefulBytes: 1e9, heapShare: 0 }), collect() {} }
   const server = new InProcessBroker({ memory: { gauge, limitBytes: 1e9 } })
   const peer = new BatchClient(server.broker)
