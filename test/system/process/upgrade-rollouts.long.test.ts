@@ -22,6 +22,7 @@ test.skipIf(!hasRelease(previousRelease)).each([[['a']], [['a', 'b', 'c']]])(
       Array.from({ length: fleetSize }, (_, at) => connect(nodes[at % nodes.length]!, at)),
     )
     const reached = (job: number): Device[] => devices.filter(({ got }) => got.includes(job))
+    const devicesOn = (node: Node): Device[] => devices.filter((_, at) => nodes[at % nodes.length] === node)
     const expectOnAll = async (path: string, expected: object): Promise<void> => {
       for (const node of nodes) await expect.poll(() => node.ask(path), patient).toMatchObject(expected)
     }
@@ -38,8 +39,15 @@ test.skipIf(!hasRelease(previousRelease)).each([[['a']], [['a', 'b', 'c']]])(
     await reached(jobs.running)[0]!.answer(jobs.running, true)
     await expectOnAll(running, { statuses: { succeeded: 1, delivered: 3 } })
 
+    const interrupted = new Set<Device>()
     for (const node of nodes) {
+      // A round trip proves that the node has the PUBACK. Only a copy that arrives later can be repeated after the restart.
+      const acknowledged = reached(jobs.running)
+      for (const { client } of acknowledged) await client.publishAsync('ping', '', { qos: 1 })
       await node.stop()
+      await expect.poll(() => devicesOn(node).some(({ client }) => client.connected), patient).toBe(false)
+      for (const device of devicesOn(node))
+        if (device.got.includes(jobs.running) && !acknowledged.includes(device)) interrupted.add(device)
       node.main = main
       await node.start()
       await cluster.untilConnected()
@@ -61,7 +69,10 @@ test.skipIf(!hasRelease(previousRelease)).each([[['a']], [['a', 'b', 'c']]])(
     await expect(first.ask(`${stopped}/resume`, 'POST', {})).rejects.toThrow('--remaining-in')
     const rest = await send(first, jobs.stopped, 1, { remainingIn: stopped.split('/').at(-1) })
     await expectOnAll(rest, { statuses: { failed: 0, succeeded: fleetSize - 1 } })
-    for (const { got } of devices) expect(got.toSorted()).toEqual([jobs.running, jobs.stopped])
+    for (const device of devices) {
+      const repeats = interrupted.has(device) && device.got.length === 3 ? [jobs.running] : []
+      expect(device.got.toSorted()).toEqual([...repeats, jobs.running, jobs.stopped])
+    }
   },
 )
 
