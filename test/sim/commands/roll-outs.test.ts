@@ -20,3 +20,7 @@ test('a message that passes the repeat of a paused command does not fail the dev
 test('a turn from before a stop is not used after an immediate resume', () => {
   expect(() => new RollOutSimulation(1_831_141_066, 1, 'mixed').run()).not.toThrow()
 })
+
+test('a pause just after a turn does not hold back the messages of the device', () => {
+  expect(() => new RollOutSimulation(80_639_454, 1, 'good').run()).not.toThrow()
+})

@@ -89,8 +89,13 @@ export class Turns {
   #ask(command: Command, line: Line): void {
     const { clock, commands } = this.#parts
     const { waiting, granted, returned } = line
-    for (const [index, { turn, untilMs }] of granted)
-      if (untilMs <= clock.now() && granted.delete(index)) returned.push(turn)
+    for (const [index, { turn, untilMs }] of granted) {
+      if (untilMs > clock.now()) continue
+      granted.delete(index)
+      returned.push(turn)
+      // A pause has kept the device from using its turn, and its queued messages wait for this decision.
+      if (waiting.has(index)) this.#wake(...waiting.get(index)!)
+    }
     if (waiting.size + granted.size + returned.length === 0) return void this.#lines.delete(command)
     const asked = [...line.unanswered]
     const revision = revisionOf(command)
