@@ -315,7 +315,8 @@ export class SessionExporter {
     if (receivedUpTo === undefined) return
     this.#forgetExports(session)
     const { directSince } = this.#context
-    directSince.set(session, new Map([...receivedUpTo, ...(directSince.get(session) ?? [])]))
+    // A node that an imported session has no serial for may still send its messages to the session's former node.
+    if (!directSince.has(session)) directSince.set(session, receivedUpTo)
     session.epoch = resumedEpoch(session.epoch)
     this.#context.parts.claims.claim(session)
     this.#context.sessions.record(session)

@@ -58,6 +58,25 @@ test.each([false, true])("no duplicate when the publisher's node reaches neither
   expect([first.texts, rest('b')]).toEqual([['once'], ['late']])
 })
 
+test('a session that stays after an interrupted move still gets the messages of a node that missed its earlier move', () => {
+  const { cluster, publish, rest } = withSession()
+  cluster.persistentSubscriber('b', 'other', 'u')
+  cluster.publish(cluster.client('c', 'early'), 'u', ['gives b a serial of c'])
+  cluster.run(200)
+  cluster.partition(['c'], ['a', 'b'])
+  publish('c', 'late')
+  cluster.run(8000)
+  cluster.client('b', 's', persistent).disconnect()
+  cluster.run(1000)
+  cluster.dial('a', 's', persistent)
+  cluster.until(() => cluster.machine('a').broker.sessions.get('s') !== undefined)
+  cluster.crash('a', 'power')
+  cluster.restart('a')
+  cluster.run(8000)
+  cluster.client('b', 's', persistent).disconnect()
+  expect(rest('b')).toEqual(['late'])
+})
+
 test.each([false, true])('a node that has missed the move waits for the new owner; alone: %s', (isAlone) => {
   const { cluster, reboot, publish, rest } = withSession()
   cluster.crash('c')
