@@ -67,6 +67,8 @@ export class SessionExporter {
   /** `#results` and `#mayHaveMoved` in the store. */
   readonly #rows = new Map<Session, SessionRows<ExportRow>>()
   readonly #rowTable: SessionRowTable<ExportRow>
+  /** See `#finishesThrottled`. A request ends with its link. */
+  readonly #waitingRequests = new Set<{ readonly from: NodeId }>()
   readonly #heldClaims = new Map<string, HeldClaim>()
   /** The keys of `#heldClaims`, by `transferKey`. */
   readonly #heldKeys = new Map<string, string>()
@@ -176,7 +178,8 @@ export class SessionExporter {
       : undefined
   }
 
-  onRequest(from: NodeId, id: number, clientId: string, clean: boolean, owner: RequiredOwner): void {
+  /** @param hasWaited for the last packets of the client's connection here */
+  onRequest(from: NodeId, id: number, clientId: string, clean: boolean, owner: RequiredOwner, hasWaited = false): void {
     const known = this.#context.sessions.get(clientId)
     // The session has moved or ended since the other node read the claim.
     if (known === undefined) return this.#context.refuse(from, id, HandoverRefusal.notNow)
@@ -191,6 +194,8 @@ export class SessionExporter {
     if (this.#isFull || this.#effects.isBusy(known) || current?.isComplete || current?.isOffer)
       return this.#context.refuse(from, id, HandoverRefusal.notNow)
     if (current?.invited === from && current.to !== from) return this.#context.refuse(from, id, HandoverRefusal.notNow)
+    const repeat = (): void => this.onRequest(from, id, clientId, clean, owner, true)
+    if (!hasWaited && this.#finishesThrottled(known, from, repeat)) return
     // The client has connected to yet another node.
     if (current) this.preempt(current)
     const session = this.#context.sessions.startHandover(clientId, clean, from)
@@ -199,6 +204,15 @@ export class SessionExporter {
     const { store } = this.#context.parts
     const lsn = known.persistent ? store.sync() : 0
     store.whenDurable(lsn, () => this.#context.send(from, handoverFrames.complete, { id, unreachable: undefined }))
+  }
+
+  /** A throttled client may have left already, with its last messages and its DISCONNECT still unread. */
+  #finishesThrottled({ connection }: Session, from: NodeId, then: () => void): boolean {
+    if (!connection?.allowance?.canFinish || !connection.hasUnreadInput) return false
+    const request = { from }
+    this.#waitingRequests.add(request)
+    connection.allowance.finish(() => void (this.#waitingRequests.delete(request) && then()))
+    return true
   }
 
   /** A session whose departure is not written would be here again after a restart. */
@@ -417,6 +431,7 @@ export class SessionExporter {
     // The node may own a session that was sent completely. Then it claims it.
     for (const exported of [...this.#exports.values()]) if (exported.to === node) this.keepSession(exported)
     for (const [session, { to }] of this.#invitations) if (to === node) this.#endInvitation(session)
+    for (const request of this.#waitingRequests) if (request.from === node) this.#waitingRequests.delete(request)
   }
 
   tick(): void {
