@@ -86,6 +86,19 @@ describe('with `slow`, the broker', () => {
     },
   )
 
+  test('lets a client that keeps reconnecting gain no more than five seconds of its rate', () => {
+    const server = new InProcessBroker({ rates: slow })
+    let client = server.client('fast')
+    for (let count = 0; count < 5; count++) {
+      client.send(...frames(1000))
+      client = server.open().send(connectPacket(5, { clientId: 'fast' }))
+      server.advance(2000)
+    }
+    const [burst, perSecond, seconds] = [10, 10, 10]
+    expect(server.broker.ledger.published).toBeGreaterThan(perSecond * seconds)
+    expect(server.broker.ledger.published).toBeLessThanOrEqual(burst + perSecond * (seconds + 5))
+  })
+
   test('takes over from a throttled client that stays, after a second and a limited amount of its input', () => {
     const server = new InProcessBroker({ rates: slow })
     const old = server.client('fast').send(...frames(30))
@@ -93,7 +106,7 @@ describe('with `slow`, the broker', () => {
     for (let count = 0; count < 100; count++) old.publish('a', Buffer.alloc(16_384))
     server.advance(1300)
     expect([old.closed, again.connection.state]).toEqual([true, 'connected'])
-    expect(server.broker.ledger.published).toBeLessThan(50)
+    expect(server.broker.ledger.published).toBeLessThan(75)
   })
 
   test('keeps the debt after a reconnect, also with a clean start', () => {

@@ -4,7 +4,7 @@ import { TestCluster } from '../support/test-cluster.ts'
 
 const will = { topic: 't/will', payload: 'will' }
 const persistent = { clean: false, expirySeconds: 10_000 }
-const texts = Array.from({ length: 200 }, (_, at) => `${at}`)
+const texts = Array.from({ length: 50 }, (_, at) => `${at}`)
 
 /** Client `fast` on node a has sent more than its rate allows. */
 function throttled(options) {

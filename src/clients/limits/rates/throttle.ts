@@ -61,8 +61,11 @@ export class Throttle {
 /** How often a held client is checked for a closed socket. */
 const checkMs = 1000
 
-/** What a connection may use above its rate before it is taken over. A client that keeps sending gains no more than this. */
-const beforeTakeover = { bytes: 256 * 1024, ms: 1000 }
+/**
+ * Before a takeover, the old connection is read for `ms`, and until it is `debtMs` ahead of its rate. The debt outlasts the
+ * connection, so reconnecting gains nothing. It must stay small, because other clients of the user or tenant may share it.
+ */
+const beforeTakeover = { ms: 1000, debtMs: 5000 }
 
 /**
  * The token bucket of one client.
@@ -79,8 +82,8 @@ class ClientRate implements Allowance, Timed {
   readonly #slows: boolean
   readonly #parts: ThrottleParts
   #held = false
-  /** Set by `finish`. The timer lets the next connection continue. */
-  #takeover: { bytesLeft: number; readonly timer: Timer } | undefined = undefined
+  /** Set by `finish`. It lets the next connection continue. */
+  #takeover: Timer | undefined = undefined
   /** Times that the client was held, and refused messages. */
   #slowed = 0
   #refused = 0
@@ -135,11 +138,10 @@ class ClientRate implements Allowance, Timed {
 
   finish(then: () => void): void {
     const { wheel, now } = this.#parts
-    const timer = wheel.at(now() + beforeTakeover.ms, () => {
+    this.#takeover = wheel.at(now() + beforeTakeover.ms, () => {
       this.#takeover = undefined
       then()
     })
-    this.#takeover = { bytesLeft: beforeTakeover.bytes, timer }
     this.#release()
   }
 
@@ -148,7 +150,7 @@ class ClientRate implements Allowance, Timed {
     this.#rate.release()
     wheel.cancel(this)
     // Not at once, because the closing connection still has its session.
-    if (this.#takeover) wheel.schedule(this.#takeover.timer, now())
+    if (this.#takeover) wheel.schedule(this.#takeover, now())
     if (this.#slowed + this.#refused > 0)
       this.#parts.log.info(
         { client: this.#client.clientId, slowed: this.#slowed, refused: this.#refused },
@@ -168,7 +170,7 @@ class ClientRate implements Allowance, Timed {
     const waitMs = this.#rate.spend(bytes, nowMs, messages)
     // After a disconnect only a few packets remain to be handled, so they are not delayed.
     if (waitMs <= 0 || this.#held || this.#client.ended) return
-    if (this.#takeover === undefined || (this.#takeover.bytesLeft -= bytes) < 0) this.#hold(nowMs, waitMs)
+    if (this.#takeover === undefined || waitMs > beforeTakeover.debtMs) this.#hold(nowMs, waitMs)
   }
 
   #countSlowed(): void {
