@@ -1,9 +1,10 @@
 import { externalRuleSources } from '../../../node/config/rule-sources.ts'
 import { chmodSync, readFileSync, statSync } from 'node:fs'
 import { isDeepStrictEqual } from 'node:util'
-import { type Rule, ruleText } from '../../../clients/access/rules/rules.ts'
+import { refinementsOf, type Rule, ruleText } from '../../../clients/access/rules/rules.ts'
 import { issueText, parseFile } from '../../../node/config/file.ts'
 import { permissionsSchema } from '../../../node/config/permissions.ts'
+import { RuleReview } from '../../../node/config/rule-review/review.ts'
 import { definedOnly } from '../../../base/util/defined-only.ts'
 import { changeOwned } from '../../../base/platform/files/owned-file.ts'
 import type { AclFlags, AclSetFlags } from '../acl.ts'
@@ -12,7 +13,8 @@ import { type ConfigFile, checkEditable, readConfigFile } from '../config/load.t
 import { canAsk, confirm } from '../../support/confirm.ts'
 import { CliError, Exit, note, usageError, type Io } from '../../support/io.ts'
 import { escapeControls, shellWord } from '../../support/terminal.ts'
-import { warnOfFileRule } from './review.ts'
+import { rankingOf } from './priority.ts'
+import { fileContextOf, warnOfRule } from './review.ts'
 import { withRule } from './rules-text.ts'
 
 interface RulesFile extends ConfigFile {
@@ -28,17 +30,21 @@ export interface RuleArguments {
 /** `godwit acl set`. @throws CliError, ConfigError; the file is unchanged then */
 export async function setRule({ effect, ...rest }: RuleArguments, flags: AclSetFlags, io: Io): Promise<void> {
   const written = { effect, who: whoOf(flags), ...rest }
-  const rule = parseRule(written)
+  const given = parseRule(written)
   const file = readRulesFile(flags, io)
   const replaced = flags.rule as number | undefined
-  const same = file.rules.findIndex((other) => isDeepStrictEqual(other, rule))
-  if (same >= 0 && replaced === undefined) return note(io, `rule ${same + 1} is identical, so nothing was changed`)
   const old = replaced === undefined ? undefined : describeRule(file, replaced)
   const at = replaced === undefined ? file.rules.length : replaced - 1
-  const text = withRule(file.text, at, written)
+  const contextOf = await fileContextOf(file.source, flags.data, io)
+  const { priority, notes } = rankingOf(given, file.rules, at, new RuleReview(contextOf([])))
+  const rule = { ...given, ...refinementsOf({ priority }) }
+  const same = file.rules.findIndex((other) => isDeepStrictEqual(other, rule) || isDeepStrictEqual(other, given))
+  if (same >= 0 && replaced === undefined) return note(io, `rule ${same + 1} is identical, so nothing was changed`)
+  const text = withRule(file.text, at, { ...written, ...refinementsOf({ priority }) })
   const rules = file.rules.toSpliced(at, 1, rule)
   verify(file, text, rules)
-  await warnOfFileRule(file.source, { rules, index: at, data: flags.data }, io)
+  for (const line of notes) note(io, escapeControls(line))
+  warnOfRule(contextOf(rules), at, io)
   const isFirst = file.rules.length === 0 && !hasOtherRules(file)
   if (isFirst) note(io, 'warning: this is the first ACL rule: anything that no rule allows will be denied')
   if (flags.dryRun) return void io.stdout.write(text)

@@ -69,22 +69,19 @@ async function callsTo(configFile: string, data: string, env: Io['env']): Promis
   return (route, input) => client.call(route, input, limitMs)
 }
 
-/** Warns of the mistakes in the rule at `index` of the rules that a configuration file is about to have. */
-export async function warnOfFileRule(
+/** Reads the users and stored rules once. @returns the context for any rules that the configuration file could have */
+export async function fileContextOf(
   source: string,
-  {
-    rules,
-    index,
-    data,
-  }: { readonly rules: readonly Rule[]; readonly index: number; readonly data: string | undefined },
-  io: Io,
-): Promise<void> {
+  data: string | undefined,
+  { env }: Io,
+): Promise<(rules: readonly Rule[]) => ReviewContext> {
   // The files that it names may not exist yet.
-  const config = attempt(() => loadAsStart({ config: source, data }, io.env))
-  const stored = config ? await storedEntriesOf(config, io.env) : unread
-  const placed = rules.map((rule, at) => ({ ...rule, place: { source: `rule ${at + 1}` } }))
-  const context = reviewContextOf({ listeners: [], auth: undefined, ...config, permissions: placed }, stored)
-  warn(context, index, io)
+  const config = attempt(() => loadAsStart({ config: source, data }, env))
+  const stored = config ? await storedEntriesOf(config, env) : unread
+  return (rules) => {
+    const placed = rules.map((rule, at) => ({ ...rule, place: { source: `rule ${at + 1}` } }))
+    return reviewContextOf({ listeners: [], auth: undefined, ...config, permissions: placed }, stored)
+  }
 }
 
 /** Warns of the mistakes in a rule that a running broker is about to store. @param replaces the id of a stored rule */
@@ -108,11 +105,11 @@ export async function warnOfStoredRule(rule: Rule, replaces: string | undefined,
     userCoverage: hasClaims || isOpenBy('certificate', 'psk') ? 'open' : known,
     groupCoverage: hasClaims ? 'open' : known,
   }
-  warn(context, 0, io)
+  warnOfRule(context, 0, io)
 }
 
-/** @param index of the rule in the first policy */
-function warn(context: ReviewContext, index: number, io: Io): void {
+/** Warns of the mistakes in one rule. @param index of the rule in the first policy */
+export function warnOfRule(context: ReviewContext, index: number, io: Io): void {
   const review = new RuleReview(context)
   for (const policy of context.policies.slice(0, 1))
     for (const [, , [key, message]] of review.mistakesIn(policy, (_, at) => at === index))

@@ -50,5 +50,5 @@ function groupsOf({ isSuperuser }: EmqxUser, old: readonly string[] = []): reado
 function superusersText(names: readonly string[]): string {
   const listed = `${names.slice(0, 5).join(', ')}${names.length > 5 ? ' …' : ''}`
   const rule = `godwit acl set allow publish,retain,will,subscribe,receive,shared '#' --group ${superusersGroup}`
-  return `warning: is_superuser becomes the group ${superusersGroup} for ${plural(names.length, 'user')} (${listed}). ACL rules still apply to them; to allow all topics, run: ${rule}`
+  return `warning: is_superuser becomes the group ${superusersGroup} for ${plural(names.length, 'user')} (${listed}). ACL rules still apply to them; to allow all topics except those that a deny rule names, run: ${rule}`
 }

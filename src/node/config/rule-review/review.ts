@@ -108,6 +108,14 @@ export class RuleReview {
     }
   }
 
+  /** Whether one client can match both. Conditions are assumed to hold. */
+  mayShareClients(one: Who, other: Who): boolean {
+    const keys = new Set(clientsOf(other).map(keyOf))
+    return clientsOf(one).some(
+      (client) => this.#keysOf(client).some((key) => keys.has(key)) || this.#mayShare(client, other),
+    )
+  }
+
   #missingActions(entries: readonly Entry[], clients: readonly Client[], { allows, actions }: Statement): Mistake[] {
     const { hasOtherRules, policies } = this.#context
     if (!allows || hasOtherRules) return []

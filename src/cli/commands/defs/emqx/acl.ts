@@ -162,9 +162,9 @@ function rulesOf(entries: readonly Expressed[]): Rule[] {
         rules.push({ effect, who, actions: actionsOf(actions), topics: [...new Set(topics)], ...refinements })
       }
   }
-  // Without any rule, everything would be allowed.
   if (rules.length > 0) return rules
-  return [{ effect: 'deny', who: { everybody: true }, actions: actionsOf(everyAction), topics: ['#'] }]
+  // Without any rule, everything would be allowed. The priority lets later rules of the file grant access.
+  return [{ effect: 'deny', who: { everybody: true }, actions: actionsOf(everyAction), topics: ['#'], priority: -1 }]
 }
 
 /** @param roots first levels with "$" that a leading wildcard must match too, as it does in most releases of EMQX */

@@ -55,7 +55,8 @@ export function pluginDefinitions(
   noteDifferences(file, note)
   return {
     users: Object.fromEntries(users.flatMap(({ name, fields }) => (fields ? [[name, fields]] : []))),
-    permissions: rules.length > 0 ? rules : [denyAll],
+    // The priority lets later rules of the file grant access.
+    permissions: rules.length > 0 ? rules : [{ ...denyAll, priority: -1 }],
     differences: [...differences],
   }
 }
