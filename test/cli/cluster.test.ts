@@ -234,7 +234,9 @@ describe.each([[[]], [['--yes']]])('leave %j with other nodes', (flags) => {
     const { code, err } = await cluster(['leave', ...flags])
     expect([code, err, control.done]).toEqual([
       0,
-      '3 sessions moved\nthe node has left the cluster and is shutting down\n',
+      expect.stringMatching(
+        /^3 sessions moved\nthe node has left the cluster and is shutting down\nit rejoins if .*\n$/,
+      ),
       ['drain 100'],
     ])
   })
@@ -257,7 +259,9 @@ describe('drain', () => {
     const { code, err } = await cluster(['drain', '--rate', '7.5'])
     expect([code, err, control.done]).toEqual([
       0,
-      '3 sessions moved\nthe node has left the cluster and is shutting down\n',
+      expect.stringMatching(
+        /^3 sessions moved\nthe node has left the cluster and is shutting down\nit rejoins if .*\n$/,
+      ),
       ['drain 7.5'],
     ])
     expect(parsed((await cluster(['drain', '--json'])).out)).toEqual({

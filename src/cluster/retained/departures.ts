@@ -5,6 +5,7 @@ import type { NodeId } from '../transport/peers.ts'
 import type { RetainedOptions } from './options.ts'
 
 const prefix = rowKey('left', '')
+const rejoinRemedy = 'if you meant to remove it, disable its service or restart policy, and drain it again'
 
 /**
  * Keeps a drained node from bringing back retained messages that were removed after it has left. For `tombstoneSeconds`, the others
@@ -35,8 +36,9 @@ export class Departures {
   }
 
   start(): void {
-    const { self, retained, store, topics } = this.#options
+    const { self, retained, store, topics, log } = this.#options
     if (!this.#rows.has(prefix + self)) return
+    log.warn({ remedy: rejoinRemedy }, 'this node rejoins the cluster, which it had left after a drain or failover')
     if (this.#isOver(prefix + self))
       for (const name of retained.persistentTopics()) {
         // It was retained while the node ran without a cluster.

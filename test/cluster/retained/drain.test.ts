@@ -39,6 +39,17 @@ test('a node that has just returned has all retained messages on disk when a dra
   expect(countAt(cluster, 'b')).toBe(1500)
 })
 
+test('a drained node warns that it rejoins, at its next start only', () => {
+  const cluster = new TestCluster(['a', 'b'])
+  drain(cluster)
+  for (let count = 0; count < 2; count++) {
+    cluster.restart('a')
+    cluster.run(2000)
+    cluster.crash('a')
+  }
+  expect(cluster.machine('a').log.filter(({ message }) => message.includes('rejoins'))).toHaveLength(1)
+})
+
 test('a drain ends while other nodes keep changing a retained topic', () => {
   const cluster = new TestCluster(['a', 'b', 'c'])
   const clients = ['b', 'c'].map((node) => cluster.client(node, node))

@@ -159,7 +159,8 @@ const drainHelp = `
 The node stops accepting clients and redirects its connected clients to other nodes (MQTT 5: 0x9D with a server
 reference). It moves its sessions, queues, streams, delayed messages, dead letters and open transactions, then leaves
 the cluster and exits. If anything cannot be moved, the command reports it and the node stays in the cluster.
-Interrupting this command does not stop the drain.`
+Interrupting this command does not stop the drain. A drained node rejoins if it is started again, so disable its
+service or its container's restart policy first.`
 
 /** `godwit cluster drain`: moves everything on a node, and removes it from the cluster. */
 export function drainCommand(io: Io): Command {
@@ -169,6 +170,9 @@ export function drainCommand(io: Io): Command {
     .addHelpText('after', drainHelp)
     .action((flags: DrainFlags) => drain(flags, io))
 }
+
+const rejoinNote =
+  'it rejoins if it is started again, even by a restart policy; check godwit cluster status before you delete its data'
 
 interface DrainFlags extends AdminFlags {
   readonly rate?: number
@@ -182,7 +186,9 @@ async function drain(flags: DrainFlags, io: Io): Promise<void> {
   else note(io, `${plural(answer.moved, 'session')} moved`)
   const failure = drainFailure(answer)
   if (failure !== undefined) throw new CliError(Exit.failure, escapeControls(failure))
-  if (!flags.json) note(io, 'the node has left the cluster and is shutting down')
+  if (flags.json) return
+  note(io, 'the node has left the cluster and is shutting down')
+  note(io, rejoinNote)
 }
 
 function withDrainProgress<Answer>(
@@ -232,6 +238,7 @@ export function leaveCommand(io: Io): Command {
       const { sessions, messages, waiting } = answer.lost
       if (answer.moved !== undefined) note(io, `${plural(answer.moved, 'session')} moved`)
       note(io, 'the node has left the cluster and is shutting down')
+      if (answer.moved !== undefined) note(io, rejoinNote)
       if (answer.givenUp) return recordGivenUp(io, 'given up:', answer.givenUp)
       for (const address of answer.sources ?? [])
         note(
