@@ -1,13 +1,14 @@
 import { expect, test } from 'vitest'
 import { parseConfig } from '../support/node.ts'
 import { TestCluster } from '../support/test-cluster.ts'
+import type { SessionOptions } from '../support/client.ts'
 
 const will = { topic: 't/will', payload: 'will' }
 const persistent = { clean: false, expirySeconds: 10_000 }
 const texts = Array.from({ length: 50 }, (_, at) => `${at}`)
 
 /** Client `fast` on node a has sent more than its rate allows. */
-function throttled(options) {
+function throttled(options: SessionOptions) {
   const config = parseConfig({ rates: { client: { messagesPerSecond: 10 } } })
   const cluster = new TestCluster(['a', 'b'], { configOf: () => config })
   const reader = cluster.persistentSubscriber('b', 'reader', 't/#')
@@ -20,7 +21,7 @@ function throttled(options) {
 test.for([
   ['clean', {}],
   ['persistent', persistent],
-])('a throttled client with a %s session that reconnects to another node loses nothing', ([, options]) => {
+] as const)('a throttled client with a %s session that reconnects to another node loses nothing', ([, options]) => {
   const { cluster, reader, old } = throttled(options)
   const again = cluster.dial('b', 'fast', options)
   // The end of a paused socket is read only after the next CONNECT.
