@@ -155,7 +155,7 @@ export interface Net {
   /**
    * Connects to `address` (host and port). Calls exactly one of `opened` and `failed`, perhaps synchronously.
    * @param opened gets the stream, and the node name from the peer's certificate
-   * @param failed for a refused connection (`ECONNREFUSED`), a timeout or a failed authentication
+   * @param failed for a refused connection (`ECONNREFUSED`), a timeout or a failed authentication (see `LinkFaultError`)
    */
   dial(
     address: string,

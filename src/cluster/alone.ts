@@ -10,6 +10,7 @@ export const alone: Cluster = {
   id: '',
   ready: true,
   hasJoined: true,
+  joinFaults: [],
   draining: false,
   drained: false,
   isMember: () => false,

@@ -58,6 +58,7 @@ import { type ClusterTables, clusterTables } from './tables.ts'
 import { Links } from './transport/links.ts'
 import type { ClusterModule, NodeId } from './transport/peers.ts'
 import { wireVersions } from './transport/wire.ts'
+import type { LinkFault } from '../base/util/link-fault.ts'
 import type { Steps } from '../base/util/steps.ts'
 
 export { type ClusterOptions, type ClusterSettings, defaultClusterSettings } from './options.ts'
@@ -249,6 +250,10 @@ export class ClusterNode implements Cluster {
 
   get hasJoined(): boolean {
     return this.links.unansweredSeeds === 0 || [...this.nodes.all()].length > 0
+  }
+
+  get joinFaults(): (LinkFault & { readonly address: string })[] {
+    return [...this.links.seeds.values()].flatMap(({ address, fault }) => (fault ? [{ ...fault, address }] : []))
   }
 
   /** This node accepts no clients and no sessions. A stand-in never does. */

@@ -1,3 +1,4 @@
+import type { LinkFault } from '../base/util/link-fault.ts'
 import type { ClusterNode } from './cluster.ts'
 import type { LostNodes } from './failover/lost-nodes.ts'
 import { successorStatus } from './failover/successor-keys.ts'
@@ -11,6 +12,8 @@ export interface NodeStatus extends Pick<NodeMember, 'node' | 'address' | 'incar
   readonly state: 'self' | 'alive' | 'suspect' | 'dead' | 'left' | 'evicted'
   /** The wire version of the link; 0: there is no link. */
   readonly version: number
+  /** Why there is no link, although the node's address responds. */
+  readonly linkFault?: LinkFault | undefined
   /** The queue for the node on this one. */
   readonly queueMessages: number
   readonly queueBytes: number
@@ -79,12 +82,14 @@ function otherStatus(
   lostNodes: LostNodes,
 ): NodeStatus {
   const queue = cluster.forwarding.findQueue(node)
+  const linkFault = cluster.links.faultOf(node)
   return {
     node,
     address,
     state,
     incarnation,
     version: cluster.links.version(node),
+    ...(linkFault && { linkFault }),
     queueMessages: queue?.messages ?? 0,
     queueBytes: queue?.bytes ?? 0,
     handoff: queue?.storing === true && queue.messages > 0,

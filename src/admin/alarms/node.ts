@@ -61,12 +61,7 @@ export class NodeAlarms {
 
   *#nodesDown(nowMs: number, nodes: readonly NodeStatus[]): Generator<AlarmCause> {
     const { cluster, store } = this.#services
-    if (this.#unjoined.of(cluster.hasJoined ? [] : ['join'], nowMs).has('join'))
-      yield {
-        alarm: 'node-down',
-        text: "no address in cluster.join has responded, so subscribers on other nodes miss this node's messages",
-        remedy: 'start those nodes, or check the network; if they are gone, remove their addresses and restart',
-      }
+    if (this.#unjoined.of(cluster.hasJoined ? [] : ['join'], nowMs).has('join')) yield unjoined(cluster)
     for (const node of cluster.alone ? storedPeers(store) : [])
       yield {
         alarm: 'node-down',
@@ -83,8 +78,14 @@ export class NodeAlarms {
     for (const status of unreachable) if (lasting.has(status.node)) yield this.#nodeDown(status)
   }
 
-  #nodeDown({ node, queueMessages }: NodeStatus): AlarmCause {
+  #nodeDown({ node, queueMessages, linkFault }: NodeStatus): AlarmCause {
     const text = `node ${node} is unreachable, with ${counted(queueMessages, 'message')} waiting for it`
+    if (linkFault) {
+      const { reason, remedy } = linkFault
+      const why = `no link to node ${node}: ${linkFault.text}; ${counted(queueMessages, 'message')} waiting for it`
+      const cause: AlarmCause = { alarm: 'node-down', names: { node }, reason, text: why, remedy }
+      return { ...withWaitingDevices(cause, node, this.#services.cluster), remedy }
+    }
     const copy = this.#replica?.absentCopy(node)
     if (copy !== undefined) {
       const advice = copyAdvice(node, copy)
@@ -95,6 +96,19 @@ export class NodeAlarms {
       : 'start it, or check the network; if it will not come back: godwit cluster evict NODE'
     const cause: AlarmCause = { alarm: 'node-down', names: { node }, text, remedy }
     return withWaitingDevices(cause, node, this.#services.cluster)
+  }
+}
+
+function unjoined({ joinFaults: [fault] }: Cluster): AlarmCause {
+  const effect = "so subscribers on other nodes miss this node's messages"
+  if (fault) {
+    const { address, reason, text, remedy } = fault
+    return { alarm: 'node-down', reason, text: `no link to ${address} in cluster.join, ${effect}: ${text}`, remedy }
+  }
+  return {
+    alarm: 'node-down',
+    text: `no address in cluster.join has responded, ${effect}`,
+    remedy: 'start those nodes, or check the network; if they are gone, remove their addresses and restart',
   }
 }
 

@@ -20,6 +20,10 @@ const nodeStatus = z.object({
   state: z.enum(['self', 'alive', 'suspect', 'dead', 'left', 'evicted']),
   incarnation: z.number(),
   version: int.describe('Link protocol version; 0 if there is no link.'),
+  linkFault: z
+    .object({ reason: z.string(), text: z.string(), remedy: z.string() })
+    .optional()
+    .describe("Why there is no link, although the node's address responds."),
   queueMessages: int.describe('Messages queued on this node for that node.'),
   queueBytes: int,
   handoff: z.boolean().describe('Whether they are stored on disk.'),

@@ -78,7 +78,7 @@ const alarm = z.object({
   alarm: z.enum(kindNames),
   text: z.string().describe('What happened, including names.'),
   severity: z.enum(['warning', 'critical']).optional(),
-  reason: z.string().optional().describe('The reason for a loss, or the key of a limit.'),
+  reason: z.string().optional().describe('The reason for a loss or a missing link, or the key of a limit.'),
   names: names.optional().describe('Only this field and `text` contain names.'),
   remedy: z.string().optional(),
   since: z.iso.datetime().optional(),

@@ -1,4 +1,5 @@
 import type { Net, ByteStream, StreamEvents, Host } from '../../base/host.ts'
+import { type LinkFault, LinkFaultError } from '../../base/util/link-fault.ts'
 import type { NodeId } from './peers.ts'
 
 /** A node or an address to keep a link to. */
@@ -16,6 +17,8 @@ export interface DialTarget {
   isVacant: boolean
   /** Its failure was logged as a warning. Further ones are logged for debugging only. */
   isReported: boolean
+  /** The last attempt has reached a node, and failed for this reason. */
+  fault: LinkFault | undefined
 }
 
 export interface DialSettings {
@@ -67,6 +70,7 @@ export class Dialer {
     } else if (known.address !== address) {
       known.address = address
       known.isReported = false
+      known.fault = undefined
       known.delayMs = 0
       known.dueMs = this.#host.clock.now()
     }
@@ -106,6 +110,7 @@ export class Dialer {
     if (target === undefined) return
     target.state = 'connected'
     target.isReported = false
+    target.fault = undefined
     target.delayMs = 0
   }
 
@@ -125,6 +130,7 @@ export class Dialer {
       'a different node responds at that address',
     )
     target.isReported = true
+    target.fault = undefined
     target.state = 'waiting'
     this.#schedule(target, this.#settings.refusedMs)
   }
@@ -156,6 +162,7 @@ export class Dialer {
       failedMs: -Infinity,
       isVacant: false,
       isReported: false,
+      fault: undefined,
     }
   }
 
@@ -176,12 +183,16 @@ export class Dialer {
   #failed(target: DialTarget, address: string, dialledMs: number, error: Error & { readonly code?: string }): void {
     // The node may have dialled us meanwhile.
     if (target.state !== 'dialling') return
-    const { node, isReported } = target
+    const { node } = target
+    const fault = error instanceof LinkFaultError ? error.fault : undefined
+    // A node that was down may return with a fault.
+    const isReported = target.isReported && (fault === undefined || fault.reason === target.fault?.reason)
     this.#host.log[isReported ? 'debug' : 'warn'](
-      { node, address, err: error.message },
+      { node, address, err: error.message, ...(fault && { remedy: fault.remedy }) },
       'cannot reach a node; retrying',
     )
     target.isReported = true
+    target.fault = fault
     target.state = 'waiting'
     target.failedMs = dialledMs
     target.isVacant = vacantCodes.has(error.code)

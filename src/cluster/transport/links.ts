@@ -1,4 +1,5 @@
 import { type ByteStream, type Clock, destroyed, type Log, type Net, type StreamEvents } from '../../base/host.ts'
+import { type LinkFault, linkFault } from '../../base/util/link-fault.ts'
 import type { RecordReader, RecordWriter } from '../../store/records/codec.ts'
 import type { ClusterOptions } from '../options.ts'
 import { Dialer, type DialTarget, type DialSettings } from './dialer.ts'
@@ -201,6 +202,11 @@ export class Links implements Peers, LinkOwner {
     return target !== undefined && target.state !== 'connected' && target.failedMs >= sinceMs
   }
 
+  /** Why the node has no link, although its address responds. */
+  faultOf(node: NodeId): LinkFault | undefined {
+    return this.#links.has(node) ? undefined : this.#dialer.target(node)?.fault
+  }
+
   /** See `DialerOwner.turnedAway`. */
   onTurnedAway(listener: (node: NodeId, dialledMs: number) => void): void {
     this.#turnedAwayListeners.push(listener)
@@ -331,6 +337,12 @@ export class Links implements Peers, LinkOwner {
       { node, remote, end, why },
       wasUp ? 'a cluster link has closed' : 'a link could not be established',
     )
+    if (target && !wasUp && end !== 'duplicate') {
+      const fault = this.#handshakeFault(link, end, why)
+      // A seed and the node's own target may have the same address, and only one of them gets a link.
+      for (const dialled of [target, this.#dialer.target(node)])
+        if (dialled && (dialled.node ?? node) === node) dialled.fault = fault
+    }
     if (end === 'itself' && target) {
       this.#ownAddresses.add(target.address)
       this.#dialer.removeSeed(target)
@@ -362,8 +374,8 @@ export class Links implements Peers, LinkOwner {
 
   /** Why the peer cannot belong to this cluster. */
   #refusalReason(hello: Hello, node: NodeId): string | undefined {
-    const { clusterId, wire, self } = this.#options
-    const { address, oldest, newest } = hello
+    const { clusterId, self } = this.#options
+    const { address } = hello
     if (hello.clusterId !== clusterId) return `it belongs to cluster ${hello.clusterId}, not ${clusterId}`
     if (hello.node !== node) return `it calls itself ${hello.node}, but its certificate says ${node}`
     if (node === self) return `the node at ${address} is also named ${self}: node names must be unique`
@@ -372,9 +384,27 @@ export class Links implements Peers, LinkOwner {
     const isAnswering = linked !== undefined && linked.silentTicks * tickMs < this.#limits.silenceMs / 2
     if (isAnswering && linked.hello.address !== address && linked.hello.incarnation < hello.incarnation)
       return `another running node, at ${linked.hello.address}, is also named ${node}: node names must be unique`
+    return this.#releaseRefusal(hello)
+  }
+
+  #releaseRefusal(hello: Hello): string | undefined {
+    const { wire, self } = this.#options
+    const { node, oldest, newest } = hello
     if (newest < wire.oldest || isRelease070(hello)) return releaseRefusal(node)
     if (oldest > wire.newest)
       return `${node} supports wire protocol ${rangeText(hello)}, but ${self} supports ${rangeText(wire)}`
+    return undefined
+  }
+
+  /** Why a link that this node has dialled did not come up; undefined if the network may be the cause. */
+  #handshakeFault({ hello }: Link, end: LinkEnd, why: string): LinkFault | undefined {
+    if (end === 'refused') return linkFault(why === this.#releaseRefusal(hello) ? 'release' : 'rejected', why)
+    // In TLS 1.3, the server checks the client's certificate after the client has completed the handshake.
+    if (hello === undefined && (end === 'closed' || end === 'broken'))
+      return linkFault(
+        'closed',
+        "it responds, but closes the connection, as it does when it rejects this node's certificate",
+      )
     return undefined
   }
 

@@ -14,6 +14,7 @@ import type { Durability, Lsn, RecoveredSession } from '../../store/port.ts'
 import type { ReservedAhead } from '../../base/quotas/reservations.ts'
 import type { Connection } from '../../mqtt/connection.ts'
 import type { CloseOptions } from '../../mqtt/closed-by-broker.ts'
+import type { LinkFault } from '../../base/util/link-fault.ts'
 import type { Steps } from '../../base/util/steps.ts'
 
 export interface RemoteAckListener {
@@ -239,6 +240,8 @@ export interface Cluster {
   readonly ready: boolean
   /** False: it knows no other node, and an address of `join` has not answered. */
   readonly hasJoined: boolean
+  /** The addresses of `cluster.join` at which a node responds, but no link comes up. */
+  readonly joinFaults: readonly (LinkFault & { readonly address: string })[]
   /** Calls `then` when `ready` becomes true, or at once. */
   whenReady(then: () => void): void
   /** A drain has begun, so this node must not take over anything from others. It stays true until a restart. */

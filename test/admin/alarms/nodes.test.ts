@@ -5,6 +5,7 @@ import { LossAlarms } from '../../../src/admin/alarms/losses.ts'
 import { NodeAlarms } from '../../../src/admin/alarms/node.ts'
 import { clusterControl } from '../../../src/admin/cluster/cluster-control.ts'
 import type { ReplicaControl } from '../../../src/admin/routes/replica.ts'
+import { linkFault } from '../../../src/base/util/link-fault.ts'
 import { TestCluster } from '../../cluster/support/test-cluster.ts'
 import { Deployment } from '../../sim/replica/deployment.ts'
 
@@ -16,6 +17,16 @@ test('a node that is down raises the alarm only after 10 seconds', () => {
   const alarms = new NodeAlarms(cluster.machine('a').broker.parts, undefined)
   const counts = [0, 9999, 10_000].map((nowMs) => [...alarms.problems(nowMs, cluster.node('a').status())].length)
   expect(counts).toEqual([0, 0, 1])
+})
+
+test('an address of cluster.join that responds with a fault is not called silent', () => {
+  const { parts } = new TestCluster(['a']).machine('a').broker
+  const fault = linkFault('other-cluster', 'it belongs to cluster 1234')
+  const cluster = { hasJoined: false, joinFaults: [{ ...fault, address: 'b:1' }] } as never
+  const alarms = new NodeAlarms({ store: parts.store, memory: parts.memory, cluster }, undefined)
+  expect([0, 10_000].flatMap((nowMs) => [...alarms.problems(nowMs, [])])).toMatchObject([
+    { text: expect.stringMatching(/^no link to b:1 .*cluster 1234$/) as string, remedy: fault.remedy },
+  ])
 })
 
 test.each(['finished', 'cancelled'])('a failed drain is an alarm until it is %s', (end) => {

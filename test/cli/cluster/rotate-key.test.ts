@@ -112,7 +112,7 @@ class Nodes {
     const authority = old.authority + new ClusterDirectory(this.path).certificate
     const outdated = await new TestNode({ ...old, authority }).listen()
     for (const node of this.running.values()) {
-      await expect(node.dial(outdated.address)).rejects.toThrow('not a node of this cluster')
+      await expect(node.dial(outdated.address)).rejects.toThrow('uses a different cluster key')
       await (await outdated.dial(node.address)).gone()
       expect(node.accepted.map(({ peer }) => peer)).not.toContain('old')
     }
@@ -271,7 +271,10 @@ describe('godwit cluster rotate-key', { timeout: 600_000 }, () => {
       ],
     })
     expect(await nodes.rotate('finish', '--without', 'b')).toMatchObject(outcome(5, 'b already has a certificate'))
-    await nodes.take('finish', 'status')
+    for (const step of ['finish', 'status'])
+      expect(await nodes.rotate(step)).toMatchObject(
+        outcome(0, 'node c is excluded: keep it stopped until it has the new key'),
+      )
     expect(await nodes.join('c')).toMatchObject(outcome(5, 'a token is required'))
     expect(await nodes.join('c', nodes.token())).toMatchObject({ code: 0 })
     await nodes.restart('c')

@@ -1,4 +1,6 @@
-import { describe, expect, test } from 'vitest'
+import { describe, expect, test, vi } from 'vitest'
+import { destroyed } from '../../../src/base/host.ts'
+import { linkFault, LinkFaultError } from '../../../src/base/util/link-fault.ts'
 import { FrameType, releaseRefusal, wireVersions } from '../../../src/cluster/transport/wire.ts'
 import { Node, VirtualNet } from './virtual-net.ts'
 
@@ -145,6 +147,55 @@ describe('the release of a peer', () => {
   ])('is accepted if it is %s', (_, oldest, newest) => {
     const { a, b } = connected(oldest, newest)
     expect([a.recorder.lines, b.recorder.lines]).toEqual([['+b'], ['+a']])
+  })
+})
+
+describe('the fault of a node that responds', () => {
+  const startsWithFault: Record<string, (net: VirtualNet) => Node> = {
+    release: (net) => new Node(net, 'b', 'b:1', { wire: { oldest: 3, newest: 4 } }),
+    rejected: (net) => new Node(net, 'b', 'b:1', { self: 'z' }),
+    closed: (net) => {
+      const b = new Node(net, 'b', 'b:1')
+      vi.spyOn(b.links, 'accept').mockImplementation(destroyed)
+      return b
+    },
+  }
+
+  test.each(Object.entries(startsWithFault))('%s: is known until the node stops or links', (reason, start) => {
+    const net = new VirtualNet(10)
+    const a = new Node(net, 'a', 'a:1')
+    const reasonLater = (): string | undefined => {
+      net.run(10_000)
+      return a.links.faultOf('b')?.reason
+    }
+    a.links.join('b:1')
+    a.links.connect('b', 'b:1')
+    expect(reasonLater()).toBeUndefined()
+    const b = start(net)
+    expect(reasonLater()).toBe(reason)
+    b.kill()
+    expect(reasonLater()).toBeUndefined()
+    const again = start(net)
+    expect(reasonLater()).toBe(reason)
+    again.kill()
+    const repaired = new Node(net, 'b', 'b:1')
+    expect([reasonLater(), repaired.peers]).toEqual([undefined, ['a']])
+  })
+
+  test('is logged once with its remedy, although the node was reported as down before', () => {
+    const net = new VirtualNet(10)
+    let error = new Error('connection refused')
+    const a = new Node(net, 'a', 'a:1', { net: { dial: (_address, _opened, failed) => failed(error) } })
+    a.links.connect('b', 'b:1')
+    net.run(10_000)
+    const fault = linkFault('other-key', 'another key')
+    error = new LinkFaultError(fault)
+    net.run(10_000)
+    expect(a.links.faultOf('b')).toEqual(fault)
+    expect(a.log.filter(({ level }) => level === 'warn')).toMatchObject([
+      { err: 'connection refused' },
+      { err: fault.text, remedy: fault.remedy },
+    ])
   })
 })
 

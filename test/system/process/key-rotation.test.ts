@@ -8,6 +8,7 @@ import { identity, TestNode } from '../../base/platform/identity/test-cluster.ts
 import { godwit } from '../../cli/godwit.ts'
 import { Cluster, Node } from '../../support/cluster.ts'
 import { freePort, temporary } from '../../support/program.ts'
+import { pollTimeoutMs } from '../../support/timeouts.ts'
 
 test(
   'nodes with a directory, a copy and a token reject the old key after a rotation',
@@ -50,5 +51,57 @@ test(
       await (await outdated.dial(linkAddress)).gone()
       await expect.poll(() => program.err.text).toContain('a connection to the cluster port was rejected')
     }
+  },
+)
+
+test.for([
+  ['prepare', 'uses a different cluster key'],
+  // It trusts both keys, so only the other node rejects the link.
+  ['switch', "rejects this node's certificate"],
+] as const)(
+  'a node that was stopped before %s returns with the old key: both nodes name the cause',
+  { timeout: 300_000 },
+  async ([missed, seenByOutdated]) => {
+    const cluster = await Cluster.start(['a'])
+    const a = cluster.node('a')
+    const folder = temporary()
+    const [path, copy] = [a.identity!, join(folder, 'copy')]
+    const copyDirectory = (): void => cpSync(path, copy, { recursive: true })
+    const rotate = (...words: string[]): ReturnType<typeof godwit> =>
+      godwit(['cluster', 'rotate-key', ...words, '--cluster', path])
+    copyDirectory()
+    const ports = { link: await freePort(), client: await freePort() }
+    const b = new Node('b', a.place, ports, join(folder, 'b'), copy, [], a.env)
+    b.seeds = [a.linkAddress]
+    await cluster.add(b)
+    if (missed === 'switch') {
+      await rotate('prepare')
+      copyDirectory()
+      expect(await rotate('prepare')).toMatchObject({ code: 0 })
+    }
+    await b.stop()
+    for (const step of rotationSteps.slice(rotationSteps.indexOf(missed)))
+      expect(await rotate(step, '--without', 'b')).toMatchObject({ code: 0 })
+    await b.start()
+
+    for (const [node, cause] of [
+      [a, 'uses a different cluster key'],
+      [b, seenByOutdated],
+    ] as const)
+      for (const command of ['check alarms', 'cluster status', 'doctor']) {
+        const printed = async (): Promise<string> => {
+          const { out, err } = await godwit([...command.split(' '), '--data', node.data])
+          return (out + err).replace(/\s+/g, ' ')
+        }
+        await expect.poll(printed, { timeout: pollTimeoutMs, interval: 500 }).toContain(cause)
+        const text = await printed()
+        expect(text).toContain('rotate-key status')
+        expect(text).not.toContain('cluster evict')
+      }
+
+    await b.stop()
+    copyDirectory()
+    await b.start()
+    await cluster.untilConnected()
   },
 )

@@ -15,7 +15,8 @@ export function distinctAlarms(status: Parameters<typeof alarmsOf>[0]): NodeAlar
     const same = name === undefined ? [] : down.filter(({ names }) => names?.node === name)
     if (same.length < 2) return [one]
     const node = same.map(({ node }) => node).join(', ')
-    return one === same[0] ? [{ ...one, node, text: `node ${name} is unreachable` }] : []
+    const why = one.reason === undefined ? '' : ` (${one.reason})`
+    return one === same[0] ? [{ ...one, node, text: `node ${name} is unreachable${why}` }] : []
   })
 }
 

@@ -8,6 +8,7 @@ import { certificateOwner } from '../identity/cluster-names.ts'
 import { answerJoin, type KeyReporter } from '../identity/join-server.ts'
 import { alpn } from '../identity/join-wire.ts'
 import type { NodeIdentity } from '../identity/node-identity.ts'
+import { linkFault, LinkFaultError } from '../../util/link-fault.ts'
 import { LogThrottle } from '../../util/log-throttle.ts'
 import { SocketStream } from '../net/socket-stream.ts'
 import { listening, splitAddress } from '../net/sockets.ts'
@@ -73,6 +74,8 @@ export class TlsNet implements Net {
       ALPNProtocols: [alpn.link],
       // The node name comes from the certificate; the address does not matter.
       checkServerIdentity: () => undefined,
+      // `#peerOf` checks the result before any data is exchanged. Node would discard the certificate, which shows what is wrong.
+      rejectUnauthorized: false,
     })
     this.#track(guardTls(socket))
     let fault: Error | undefined
@@ -91,8 +94,7 @@ export class TlsNet implements Net {
     })
     socket.once('secureConnect', () => {
       const peer = this.#peerOf(socket)
-      if (peer === undefined || socket.alpnProtocol !== alpn.link)
-        return void socket.destroy(new Error('the server at that address is not a node of this cluster'))
+      if (peer === undefined || socket.alpnProtocol !== alpn.link) return void socket.destroy(this.#rejectionOf(socket))
       clearTimeout(timer)
       socket.off('close', fail)
       this.#open(socket, peer, opened)
@@ -201,6 +203,21 @@ export class TlsNet implements Net {
     return clusterId === this.#identity.clusterId && node !== undefined ? { node, certificate } : undefined
   }
 
+  /** Why a dialled server is not accepted. The names in its certificate are not verified. */
+  #rejectionOf(socket: TLSSocket): Error {
+    const foreign = 'the server at that address is not a node of this cluster'
+    const certificate = socket.getPeerX509Certificate()
+    const owner = certificate && certificateOwner(certificate)
+    if (!certificate || owner?.node === undefined) return new Error(foreign)
+    if (owner.clusterId !== this.#identity.clusterId)
+      return new LinkFaultError(linkFault('other-cluster', `${foreign}: it belongs to cluster ${owner.clusterId}`))
+    if (!isTrustedBy(certificate, this.#identity.authority))
+      return new LinkFaultError(linkFault('other-key', 'it responds, but uses a different cluster key than this node'))
+    const dates = dateFaults.get(String(socket.authorizationError))
+    if (dates === undefined) return new Error(foreign)
+    return new LinkFaultError(linkFault('certificate-dates', `it responds, but its certificate ${dates}`))
+  }
+
   #credentials() {
     const { certificate, key, authority } = this.#identity
     // Includes the authority, because a joining node knows only its fingerprint.
@@ -213,6 +230,11 @@ export class TlsNet implements Net {
     socket.once('close', () => this.#sockets.delete(socket))
   }
 }
+
+const dateFaults = new Map([
+  ['CERT_HAS_EXPIRED', 'has expired'],
+  ['CERT_NOT_YET_VALID', 'is not valid yet'],
+])
 
 /** Clearer messages for some error codes of Node. */
 const plainCauses = new Map([

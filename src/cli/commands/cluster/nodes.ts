@@ -87,7 +87,10 @@ function* statusNotes({ nodes, room, copies = [], unbalanced = [] }: ClusterStat
     yield `no capacity for more devices, because node ${room.node} is full: give it more memory, or delete devices`
   else if (room)
     yield `capacity for about ${plural(Number(room.devices.toPrecision(2)), 'more device')}; node ${room.node} will fill up first`
-  for (const { text, remedy } of copies) yield* [text, remedy]
+  const faults = new Map(nodes.flatMap(({ node, linkFault }) => (linkFault ? [[node, linkFault]] : [])))
+  for (const [node, { text }] of faults) yield `no link to node ${node}: ${text}`
+  yield* new Set(Array.from(faults.values(), ({ remedy }) => remedy))
+  for (const { node, text, remedy } of copies) if (!faults.has(node)) yield* [text, remedy]
   for (const { node, standInOn } of nodes)
     if (standInOn !== undefined)
       yield `node ${node} has stopped or failed: node ${standInOn} is serving its data from the replica, and will move it to the running nodes unless ${node} returns soon`

@@ -38,12 +38,14 @@ export function printRotation(io: Io, { directory, members }: RotationStatus, re
     const nodes = members.map(({ node, state }) => ({ node, updated: state === 'confirmed', state }))
     printRecord(io, { next, confirmed: waiting.length === 0, nodes })
   } else for (const { node, state } of members) io.stdout.write(`${node}\t${labels[state]}\n`)
+  for (const { node, state } of members) if (state === 'excluded') note(io, exclusionNote(node, directory, io))
 
   if (waiting.length === 0) {
     if (json) return
     if (directory.rotation) return note(io, `every member has confirmed ${last}; next step: ${commandFor(next)}`)
     const outcome = step === 'finish' ? 'the rotation is finished' : 'no rotation is in progress'
-    return note(io, `${outcome}: every member accepts only the key in ${directory.root}`)
+    const who = members.some(({ state }) => state === 'excluded') ? 'every other member' : 'every member'
+    return note(io, `${outcome}: ${who} accepts only the key in ${directory.root}`)
   }
   for (const member of waiting) {
     const where = member.address === undefined ? '' : ` (${member.address})`
@@ -61,6 +63,15 @@ export function printRotation(io: Io, { directory, members }: RotationStatus, re
       ? ''
       : `. Afterwards, run: ${commandFor(step === 'status' ? last : step)}${flags}`
   throw new CliError(Exit.refused, `${notTaken}${unconfirmed}${again}`)
+}
+
+/** A node cannot verify a key that it has missed, so it cannot tell by itself that it must not serve. */
+function exclusionNote(node: string, directory: ClusterDirectory, io: Io): string {
+  const when = directory.rotation ? 'after the finish step, ' : ''
+  return (
+    `node ${node} is excluded: keep it stopped until it has the new key. With the old key it cannot link to the other nodes, but still accepts clients, with outdated users and ACL rules. ` +
+    `To bring it back, ${when}copy the files in ${directory.root} to its cluster directory, or run ${io.invocation} cluster join there with a new token, and then start it`
+  )
 }
 
 function remedyFor({ node, state, directory: own, isMember }: MemberKeys, directory: ClusterDirectory, io: Io): string {
@@ -83,7 +94,7 @@ function remedyFor({ node, state, directory: own, isMember }: MemberKeys, direct
       return 'wait until it has joined the cluster'
     case 'unreachable':
       return isMember
-        ? `start it, and check that this machine can reach its cluster port. If it is lost, add --without ${node}`
+        ? `start it, and check that this machine can reach its cluster port. If it is lost, add --without ${node}, and do not start it again with the old key`
         : `it has a certificate, but is not a running member. Start it, or add --without ${node}`
     case 'confirmed':
     case 'excluded':

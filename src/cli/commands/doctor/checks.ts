@@ -320,11 +320,12 @@ function alarms(status: BrokerStatus): readonly Finding[] {
 export function links(nodes: ClusterStatus['nodes'], copies: ClusterStatus['copies'] = []): readonly Finding[] {
   const lost = nodes.filter(isUnreachable)
   if (lost.length === 0) return [ok('cluster', 'there is a link to every other node')]
-  return lost.map(({ node, address, state }) => ({
+  return lost.map(({ node, address, state, linkFault }) => ({
     level: 'error',
     subject: 'cluster',
-    message: `no link to node ${node} at ${address} (${state})`,
+    message: `no link to node ${node} at ${address} (${state})${linkFault ? `: ${linkFault.text}` : ''}`,
     advice:
+      linkFault?.remedy ??
       copies.find((copy) => copy.node === node)?.remedy ??
       `start it, or check the network; if it will not come back: godwit cluster evict ${node}`,
   }))

@@ -11,7 +11,7 @@ import {
 import { join } from 'node:path'
 import { connect, type ConnectionOptions, createServer as createTlsServer } from 'node:tls'
 import { describe, expect, onTestFinished, test } from 'vitest'
-import { issue, newKey } from '../../../../src/base/platform/identity/certificates.ts'
+import { issue, makeAuthority, newKey } from '../../../../src/base/platform/identity/certificates.ts'
 import { makeCertificates } from '../../../support/certificates.ts'
 import { cluster, folder, identity, RecordedLog, TestNode, publicKey } from '../identity/test-cluster.ts'
 
@@ -217,8 +217,28 @@ describe('dialling', () => {
   test('a node of another cluster', async () => {
     const { b } = await two()
     const { a } = await two()
-    await expect(b.dial(a.address)).rejects.toThrow('not a node of this cluster')
+    await expect(b.dial(a.address)).rejects.toMatchObject({
+      message: expect.stringContaining('not a node of this cluster') as string,
+      fault: { reason: 'other-cluster' },
+    })
     expect(a.accepted).toEqual([])
+  })
+
+  test.each([
+    ['different cluster key', 'other-key', 0],
+    ['different cluster key', 'other-key', -400],
+    ['has expired', 'certificate-dates', -400],
+    ['is not valid yet', 'certificate-dates', 3],
+  ])('a node whose certificate is rejected: %s (%s, issued on day %i)', async (text, reason, day) => {
+    const { directory, pair, b } = await two()
+    const { clusterId } = directory
+    const issuer = reason === 'other-key' ? await makeAuthority(clusterId, Date.now(), ' rotated') : pair
+    const valid = await identity({ node: 'c', directory })
+    const certificate = await issue(issuer, clusterId, 'c', publicKey(valid.key), Date.now() + day * 86_400_000)
+    const c = await new TestNode({ ...valid, certificate, authority: issuer.certificate }).listen()
+    await expect(b.dial(c.address)).rejects.toMatchObject({
+      fault: { reason, text: expect.stringContaining(text) as string },
+    })
   })
 
   test('a TLS server with another certificate', async () => {
