@@ -1,7 +1,7 @@
 import { isUtf8 } from 'node:buffer'
 import type { CommandAnswer } from './commands/command.ts'
 import type { CommandEvent } from './commands/outcome-writer.ts'
-import { causeOf, statusOf } from './commands/outcomes.ts'
+import { causeOf, shownResultOf, statusOf } from './commands/outcomes.ts'
 import type { Device, DeviceName } from './devices/device.ts'
 import type { DeviceEvent } from './devices/events.ts'
 import { Message } from '../base/message/message.ts'
@@ -40,7 +40,7 @@ export function commandEventMessage({ command, name, progress, answer }: Command
     user: user ?? null,
     status: statusOf(progress),
     state: progress.state,
-    result: progress.result,
+    result: shownResultOf(progress),
     reason: causeOf(progress) ?? null,
     answer: answer ? answerFields(answer) : null,
     time: new Date(progress.atMs).toISOString(),

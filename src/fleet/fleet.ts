@@ -58,7 +58,7 @@ export class Fleet implements ClientObserver, Feature {
     this.devices.restore(stoppedMs)
     yield* this.commands.restore()
     // A backup does not show which commands were cancelled or carried out after it.
-    if (restoreMarker?.isBackup) this.commands.cancelAll()
+    if (restoreMarker?.isBackup) this.commands.cancelAfterRestore()
   }
 
   configure({ devices }: BrokerSettings & FleetSettings): void {

@@ -251,7 +251,12 @@ test('a restore cancels the commands that were open, and says so', { tags: ['slo
   for (const _ of [1, 2]) {
     const { node } = await startBroker({ data })
     const { commands } = node.broker
-    expect(commands.countsOf(commands.get(id)!).states.cancelled).toBe(1)
+    expect(commands.countsOf(commands.get(id)!)).toMatchObject({
+      states: { cancelled: 1 },
+      statuses: { unconfirmed: 1 },
+      results: { unconfirmed: 1 },
+      reasons: { restored: 1 },
+    })
     await node.close()
   }
 })

@@ -35,13 +35,13 @@ const recipients = z
       .string()
       .optional()
       .describe(
-        'The ID or name of a command: its recipients with the result `failed`, unless a retry has succeeded or is still open.',
+        'The ID or name of a command: its recipients with the result `failed` or the reason `restored`, unless a retry has succeeded or is still open.',
       ),
     remainingIn: z
       .string()
       .optional()
       .describe(
-        'The ID or name of a command: the recipients to which it was not sent before it stopped, expired, or was cancelled or superseded, unless a continuation has reached them or is still open for them.',
+        'The ID or name of a command: the recipients to which it was not sent before it stopped, expired, or was cancelled or superseded, unless a continuation has reached them or is still open for them. After a restore, the backup decides which those are.',
       ),
     all: z.literal(true).optional().describe('Required to select all devices without a condition.'),
     ...deviceSearch,

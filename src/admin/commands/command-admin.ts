@@ -2,7 +2,7 @@ import type { CommandItem, DeviceCommand, RecipientItem, RecipientFilter } from 
 import type { ListPage, PageRequest } from '../api/pages.ts'
 import type { Command, Progress, Recipient } from '../../fleet/commands/command.ts'
 import type { Commands } from '../../fleet/commands/commands.ts'
-import { isRemaining, statusOf } from '../../fleet/commands/outcomes.ts'
+import { isRemaining, shownResultOf, statusOf } from '../../fleet/commands/outcomes.ts'
 import type { Device, DeviceName } from '../../fleet/devices/device.ts'
 import type { Devices } from '../../fleet/devices/devices.ts'
 import { deviceKey } from '../../fleet/devices/keys.ts'
@@ -167,7 +167,7 @@ export class CommandAdmin {
     const { status, state, result, withoutRemaining } = request
     const selection = new PageSelection<ListedRecipient>(request)
     const steps = commands.visit(command, (name, progress, index) => {
-      if ((state ?? progress.state) !== progress.state || (result ?? progress.result) !== progress.result) return
+      if ((state ?? progress.state) !== progress.state || (result && result !== shownResultOf(progress))) return
       if (status && status !== statusOf(progress)) return
       if (withoutRemaining && isRemaining(progress)) return
       selection.total++

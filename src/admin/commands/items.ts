@@ -2,7 +2,7 @@ import { isUtf8 } from 'node:buffer'
 import type { CommandItem, RecipientItem } from '../api/commands.ts'
 import type { Command, CommandAnswer, Progress } from '../../fleet/commands/command.ts'
 import type { Commands } from '../../fleet/commands/commands.ts'
-import { causeOf, statusOf } from '../../fleet/commands/outcomes.ts'
+import { causeOf, shownResultOf, statusOf } from '../../fleet/commands/outcomes.ts'
 import { reasonSentence } from '../../fleet/commands/states.ts'
 import type { DeviceName } from '../../fleet/devices/device.ts'
 import type { Devices } from '../../fleet/devices/devices.ts'
@@ -57,7 +57,8 @@ export function recipientItem(
   devices: Pick<Devices, 'problemOf'>,
   { createdMs, stop, succeedsIf, failsIf }: Command,
 ): RecipientItem {
-  const { state, result, atMs } = progress
+  const { state, atMs } = progress
+  const result = shownResultOf(progress)
   const reason = causeOf(progress)
   const context = { stopped: stop !== undefined, succeedsIf, failsIf }
   const rejectedSinceMs = reason === 'answer-rejected' ? createdMs : reason === 'connection-rejected' ? 0 : undefined

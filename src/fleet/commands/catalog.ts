@@ -160,12 +160,13 @@ export class CommandCatalog {
   }
 
   /** Ends a command for good, also one that has stopped itself. */
-  cancel(stored: StoredCommand): void {
+  cancel(stored: StoredCommand, atBackup = stored.header!.atBackup): void {
     const { cancelledMs = this.#context.wall(), stop, control } = stored.header!
     this.change(stored, {
       cancelledMs,
       stop: stop && 'handled',
       control: control && { ...control, isRevocable: false },
+      atBackup,
     })
   }
 

@@ -66,6 +66,8 @@ export interface Command extends CommandDraft {
   /** `stopAfter` has caused the cancellation. `handled`: somebody has reacted to that, which ends the alarm. */
   readonly stop?: 'new' | 'handled' | undefined
   readonly control?: Control | undefined
+  /** The command was unfinished in a backup that has been restored. `open`: it could still be sent, at least after a resume. */
+  readonly atBackup?: 'open' | 'cancelled' | undefined
   /** A recipient `isByTopic`. */
   readonly usesGateways?: boolean | undefined
   /** The number of its recipients. */
@@ -99,6 +101,8 @@ export interface Progress extends Marks {
   /** An expired or cancelled recipient keeps the reason for which it was waiting. */
   readonly reason: RecipientReason | undefined
   readonly result: RecipientResult
+  /** The result `failed` is in doubt, because the device may have succeeded between a backup and its restore. */
+  readonly isRestored: boolean
   /** When the state was reached. */
   readonly atMs: number
 }

@@ -282,9 +282,12 @@ export class Commands {
   }
 
   /** Also cancels the commands whose recipients are still on their way from other nodes. */
-  cancelAll(): void {
-    for (const stored of this.#catalog.byId.values())
-      if (stored.header && stored.phase !== 'settled' && stored.phase !== 'removed') this.#catalog.cancel(stored)
+  cancelAfterRestore(): void {
+    for (const stored of this.#catalog.byId.values()) {
+      if (stored.header === undefined || stored.phase === 'settled' || stored.phase === 'removed') continue
+      const { cancelledMs, control, atBackup } = stored.header
+      this.#catalog.cancel(stored, atBackup ?? (cancelledMs === undefined || control?.isRevocable ? 'open' : 'cancelled'))
+    }
   }
 
   /** No further device gets the command. Await `whenConfirmed` and `admissions.confirmPause`. @returns why it cannot be paused */

@@ -23,6 +23,8 @@ const outcomesPattern = /^(?:[0-6][0-9a-z]{9}[-a-z][-0-9a-z]{3}){1,256}$/
 
 /** The letters are on disk. */
 const reasonLetters: Record<RecipientReason, string> = {
+  // Derived from the header, and never stored.
+  restored: 'o',
   // These two are stored as the mark `isRejected`, which nodes of 0.8.0 ignore. Their letters are read as the later entries.
   'connection-rejected': 'o',
   'answer-rejected': 'a',
@@ -189,10 +191,18 @@ export function deriveProgress(outcome: string, command: Command, circumstances:
   const { state, reason, result, atMs } = deriveState(outcome, command, circumstances)
   const bits = markBitsOf(outcome)
   const [isContested, isOvertaken] = [(bits & markBits.isContested) !== 0, (bits & markBits.isOvertaken) !== 0]
-  return { state, reason, result, atMs, isContested, isOvertaken, isRejected: (bits & markBits.isRejected) !== 0 }
+  const isRejected = (bits & markBits.isRejected) !== 0
+  const isRestored = result === 'failed' && isDoubtedByRestore(state, reason, command)
+  return { state, reason, result, atMs, isContested, isOvertaken, isRejected, isRestored }
 }
 
-function deriveState(outcome: string, command: Command, circumstances: Circumstances): Omit<Progress, keyof Marks> {
+/** Whether a failure rests only on the absence of something that may have happened after the backup. */
+function isDoubtedByRestore(state: RecipientState, reason: RecipientReason | undefined, { atBackup }: Command): boolean {
+  if (reason === 'no-answer' || reason === 'no-acknowledgement') return atBackup !== undefined
+  return atBackup === 'open' && (state === 'cancelled' || state === 'expired')
+}
+
+function deriveState(outcome: string, command: Command, circumstances: Circumstances): Omit<Progress, keyof Marks | 'isRestored'> {
   const hadTurn = isReserved(outcome) || isReturned(outcome)
   const [state, atMs] = [hadTurn ? 'waiting' : stateOf(outcome), timeOf(outcome)]
   let reason = reasonOf(outcome)
@@ -217,14 +227,20 @@ function deriveState(outcome: string, command: Command, circumstances: Circumsta
   }
 }
 
-/** Whether the command has ended or was superseded before it was sent to the recipient. */
+/** Whether the command has ended or was superseded before it was sent to the recipient, as far as the store knows. */
 export function isRemaining({ state, reason, isOvertaken }: Progress): boolean {
   if (reason === 'superseded') return !isOvertaken
   return (state === 'cancelled' || state === 'expired') && reason !== 'no-acknowledgement'
 }
 
+/** The result that users see. Retries and late answers go by `result`, because the device may just as well lack the command. */
+export function shownResultOf({ result, isRestored }: Progress): RecipientResult {
+  return isRestored ? 'unconfirmed' : result
+}
+
 /** The reason that users see. */
-export function causeOf({ state, reason, result, isRejected }: Progress): RecipientReason | undefined {
+export function causeOf({ state, reason, result, isRejected, isRestored }: Progress): RecipientReason | undefined {
+  if (isRestored) return 'restored'
   if (isRejected && reason === 'offline') return 'connection-rejected'
   const isMissing = result === 'open' || (result === 'failed' && state !== 'answered' && state !== 'refused')
   return isRejected && isMissing ? 'answer-rejected' : reason
@@ -232,6 +248,7 @@ export function causeOf({ state, reason, result, isRejected }: Progress): Recipi
 
 export function statusOf(progress: Progress): RecipientStatus {
   const { state, result, reason } = progress
+  if (progress.isRestored) return 'unconfirmed'
   if (result !== 'open') return isRemaining(progress) ? 'not-sent' : result
   // An acknowledgement with a reason, such as that of a gateway, does not show that the device has the command.
   if (state === 'acknowledged' && reason === undefined) return 'delivered'

@@ -26,7 +26,7 @@ const answerPattern = /^[0-9a-z]{9}[01][\w+/]*={0,2}$/
 export const rowKinds = { header: 'h', names: 'n', outcomes: 'o', answer: 'a' } as const
 type RowKind = (typeof rowKinds)[keyof typeof rowKinds]
 
-type ChangingField = 'cancelledMs' | 'stop' | 'control'
+type ChangingField = 'cancelledMs' | 'stop' | 'control' | 'atBackup'
 export type HeaderState = Pick<Command, ChangingField>
 /** The object of a command stays the same when the command is paused or cancelled. */
 export type Header = Omit<Command, ChangingField> & { -readonly [Field in ChangingField]: Command[Field] }
@@ -117,10 +117,10 @@ export function encodeHeader({
   return [cancelledMs === undefined ? notCancelled : timeText(cancelledMs), json].join('')
 }
 
-/** Of two rows with the same time, that with `handled` is the lesser text. */
-export function changedHeader(row: string, { cancelledMs, stop, control }: HeaderState): string {
+/** Of two rows with the same time, that with `atBackup` is the lesser text, and then that with `handled`. */
+export function changedHeader(row: string, { cancelledMs, stop, control, atBackup }: HeaderState): string {
   const { stop: _, control: __, ...fields } = JSON.parse(row.slice(timeChars)) as HeaderFields
-  const json = JSON.stringify({ ...fields, control, stop })
+  const json = JSON.stringify({ ...fields, atBackup, control, stop })
   return [cancelledMs === undefined ? notCancelled : timeText(cancelledMs), json].join('')
 }
 
@@ -129,6 +129,7 @@ export function stateOfHeader(row: string): Pick<Header, ChangingField> {
     cancelledMs: row.startsWith(notCancelled) ? undefined : parseInt(row.slice(0, timeChars), 36),
     stop: (['new', 'handled'] as const).find((stop) => row.endsWith(`"stop":"${stop}"}`)),
     control: controlOf(row),
+    atBackup: (['open', 'cancelled'] as const).find((state) => row.includes(`"atBackup":"${state}"`)),
   }
 }
 

@@ -42,6 +42,7 @@ export const recipientReasons = {
   'unsupported-gateway':
     'the device reports through a bridge of this broker or another protocol, not through an MQTT client',
   'user-deleted': "the device's user was deleted",
+  restored: 'the broker was restored from a backup, and does not know whether the device received or answered the command after that backup',
 } as const
 export type RecipientReason = keyof typeof recipientReasons
 
@@ -65,7 +66,7 @@ export function reasonSentence(reason: RecipientReason, { stopped, succeedsIf, f
  *   open          the state can still advance
  *   succeeded     the device has acknowledged the command; or has answered it, if the command expects an answer
  *   unconfirmed   the command was sent with QoS 0 or to a gateway, and expects no answer; or its answer is ambiguous;
- *                 or a selection has reached a nameless client
+ *                 or a selection has reached a nameless client; or a restore has lost the outcome
  *   failed        all other endings
  */
 export const recipientResults = ['open', 'succeeded', 'unconfirmed', 'failed'] as const

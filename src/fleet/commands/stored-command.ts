@@ -14,6 +14,7 @@ import {
   isUnanswered,
   outcomeAt,
   outcomeChars,
+  shownResultOf,
   statusOf,
   timeOf,
   withoutTime,
@@ -137,10 +138,10 @@ export class StoredCommand {
     const { statuses, states, results, reasons } = emptyCounts()
     for (const [kind, count] of this.tally) {
       const progress = deriveProgress(kind, this.header!, circumstances)
-      const [{ state, result }, reason] = [progress, causeOf(progress)]
+      const reason = causeOf(progress)
       statuses[statusOf(progress)] += count
-      states[state] += count
-      results[result] += count
+      states[progress.state] += count
+      results[shownResultOf(progress)] += count
       if (reason) reasons[reason] = (reasons[reason] ?? 0) + count
     }
     return { statuses, states, results, reasons }

@@ -87,11 +87,11 @@ function Summary({ command }: { command: CommandItem }): VNode {
           run={() => call(api.commands.pause, { id }).then(() => 'The command was paused.')}
         />
       )}
-      {command.statuses['not-sent'] > 0 && (
+      {(command.statuses['not-sent'] > 0 || command.reasons.restored !== undefined) && (
         <SendCommand
           label="Send to remaining devices"
           to={{ remainingIn: id }}
-          whom="the devices to which this command was never sent"
+          whom={command.reasons.restored ? 'the devices that this command had not reached at the time of the backup. They may have received it since' : 'the devices to which this command was never sent'}
           earlier={command}
         />
       )}

@@ -320,6 +320,9 @@ async function report(client: AdminClient, command: SentCommand, flags: SendFlag
     note(io, `the command stopped automatically; to resume it, run ${io.invocation} commands resume ${id}`)
   else if (command.stopped)
     note(io, `the command stopped automatically; --remaining-in ${id} selects the devices that did not receive it`)
+  const { restored } = command.reasons
+  if (results.failed === 0 && restored)
+    throw new CliError(Exit.failure, `the outcome for ${plural(restored, 'device')} is unknown after a restore`)
   const ambiguous = (command.reasons as Partial<Record<string, number>>)['ambiguous-answer']
   if (results.failed === 0 && ambiguous)
     throw new CliError(
