@@ -235,6 +235,21 @@ test.each(['--id', '--user', '--group', '--tenant'])('a repeated %s is an error'
   })
 })
 
+test('pause, send, --dry-run and show say that devices wait for a paused command', async () => {
+  const { run } = await fleet()
+  await run('send', 'deaf', ...off, '--name', 'firmware')
+  expect((await run('pause', 'firmware')).err).toMatch(
+    /warning: .*holds back all later commands on d\/%c\/set for the 1 device/,
+  )
+  const warning =
+    /warning:? +1 device must wait for the earlier command "firmware", which is paused.*Resume or cancel.*another topic/
+  expect((await run('send', '--all', ...off, '--dry-run')).err).toMatch(warning)
+  expect((await run('send', '--all', ...off, '--name', 'off')).err).toMatch(warning)
+  expect((await run('show', 'off')).out).toMatch(/warning\s+1 device must wait for the earlier command "firmware"/)
+  await run('cancel', 'firmware')
+  expect((await run('show', 'off')).out).not.toContain('warning')
+})
+
 test('a restore cancels the commands that were open, and says so', { tags: ['slow'] }, async () => {
   const broker = await startAdministered()
   await RawClient.connect(broker, 5, { clientId: 'pump' })

@@ -180,6 +180,12 @@ const command = z.object({
     .describe(
       'The past, current and planned stages of a rollout. Beyond 50 stages, the first and last entries each combine several. Omitted from lists.',
     ),
+  warnings: z
+    .array(z.string())
+    .optional()
+    .describe(
+      'Names the earlier commands that devices wait for, and says if a pause holds back later commands. Omitted from lists.',
+    ),
   created: z.iso.datetime(),
   expires: z.iso.datetime(),
   cancelled: z.iso.datetime().nullable(),
@@ -196,7 +202,7 @@ const sent = command.extend({
   warnings: z
     .array(z.string())
     .describe(
-      'Explains why devices cannot receive the command, or why its rate limit or failure limit may not protect them.',
+      'Explains why devices cannot receive the command or must wait for an earlier one, or why its rate limit or failure limit may not protect them.',
     ),
   devices: z
     .array(recipient)

@@ -17,6 +17,7 @@ import { withOtherIds } from './doubts.ts'
 import { commandItem, payloadFields, recipientItem } from './items.ts'
 import { commandBy, searchTest } from './names.ts'
 import { stagesOf } from './stages.ts'
+import { holdText, holdWarnings, pauseWarnings } from './warnings.ts'
 
 export interface CommandServices extends Pick<AdminServices, 'clock' | 'store'> {
   readonly commands: Commands
@@ -67,11 +68,24 @@ export class CommandAdmin {
     return { ...commandItem(command, this.#services.commands), ...payloadFields(command.payload) }
   }
 
-  /** `show` with the stages. It also says if the user of an offline recipient has connected with other ids since the command was sent. */
+  /** Which earlier commands its devices wait for, and whether its own pause holds back later ones. */
+  async orderWarnings(command: Command): Promise<string[]> {
+    const { commands, clock } = this.#services
+    const held = holdWarnings(await inSlices(commands.holds.ofCommand(command), clock))
+    if (!commands.pauseStateOf(command).paused) return held
+    return [...held, ...pauseWarnings(command, commands.countsOf(command).statuses.waiting)]
+  }
+
+  async #showWithWarnings(command: Command): Promise<CommandItem> {
+    const warnings = await this.orderWarnings(command)
+    return { ...this.show(command), ...(warnings.length > 0 && { warnings }) }
+  }
+
+  /** `show` with the stages and warnings. It also says if the user of an offline recipient has connected with other ids since the command was sent. */
   async showWithOtherIds(command: Command): Promise<CommandItem> {
     const { commands, clock } = this.#services
     const stages = await inSlices(stagesOf(commands, command), clock)
-    const shown = { ...this.show(command), ...(stages && { stages }) }
+    const shown = { ...(await this.#showWithWarnings(command)), ...(stages && { stages }) }
     if (shown.reasons.offline === undefined) return shown
     const offline = new Map<string, string>()
     const note = (name: DeviceName, { reason }: Progress): void => {
@@ -115,14 +129,14 @@ export class CommandAdmin {
     const nodes = await new Promise<string[]>((resolve) =>
       this.#services.commands.admissions.confirmPause(command, resolve),
     )
-    if (nodes.length === 0) return this.show(command)
+    if (nodes.length === 0) return this.#showWithWarnings(command)
     const detail = `command ${command.id} is paused on this node, but ${nodes.join(', ')} did not confirm the pause and may still send it; the pause applies there as soon as the nodes reconnect`
     throw new AdminProblem(503, 'not-confirmed', detail)
   }
 
   /** @throws AdminProblem */
   async resume(id: string): Promise<CommandItem> {
-    return this.show(await this.#control(id, 'resume'))
+    return this.#showWithWarnings(await this.#control(id, 'resume'))
   }
 
   async #control(id: string, action: 'pause' | 'resume'): Promise<Command> {
@@ -138,6 +152,14 @@ export class CommandAdmin {
 
   #read<T>(steps: () => Steps<T>): Promise<T> {
     return this.#inTurn(() => inSlices(steps(), this.#services.clock))
+  }
+
+  #recipientItem(command: Command, { name, progress, index }: ListedRecipient): RecipientItem {
+    const { commands, devices } = this.#services
+    const item = recipientItem(name, progress, commands.answerOf({ command, index }), devices, command)
+    const isHeld = item.status === 'waiting' && item.reason === 'earlier-command'
+    const earlier = isHeld && commands.holds.ofRecipient({ command, index })
+    return earlier ? { ...item, detail: `the device waits for ${holdText(earlier)}` } : item
   }
 
   *#devicePage(device: Device, request: PageRequest): Steps<ListPage<DeviceCommand>> {
@@ -156,7 +178,7 @@ export class CommandAdmin {
       yield
     }
     const page = showPage(yield* selection.page(), ({ name, progress, command, index }) => ({
-      ...recipientItem(name, progress, commands.answerOf({ command, index }), this.#services.devices, command),
+      ...this.#recipientItem(command, { name, progress, index }),
       command: commandItem(command, commands),
     }))
     return mergePages([page], request.limit) as ListPage<DeviceCommand>
@@ -178,9 +200,7 @@ export class CommandAdmin {
       if (selection.isOverfull) yield* selection.trim()
       yield
     }
-    const page = showPage(yield* selection.page(), ({ name, progress, index }) =>
-      recipientItem(name, progress, commands.answerOf({ command, index }), this.#services.devices, command),
-    )
+    const page = showPage(yield* selection.page(), (recipient) => this.#recipientItem(command, recipient))
     return mergePages([page], request.limit) as ListPage<RecipientItem>
   }
 }

@@ -7,7 +7,7 @@ import { ShardedMap } from '../../base/util/sharded-map.ts'
 import type { Steps } from '../../base/util/steps.ts'
 import { counted } from '../alarms/alarm.ts'
 import { AdminProblem } from '../http/problem.ts'
-import { commandBy } from './names.ts'
+import { commandBy, labelOf } from './names.ts'
 
 // A command that selects with `remainingIn` or `failedIn` continues another one. Commands that are linked in this way,
 // directly or not, are related, and each device should get their update from only one of them.
@@ -162,10 +162,6 @@ export class Continuation {
       })
     }
   }
-}
-
-function labelOf({ id, name }: Command): string {
-  return name === undefined ? id : `"${name}"`
 }
 
 /** A command of 0.8.0 has its links only in the description of its selection. */

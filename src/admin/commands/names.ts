@@ -31,6 +31,10 @@ export function checkName(commands: Commands, name: string | undefined): void {
     )
 }
 
+export function labelOf({ id, name }: Command): string {
+  return name === undefined ? id : `"${name}"`
+}
+
 function commandsNamed(commands: Commands, name: string): Command[] {
   // `get` maps the repeat of an idempotent request to the first command.
   return commands.latest(commands.size).filter((one) => one.name === name && commands.get(one.id) === one)

@@ -17,7 +17,7 @@ import { Continuation, isContinuation } from './continuation.ts'
 import { ForbiddenTopics, type RuleServices } from './forbidden-topics.ts'
 import { checkName } from './names.ts'
 import { selectDevices, type SelectionParts, selectionText } from './selection.ts'
-import { warningsOf } from './warnings.ts'
+import { holdWarnings, warningsOf } from './warnings.ts'
 
 interface SenderParts extends CommandServices, SelectionParts, RuleServices {
   readonly admin: CommandAdmin
@@ -66,12 +66,15 @@ export class CommandSender {
     const { command, repeated } = accepted
     await this.#untilConfirmed(command)
     const warnings = [...accepted.warnings, ...warningsOf(command, commands.admissions)]
-    if (wait === undefined) return { ...admin.show(command), repeated, warnings }
+    if (wait === undefined) {
+      warnings.push(...(await admin.orderWarnings(command)))
+      return { ...admin.show(command), repeated, warnings }
+    }
     await waits.until(wait, (done) => commands.whenFinished(command, done))
     // The counts are read first, so that a finished command lists no open recipient.
     const shown = await admin.showWithOtherIds(command)
     const { items } = await admin.devices(command, firstRecipients)
-    return { ...shown, repeated, warnings, devices: [...items] }
+    return { ...shown, repeated, warnings: [...warnings, ...(shown.warnings ?? [])], devices: [...items] }
   }
 
   /** @throws AdminProblem as `send` does, but not for an empty selection */
@@ -98,7 +101,8 @@ export class CommandSender {
     const total = recipients.size
     const obstacle = total > 0 ? await inSlices(commands.checkRecipients(complete, recipients), clock) : undefined
     if (obstacle) throw problemOf(obstacle)
-    const warnings = [...selected.warnings, ...warningsOf(draft, commands.admissions)]
+    const held = await inSlices(commands.holds.ofDraft(draft.topic, recipients), clock)
+    const warnings = [...selected.warnings, ...warningsOf(draft, commands.admissions), ...holdWarnings(held)]
     const { incomplete, isMissingDevices } = complete
     return { total, connected, example, incomplete: [...incomplete], isMissingDevices, warnings }
   }

@@ -7,6 +7,7 @@ import { type ListFlags, listFlags, showList } from '../support/admin/list.ts'
 import { commandGroup } from '../support/flags.ts'
 import { type Io, note, usageError } from '../support/io.ts'
 import { isForScreen, pairColumns, printJson, rowsText } from '../support/output.ts'
+import { escapeControls } from '../support/terminal.ts'
 import { plural } from '../support/text.ts'
 import { explainOldBroker, sendCommand } from './commands/send.ts'
 import {
@@ -114,7 +115,7 @@ function listCommand(io: Io): Command {
 const controls = {
   pause: {
     summary: 'stop sending a command to more devices until you resume it',
-    help: 'Devices that already have the command can still respond. A pause does not postpone the expiry.',
+    help: 'Devices that already have the command can still respond. A pause does not postpone the expiry.\nFor the other devices, later commands on the same topic wait until this one has reached them or has ended.',
     done: 'is paused',
   },
   resume: {
@@ -137,6 +138,7 @@ function controlCommand(action: keyof typeof controls, io: Io): Command {
       )
       if (flags.json) return printJson(io, command)
       note(io, `command ${command.id} ${done}: ${statusText(command)}`)
+      for (const text of command.warnings ?? []) note(io, `warning: ${escapeControls(text)}`)
     })
 }
 

@@ -8,7 +8,7 @@ import { itemsPerStep, type Steps } from '../../base/util/steps.ts'
 import { MiB } from '../../base/util/units.ts'
 import { textBytes } from '../devices/table.ts'
 import type { CommandRefusal } from './command.ts'
-import { failureLimitOf } from './drafts.ts'
+import { failureLimitOf, isPaced } from './drafts.ts'
 import { IdOrder } from './id-order.ts'
 import { OpenIndex } from './open-index.ts'
 import { chunkSize, type Circumstances, lastAnswerMs, outcomeChars } from './outcomes.ts'
@@ -74,6 +74,8 @@ export class CommandCatalog {
   readonly unstored = new Map<StoredCommand, number>()
   /** The commands whose `stop` is `new`. */
   readonly stopped = new Set<StoredCommand>()
+  /** The open commands with a pause, stages or a rate, which can hold back later ones for long. */
+  readonly holding = new Set<StoredCommand>()
   /** The greatest time in an id. */
   latestIdMs = 0
   readonly #context: CatalogContext
@@ -231,6 +233,8 @@ export class CommandCatalog {
     else if (!this.unstored.has(stored)) this.unstored.set(stored, context.wall())
     if (phase !== stored.phase) this.#setPhase(stored, phase)
     this.#charge(stored)
+    if (phase === 'open' && (isPaced(stored.header!) || stored.header!.control?.isPaused)) this.holding.add(stored)
+    else this.holding.delete(stored)
     if (phase !== 'open') release(stored)
     else this.#stopAtLimit(stored)
   }
@@ -356,6 +360,7 @@ export class CommandCatalog {
     this.#loading.delete(stored)
     this.unstored.delete(stored)
     this.stopped.delete(stored)
+    this.holding.delete(stored)
     this.#removing.add(stored)
     this.#context.wake()
     release(stored)

@@ -21,6 +21,7 @@ import type {
 } from './command.ts'
 import { Controls } from './controls.ts'
 import { type ChunkRows, chunkRowsOf, faultOfDraft, faultOfReservedTopics } from './drafts.ts'
+import { Holds } from './holds.ts'
 import { type CommandEvent, OutcomeWriter } from './outcome-writer.ts'
 import {
   chunkSize,
@@ -68,6 +69,7 @@ export class Commands {
   /** Whether any recipient is open. A field, because each connect and subscription reads it. */
   hasOpen = false
   readonly admissions: Admissions
+  readonly holds: Holds
   readonly #parts: CommandParts
   readonly #circumstances: Circumstances
   readonly #catalog: CommandCatalog
@@ -129,6 +131,7 @@ export class Commands {
       },
     })
     this.#controls = new Controls(this.#catalog, this.admissions, this.#circumstances)
+    this.holds = new Holds(this.#catalog, this.#circumstances)
     this.#silences = new Silences({
       ...this.#circumstances,
       startedMs: this.#startedMs,
@@ -286,7 +289,10 @@ export class Commands {
     for (const stored of this.#catalog.byId.values()) {
       if (stored.header === undefined || stored.phase === 'settled' || stored.phase === 'removed') continue
       const { cancelledMs, control, atBackup } = stored.header
-      this.#catalog.cancel(stored, atBackup ?? (cancelledMs === undefined || control?.isRevocable ? 'open' : 'cancelled'))
+      this.#catalog.cancel(
+        stored,
+        atBackup ?? (cancelledMs === undefined || control?.isRevocable ? 'open' : 'cancelled'),
+      )
     }
   }
 

@@ -197,12 +197,20 @@ export function deriveProgress(outcome: string, command: Command, circumstances:
 }
 
 /** Whether a failure rests only on the absence of something that may have happened after the backup. */
-function isDoubtedByRestore(state: RecipientState, reason: RecipientReason | undefined, { atBackup }: Command): boolean {
+function isDoubtedByRestore(
+  state: RecipientState,
+  reason: RecipientReason | undefined,
+  { atBackup }: Command,
+): boolean {
   if (reason === 'no-answer' || reason === 'no-acknowledgement') return atBackup !== undefined
   return atBackup === 'open' && (state === 'cancelled' || state === 'expired')
 }
 
-function deriveState(outcome: string, command: Command, circumstances: Circumstances): Omit<Progress, keyof Marks | 'isRestored'> {
+function deriveState(
+  outcome: string,
+  command: Command,
+  circumstances: Circumstances,
+): Omit<Progress, keyof Marks | 'isRestored'> {
   const hadTurn = isReserved(outcome) || isReturned(outcome)
   const [state, atMs] = [hadTurn ? 'waiting' : stateOf(outcome), timeOf(outcome)]
   let reason = reasonOf(outcome)

@@ -42,7 +42,8 @@ export const recipientReasons = {
   'unsupported-gateway':
     'the device reports through a bridge of this broker or another protocol, not through an MQTT client',
   'user-deleted': "the device's user was deleted",
-  restored: 'the broker was restored from a backup, and does not know whether the device received or answered the command after that backup',
+  restored:
+    'the broker was restored from a backup, and does not know whether the device received or answered the command after that backup',
 } as const
 export type RecipientReason = keyof typeof recipientReasons
 

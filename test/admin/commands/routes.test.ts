@@ -80,7 +80,9 @@ test('a bad request names its field, and sends nothing', async () => {
 
 test('a limit of failures gets a warning unless the answer identifies the command, and all nodes keep to it', async () => {
   const { commands, parts } = await fleet()
-  const send = (more: object) => commands.send({ ...off, stopAfterFailures: 1, ...more })
+  // On one topic, each rollout would also warn that it waits for the first.
+  let sent = 0
+  const send = (more: object) => commands.send({ ...off, topic: `d/%c/${sent++}`, stopAfterFailures: 1, ...more })
   expect((await send({})).warnings).toEqual([containing('expects no answer')])
   expect((await send({ answerTopic: 'r' })).warnings).toEqual([containing('--answer-if')])
   expect((await send({ answerTopic: 'r', answerIf: 'payload.id == 7' })).warnings).toEqual([])

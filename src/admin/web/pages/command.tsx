@@ -91,7 +91,11 @@ function Summary({ command }: { command: CommandItem }): VNode {
         <SendCommand
           label="Send to remaining devices"
           to={{ remainingIn: id }}
-          whom={command.reasons.restored ? 'the devices that this command had not reached at the time of the backup. They may have received it since' : 'the devices to which this command was never sent'}
+          whom={
+            command.reasons.restored
+              ? 'the devices that this command had not reached at the time of the backup. They may have received it since'
+              : 'the devices to which this command was never sent'
+          }
           earlier={command}
         />
       )}
@@ -171,7 +175,7 @@ function Summary({ command }: { command: CommandItem }): VNode {
       {isOpen && paused && (
         <p class="notice warn">Sending is paused. The command still expires at {time(command.expires)}.</p>
       )}
-      <Incomplete sentences={command.incomplete} />
+      <Incomplete sentences={[...(command.warnings ?? []), ...command.incomplete]} />
       <Facts of={facts} />
     </Card>
   )

@@ -157,7 +157,8 @@ async function send(ids: readonly string[], flags: SendFlags, io: Io): Promise<v
   if (flags.answer && flags.answerTopic === undefined)
     note(io, 'only MQTT 5 devices can respond; MQTT 3.1.1 devices need --answer-topic')
   warn(sent)
-  if (flags.wait) return report(client, { ...sent, ...(await untilFinished(client, sent, io)) }, flags, io)
+  if (flags.wait)
+    return report(client, { ...sent, ...(await untilFinished(client, sent, io)), warnings: sent.warnings }, flags, io)
   if (flags.json) printJson(io, sent)
   else io.stdout.write(`${id}\n`)
 }

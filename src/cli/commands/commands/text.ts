@@ -107,6 +107,7 @@ export function detailRows(command: CommandItem, isForScreen: boolean): readonly
     ['devices', String(command.total)],
     ...countedStates.map((state) => [state, String(states[state])] as const),
     ...reasonLines(command).map((line) => ['reason', line] as const),
+    ...(command.warnings ?? []).map((text) => ['warning', text] as const),
     ...stageRows(command),
   ]
   return fields.filter((field): field is FieldRow => field[1] !== undefined)

@@ -44,8 +44,12 @@ test.each<[Step[], expected: string, string[]]>([
   site.advance(5000)
 
   const item = recipientItem(pumps[0]!, commands.progressOf(recipient), undefined, devices, command)
-  const events = (watcher.takePackets() as IPublishPacket[]).map(({ payload }) => JSON.parse(String(payload)) as typeof item)
-  const texts = [item, ...events].map(({ status, state, result, reason }) => [status, state, result, reason ?? '-'].join(' '))
+  const events = (watcher.takePackets() as IPublishPacket[]).map(
+    ({ payload }) => JSON.parse(String(payload)) as typeof item,
+  )
+  const texts = [item, ...events].map(({ status, state, result, reason }) =>
+    [status, state, result, reason ?? '-'].join(' '),
+  )
   expect(texts).toEqual([expected, expected])
   const { statuses, results, reasons } = commands.countsOf(command)
   expect([statuses[item.status] > 0, results[item.result] > 0]).toEqual([true, true])
