@@ -38,7 +38,7 @@ export const remedies = {
   requiredClientId: 'configure a client ID in the client, or turn listeners.requireClientId off',
   userAsClientId: 'configure a user name in the client, or turn listeners.userNameAsClientId off',
   foreignSession:
-    'delete the old session with godwit sessions rm CLIENT (or set auth.sameClientId to takeover or separate)',
+    'give each client its own client ID (remote_clientid in a Mosquitto bridge). Only if the same client has changed its user, delete its old session and queued messages with godwit sessions rm CLIENT (or set auth.sameClientId to takeover or separate)',
   kicked: 'an operator closed the connection with godwit sessions kick or godwit sessions rm; the client can reconnect',
   // Permissions.
   publish: allow('publish'),

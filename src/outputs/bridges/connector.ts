@@ -252,7 +252,7 @@ export class BridgeConnector {
 }
 
 function clientIdAdvice(clientId: string): string {
-  const remedy = 'set another `clientId`, or remove that session on the remote broker'
+  const remedy = 'set another `clientId`; remove that session on the remote broker only if this bridge created it'
   return `; the client ID "${clientId}" is not allowed there, or its session belongs to another user: ${remedy}`
 }
 

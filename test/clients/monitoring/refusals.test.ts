@@ -105,7 +105,7 @@ const scenarios: readonly Scenario[] = [
     options: { hooks: { authenticate: () => true } },
     cause: (server) => [server.client('lamp', { username: 'household' }), tries(server)],
     detail: '"household"',
-    remedy: 'godwit sessions rm',
+    remedy: 'give each client its own client ID (remote_clientid in a Mosquitto bridge). Only if',
   },
   {
     name: 'a long user name',
