@@ -56,16 +56,19 @@ async function handMade(issuer: string, signer?: IssuedCertificate): Promise<Iss
 }
 
 const [valid, renewed, banned] = [await issue(root, old), await issue(root, hours(-1, 2)), await issue(root, current)]
-const [expired, revoked] = [await issue(root, past), await issue(root, current)]
+const [expired, revoked, sameAge] = [await issue(root, past), await issue(root, current), await issue(root, current)]
 const revokedBelow = await issue(middle, current, middle.cert.pem)
 const lists = [await root.revoke([revoked]), await middle.revoke([revokedBelow])]
 
 const problems = [
   [expired, 'the certificate expired at 2', remedies.certificateExpired],
   [await issue(root, future), 'the certificate is not valid before 2', remedies.certificateNotYetValid],
-  [revoked, 'revoked by a CRL', remedies.revoked],
-  [banned, 'fingerprint', remedies.banned],
   [await issue(middle, past, middle.cert.pem), 'the certificate expired at 2', remedies.certificateExpired],
+] as const
+
+const revocations = [
+  [revoked, 'revoked by a CRL', remedies.revoked],
+  [banned, 'fingerprint', remedies.bannedCertificate],
   [revokedBelow, 'revoked by a CRL', remedies.revoked],
 ] as const
 
@@ -91,6 +94,7 @@ interface Setup {
   readonly kind?: keyof typeof names
   readonly scheme?: string
   readonly crlScope?: string
+  readonly identifyBy?: string
 }
 
 async function start({
@@ -100,6 +104,7 @@ async function start({
   kind = 'cn',
   scheme = 'tls',
   crlScope = 'chain',
+  identifyBy = 'client',
 }: Setup) {
   vi.stubEnv('GODWIT_SOCKET_ENGINE', engine)
   onTestFinished(() => void vi.unstubAllEnvs())
@@ -109,11 +114,13 @@ async function start({
   files.write('crl', lists.map(({ pem }) => pem).join('\n'))
   await files.users({ lamp: { password: 'secret' } })
   const tls = `{ cert: cert, key: key, ca: ca, crl: [crl], crlScope: ${crlScope}, requestCert: ${requestCert} }`
-  const { listeners, auth } = files.config(`
+  const { listeners, auth, devices } = files.config(`
 listeners: [{ url: "${scheme}://127.0.0.1:0", tls: ${tls} }]
-auth: { users: users.yaml, certificate: { user: ${kind} }, order: [certificate, users] }`)
-  const { node } = await startBroker({ hasher: blockingHasher, config: { listeners, auth, threads } })
+auth: { users: users.yaml, certificate: { user: ${kind} }, order: [certificate, users] }
+devices: { identifyBy: ${identifyBy} }`)
+  const { node } = await startBroker({ hasher: blockingHasher, config: { listeners, auth, devices, threads } })
   const { broker } = node
+  const rejected = vi.spyOn(broker.devices, 'onRejected')
   const ban = ({ cert }: IssuedCertificate): void => {
     const fingerprint = createHash('sha256').update(new X509Certificate(cert.pem).raw).digest('hex')
     broker.bans.add({ fingerprint, reason: 'stolen', createdMs: Date.now() })
@@ -138,7 +145,7 @@ auth: { users: users.yaml, certificate: { user: ${kind} }, order: [certificate, 
   }
   const shown = () => list().map(({ id, state, lastRefusal }) => ({ id, state, ...lastRefusal }))
   const shows = (...rows: object[]) => vi.waitFor(() => expect(shown()).toMatchObject(rows))
-  return { visit, shown, shows, ban }
+  return { visit, shown, shows, ban, rejected }
 }
 
 describe.each(['optional', 'true'])('requestCert: %s', (requestCert) => {
@@ -156,6 +163,14 @@ describe.each(['optional', 'true'])('requestCert: %s', (requestCert) => {
         await shows({ id: 'hall-7', state: 'active' })
         expect(await visit(pair, inTurn(at))).toBe(false)
         await shows({ id: 'hall-7', state: 'refused', reason: expect.stringContaining(reason) as string, remedy })
+      }
+    })
+
+    test('the registry names each revocation of a device that has no other credentials', async () => {
+      const { visit, shows } = await start({ ...setup, requestCert })
+      for (const [at, [pair, reason, remedy]] of revocations.entries()) {
+        expect(await visit(pair, inTurn(at))).toBe(false)
+        await shows({ id: 'lamp', state: 'refused', reason: expect.stringContaining(reason) as string, remedy })
       }
     })
 
@@ -188,8 +203,24 @@ describe.each(['optional', 'true'])('requestCert: %s', (requestCert) => {
   test('a certificate that the device has replaced leaves it active', async () => {
     const { visit, shows } = await start({ requestCert })
     await visit(renewed)
-    await visit(revoked)
-    await shows({ id: 'hall-7', state: 'active', remedy: remedies.revoked })
+    await visit(expired)
+    await shows({ id: 'hall-7', state: 'active', remedy: remedies.certificateExpired })
+  })
+})
+
+describe.each(['client', 'user'])('identifyBy: %s', (identifyBy) => {
+  test.each([
+    ['an older certificate', valid, {}],
+    ['a certificate of the same age', sameAge, {}],
+    ['a newer certificate', renewed, {}],
+    ['a password', undefined, { username: 'lamp', password: 'secret' }],
+  ])('a revoked certificate leaves no mark on a replacement with %s', async (_, replacement, login) => {
+    const { visit, shown, rejected } = await start({ requestCert: 'optional', identifyBy })
+    expect(await visit(replacement, login)).toBe(true)
+    for (const pair of [banned, revoked])
+      for (const claim of [{}, { username: 'lamp' }]) expect(await visit(pair, claim)).toBe(false)
+    expect(shown()).toEqual([{ id: identifyBy === 'user' ? 'lamp' : 'hall-7', state: 'active' }])
+    expect(rejected).not.toHaveBeenCalled()
   })
 })
 

@@ -33,6 +33,8 @@ export const remedies = {
   revoked: 'issue a new certificate to the client, or remove its certificate from listeners.tls.crl',
   hook: 'a hook in the host application decides this, within limits.hookSeconds',
   banned: 'godwit bans ls shows the ban, and godwit bans rm removes it',
+  bannedCertificate:
+    'issue a new certificate to the client; only if the ban is a mistake, remove it with godwit bans rm',
   // Client ids and sessions.
   clientIdBytes: raise('limits.clientIdBytes'),
   requiredClientId: 'configure a client ID in the client, or turn listeners.requireClientId off',

@@ -316,7 +316,8 @@ export class ClientBans {
 function reportedBan(what: string, ban: Ban, hasEnded: boolean): CloseOptions {
   const why = ban.reason ? ` (${ban.reason})` : ''
   const isTemporary = hasEnded || ban.expiresMs !== undefined
-  return { detail: `${what}: ${banTargetText(ban)}${why}`, remedy: remedies.banned, isTemporary }
+  const remedy = ban.fingerprint === undefined ? remedies.banned : remedies.bannedCertificate
+  return { detail: `${what}: ${banTargetText(ban)}${why}`, remedy, isTemporary }
 }
 
 function namesOf(client: Client): BanTarget {

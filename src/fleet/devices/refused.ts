@@ -1,5 +1,7 @@
 import type { MqttClient } from '../../clients/connections/mqtt-client.ts'
+import type { PeerCertificate } from '../../base/host.ts'
 import { Reason } from '../../base/message/reason.ts'
+import { remedies } from '../../base/message/remedies.ts'
 import { fingerprintOf } from '../../base/platform/identity/parsed-certificate.ts'
 import type { CertificateRefusal } from '../../clients/monitoring/certificate-refusal.ts'
 import type { RefusalReport } from '../../clients/monitoring/events.ts'
@@ -49,6 +51,8 @@ export function noteRefusal(
   if (!isListed) return
 
   const note = (id: string, isOwn: boolean): void => {
+    const revoked = revokedCertificateOf(client, report)
+    if (revoked && hasOtherCredentials(connectionOf(id), revoked)) return
     const change = changes.open(keyOf(id))
     if (change === undefined) return
     if (listed) change.account ||= users.accountOf(user!)
@@ -101,11 +105,13 @@ export function noteCertificateRefusal(
   if (!isListed) return
 
   const fromMs = certificate.isProxied ? Infinity : Date.parse(certificate.valid_from)
-  const fingerprint = certificate.raw && Buffer.from(fingerprintOf(certificate.raw), 'hex').toString('base64url')
+  const fingerprint = rowFingerprintOf(certificate)
+  const isRevoked = refusal.remedy === remedies.bannedCertificate || refusal.remedy === remedies.revoked
   let keys = [...devices.keys()]
   if (keys.length > 1) keys = keys.filter((key) => fingerprint && devices.get(key)!.fingerprint === fingerprint)
   if (keys.length === 0 || identifyBy === 'user') keys = [userKey]
   for (const key of keys) {
+    if (isRevoked && hasOtherCredentials(changes.lastConnection(key), certificate)) continue
     const change = changes.open(key)
     if (change === undefined) return
     if (listed) change.account ||= users.accountOf(user)
@@ -114,4 +120,24 @@ export function noteCertificateRefusal(
     change.refusal = rowRefusalOf(refusal, refusal, Math.floor(clock.wall()), !isReplaced)
     if (!isReplaced) onRejected(key)
   }
+}
+
+/** The client's certificate, if a ban of its fingerprint or a CRL has revoked it. */
+function revokedCertificateOf({ transport }: MqttClient, { remedy }: RefusalReport): PeerCertificate | undefined {
+  if (remedy === remedies.bannedCertificate) return transport.certificate
+  const rejected = transport.rejectedCertificate
+  return rejected?.fault === 'CERT_REVOKED' ? rejected.ifSigned() : undefined
+}
+
+/**
+ * Whether a device is known to have last connected without this certificate. A stolen unit keeps retrying with its revoked
+ * certificate, which says nothing about its replacement. The dates do not tell them apart, because a spare unit can be the older one.
+ */
+function hasOtherCredentials(last: RowConnection | undefined, certificate: PeerCertificate): boolean {
+  if (last?.authentication === undefined) return false
+  return last.certificate === undefined || last.fingerprint !== rowFingerprintOf(certificate)
+}
+
+function rowFingerprintOf({ raw }: PeerCertificate): string | undefined {
+  return raw && Buffer.from(fingerprintOf(raw), 'hex').toString('base64url')
 }
