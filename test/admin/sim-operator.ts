@@ -13,6 +13,7 @@ import { banRoutes } from '../../src/admin/routes/bans.ts'
 import { deviceRoutes } from '../../src/admin/routes/devices.ts'
 import { exchangeRoutes } from '../../src/admin/routes/exchanges.ts'
 import { kafkaTransactionRoutes } from '../../src/admin/routes/kafka-transactions.ts'
+import { sessionRoutes } from '../../src/admin/routes/sessions.ts'
 import { streamRoutes } from '../../src/admin/routes/streams.ts'
 import { adminServices } from '../../src/admin/services.ts'
 import { SessionAdmin } from '../../src/admin/sessions/sessions.ts'
@@ -89,6 +90,7 @@ export class SimOperator {
       ...workQueueRoutes(new DestinationAdmin('queue', services, self)),
       ...streamRoutes(new DestinationAdmin('stream', services, self), new SessionAdmin(services, self)),
       ...kafkaTransactionRoutes(broker, self),
+      ...sessionRoutes(new SessionAdmin(services, self), services, control),
       ...exchangeRoutes(broker),
       ...banRoutes(broker, self),
       ...deviceRoutes(services, new DeviceScans(services.devices, services.clock), () => noUsers),

@@ -201,7 +201,7 @@ const revocationRequest = z.strictObject({
   reason: z.string().max(500, 'exceeds 500 characters').optional().describe('Shown in the ban list.'),
   fingerprint: parsedText('must be the SHA-256 fingerprint of a certificate', parseFingerprint)
     .optional()
-    .describe('Revoke only if this is still its last certificate, as returned by a dry run.'),
+    .describe("Which of the device's certificates to revoke. Required if it may be using several."),
   dryRun: z.boolean().optional().describe('Only return the fingerprint and the warnings.'),
 })
 
@@ -251,7 +251,7 @@ export const deviceContract = contractOf(paths.devices, () => ({
   revoke: {
     ...oneDevice,
     summary:
-      'Permanently bans the certificate that a device last used. Fails with 409 if none is recorded, and with 503 if a node has not confirmed the ban',
+      'Permanently bans the certificate that a device last used. Fails with 409 if none is recorded or it may be using several, and with 503 if a node has not confirmed the ban',
     scope: 'operate',
     body: revocationRequest,
     answer: revocation,

@@ -9,6 +9,7 @@ import type { AccessInUse } from '../routes/access.ts'
 import type { AdminServices } from '../services.ts'
 import type { DeviceAdmin } from './device-admin.ts'
 import type { DeviceScans } from './scans.ts'
+import { certificatesText, usedCertificatesOf } from './used-certificates.ts'
 
 export interface RevocationParts extends Pick<AdminServices, 'collections'> {
   readonly devices: DeviceAdmin
@@ -19,33 +20,46 @@ export interface RevocationParts extends Pick<AdminServices, 'collections'> {
 const banByFile = 'If you have the certificate, ban it with "godwit bans add --fingerprint"'
 
 /**
- * Bans the certificate that a device last used. The ban names only the fingerprint, so it outlasts the user and applies to any client ID.
- * @throws AdminProblem if no certificate is recorded, or a node has not confirmed the ban
+ * Bans the certificate of a device. The ban names only the fingerprint, so it outlasts the user and applies to any client ID.
+ * @throws AdminProblem if no certificate is recorded, it is unclear which one is meant, or a node has not confirmed the ban
  */
 export async function revokeCertificate(
   parts: RevocationParts,
   choice: DeviceChoice,
-  { fingerprint: expected, reason, dryRun }: RevocationRequest,
+  { fingerprint: chosen, reason, dryRun }: RevocationRequest,
   call: ApiCall,
 ): Promise<Revocation> {
   const { devices, scans, collections } = parts
   const gaps = await scans.complete()
   const device = await devices.find(choice)
-  const { id, user, tenant, certificateFingerprint: fingerprint } = device
+  const { id, user, tenant } = device
+  const { known, doubts } = await usedCertificatesOf(device, call)
+  const [fingerprint] = chosen !== undefined && known.size > 0 ? [chosen] : known.keys()
   const otherAccess = otherAccessOf(device, parts.access())
   if (gaps.length > 0) otherAccess.push(`The registry may lack its latest connection: ${gaps.join('; ')}.`)
   if (fingerprint === undefined) {
     const why = `nothing was revoked: ${JSON.stringify(id)} ${whyUnknown(device)}.`
     throw new AdminProblem(409, 'no-certificate', [why, ...otherAccess].join(' '))
   }
-  if (expected !== undefined && expected !== fingerprint) {
-    const why = `nothing was revoked: the last certificate of ${JSON.stringify(id)} is ${fingerprint}, not ${expected}`
+  const used = `${JSON.stringify(id)} has used ${certificatesText(known)}.`
+  if (chosen === undefined && (known.size > 1 || doubts.length > 0)) {
+    const why = 'nothing was revoked, because it is unclear which certificate is meant:'
+    const remedy = 'Repeat the request with the fingerprint to revoke (--fingerprint).'
+    throw new AdminProblem(409, 'ambiguous-certificate', [why, used, ...doubts, remedy].join(' '))
+  }
+  // A repeated request verifies a revocation, when the registry may already show the replacement.
+  if (!known.has(fingerprint) && !(await isBanned(fingerprint, call))) {
+    const why = `nothing was revoked: ${used} To ban another certificate, run "godwit bans add --fingerprint ${fingerprint}".`
     throw new AdminProblem(409, 'other-certificate', why)
   }
   if (!dryRun) {
     await call(api.bans.add, { fingerprint, reason: reason || `revoked certificate of ${id}` })
     // The ban disconnects only clients that have presented the certificate.
-    if (device.isConnected && device.certificateExpiresMs === undefined)
+    if (
+      device.isConnected &&
+      device.certificateExpiresMs === undefined &&
+      fingerprint === device.certificateFingerprint
+    )
       await unlessMissing(call(api.sessions.disconnect, { id: device.client!, user, tenant })).catch((error: Error) =>
         otherAccess.push(`It may still be connected without the certificate: ${error.message}.`),
       )
@@ -54,12 +68,32 @@ export async function revokeCertificate(
   const unconfirmed = dryRun || !sync ? [] : await new Promise<string[]>((resolve) => sync.whenCopied(resolve))
   const nodes = sync ? [sync.channel.self, ...sync.channel.members().map(({ node }) => node)] : []
   const confirmed = nodes.filter((node) => !unconfirmed.includes(node)).sort()
-  const warnings = [...(await sharingOf(device, scans)), ...otherAccess]
+  const warnings = [
+    ...(await sharingOf(device, fingerprint, scans)),
+    ...otherCertificatesOf(device, fingerprint, known),
+    ...otherAccess,
+  ]
   if (unconfirmed.length === 0) return { fingerprint, nodes: dryRun ? [] : confirmed, warnings }
   const why =
     `certificate ${fingerprint} is revoked on ${confirmed.join(', ')}, but ${unconfirmed.join(', ')} did not confirm it ` +
-    'and may still accept the certificate. A node receives the revocation when it reconnects; revoke again to verify that.'
+    'and may still accept the certificate. A node receives the revocation when it reconnects; revoke this fingerprint again (--fingerprint) to verify that.'
   throw new AdminProblem(503, 'not-confirmed', [why, ...warnings].join(' '))
+}
+
+async function isBanned(fingerprint: string, call: ApiCall): Promise<boolean> {
+  const { items } = await call(api.bans.list, { search: fingerprint })
+  return items.some((ban) => ban.fingerprint === fingerprint)
+}
+
+/** The certificates of the device that the revocation does not cover. */
+function otherCertificatesOf(device: Device, revoked: string, known: ReadonlyMap<string, string>): string[] {
+  const others = [...known].filter(([fingerprint]) => fingerprint !== revoked)
+  if (others.length > 0) return [`The revocation does not cover ${certificatesText(others)}.`]
+  const { firstConnectMs = Infinity, certificateFromMs = 0 } = device
+  if (firstConnectMs >= certificateFromMs) return []
+  return [
+    `The device first connected before this certificate became valid. The revocation does not cover any earlier certificate, which the registry does not record. ${banByFile}.`,
+  ]
 }
 
 function whyUnknown(device: Device): string {
@@ -107,12 +141,12 @@ function passwordRemedyOf(name: string, { users, mosquitto, stored }: AccessInUs
 }
 
 /** Some fleets install one certificate on many devices. */
-async function sharingOf({ id, user, tenant, certificateFingerprint }: Device, scans: DeviceScans): Promise<string[]> {
+async function sharingOf({ id, user, tenant }: Device, fingerprint: string, scans: DeviceScans): Promise<string[]> {
   let count = 0
   let example: string | undefined
   await scans.read({
     visit(other) {
-      if (other.certificateFingerprint !== certificateFingerprint) return
+      if (other.certificateFingerprint !== fingerprint) return
       if (other.id === id && other.user === user && other.tenant === tenant) return
       example ??= other.id
       count++

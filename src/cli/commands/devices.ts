@@ -199,6 +199,7 @@ async function remove(id: string, flags: OneDeviceFlags, io: Io): Promise<void> 
 
 interface RevokeFlags extends OneDeviceFlags {
   readonly reason?: string
+  readonly fingerprint?: string
   readonly dryRun?: true
 }
 
@@ -211,6 +212,7 @@ Revoke before "godwit users rm" or "godwit devices rm", which remove the fingerp
 function revokeCommand(io: Io): Command {
   return oneDeviceCommand('revoke', 'revoke the certificate that a device last used, and disconnect the device')
     .option('--reason <text>', 'shown in the list of bans')
+    .option('--fingerprint <sha256>', 'which certificate to revoke, if the device may be using several')
     .option('--dry-run', 'only show the certificate and the warnings')
     .option('--yes', 'do not ask for confirmation')
     .addHelpText('after', revokeHelp)
@@ -226,14 +228,17 @@ function explainRevocation(error: unknown): never {
 async function revoke(id: string, flags: RevokeFlags, io: Io): Promise<void> {
   const client = await AdminClient.of(flags, io.env)
   const { user, tenant, reason, dryRun } = flags
-  const request = { id, user, tenant, reason, dryRun }
+  const request = { id, user, tenant, reason, dryRun, fingerprint: flags.fingerprint }
   const name = escapeControls(id)
   const asks = !flags.yes && !dryRun && canAsk(io)
   const planned = asks ? await client.call(api.devices.revoke, { ...request, dryRun: true }) : undefined
   const warn = (text: string): void => note(io, `warning: ${escapeControls(text)}`)
   planned?.warnings.forEach(warn)
   if (planned) await confirm(io, `Revoke certificate ${planned.fingerprint} of ${name}?`)
-  const result = await client.call(api.devices.revoke, { ...request, fingerprint: planned?.fingerprint })
+  const result = await client.call(
+    api.devices.revoke,
+    planned ? { ...request, fingerprint: planned.fingerprint } : request,
+  )
   if (flags.json) return printJson(io, result)
   const { fingerprint, nodes, warnings } = result
   const where = nodes.length > 1 ? ` on nodes ${nodes.join(', ')}` : ''

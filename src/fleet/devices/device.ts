@@ -295,6 +295,11 @@ export class Device implements DeviceName {
     return fingerprint && Buffer.from(fingerprint, 'base64url').toString('hex')
   }
 
+  /** The start of the certificate of its last connection. */
+  get certificateFromMs(): number | undefined {
+    return this.#certificate?.fromMs
+  }
+
   /** The end of the certificate of its last connection. */
   get certificateExpiresMs(): number | undefined {
     return this.#certificate?.expiresMs

@@ -21,15 +21,20 @@ const passwordHash = await quickHash('secret')
 const login = { username: 'meter', password: 'secret' }
 const banned = { code: 0x8a }
 
-async function start(data = temporaryFolder(), order = 'certificate, users') {
+async function start(data = temporaryFolder(), order = 'certificate, users', identifyBy = 'client') {
   const files = new AuthFiles()
   for (const [name, { pem }] of Object.entries({ cert: server.cert, key: server.key, ca: authority.cert }))
     files.write(name, pem)
   files.write('users.yaml', `users: { idle: { password: '${passwordHash}' } }`)
-  const { listeners, auth } = files.config(`
+  const {
+    listeners,
+    auth,
+    devices: registry,
+  } = files.config(`
 listeners: [{ url: "tls://127.0.0.1:0", tls: { cert: cert, key: key, ca: ca, requestCert: optional } }]
-auth: { users: users.yaml, stored: true, certificate: { user: cn }, order: [${order}] }`)
-  const broker = await startAdministered({ config: { listeners, auth } }, data)
+auth: { users: users.yaml, stored: true, certificate: { user: cn }, order: [${order}] }
+devices: { identifyBy: ${identifyBy} }`)
+  const broker = await startAdministered({ config: { listeners, auth, devices: registry } }, data)
   const { devices, bans } = adminMethods(() => broker.node.api)
   const connect = async (issued: IssuedCertificate | undefined, options: IClientOptions = {}) => {
     const tls = { ca: authority.cert.pem, ...(issued && { cert: issued.cert.pem, key: issued.key.pem }) }
@@ -111,15 +116,49 @@ test('a revocation disconnects each client with the certificate, and replaces a 
   expect(planned.warnings).toEqual([
     expect.stringContaining('1 other device with the same certificate, such as "meter-2"'),
   ])
-  await expect(devices.revoke('meter', { fingerprint })).rejects.toThrow(
-    `is ${planned.fingerprint}, not ${fingerprint}`,
-  )
+  await expect(devices.revoke('meter', { fingerprint })).rejects.toThrow(`has used ${planned.fingerprint}`)
   await devices.revoke('meter', { fingerprint: planned.fingerprint })
   await expect.poll(() => clients.some(({ connected }) => connected)).toBe(false)
   await expect(connect(stolen)).rejects.toMatchObject(banned)
   await bans.add({ fingerprint: planned.fingerprint, seconds: 60 })
   await devices.revoke('meter')
   expect((await bans.list()).items.map(({ expiresAt }) => expiresAt)).toEqual([undefined])
+})
+
+test.for([
+  ['user', 'ESP-a1', 'ESP-b2'],
+  ['client', 'mqttjs_0a1b2c3d', 'mqttjs_4e5f6a7b'],
+  ['client', 'mqttjs_0a1b2c3d', 'meter'],
+] as const)('of two connected certificates, only a chosen one is revoked (by %s: %s, %s)', async ([by, one, other]) => {
+  const { run, connect, addUser, bans } = await start(temporaryFolder(), 'certificate, users', by)
+  await addUser({ certificate: true })
+  const thief = await connect(stolen, { clientId: one })
+  const good = await connect(replacement, { clientId: other })
+  const goodFingerprint = new X509Certificate(replacement.cert.pem).fingerprint256.replaceAll(':', '').toLowerCase()
+  for (const flag of ['--yes', '--dry-run']) {
+    const { code, err } = await run(['devices', 'revoke', 'meter', flag])
+    expect(code).not.toBe(0)
+    expect(err).toContain(`${fingerprint} (client "${one}"`)
+    expect(err).toContain(`${goodFingerprint} (client "${other}"`)
+  }
+  expect((await bans.list()).items).toEqual([])
+  // The second time, the stolen certificate has no connection left.
+  for (let times = 0; times < 2; times++) {
+    const { code, err } = await run(['devices', 'revoke', 'meter', '--fingerprint', stolenCertificate.fingerprint256])
+    expect([code, err]).toEqual([0, expect.stringContaining(`does not cover ${goodFingerprint}`)])
+    await expect.poll(() => thief.connected).toBe(false)
+  }
+  expect((await bans.list()).items).toMatchObject([{ fingerprint }])
+  await good.publishAsync('state', 'on', { qos: 1 })
+})
+
+test('after a takeover, the certificate must be chosen', async () => {
+  const { connect, devices, bans } = await start()
+  await connect(replacement)
+  await connect(stolen)
+  await expect(devices.revoke('meter')).rejects.toThrow(new RegExp(`${fingerprint}.* was taken over`))
+  expect((await bans.list()).items).toEqual([])
+  expect(await devices.revoke('meter', { fingerprint })).toMatchObject({ fingerprint })
 })
 
 test('the registry has the method that accepted a device, not the certificate that it presented', async () => {

@@ -43,6 +43,50 @@ test('a revocation succeeds only when all nodes have it, and reaches a node that
   expect(answersOf(cluster, 'good', ['a', 'b', 'c'])).toEqual([0, 0, 0])
 })
 
+const fingerprintOf = (id: keyof typeof certificates) =>
+  certificates[id].fingerprint256!.replaceAll(':', '').toLowerCase()
+
+test('a revocation picks no certificate while another node has or may have a second one', async () => {
+  const { cluster, change } = new SimOperator(
+    'a',
+    () => new TestCluster(['a', 'b', 'c'], { joinsAll: true, logIns: true }),
+  )
+  cluster.run(3000)
+  const thief = cluster.client('b', 'other', { ...session('stolen'), username: 'meter' })
+  const good = cluster.client('c', 'meter', { ...session('good'), username: 'meter' })
+  const revoke = (fingerprint?: string) => change(api.devices.revoke, { id: 'meter', fingerprint })
+  await expect(revoke()).rejects.toThrow(new RegExp(`${fingerprintOf('good')}.*${fingerprintOf('stolen')}`))
+  expect(await revoke(fingerprintOf('stolen'))).toMatchObject({ nodes: ['a', 'b', 'c'] })
+  cluster.until(() => thief.state !== 'connected')
+  cluster.crash('b')
+  await expect(revoke()).rejects.toThrow(/nothing was revoked.*Node b did not respond/)
+  expect(good.state).toBe('connected')
+})
+
+test('a revocation picks no certificate after a takeover between nodes', async () => {
+  const { cluster, change } = new SimOperator('a', () => new TestCluster(['a', 'b', 'c'], { joinsAll: true }))
+  cluster.run(3000)
+  cluster.client('b', 'meter', session('stolen'))
+  cluster.client('c', 'meter', session('good'))
+  await expect(change(api.devices.revoke, { id: 'meter' })).rejects.toThrow(/nothing was revoked.*was taken over/)
+})
+
+test('a revocation after a renewal warns of the earlier certificate', async () => {
+  const operator = new SimOperator('a', () => new TestCluster(['a']))
+  const { cluster, change } = operator
+  cluster.client('a', 'meter', session('stolen')).disconnect()
+  cluster.run(3000)
+  const certificate = {
+    ...certificates.good,
+    valid_from: new Date(operator.brokerOf('a').parts.clock.wall()).toUTCString(),
+  }
+  cluster.client('a', 'meter', { ...session('good'), certificate })
+  expect(await change(api.devices.revoke, { id: 'meter' })).toMatchObject({
+    fingerprint: fingerprintOf('good'),
+    warnings: expect.arrayContaining([expect.stringContaining('does not cover any earlier certificate')]) as unknown,
+  })
+})
+
 test.for(['before', 'after'])('a stand-in applies a revocation from %s the failure of its node', async (when) => {
   const operator = new SimOperator('a', () => new Deployment(['a', 'b', 'c']))
   const site = operator.cluster as Deployment

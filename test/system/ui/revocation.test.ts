@@ -68,5 +68,21 @@ test('revokes the certificate of a device on three nodes, and lifts the revocati
   await ui.follow('Show the bans')
   await connect(urls[2]!, replacement)
   await ui.act(rows(ui.main, fingerprint), 'Remove', `Removed the ban on fingerprint ${fingerprint}.`)
-  await connect(urls[0]!, stolen)
+  const thief = await device(urls[0]!, 'other', undefined, {
+    ca: authority.cert.pem,
+    cert: stolen.cert.pem,
+    key: stolen.key.pem,
+  })
+  const thiefEnded = new Promise((resolve) => thief.once('disconnect', resolve))
+
+  ui.expectedErrors = /404|409/
+  await ui.follow('Devices', 'meter')
+  await ui.main.getByRole('button', { name: 'Revoke certificate' }).click()
+  const dialog = ui.page.locator('dialog')
+  await shows(dialog, new RegExp(`unclear which certificate is meant.*${fingerprint}`))
+  await dialog.getByLabel('Fingerprint').fill(fingerprint)
+  await dialog.getByLabel('Fingerprint').press('Enter')
+  await shows(dialog, /does not cover/)
+  await dialog.getByRole('button', { name: 'Revoke certificate' }).click()
+  expect(await thiefEnded).toMatchObject({ reasonCode: 0x98 })
 })

@@ -184,16 +184,25 @@ function RevokedNotice({ fingerprint }: { fingerprint: string }): VNode | null {
   )
 }
 
-function Revoke({ device: { id, user = '', tenant = '', certificateFingerprint: fingerprint } }: OfDevice): VNode {
-  const request = { id, user, tenant, fingerprint }
+function Revoke({ device: { id, user = '', tenant = '' } }: OfDevice): VNode {
+  const request = { id, user, tenant }
+  // The device can connect with another certificate between the preview and the confirmation.
+  let previewed: string | undefined
   const noticesOf = (warnings: readonly string[]): VNode[] =>
     warnings.map((text) => <p class="notice warn">{visible(text)}</p>)
-  const preview = async (): Promise<VNode> => {
-    const { warnings } = await call(api.devices.revoke, { ...request, dryRun: true })
-    return <>{noticesOf(warnings)}</>
+  const preview = async (values: Values): Promise<VNode> => {
+    const chosen = values['fingerprint'] || undefined
+    const { fingerprint, warnings } = await call(api.devices.revoke, { ...request, fingerprint: chosen, dryRun: true })
+    if (chosen === undefined) previewed = fingerprint
+    return (
+      <>
+        <Facts of={{ Certificate: fingerprint }} />
+        {noticesOf(warnings)}
+      </>
+    )
   }
-  const run = async (): Promise<string | VNode> => {
-    const { warnings } = await call(api.devices.revoke, request)
+  const run = async (values: Values): Promise<string | VNode> => {
+    const { warnings } = await call(api.devices.revoke, { ...request, fingerprint: values['fingerprint'] || previewed })
     const done = `Revoked the certificate of ${id}.`
     if (warnings.length === 0) return done
     return (
@@ -203,8 +212,16 @@ function Revoke({ device: { id, user = '', tenant = '', certificateFingerprint: 
       </>
     )
   }
-  const question = `Revoke the certificate that ${id} last used? The device is disconnected, and all nodes reject the certificate until you remove its ban.`
-  return <Action label="Revoke certificate" danger question={question} preview={preview} needsPreview run={run} />
+  const question = `Revoke the certificate of ${id}? The device is disconnected, and all nodes reject the certificate until you remove its ban.`
+  return (
+    <Action label="Revoke certificate" danger question={question} preview={preview} needsPreview run={run}>
+      <Field
+        label="Fingerprint"
+        name="fingerprint"
+        hint="Needed only if the device may be using several certificates."
+      />
+    </Action>
+  )
 }
 
 function Forget({ device: { id, user = '', tenant = '', gateway } }: OfDevice): VNode {

@@ -1,0 +1,56 @@
+import { api, type ApiCall } from '../api/index.ts'
+import type { ListPage } from '../api/pages.ts'
+import type { SessionSummary } from '../api/sessions.ts'
+import { Reason, reasonName } from '../../base/message/reason.ts'
+import { timeText } from '../../base/platform/host.ts'
+import type { Device } from '../../fleet/devices/device.ts'
+
+/** The registry records one certificate for each device, but a stolen unit and its replacement can be connected at once. */
+export interface UsedCertificates {
+  /** Describes the connection of each fingerprint. */
+  readonly known: ReadonlyMap<string, string>
+  /** Why the device may be using a further certificate. */
+  readonly doubts: readonly string[]
+}
+
+/** The certificate that a device last used, and those of its connections on all nodes. */
+export async function usedCertificatesOf(device: Device, call: ApiCall): Promise<UsedCertificates> {
+  const { id, user, tenant, certificateFingerprint: last, lastDisconnect } = device
+  const known = new Map<string, string>()
+  const doubts = new Set<string>()
+  const isOfLastConnection = device.certificateExpiresMs !== undefined
+  if (last !== undefined) {
+    const use = useText(device.client!, device.remote, timeText(device.lastConnectMs!))
+    known.set(last, isOfLastConnection ? use : 'an earlier connection')
+  }
+  if (isOfLastConnection && lastDisconnect?.reason.includes(reasonName(Reason.sessionTakenOver)))
+    doubts.add(
+      `A connection from ${lastDisconnect.remote} with the same client ID was taken over, and its certificate is not recorded.`,
+    )
+  // Only the name of a user can stand for several clients.
+  if (id !== user || device.naming === 'topic') return { known, doubts: [...doubts] }
+  const online = { user, tenant, state: 'online', limit: 1000 } as const
+  let cursor: string | undefined
+  do {
+    const page: ListPage<SessionSummary> = await call(api.sessions.list, { ...online, cursor })
+    for (const { fingerprint, client, address, since, ...owner } of page.items)
+      if (fingerprint !== undefined && owner.user === user && owner.tenant === tenant)
+        known.set(fingerprint, `${useText(client, address, since)}, still connected`)
+    for (const node of page.unreachable ?? [])
+      doubts.add(`Node ${node} did not respond, and may have a connection with another certificate.`)
+    cursor = page.next
+  } while (cursor !== undefined)
+  return { known, doubts: [...doubts] }
+}
+
+const maxListed = 10
+
+export function certificatesText(known: Iterable<readonly [fingerprint: string, use: string]>): string {
+  const all = [...known].map(([fingerprint, use]) => `${fingerprint} (${use})`)
+  const rest = all.length > maxListed ? `; and ${all.length - maxListed} more` : ''
+  return all.slice(0, maxListed).join('; ') + rest
+}
+
+function useText(client: string, address: string | undefined, since: string): string {
+  return `client ${JSON.stringify(client)} from ${address ?? 'an unknown address'} at ${since}`
+}
