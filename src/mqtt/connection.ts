@@ -135,11 +135,6 @@ export class Connection<S> extends ConnectionBase<S> implements StreamEvents {
     return this.#frames?.keptBytes ?? 0
   }
 
-  /** Whether received bytes wait, or may wait in the socket, from which nothing is read. */
-  get hasUnreadInput(): boolean {
-    return this.unreadBytes > 0 || this.#pause?.isStreamPaused === true
-  }
-
   get inputBytes(): number {
     return (this.#frames?.partialBytes ?? 0) + (this.#topicAliases?.bytes ?? 0)
   }

@@ -15,7 +15,7 @@ export interface Allowance {
    * @param then called later, when the connection has closed or its time is up
    */
   finish(then: () => void): void
-  /** The client is paused for its rate, and `finish` has not been called. */
+  /** The client has been paused for its rate, and `finish` has not been called. */
   readonly canFinish: boolean
   end(): void
 }

@@ -179,7 +179,7 @@ function lacksReplica({ parts, packet, sessionId }: ConnectRequest): boolean {
 /** A throttled holder may have left already, with its last messages and its DISCONNECT still unread. */
 function finishThrottledHolder(request: ConnectRequest, next: Next): void {
   const holder = request.parts.sessions.get(request.sessionId)?.connection
-  if (!holder?.allowance?.canFinish || !holder.hasUnreadInput) return next(request)
+  if (!holder?.allowance?.canFinish) return next(request)
   holdWhileConnected<void>(
     request.client,
     (answer) => holder.allowance!.finish(answer),

@@ -208,7 +208,7 @@ export class SessionExporter {
 
   /** A throttled client may have left already, with its last messages and its DISCONNECT still unread. */
   #finishesThrottled({ connection }: Session, from: NodeId, then: () => void): boolean {
-    if (!connection?.allowance?.canFinish || !connection.hasUnreadInput) return false
+    if (!connection?.allowance?.canFinish) return false
     const request = { from }
     this.#waitingRequests.add(request)
     connection.allowance.finish(() => void (this.#waitingRequests.delete(request) && then()))

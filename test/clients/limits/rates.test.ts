@@ -86,6 +86,16 @@ describe('with `slow`, the broker', () => {
     },
   )
 
+  test('handles the last packets of a client that reconnects between two pauses', () => {
+    const server = new InProcessBroker({ rates: slow })
+    const old = server.client('fast').send(...frames(11))
+    server.advance(300)
+    const again = server.open().send(connectPacket(5, { clientId: 'fast' }))
+    old.send(...frames(30), { cmd: 'disconnect' }).close()
+    server.advance(300)
+    expect([server.broker.ledger.published, again.connection.state]).toEqual([41, 'connected'])
+  })
+
   test('lets a client that keeps reconnecting gain no more than five seconds of its rate', () => {
     const server = new InProcessBroker({ rates: slow })
     let client = server.client('fast')

@@ -133,7 +133,8 @@ class ClientRate implements Allowance, Timed {
   }
 
   get canFinish(): boolean {
-    return this.#held && this.#takeover === undefined
+    // Not only while it is held: a socket that has just been resumed has unread data too.
+    return this.#slowed > 0 && this.#takeover === undefined
   }
 
   finish(then: () => void): void {
@@ -142,7 +143,7 @@ class ClientRate implements Allowance, Timed {
       this.#takeover = undefined
       then()
     })
-    this.#release()
+    if (this.#held) this.#release()
   }
 
   end(): void {
