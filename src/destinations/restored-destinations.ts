@@ -53,8 +53,9 @@ export class RestoredDestinations {
       if (hosted === undefined) continue
       const { kind } = hosted.state.definition
       if (mayHaveMoved && kind !== 'buffer') hosted.advance('restore')
+      const { address, logs, outputs } = hosted.destination
+      if (!replica?.isFailover) outputs.restored(logs[0]!.end, wallMs)
       if (kind === 'stream' || (kind === 'buffer' && replica)) yield* skipOffsets(hosted, offsetAfter)
-      const { address, logs } = hosted.destination
       if (address === transactionsAddress && !replica?.isFailover) hosted.update({ staleBefore: logs[0]!.end })
     }
     const waits = mayHaveMoved ? ', and serve Kafka clients once all nodes are reachable' : ''

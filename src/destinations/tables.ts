@@ -177,6 +177,16 @@ export interface OutputPeriod {
   readonly refill: readonly OffsetRange[]
 }
 
+/** The last restore of the store. Its next offsets may have been used for other messages. */
+export interface OutputRestore {
+  /** The generation in which the lost store has continued. */
+  readonly generation: number
+  /** Both stores have the same messages before this offset. */
+  readonly end: number
+  /** The restored store writes no position below this generation. It is the time of the restore, so that no other copy uses it. */
+  readonly nextGeneration: number
+}
+
 export interface OutputRow {
   /** All messages before it are done. */
   readonly offset: number
@@ -190,6 +200,7 @@ export interface OutputRow {
   readonly periods?: readonly OutputPeriod[] | undefined
   /** The last rewind. Messages before `end` are sent even if another source has given them to the output. */
   readonly rewind?: { readonly generation: number; readonly from?: number; readonly end: number } | undefined
+  readonly restore?: OutputRestore | undefined
   /** The target of the last period may have messages from `offset` on. The flag is durable before a batch is sent. */
   readonly isSending?: boolean | undefined
   readonly isPaused: boolean

@@ -77,6 +77,8 @@ test('commands count only the sessions, subscriptions and messages of users', as
   expect(await output('backup', 'verify', String(backup[0]?.['backup']))).toContain(
     '22 queued messages, 14 messages in streams and outputs, 1 retained message',
   )
+  const restored = await godwit(['restore', String(backup[0]?.['backup']), '--data', temporaryFolder()])
+  expect([restored.code, restored.err]).toEqual([0, expect.stringContaining('outputs and bridges resend')])
 })
 
 test('the buffer of an output is counted with the streams', async () => {

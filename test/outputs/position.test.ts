@@ -22,6 +22,7 @@ import { assemblyOf } from '../cluster/support/node.ts'
 //   only:b, boot:b        the next reload reaches one node only, or is a restart of it with the changed file. `all` reloads the others
 //   flow:40               publishes 40 messages during the next steps, one each 50 ms, on all nodes in turn
 //   dump, restore         of the current database; `dump:x` names the dump
+//   backup, revert        of the store of the first node; `backup:x` names the backup
 //   down, up, mute        of all databases; `mute` loses the answer to the next commit, and then goes down
 //   gone:A, back          one database is down; it is up again
 //   stall, land           the next batch has no answer; it reaches the database
@@ -50,6 +51,7 @@ class Story {
   readonly warnings: string[] = []
   readonly #databases = new Map<string, Contents>()
   readonly #dumps = new Map<string, Contents>()
+  readonly #backups = new Map<string, () => void>()
   readonly #outputs = new Map<string, Outputs>()
   readonly #connections = new Set<(why: string) => void>()
   readonly #batch: number
@@ -173,6 +175,13 @@ class Story {
       case 'restore':
         this.#databases.set(database, this.#dumps.get(value)!)
         return [...this.#connections].forEach((lost) => lost('restored'))
+      case 'backup':
+        this.#backups.set(value, cluster.machine('a').backUp())
+        return cluster.until(() => this.#output !== undefined)
+      case 'revert':
+        this.#backups.get(value)!()
+        cluster.restart('a')
+        return cluster.until(() => this.#output !== undefined)
       case 'bad':
       case 'good':
         return (this.#bad = parseInt(value))
@@ -556,4 +565,40 @@ test('a dump is refilled after the restore of a backup, although the clock was a
   restore()
   story.cluster.restart('a')
   expect(story.tell('wait 3 restore wait')).toBe('A 0-5')
+})
+
+describe.each(['filter:t', 'stream:q'])('the restore of a backup, with %s', (source) => {
+  test.each([
+    ['1 down 3 backup 2 up wait revert 2', 'A 0-7'],
+    ['down 3 backup 2 up wait revert 2', 'A 0-6'],
+    ['1 down 3 backup up wait revert 2', 'A 0-5'],
+    ['1 mute 2 backup up 2 wait revert 2', 'A 0-6'],
+    ['1 down 5 backup slow up wait revert fast 2', 'A 0-7'],
+    ['1 down 3 backup 2 up wait revert crash crash 2', 'A 0-7'],
+    ['1 down 3 backup 2 up wait revert revert 2', 'A 0-7'],
+    ['1 down 3 backup 2 up wait down revert to:a up 2', 'A 0-7'],
+    // New messages take the offsets of lost ones before the output connects.
+    ['1 down 3 backup 4 up wait down revert 2 crash up', 'A 0-9'],
+    ['1 down 3 backup 2 up wait down revert 5 up', 'A 0-10'],
+    ['1 down 3 backup 4 up wait down revert 2 backup:x revert:x up', 'A 0-9'],
+    // The database is restored too.
+    ['1 dump down 3 backup 2 up wait revert 2 restore', 'A 0-3 6-7'],
+    ['1 down 3 backup 2 up wait dump revert 4 restore', 'A 0-9'],
+    // The position is from a copy that lacked messages of this backup.
+    ['1 backup:x down 3 backup:y revert:x up 6 wait revert:y', 'A 0 4-9 1-3'],
+    ['down backup:x 3 backup:y revert:x up 6 wait revert:y', 'A 3-8 0-2'],
+    ['1 backup:x revert:x down 3 backup:y revert:x up 6 wait revert:y', 'A 0 4-9 1-3'],
+    ['1 down 3 backup rewind:latest up 2 wait revert', 'A 0 4-5 1-3'],
+  ])('%s', (steps, rows) => {
+    expect(new Story('a').tell(`${source} wait ${steps} wait`)).toBe(rows)
+  })
+
+  test.each([
+    ['1 down 3 backup 2 up wait revert crash 1', 'A 0-6', false],
+    ['1 down 3 backup 2 up wait revert 1 revert', 'A 0-6 1-3', true],
+  ])('warns only if rows may repeat: %s', (steps, rows, warns) => {
+    const story = new Story('a')
+    expect(story.tell(`${source} wait ${steps} wait`)).toBe(rows)
+    expect(story.warnings.some((text) => text.includes('may be repeated'))).toBe(warns)
+  })
 })

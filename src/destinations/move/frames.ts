@@ -22,6 +22,7 @@ import type {
   FormerFilter,
   OffsetCommit,
   OutputPeriod,
+  OutputRestore,
   OutputRow,
   PartCopies,
   ProducerRow,
@@ -149,6 +150,7 @@ const output = object<OutputRow>({
   rewind: optional(
     object<NonNullable<OutputRow['rewind']>>({ generation: number, from: optional(quantity), end: quantity }),
   ),
+  restore: optional(object<OutputRestore>({ generation: number, end: number, nextGeneration: number })),
   isSending: optional(boolean),
   isPaused: storedField(boolean),
   rejected: storedField(array(number)),

@@ -50,6 +50,16 @@ export class OutputPositions {
     }
   }
 
+  /** The store was restored, and the log has the messages before `end`. */
+  restored(end: number, wallMs: number): void {
+    for (const name of this.names) {
+      const { generation, restore } = this.of(name)
+      // An output that has not reached its target since an earlier restore has not written the position that it finds there.
+      const shared = restore !== undefined && generation < restore.nextGeneration ? restore : { generation, end }
+      this.update(name, { restore: { ...shared, nextGeneration: Math.max(generation + 1, Math.floor(wallMs)) } })
+    }
+  }
+
   readable(): void {
     for (const reader of this.readers) reader.onReadable()
   }

@@ -6,6 +6,9 @@
 //   period   generation 0, A   1, B    2, A    rewind    4, A
 //   offsets  0 ─────▲───── 10 ──── 20 ──── 30   ···   40 ──── 50
 //                   position in a dump of A: it lacks 5 to 10, 20 to 30, and 40 to 50
+//
+// The store itself may have been restored. A position that the lost store wrote in the restored generation covers the restored
+// messages before it. That only holds while no other store writes in that generation, so a restored store begins its own.
 
 import type { StreamStart } from '../../destinations/consumer.ts'
 import { endBeforeGaps, usedOffsets } from '../../destinations/log/gaps.ts'
@@ -34,13 +37,13 @@ export function resume(source: OutputSource, found: FoundPosition, log: Log): bo
   const { progress } = source
   const storesPosition = found.place !== undefined || found.position !== undefined
   const fields = { offset: progress.offset, destinationOffset: found.position?.offset }
-  if (found.position !== undefined && !isInHistory(source, found.position))
+  if (found.position !== undefined && ownPosition(source, found.position) === undefined)
     log.warn(fields, 'the position in the target is from another history of the stream; messages may be repeated')
   const report = (size: RefillSize): void => {
     log.warn({ ...fields, ...size }, lostDataText)
     source.losses?.countGap(size.noLongerStored)
   }
-  const resumed = storesPosition ? resumedAt(source, progress, found, report) : withoutPeriod(progress)
+  const resumed = storesPosition ? afterRestore(resumedAt(source, progress, found, report)) : withoutPeriod(progress)
   if (resumed === progress) return false
   source.save({ ...resumed, rejected: resumed.rejected.filter((offset) => offset >= resumed.offset) })
   return true
@@ -61,22 +64,14 @@ export function resumedWithout(
 
 /** Whether this is the target of the current period, also under another address. */
 export function isCurrentPlace(source: OutputSource, { place, position }: FoundPosition): boolean {
-  const theirs = position && isInHistory(source, position) ? position : undefined
+  const theirs = position && ownPosition(source, position)
   return place !== undefined && currentPeriod(withPlace(source.progress, place, theirs))?.place === place
 }
 
 /** After `resume`: stores a progress whose position differs from the found one, for `Sink.fence`. */
 export function fencePosition(source: OutputSource, found: FoundPosition): Position {
   const { progress } = source
-  const current = currentPeriod(progress)!
-  if (found.position?.generation === progress.generation) {
-    const { offset } = progress
-    const generation = progress.generation + 1
-    const from = Math.max(offset, current.from)
-    const period = { generation, place: current.place, from, refill: within(current.refill, offset) }
-    const periods = [...endedPeriods(progress), period].slice(-maxPeriods)
-    source.save({ ...progress, generation, sent: offset, periods })
-  }
+  if (found.position?.generation === progress.generation) source.save(inGeneration(progress, progress.generation + 1))
   const { stream, generation, offset } = source.progress
   const last = source.read(Math.max(0, offset - 1), true)
   return { stream, generation, offset, atMs: last?.offset === offset - 1 ? last.atMs : progress.atMs }
@@ -116,7 +111,7 @@ function resumedAt(
   { place = '', position }: FoundPosition,
   report: (size: RefillSize) => void,
 ): OutputProgress {
-  const theirs = position && isInHistory(source, position) ? position : undefined
+  const theirs = position && ownPosition(source, position)
   const progress = withPlace(stored, place, theirs)
   const current = currentPeriod(progress)
   if (theirs?.generation === current?.generation && theirs !== undefined && theirs.offset >= progress.sent) {
@@ -127,15 +122,15 @@ function resumedAt(
 
   const periods = endedPeriods(progress)
   const from = Math.max(progress.offset, current?.from ?? 0)
-  const lacks =
-    theirs === position
-      ? missingIn(periods, place, theirs)
-      : { ranges: missingInOtherHistory(source, periods, place, position!), floor: 0 }
+  const isOtherHistory = position !== undefined && theirs === undefined
+  const lacks = isOtherHistory
+    ? { ranges: missingInOtherHistory(source, periods, place, position), floor: 0 }
+    : missingIn(periods, place, theirs)
   const refill = within(lacks.ranges, 0, from)
   const floor = from < (periods.at(-1)?.to ?? 0) ? 0 : lacks.floor
   const isPlanned = current?.place === place && String(within(current.refill, progress.sent)) === String(refill)
   // A generation of its own tells what follows from another history, whatever the clock has shown.
-  const least = (position?.generation ?? 0) + (theirs !== position && position?.stream === progress.stream ? 1 : 0)
+  const least = (position?.generation ?? 0) + (isOtherHistory && position.stream === progress.stream ? 1 : 0)
   if (isPlanned && floor <= from && least <= progress.generation) return progress
 
   const offset = refill[0]?.[0] ?? Math.max(from, floor)
@@ -147,6 +142,20 @@ function resumedAt(
   const generation = isFirst ? progress.generation : Math.max(progress.generation, position?.generation ?? 0) + 1
   const period = { generation, place, from, refill }
   return { ...progress, generation, offset, atMs: 0, sent: offset, periods: [...periods, period].slice(-maxPeriods) }
+}
+
+function afterRestore(progress: OutputProgress): OutputProgress {
+  const least = progress.restore?.nextGeneration ?? 0
+  return progress.generation < least ? inGeneration(progress, least) : progress
+}
+
+/** Ends the current period, and continues with the same target in a new one. */
+function inGeneration(progress: OutputProgress, generation: number): OutputProgress {
+  const { offset } = progress
+  const current = currentPeriod(progress)!
+  const from = Math.max(offset, current.from)
+  const period = { generation, place: current.place, from, refill: within(current.refill, offset) }
+  return { ...progress, generation, sent: offset, periods: [...endedPeriods(progress), period].slice(-maxPeriods) }
 }
 
 /** The position tells which periods belong to a target, also if it has another address now, as after a failover. */
@@ -219,6 +228,16 @@ function endedPeriods({ generation, sent, periods = [] }: OutputProgress): Ended
 function endedBefore(period: EndedPeriod, end: number): EndedPeriod {
   const { from, to, refill } = period
   return { ...period, to: Math.max(from, Math.min(to, end)), refill: within(refill, 0, end) }
+}
+
+/** The position in the offsets of this store. Undefined: it is from another history, and does not show what the target has. */
+function ownPosition(source: SourceHistory, position: Position): Position | undefined {
+  if (isInHistory(source, position)) return position
+  const { stream, restore } = source.progress
+  const isPastRestored =
+    position.stream === stream && position.generation === restore?.generation && position.offset > restore.end
+  // The time in the position is that of a message which this store lacks.
+  return isPastRestored ? { ...position, offset: restore.end, atMs: 0 } : undefined
 }
 
 /** A store that was restored from a backup has other messages at the same offsets, or none yet. */

@@ -4,7 +4,7 @@ import type { OutputRecord } from '../../payloads/expressions/record.ts'
 import type { FoundPosition, Position, Rejection } from '../sink.ts'
 
 /** What is stored of the progress of an output. */
-export interface OutputProgress extends Position, Pick<OutputRow, 'periods' | 'rewind' | 'isSending'> {
+export interface OutputProgress extends Position, Pick<OutputRow, 'periods' | 'rewind' | 'restore' | 'isSending'> {
   /** The end of the last batch that the target has confirmed. Messages from there to `offset` were not for it. */
   readonly sent: number
   /** Messages from `offset` on that are done already: dead letters, and those that were sent ahead of a failing one. */

@@ -92,8 +92,8 @@ export class StoredSource implements OutputSource, PositionHolder {
 
   /** A limit may move the offset forward at any time. */
   get progress(): OutputProgress {
-    const { generation, offset, atMs, sent, rejected, periods, isSending } = this.#row
-    return { stream: this.hosted.state.id!, generation, offset, atMs, sent, rejected, periods, isSending }
+    const { generation, offset, atMs, sent, rejected, periods, restore, isSending } = this.#row
+    return { stream: this.hosted.state.id!, generation, offset, atMs, sent, rejected, periods, restore, isSending }
   }
 
   get isPaused(): boolean {

@@ -22,6 +22,11 @@ import { restoreConfiguration } from './restore-configuration.ts'
 /** Inside the data directory, which may be a mount point and so cannot be renamed. */
 const partialName = 'restore.partial'
 
+const outputsWarning =
+  'warning: any outputs and bridges resend the messages that they had not yet delivered at the time of the backup. ' +
+  'A PostgreSQL output skips the rows that it has already inserted, ' +
+  'but can repeat them if there was another restore, a rewind or a database switch since the backup'
+
 /** `godwit restore`. */
 export function restore(backup: string, flags: RestoreFlags, io: Io): Promise<void> {
   const data = resolve(dataDirectory(flags.data, io.env))
@@ -37,6 +42,7 @@ export function restore(backup: string, flags: RestoreFlags, io: Io): Promise<vo
     const replaces = checkTarget(data, flags.replace ?? false)
     if (!manifest.sound) note(io, 'warning: this is a backup of a damaged data directory; see godwit backup verify')
     if (manifest.commands) note(io, commandsWarning(manifest.commands))
+    if ((manifest.streamed ?? manifest.queued) > 0) note(io, outputsWarning)
     const content = `${contentText(manifest)} from ${manifest.created} to ${data}`
     if (flags.dryRun) {
       await readBackup(backup, manifest, undefined, io)
