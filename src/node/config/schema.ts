@@ -326,7 +326,9 @@ export const fields = {
     joinToken: z
       .string('must be a token')
       .min(1, 'must be a token')
-      .describe('Token from `godwit cluster token`, for the first start on a machine without `directory`.'),
+      .describe(
+        'Token from `godwit cluster token`, for a machine without `directory`: at its first start, or after it has missed a key rotation.',
+      ),
     clientAddress: hostPort(1).describe(
       'Address at which clients reach this node. Other nodes send it as the Server Reference when they ' +
         'redirect MQTT 5 clients here.',

@@ -140,6 +140,11 @@ function authoritiesIn({ authority, signature }: UncheckedAnswer, trusted: strin
   throw new Error('its response is not signed with the cluster key')
 }
 
+/** The authority with this fingerprint; undefined if no node at the addresses presents it. */
+export function findAuthority(join: readonly string[], fingerprint: Buffer): Promise<string | undefined> {
+  return Promise.any(join.map((address) => fetchAuthority(address, fingerprint))).catch(() => undefined)
+}
+
 /** Gets the authority's certificate from a node and checks its fingerprint. Sends no data to the node. */
 async function fetchAuthority(address: string, fingerprint: Buffer): Promise<string> {
   const socket = await connectTls(address, { rejectUnauthorized: false })

@@ -1,4 +1,4 @@
-import { createPrivateKey, createPublicKey, X509Certificate } from 'node:crypto'
+import { createHash, createPrivateKey, createPublicKey, X509Certificate } from 'node:crypto'
 import { join, resolve } from 'node:path'
 import type { Log } from '../../host.ts'
 import { expiriesIn, type Expiry, lastExpiryIn } from '../tls/expiry.ts'
@@ -6,7 +6,8 @@ import { isIssuedBy, isTrustedBy } from './authorities.ts'
 import { needsRenewal, hasExpired, newKey } from './certificates.ts'
 import { authorityOf, type ClusterDirectory } from './cluster-directory.ts'
 import { certificateOwner } from './cluster-names.ts'
-import { fetchCertificate, JoinError } from './join-client.ts'
+import { fetchCertificate, findAuthority, JoinError } from './join-client.ts'
+import { parseToken } from './join-token.ts'
 import { ClusterIdentityError, makeSecretFolder, readSecret, writeSecret } from './secret-files.ts'
 
 /** Name and certificate of a node. Texts are PEM. */
@@ -32,8 +33,8 @@ export interface IdentityOptions {
 }
 
 /**
- * Opens the identity of a node. Gets a new certificate when there is none, when it expires soon, or when the directory has
- * other authorities. Files in the data directory:
+ * Opens the identity of a node. Gets a new certificate when there is none, when it expires soon, when the directory has
+ * other authorities, or when the token is for a newer key. Files in the data directory:
  *
  *   cluster/node-key.pem    private key, created here and never sent
  *   cluster/node.pem        certificate of the node
@@ -48,8 +49,9 @@ export async function openNodeIdentity(options: IdentityOptions, current?: NodeI
   if (stored) checkOwner(stored, data, node, directory?.clusterId)
   const certificate = stored && new X509Certificate(stored.certificate)
   const nowMs = Date.now()
-  if (stored && !needsRenewal(certificate!, nowMs) && (!directory || isCurrent(stored, directory))) return stored
-  const valid = stored && !hasExpired(certificate!, nowMs) ? stored : undefined
+  const isUnexpired = stored && !hasExpired(certificate!, nowMs)
+  const valid = isUnexpired && (current || !(await hasMissedRotation(stored, options))) ? stored : undefined
+  if (valid && !needsRenewal(certificate!, nowMs) && (!directory || isCurrent(valid, directory))) return valid
   try {
     const fresh = directory
       ? await issueIdentity(directory, node, stored?.key)
@@ -62,6 +64,29 @@ export async function openNodeIdentity(options: IdentityOptions, current?: NodeI
     options.log.warn({ err: error.message, until }, "could not renew this node's certificate; retrying")
     return valid
   }
+}
+
+/**
+ * Whether the token is for a newer key than the stored certificate. The token of the first start often stays in the configuration,
+ * and must not take the node back to an old key that some server still has.
+ * @throws ClusterIdentityError when the token is for another cluster
+ */
+async function hasMissedRotation(stored: NodeIdentity, options: IdentityOptions): Promise<boolean> {
+  const { joinToken, join, data, node, log } = options
+  const token = joinToken === undefined ? undefined : parseToken(joinToken)
+  const own = new X509Certificate(stored.authority)
+  if (joinToken === undefined || token?.fingerprint.equals(createHash('sha256').update(own.raw).digest())) return false
+  const isUsable = token !== undefined && token.expiresMs > Date.now()
+  const found = isUsable ? await findAuthority(join, token.fingerprint) : undefined
+  if (found !== undefined) {
+    checkOwner(stored, data, node, authorityOf(found, 'the answer'))
+    if (Date.parse(new X509Certificate(found).validFrom) > Date.parse(own.validFrom)) return true
+  }
+  log.warn(
+    { why: isUsable ? 'no node in cluster.join has shown that its key is newer' : 'it is invalid or has expired' },
+    'the join token was not used, and this node keeps its certificate: if it has missed a key rotation, restart it with a new token while the other nodes are running; otherwise remove the token',
+  )
+  return false
 }
 
 /** Fails as `openNodeIdentity` would, but writes nothing and contacts no node. @throws ClusterIdentityError */

@@ -1,6 +1,6 @@
 // @run slow
 import { once } from 'node:events'
-import { readFileSync, writeFileSync } from 'node:fs'
+import { cpSync, readFileSync, writeFileSync } from 'node:fs'
 import {
   type AddressInfo,
   connect as connectTcp,
@@ -12,6 +12,7 @@ import { join } from 'node:path'
 import { connect, type ConnectionOptions, createServer as createTlsServer } from 'node:tls'
 import { describe, expect, onTestFinished, test } from 'vitest'
 import { issue, makeAuthority, newKey } from '../../../../src/base/platform/identity/certificates.ts'
+import { ClusterDirectory, writeAuthority } from '../../../../src/base/platform/identity/cluster-directory.ts'
 import { makeCertificates } from '../../../support/certificates.ts'
 import { cluster, folder, identity, RecordedLog, TestNode, publicKey } from '../identity/test-cluster.ts'
 
@@ -284,6 +285,50 @@ describe('joining with a token', () => {
   }
   const join_ = (address: string, joinToken: string, rest: Partial<Parameters<typeof identity>[0]> = {}) =>
     identity({ node: 'd', joinToken, join: [address], data: folder(), ...rest })
+
+  describe('at the start of a node that has a certificate', () => {
+    /** Node d has joined at `a`. Node `b` has a newer key of the same cluster. */
+    async function rotated() {
+      const { path, directory, a } = await issuer()
+      const copy = join(folder(), 'copy')
+      cpSync(path, copy, { recursive: true })
+      writeAuthority(copy, await makeAuthority(directory.clusterId, Date.now() + 60_000, ' rotated'))
+      const newer = new ClusterDirectory(copy)
+      const b = await new TestNode(await identity({ node: 'b', directory: newer }), { directory: newer }).listen()
+      const [data, log, oldToken] = [folder(), new RecordedLog(), directory.token(inAnHour())]
+      const first = await join_(a.address, oldToken, { data })
+      const start = (at: TestNode, token: string) => join_(at.address, token, { data, log })
+      return { a, b, newer, oldToken, first, start, log }
+    }
+
+    test('a token for a newer key replaces it, and a token for an older key does not', async () => {
+      const { a, b, newer, oldToken, first, start, log } = await rotated()
+      expect(await start(a, oldToken)).toEqual(first)
+      const token = newer.token(inAnHour())
+      const fresh = await start(b, token)
+      expect((await new TestNode(fresh).dial(b.address)).peer).toBe('b')
+      expect(await start(b, token)).toEqual(fresh)
+      expect(log.all).toEqual([])
+      for (const node of [a, b]) expect(await start(node, oldToken)).toEqual(fresh)
+    })
+
+    test('a token that cannot be checked is reported', async () => {
+      const { a, b, newer, first, start, log } = await rotated()
+      expect(await start(a, newer.token(inAnHour()))).toEqual(first)
+      expect(await start(b, newer.token(Date.now() - hourMs))).toEqual(first)
+      expect(await start(b, 'incomplete')).toEqual(first)
+      expect(log.all.map(({ level }) => level)).toEqual(['warn', 'warn', 'warn'])
+    })
+
+    test('the start fails if a token for a newer key is rejected, or the token is for another cluster', async () => {
+      const { b, newer, start } = await rotated()
+      const token = newer.token(inAnHour())
+      await join_(b.address, token, { node: 'e' })
+      await expect(start(b, token)).rejects.toThrow('no certificate')
+      const other = await issuer()
+      await expect(start(other.a, other.directory.token(inAnHour()))).rejects.toThrow('belongs to another cluster')
+    })
+  })
 
   test('returns a certificate for links; the private key stays on the node', async () => {
     const { directory, a } = await issuer()
