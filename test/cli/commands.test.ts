@@ -250,6 +250,21 @@ test('pause, send, --dry-run and show say that devices wait for a paused command
   expect((await run('show', 'off')).out).not.toContain('warning')
 })
 
+test('a restore also warns of a stopped rollout, and a resume then names the restore', { tags: ['slow'] }, async () => {
+  const broker = await startAdministered()
+  for (const clientId of ['pump', 'lamp']) await RawClient.connect(broker, 5, { clientId })
+  const id = (await broker.run(['commands', 'send', '--all', ...off, '--stop-after-failures', '1'])).out.trim()
+  const { commands } = broker.node.broker
+  commands.advance({ command: commands.get(id)!, index: 0 }, 'refused', 'refused-by-device')
+  await new Promise<void>((resolve) => commands.whenConfirmed(resolve))
+  expect(commands.stopped).toHaveLength(1)
+  const backup = (await broker.run(['backup', 'create', temporaryFolder()])).out.trim()
+  const data = temporaryFolder()
+  expect((await godwit(['restore', backup, '--data', data])).err).toContain('has 1 open command,')
+  const { node } = await startBroker({ data })
+  expect(node.broker.commands.resume(id)).toContain('restored from a backup')
+})
+
 test('a restore cancels the commands that were open, and says so', { tags: ['slow'] }, async () => {
   const broker = await startAdministered()
   await RawClient.connect(broker, 5, { clientId: 'pump' })
@@ -435,9 +450,12 @@ test.each([
   ['rate', { stopped: false }, recipientReasons.rate],
   ['offline', { stopped: true }, recipientReasons.offline],
   ['error-answer', { succeedsIf: 'a', failsIf: 'b' }, 'the answer meets the failure condition'],
+  ['no-answer', { states: { acknowledged: 2, sent: 0 } }, containing('has acknowledged')],
+  ['no-answer', { states: { acknowledged: 0, sent: 2 } }, containing('it subscribes with QoS 0, so')],
+  ['no-answer', { states: { acknowledged: 1, sent: 1 } }, containing('if it subscribes with QoS 0')],
   ['error-answer', {}, recipientReasons['error-answer']],
 ] as const)('the reason %s of a command with %j reads: %s', (reason, command, text) => {
-  expect(reasonSentence(reason, command)).toBe(text)
+  expect(reasonSentence(reason, command)).toEqual(text)
 })
 
 test('a narrow terminal shows whole IDs', async () => {

@@ -107,7 +107,7 @@ export class Alarms {
       { problems: () => gatewayAlarms(this.census.lostGateways) },
       { problems: () => namelessAlarms(this.census.overdue) },
       { problems: () => deviceCertificateAlarms(this.census.expiringCertificates) },
-      { problems: () => commandAlarms(node.broker.commands.stopped) },
+      { problems: () => commandAlarms(node.broker.commands) },
       { problems: () => stallAlarms(node.broker.commands.stalls) },
       { problems: () => missingUsersAlarms(node.fileUsers?.missing) },
       { problems: () => logInDatabaseAlarms(node.logIns?.sqlFault) },

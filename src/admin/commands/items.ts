@@ -60,7 +60,7 @@ export function recipientItem(
   const { state, atMs } = progress
   const result = shownResultOf(progress)
   const reason = causeOf(progress)
-  const context = { stopped: stop !== undefined, succeedsIf, failsIf }
+  const context = { stopped: stop !== undefined, succeedsIf, failsIf, states: { [state]: 1 } }
   const rejectedSinceMs = reason === 'answer-rejected' ? createdMs : reason === 'connection-rejected' ? 0 : undefined
   const problem =
     result === 'open' || rejectedSinceMs !== undefined

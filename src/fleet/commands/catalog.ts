@@ -17,6 +17,7 @@ import {
   changedHeader,
   decodeHeader,
   type HeaderState,
+  isNewReport,
   isValidRow,
   mergeRows,
   noControl,
@@ -307,6 +308,8 @@ export class CommandCatalog {
     const wasCancelled = stored.header?.cancelledMs !== undefined
     if (isHeader) this.#headerChanged(stored, row)
     else if (kind !== rowKinds.answer && before === undefined) stored.chunkRows++
+    if (kind === rowKinds.answer && stored.isInUse && isNewReport(row, before))
+      stored.advancedMs = Math.max(stored.advancedMs, this.#context.wall())
     if (chunk) {
       chunk.rowChanged(row)
       this.#context.chunkChanged(chunk)

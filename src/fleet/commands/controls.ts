@@ -63,9 +63,10 @@ export class Controls {
     return stored?.isInUse && stored.has(prospect, this.circumstances) ? stored : undefined
   }
 
-  /** Why `#unfinished` finds nothing. The header does not record what has made a stop final. */
+  /** Why `#unfinished` finds nothing. The header does not record what else has made a stop final. */
   #endingOf(id: string): string {
-    const { stop, cancelledMs, expiresMs = Infinity } = this.catalog.byId.get(id)?.header ?? {}
+    const { stop, cancelledMs, atBackup, expiresMs = Infinity } = this.catalog.byId.get(id)?.header ?? {}
+    if (atBackup === 'open') return 'it was cancelled when the broker was restored from a backup'
     if (stop === 'handled')
       return 'it stopped at its failure limit, and was then continued by another command or cancelled'
     if (stop === undefined && cancelledMs !== undefined) return 'it was cancelled'

@@ -222,6 +222,11 @@ export function isReport(row: string): boolean {
   return row.charAt(0) >= 'i'
 }
 
+/** Whether a row is a progress report with another payload than the previous one. */
+export function isNewReport(row: string, before: string | undefined): boolean {
+  return isReport(row) && row.slice(timeChars) !== before?.slice(timeChars)
+}
+
 /** @param row undefined: there was no room for the answer */
 export function decodeAnswer(row: string | undefined): CommandAnswer {
   return { payload: Buffer.from(row?.slice(timeChars + 1) ?? '', 'base64'), isCut: row?.charAt(timeChars) !== '0' }

@@ -45,7 +45,7 @@ export class Silences {
       const standing = stored.standing(parts)
       const cause = !parts.hasMajority() ? 'majority' : isSuspended(command, standing) ? 'unknown' : 'stage'
       const answerMs = isSuspended(command, standing) ? 0 : (command.answerWithinSeconds ?? 0) * 1000
-      const changedMs = Math.max(stored.reachedMs, command.createdMs, command.control?.revision ?? 0)
+      const changedMs = Math.max(stored.advancedMs, command.createdMs, command.control?.revision ?? 0)
       if (parts.wall() < changedMs + answerMs + stallMs) return []
       const isHeld = cause === 'majority' || roomOf(command, standing) <= 0
       return isHeld && stored.counts(parts).states.waiting > 0 ? [{ command, cause }] : []

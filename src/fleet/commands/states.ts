@@ -24,7 +24,7 @@ export const recipientReasons = {
   busy: 'the device has not acknowledged earlier messages',
   'qos-0': 'the device has subscribed with QoS 0, so it cannot acknowledge the command',
   'no-acknowledgement': 'the command was sent, but the device has not acknowledged it',
-  'no-answer': 'the device has acknowledged the command, but has not answered in time',
+  'no-answer': 'the device has not answered in time; if it subscribes with QoS 0, it may not have received the command',
   'answer-rejected':
     'the broker rejected a message from the device on the answer topic, or the connection that it needed to answer',
   'ambiguous-answer': 'the answer may be older than the command, or belong to another command',
@@ -52,10 +52,17 @@ interface ReasonContext {
   readonly stopped?: boolean | undefined
   readonly succeedsIf?: string | undefined
   readonly failsIf?: string | undefined
+  /** The counts of the devices that the sentence may be about. */
+  readonly states?: Partial<Record<RecipientState, number>>
 }
 
-/** Two reasons have several causes, and the command tells which one applies. */
-export function reasonSentence(reason: RecipientReason, { stopped, succeedsIf, failsIf }: ReasonContext): string {
+/** Some reasons have several causes, and the context tells which one applies. */
+export function reasonSentence(reason: RecipientReason, context: ReasonContext): string {
+  const { stopped, succeedsIf, failsIf, states } = context
+  if (reason === 'no-answer' && states && !states.sent)
+    return 'the device has acknowledged the command, but has not answered in time'
+  if (reason === 'no-answer' && states && !states.acknowledged)
+    return 'the device has not answered in time; it subscribes with QoS 0, so it may have been asleep and missed the command'
   if (reason === 'rate' && stopped) return 'the rollout stopped at its failure limit before reaching the device'
   if (reason === 'error-answer' && failsIf !== undefined) return 'the answer meets the failure condition'
   if (reason === 'error-answer' && succeedsIf !== undefined) return 'the answer does not meet the success condition'

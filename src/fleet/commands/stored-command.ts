@@ -15,6 +15,7 @@ import {
   outcomeAt,
   outcomeChars,
   shownResultOf,
+  stateOf,
   statusOf,
   timeOf,
   withoutTime,
@@ -57,9 +58,9 @@ export class StoredCommand {
   chargedBytes = 0
   /** The time of the latest outcome. */
   changedMs = 0
-  /** With a bound: a hash of the recipients for which `isReached` holds, and the time of their latest outcome. */
+  /** With a bound: a hash of the recipients for which `isReached` holds, and when one of them last advanced. */
   reachedDigest = 0
-  reachedMs = 0
+  advancedMs = 0
   /** The recipients that have run out of time, though their outcome does not say so. `Silences` finds them. */
   overdue: Set<number> | undefined = undefined
   /**
@@ -93,13 +94,14 @@ export class StoredCommand {
     return this.isInUse && index < this.header!.size ? this.chunkOf(index)?.outcomeAt(index % chunkSize) : undefined
   }
 
-  count(index: number, outcome: string, change: 1 | -1): void {
+  /** @param isReport only the time has changed, by a progress report; `CommandCatalog` sees whether that is a new one */
+  count(index: number, outcome: string, change: 1 | -1, isReport = false): void {
     addCount(this.tally, withoutTime(outcome), change)
     if (change > 0) this.changedMs = Math.max(this.changedMs, timeOf(outcome))
     if (!isBounded(this.header!) || !isReached(outcome)) return
     this.overdue?.delete(index)
     this.reachedDigest ^= hashOf(`${index} ${this.id}`)
-    this.reachedMs = Math.max(this.reachedMs, timeOf(outcome))
+    if (change > 0 && !isReport) this.advancedMs = Math.max(this.advancedMs, timeOf(outcome))
   }
 
   /** The counts as they are without a stop, under which unacknowledged devices show as failed. */
@@ -230,7 +232,7 @@ export class Chunk {
     const { owner } = this
     const index = this.number * chunkSize + offset
     owner.count(index, before, -1)
-    owner.count(index, outcome, 1)
+    owner.count(index, outcome, 1, stateOf(outcome) === 'acknowledged' && withoutTime(outcome) === withoutTime(before))
     // A late acknowledgement opens a cancelled recipient again if an answer is expected.
     owner.unended += Number(isEnding(before, owner.header!)) - Number(isEnding(outcome, owner.header!))
     const isIndexed = this.#isIndexed(outcome)

@@ -83,7 +83,7 @@ function Summary({ command }: { command: CommandItem }): VNode {
         <Action
           label="Pause"
           scope="command"
-          question="Pause sending? Devices that already have the command continue, and their results still count."
+          question="Pause sending? Devices that already have the command continue, and their results still count. For the other devices, later commands on the same topic wait until you resume or cancel this one."
           run={() => call(api.commands.pause, { id }).then(() => 'The command was paused.')}
         />
       )}

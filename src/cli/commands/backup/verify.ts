@@ -51,7 +51,7 @@ export function inspectStore(backup: string): Promise<StoreContent> {
   })
 }
 
-/** The number of commands that have a recipient without a stored ending. */
+/** The number of commands that have a recipient without a stored ending, and can be sent now or after a resume. */
 function openCommands({ tables }: OfflineStore): number {
   const rows = tables.get('commands')
   const textOf = (key: string): string => (rows!.get(key) as string | undefined) ?? ''
@@ -59,7 +59,7 @@ function openCommands({ tables }: OfflineStore): number {
   for (const key of rows?.keys() ?? []) {
     const { id, kind } = partsOfKey(key)
     const header = kind === rowKinds.outcomes && !open.has(id) && decodeHeader(id, textOf(rowKey(id, rowKinds.header)))
-    if (!header || header.cancelledMs !== undefined) continue
+    if (!header || (header.cancelledMs !== undefined && !header.control?.isRevocable)) continue
     const row = textOf(key)
     for (let at = 0; at * outcomeChars < row.length; at++) if (!isEnding(outcomeAt(row, at), header)) open.add(id)
   }

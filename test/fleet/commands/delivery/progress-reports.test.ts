@@ -1,4 +1,5 @@
 import { expect, test, vi } from 'vitest'
+import { commandAlarms } from '../../../../src/admin/alarms/commands.ts'
 import { TestCluster } from '../../../cluster/support/test-cluster.ts'
 import { accept, outcomesOf } from '../../../sim/commands/kit.ts'
 import { listOf } from '../../devices/kit.ts'
@@ -40,6 +41,39 @@ test.each([0, 1] as const)('each report restarts the timer, and a late answer st
   expect(outcome()).toBe('acknowledged 30 no-answer')
   pump.publish('result/pump', '{"ok":true}')
   expect(outcome()).toBe('answered {"ok":true}')
+})
+
+/** A rollout whose first stage is `pump`, while `lamp` waits. */
+function startRollout() {
+  const plant = new Plant()
+  const pump = plant.logIn('pump').subscribe('set/pump', 1)
+  plant.logIn('lamp', 'pump')
+  plant.command('update', { ...update, stopAfter: { amount: 1, isPercent: false } })
+  plant.advance(1000)
+  expect(acknowledge(pump)).toEqual(['update'])
+  return { plant, pump, commands: plant.broker.commands }
+}
+
+test.each([
+  ['1111111', [false, false, false, false, true, true, true]],
+  ['1234567', [false, false, false, false, false, false, false]],
+  ['1111122', [false, false, false, false, true, false, false]],
+])('the reports %s, 20 seconds apart, stall a stage: %j', (reports, expected) => {
+  const { plant, pump, commands } = startRollout()
+  const stalls = reports.split('').map((report) => {
+    pump.publish('result/pump', report)
+    plant.advance(20_000)
+    return commands.stalls.length > 0
+  })
+  expect([stalls, commands.stopped]).toEqual([expected, []])
+})
+
+test('the alarm of a stopped rollout says when late answers have left no failed device', () => {
+  const { plant, pump, commands } = startRollout()
+  plant.advance(62_000)
+  expect(commandAlarms(commands)[0]!.text).toContain('--status failed')
+  pump.publish('result/pump', '{"ok":true}')
+  expect(commandAlarms(commands)[0]!.text).toContain('have answered since')
 })
 
 test('a device that reports ten times a second is recorded every five seconds, and its last report is kept', () => {
