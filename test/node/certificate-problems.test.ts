@@ -1,5 +1,7 @@
 import 'reflect-metadata'
 import { createHash, webcrypto, X509Certificate } from 'node:crypto'
+import { once } from 'node:events'
+import { type AddressInfo, createServer } from 'node:net'
 import * as x509 from '@peculiar/x509'
 import { connectAsync, type IClientOptions } from 'mqtt'
 import { describe, expect, onTestFinished, test, vi } from 'vitest'
@@ -95,6 +97,8 @@ interface Setup {
   readonly scheme?: string
   readonly crlScope?: string
   readonly identifyBy?: string
+  /** Keys of `auth`. */
+  readonly methods?: string
 }
 
 async function start({
@@ -105,6 +109,7 @@ async function start({
   scheme = 'tls',
   crlScope = 'chain',
   identifyBy = 'client',
+  methods = 'order: [certificate, users]',
 }: Setup) {
   vi.stubEnv('GODWIT_SOCKET_ENGINE', engine)
   onTestFinished(() => void vi.unstubAllEnvs())
@@ -116,7 +121,7 @@ async function start({
   const tls = `{ cert: cert, key: key, ca: ca, crl: [crl], crlScope: ${crlScope}, requestCert: ${requestCert} }`
   const { listeners, auth, devices } = files.config(`
 listeners: [{ url: "${scheme}://127.0.0.1:0", tls: ${tls} }]
-auth: { users: users.yaml, certificate: { user: ${kind} }, order: [certificate, users] }
+auth: { users: users.yaml, certificate: { user: ${kind} }, ${methods} }
 devices: { identifyBy: ${identifyBy} }`)
   const { node } = await startBroker({ hasher: blockingHasher, config: { listeners, auth, devices, threads } })
   const { broker } = node
@@ -238,4 +243,15 @@ test("a wrong password is recorded without a stranger's certificate", async () =
     reason: 'authentication failed: wrong password (users file or built-in database)',
     remedy: remedies.password.replace('USER', 'lamp'),
   })
+})
+
+test('a valid certificate that is rejected during an outage of auth.sql marks its device', async () => {
+  const database = createServer((socket) => socket.destroy()).listen(0, '127.0.0.1')
+  onTestFinished(() => void database.close())
+  await once(database, 'listening')
+  const url = `postgres://broker@127.0.0.1:${(database.address() as AddressInfo).port}/users`
+  const methods = `order: [certificate, users, sql], sql: { url: "${url}", query: "select hash from users where name = $1" }`
+  const { visit, shows } = await start({ requestCert: 'optional', kind: 'dns', methods })
+  expect(await visit(valid)).toBe(false)
+  await shows({ id: names.dns, state: 'refused', remedy: remedies.sqlDatabase })
 })

@@ -8,7 +8,7 @@ export function logInDatabaseAlarms(fault: SqlFault | undefined): AlarmCause[] {
     {
       alarm: 'log-in-database',
       reason: isDown ? 'unreachable' : 'query',
-      text: `${sqlFaultText(fault)}; only database users that authenticated within the last day can connect`,
+      text: `${sqlFaultText(fault)}; only database users that authenticated within the last day, and since this node started, can connect`,
       remedy: isDown
         ? 'start the database, or check the network and auth.sql.url; the broker recovers automatically'
         : 'fix the query or the database grants; test them with godwit users check NAME',

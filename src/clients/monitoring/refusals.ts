@@ -3,7 +3,7 @@ import type { Clock, Log, PeerCertificate, RejectedCertificate } from '../../bas
 import { filledRemedy, type RemedyValues } from '../../base/message/filled-remedy.ts'
 import { cutText } from '../../base/message/own-text.ts'
 import { MqttError, Reason, reasonName, type Refusal } from '../../base/message/reason.ts'
-import { remedyFor } from '../../base/message/remedies.ts'
+import { remedies, remedyFor } from '../../base/message/remedies.ts'
 import { ClosedByBroker } from '../../mqtt/closed-by-broker.ts'
 import { clientIdOf, tenantOf } from '../../sessions/client-key.ts'
 import type { MessageProblem } from '../../sessions/ledger.ts'
@@ -93,10 +93,15 @@ export class Refusals {
     const isDenied = reason === Reason.notAuthorized || reason === Reason.badUserNameOrPassword
     if (isDenied && transport.rejectedCertificate)
       this.certificate(remote, listener, transport.rejectedCertificate, clientId)
-    // A ban applies before authentication has read the user name from the certificate.
-    const banned = reason === Reason.banned ? transport.certificate : undefined
-    if (banned)
-      this.#ofCertificate(banned, listener, { remote, clientId, detail: report.detail, remedy: report.remedy })
+    // A ban, or a database that is unavailable, ends authentication before the client has the user name of its certificate.
+    const isUnnamed = reason === Reason.banned || report.remedy === remedies.sqlDatabase
+    if (isUnnamed && transport.certificate)
+      this.#ofCertificate(transport.certificate, listener, {
+        remote,
+        clientId,
+        detail: report.detail,
+        remedy: report.remedy,
+      })
   }
 
   /**
