@@ -44,7 +44,7 @@ test('a revocation succeeds only when all nodes have it, and reaches a node that
 })
 
 const fingerprintOf = (id: keyof typeof certificates) =>
-  certificates[id].fingerprint256!.replaceAll(':', '').toLowerCase()
+  certificates[id].fingerprint256.replaceAll(':', '').toLowerCase()
 
 test('a revocation picks no certificate while another node has or may have a second one', async () => {
   const { cluster, change } = new SimOperator(
