@@ -1,5 +1,6 @@
 import { createHash, pbkdf2Sync } from 'node:crypto'
 import { readFileSync } from 'node:fs'
+import { gzipSync } from 'node:zlib'
 import { hashSync } from '@node-rs/bcrypt'
 import { expect, test } from 'vitest'
 import { hashNow } from '../../src/base/platform/passwords/password-work.ts'
@@ -158,4 +159,17 @@ test('stored users authenticate, and a second import changes nothing', async () 
   await expect(connect('a', 'wrong')).rejects.toThrow()
   expect((await run(['users', 'ls', '--no-headers'])).out).toMatch(/^a\temqx-sha256\t.*superusers/m)
   expect((await run(args)).err).toContain('1 user already in the built-in database')
+})
+
+test.each([
+  ['users', 'import'],
+  ['users', 'import', ...suffix],
+  ['defs', 'import'],
+])('an archive is not called an encoding problem (%s %s)', async (...command) => {
+  const files = new AuthFiles()
+  const archive = files.write('emqx-export.tar.gz', gzipSync(header) as never)
+  const config = files.write('godwit.yaml', "listeners: [{ url: 'tcp://127.0.0.1:0' }]\n")
+  const { code, err } = await godwit([...command, archive, '--config', config])
+  expect(code).not.toBe(0)
+  expect(err).toMatch(/emqx-export.tar.gz: it is an archive \(gzip\).*docs\/guides\/emqx.md/)
 })

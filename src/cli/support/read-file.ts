@@ -1,6 +1,6 @@
 import { realpathSync } from 'node:fs'
 import { faultText, type ReadFile, type ReadPieces } from '../../node/config/files.ts'
-import { readPieces, readText } from '../../base/platform/files/read-file.ts'
+import { ArchiveError, readPieces, readText } from '../../base/platform/files/read-file.ts'
 import { readOwned, readOwnedPieces } from '../../base/platform/files/owned-file.ts'
 import { CliError, Exit } from './io.ts'
 import { attempt } from '../../base/util/attempt.ts'
@@ -49,4 +49,12 @@ export function isSameFile(a: string, b: string): boolean {
 
 export function readError(name: string, error: unknown, exit: Exit = Exit.failure): CliError {
   return new CliError(exit, `cannot read ${name}: ${faultText(error)}`)
+}
+
+/** `readError` for the file of an import. The first file that an EMQX user tries is its export. */
+export function importReadError(name: string, error: unknown): CliError {
+  const fault = readError(name, error, Exit.config)
+  if (error instanceof ArchiveError)
+    fault.message += '. The archive of emqx ctl data export cannot be imported: see docs/guides/emqx.md'
+  return fault
 }

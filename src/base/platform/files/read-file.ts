@@ -14,6 +14,9 @@ export class EncodingError extends Error {
   }
 }
 
+/** An archive or a compressed file in place of text. */
+export class ArchiveError extends EncodingError {}
+
 /** A whole text file, as `textPieces` reads it. @throws as `node:fs` does, and EncodingError */
 export function readText(path: string): string {
   return [...readPieces(path)].join('')
@@ -104,8 +107,21 @@ function lineAfter(text: string): number {
   return text.split(/\r\n?|\n/).length
 }
 
+/** By their first three bytes. */
+const archives = new Map([
+  ['\x1f\x8b\x08', 'gzip'],
+  ['PK\x03', 'ZIP'],
+  ['\xfd7z', 'xz'],
+  ['(\xb5/', 'Zstandard'],
+  ['7z\xbc', '7z'],
+])
+
 function encodingOf(bytes: Buffer): Encoding {
   const mark = bytes.toString('latin1', 0, 3)
+  const isTar = ['ustar\x0000', 'ustar  \0'].includes(bytes.toString('latin1', 257, 265))
+  const archive = isTar ? 'tar' : archives.get(mark)
+  if (archive !== undefined)
+    throw new ArchiveError(`it is an archive (${archive}), not a text file: extract the file that you need`)
   // A long sequence of ASN.1.
   if (/^0[\x81-\x83]/.test(mark))
     throw new EncodingError('it is binary (DER or PKCS #12): convert it to PEM, as with openssl x509 -inform der')

@@ -14,11 +14,11 @@ import { ConfigError, type Problem } from '../../../node/config/problem.ts'
 import { didYouMean } from '../../../node/config/suggest.ts'
 import { isTenantName, tenantNameRule } from '../../../base/message/tenant-name.ts'
 import { changeOwned } from '../../../base/platform/files/owned-file.ts'
-import { decodeText, EncodingError, readText } from '../../../base/platform/files/read-file.ts'
+import { ArchiveError, decodeText, EncodingError, readText } from '../../../base/platform/files/read-file.ts'
 import { type ConfigFile, checkEditable, readConfigFile } from '../config/load.ts'
 import { wholeInput } from '../../support/input.ts'
 import { CliError, Exit, note, usageError, type Io } from '../../support/io.ts'
-import { readError } from '../../support/read-file.ts'
+import { importReadError } from '../../support/read-file.ts'
 import { escapeControls } from '../../support/terminal.ts'
 import { changeUsers, readUsers } from '../users/file.ts'
 import { isRecord, sections, type DefinitionChange, type DefinitionsFile } from './definitions.ts'
@@ -121,7 +121,8 @@ export async function textOf(file: string, io: Io): Promise<string> {
     return file === '-' ? decodeText(await wholeInput(io.stdin)) : readText(file)
   } catch (error) {
     const source = file === '-' ? 'stdin' : file
-    throw readError(error instanceof EncodingError ? `${source}:${error.line}` : source, error, Exit.config)
+    const hasLine = error instanceof EncodingError && !(error instanceof ArchiveError)
+    throw importReadError(hasLine ? `${source}:${error.line}` : source, error)
   }
 }
 

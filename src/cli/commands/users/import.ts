@@ -3,7 +3,7 @@ import { guessedText } from '../../../node/config/files.ts'
 import { firstProblems } from '../../../node/config/problem.ts'
 import { hasCsvHeader, needsHashFlags } from '../../../fleet/devices/csv/reader.ts'
 import { CliError, Exit, type Io, note } from '../../support/io.ts'
-import { readTextPieces, readWith } from '../../support/read-file.ts'
+import { importReadError, readTextPieces } from '../../support/read-file.ts'
 import { escapeControls } from '../../support/terminal.ts'
 import { plural } from '../../support/text.ts'
 
@@ -19,7 +19,12 @@ export function readImport(path: string, io: Io): ImportedFile {
   if (/\.(xls[xmb]?|ods|numbers)$/i.test(path))
     throw new CliError(Exit.config, `${path} is a workbook: save its sheet as CSV, and import that file`)
   let guesses = 0
-  const text = readWith(path, () => [...readTextPieces(path, false, () => guesses++)].join(''), Exit.config)
+  let text: string
+  try {
+    text = [...readTextPieces(path, false, () => guesses++)].join('')
+  } catch (error) {
+    throw importReadError(path, error)
+  }
   if (guesses > 0) note(io, `${path} ${guessedText}`)
   return { path, text, format: formatOf(path, text) }
 }

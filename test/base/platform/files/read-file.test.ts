@@ -68,6 +68,25 @@ test('returns the same text for chunks of any length', () => {
   )
 })
 
+test.each([
+  ['gzip', '\x1f\x8b\x08\0'],
+  ['ZIP', 'PK\x03\x04'],
+  ['xz', '\xfd7zXZ\0'],
+  ['Zstandard', '\x28\xb5\x2f\xfd'],
+  ['7z', '7z\xbc\xaf'],
+  ['tar', `${'users.csv'.padEnd(257, '\0')}ustar\x0000`],
+  ['tar', `${'users.csv'.padEnd(257, '\0')}ustar  \0`],
+])('recognizes an archive (%s)', (kind, start) => {
+  expect(() => decodeText(Buffer.from(start, 'latin1'))).toThrow(`it is an archive (${kind})`)
+})
+
+test.each(['PK-1:x\n', '7z:x\n', `${'m'.padStart(257)}ustard\n`])(
+  'text that resembles an archive is read (%#)',
+  (text) => {
+    expect(decodeText(Buffer.from(text))).toBe(text)
+  },
+)
+
 test('refuses text in an unknown encoding, except in comments', () => {
   const utf16WithoutMark = Buffer.from('anna:x\n', 'utf16le')
   expect(() => decodeText(utf16WithoutMark)).toThrow(
