@@ -8,6 +8,7 @@ import { enabledUsersWarning } from '../../src/node/listed-users.ts'
 import { passwordLine } from '../node/kit.ts'
 import { AuthFiles } from '../support/auth.ts'
 import { datedCertificate } from '../support/certificates.ts'
+import { freePort } from '../support/program.ts'
 import { Godwit, godwit } from './godwit.ts'
 
 const authority = await datedCertificate('authority', -1, 400)
@@ -137,6 +138,32 @@ describe.each(['file', 'store'])('users in the %s', (place) => {
     expect(await byCertificate('moved')).toBeDefined()
     expect((await migrate('--yes')).err).toContain('no password to remove')
   })
+
+  test('--migrated names the users whose passwords are elsewhere', async () => {
+    const yaml = `${listeners()}auth: { users: users.yaml, ${passwordFile}, ${certificate} }`
+    const { users, run, byCertificate } = await brokerOf(yaml, place)
+    const other = place === 'file' ? ['--stored'] : []
+    await run('users', 'add', 'moved', ...other)
+    await run('users', 'add', 'waiting', ...other)
+    await run('users', 'add', 'finished', '--certificate', ...other)
+    for (const name of ['moved', 'finished', 'lamp', 'external']) await byCertificate(name)
+    const { err } = await users('passwd', '--certificate', '--migrated', '--yes')
+    expect(err.split('\n').filter((line) => /skipping|no password/.test(line))).toEqual(
+      [
+        place === 'file' ? 'in the built-in database (moved): add --stored' : 'in the users file (moved)',
+        '1 migrated user in the password_file (lamp)',
+        '(external): if auth.sql',
+        place === 'file' ? 'users.yaml' : 'no password to remove in the built-in database',
+      ].map((text): unknown => expect.stringContaining(text)),
+    )
+  })
+})
+
+test('the error for a user who is not stored mentions auth.sql', async () => {
+  const sql = `sql: { url: 'postgres://mqtt@127.0.0.1:${await freePort()}/plant', query: select $1 }`
+  const { users } = await brokerOf(`${listeners()}auth: { stored: true, ${sql}, ${certificate} }`, 'store')
+  const { code, err } = await users('passwd', 'meter-1', '--certificate')
+  expect([code, err]).toEqual([4, expect.stringContaining('in the built-in database; change users of auth.sql')])
 })
 
 test.each([

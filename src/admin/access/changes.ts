@@ -251,8 +251,11 @@ export class AccessAdmin {
   #user(name: string): StoredUser {
     this.#checkWritable(name)
     const user = fromStored(this.#stored.users.get(name))
-    if (!user) throw missing('user', name)
-    return user
+    if (user) return user
+    const problem = missing('user', name)
+    if (this.#access().methods.includes('sql'))
+      problem.message += ' in the built-in database; change users of auth.sql in their own database'
+    throw problem
   }
 
   #checkWritable(name: string): void {

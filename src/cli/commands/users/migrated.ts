@@ -19,6 +19,7 @@ type User = Pick<UserSummary, 'name' | 'password' | 'scram' | 'tenant' | 'groups
 
 /** The users file, or the store. */
 interface Target {
+  readonly name: string
   readonly call: ApiCall
   read(): Promise<readonly User[]>
   preview?(users: readonly User[]): Promise<void>
@@ -38,12 +39,13 @@ export async function dropMigratedPasswords(isStored: boolean, flags: FileFlags,
   const target = await (isStored ? storeTarget : fileTarget)(flags, io)
   if (!(await proofsOfBroker(target.call)).includes('certificate'))
     throw new CliError(Exit.refused, 'no password was removed, because the broker has no auth.certificate')
-  const { migrated, kept } = await plan(target)
+  const { migrated, kept, elsewhere } = await plan(target)
   for (const [reason, text] of Object.entries(reasons)) {
     const users = kept.get(reason)
     if (users) note(io, `keeping the password of ${plural(users.length, 'user')} ${text}: ${examples(users)}`)
   }
-  if (migrated.length === 0) return note(io, 'no password to remove')
+  await noteElsewhere(elsewhere, target.call, io)
+  if (migrated.length === 0) return note(io, `no password to remove in ${target.name}`)
   await target.preview?.(migrated)
   const what = `the password of ${plural(migrated.length, 'user')} whose devices all use certificates`
   if (flags.dryRun) return note(io, `would remove ${what}: ${examples(migrated)}`)
@@ -54,9 +56,17 @@ export async function dropMigratedPasswords(isStored: boolean, flags: FileFlags,
   note(io, `removed the password of ${plural(await target.dropPasswords(current), 'user')}`)
 }
 
+interface Plan {
+  readonly migrated: readonly User[]
+  readonly kept: ReadonlyMap<string, readonly User[]>
+  /** The names whose devices all use certificates, but which the target does not have. */
+  readonly elsewhere: ReadonlySet<string>
+}
+
 /** @throws CliError if the registry may lack devices */
-async function plan(target: Target): Promise<{ migrated: User[]; kept: Map<string, User[]> }> {
-  const users = (await target.read()).filter(({ password, scram }) => password !== null || scram)
+async function plan(target: Target): Promise<Plan> {
+  const all = await target.read()
+  const users = all.filter(hasPassword)
   const { incomplete, certificate, password, unknown, other } = await target.call(api.access.authentication, {})
   if (incomplete.length > 0)
     throw new CliError(
@@ -70,10 +80,39 @@ async function plan(target: Target): Promise<{ migrated: User[]; kept: Map<strin
     const method = methods.get(user.name) ?? 'none'
     if (kept.get(method)?.push(user) === undefined) kept.set(method, [user])
   }
-  return { migrated: kept.get('certificate') ?? [], kept }
+  const elsewhere = new Set(certificate)
+  for (const { name } of all) elsewhere.delete(name)
+  return { migrated: kept.get('certificate') ?? [], kept, elsewhere }
 }
 
-function examples(users: readonly User[]): string {
+function hasPassword({ password, scram }: User): boolean {
+  return password !== null || scram
+}
+
+/** Says how to remove the passwords that this command cannot reach. */
+async function noteElsewhere(names: ReadonlySet<string>, call: ApiCall, io: Io): Promise<void> {
+  if (names.size === 0) return
+  const listed = new Map<string, User & { readOnly: boolean; source: string }>()
+  // The users of files come first, and hide stored users with the same name.
+  for (const user of await allOf((page) => call(api.access.users, page)))
+    if (names.has(user.name) && !listed.has(user.name)) listed.set(user.name, user)
+  const withPassword = [...listed.values()].filter(hasPassword)
+  const inFiles = withPassword.filter(({ readOnly }) => readOnly)
+  for (const [users, where, remedy] of [
+    [withPassword.filter(({ readOnly }) => !readOnly), 'in the built-in database', 'add --stored'],
+    [inFiles.filter(({ source }) => source === 'users'), 'in the users file', 'name it with --file, without --stored'],
+    [inFiles.filter(({ source }) => source === 'mosquitto'), 'in the password_file', 'see docs/guides/mosquitto.md'],
+    [
+      [...names].filter((name) => !listed.has(name)).map((name) => ({ name })),
+      "outside the broker's user list",
+      'if auth.sql has their passwords, set their hashes to NULL in the database',
+    ],
+  ] as const)
+    if (users.length > 0)
+      note(io, `skipping ${plural(users.length, 'migrated user')} ${where} (${examples(users)}): ${remedy}`)
+}
+
+function examples(users: readonly Pick<User, 'name'>[]): string {
   const names = users.slice(0, 5).map(({ name }) => escapeControls(name))
   return names.join(', ') + (users.length > names.length ? ' …' : '')
 }
@@ -83,6 +122,7 @@ async function fileTarget(flags: FileFlags, io: Io): Promise<Target> {
   const client = await brokerOf(file, flags, io)
   let users: User[] | undefined
   return {
+    name: file,
     call: (route, input) => client.call(route, input, limitMs),
     read: () => Promise.resolve((users ??= [...readUsers(file)].map((entry) => userSummary(entry)))),
     async dropPasswords(migrated) {
@@ -112,6 +152,7 @@ async function storeTarget(flags: FileFlags, io: Io): Promise<Target> {
     return changeStored(call, changes, dryRun, io)
   }
   return {
+    name: 'the built-in database',
     call,
     async read() {
       const users = await allOf((page) => call(api.access.users, page))
