@@ -1,5 +1,6 @@
 import { maxBannedName } from '../clients/access/bans/bans.ts'
 import { type Identity, isName, maxNameChars } from '../clients/access/identity.ts'
+import { isEmqxHash } from '../clients/access/login/hash-formats.ts'
 import { oldPasswordFault } from '../clients/access/login/old-password.ts'
 import type { OldPasswords } from '../clients/access/login/old-passwords.ts'
 import { hashGeneratedPassword, hashPassword, parseHash } from '../clients/access/login/password-hash.ts'
@@ -14,7 +15,7 @@ import {
   type StoredUser,
 } from '../clients/access/stored-access.ts'
 import { StoredRuleIndex } from '../clients/access/rules/stored-rules.ts'
-import type { Broker } from '../broker/broker.ts'
+import type { FleetBroker } from '../fleet/fleet-broker.ts'
 import type { Config } from './config/config.ts'
 import { conditionKeys } from '../clients/access/rules/conditions.ts'
 import { permissionsSchema } from './config/permissions.ts'
@@ -38,7 +39,7 @@ const nameRule = `1 to ${maxNameChars} characters without control characters`
 
 /** The node, as far as changes of its stored users and rules need it. */
 interface AccessNode {
-  readonly broker: Broker
+  readonly broker: FleetBroker
   readonly access: { readonly listedUsers: Pick<ListedUsers, 'hasAcceptedOthers'> }
   effectsOf(config: Config, stored: StoredView): Promise<AccessEffects>
   /** Determines again which sources of rules apply. */
@@ -147,6 +148,19 @@ export class NodeStoredAccess implements StoredAccess {
       : `tenant: "${tenant}" is not listed under "tenants" in the configuration`
   }
 
+  /** A node of 0.8.0 cannot verify an EMQX hash, and treats its user as unknown. */
+  upgradeFault(name: string, { password, oldPassword }: StoredUser): string | undefined {
+    const hashes = [password, oldPassword].filter((hash) => hash !== undefined && isEmqxHash(hash))
+    if (hashes.length === 0) return undefined
+    // A user who already has the hash must remain editable.
+    const before = this.users.get(name)
+    if (hashes.every((hash) => hash === before?.password || hash === before?.oldPassword)) return undefined
+    const nodes = this.#node.broker.commands.admissions.nodesWithoutStages
+    return nodes.length === 0
+      ? undefined
+      : `to verify EMQX password hashes, all nodes need a release after 0.8.0; first upgrade ${nodes.join(', ')}`
+  }
+
   async secretsOf(password: string, isGenerated = false): Promise<Pick<StoredUser, 'password' | 'scram'>> {
     const { hasher, random } = this.#host
     const hash = await (isGenerated ? hashGeneratedPassword : hashPassword)(hasher, random, Buffer.from(password))
@@ -191,6 +205,8 @@ export class NodeStoredAccess implements StoredAccess {
     for (const [name, user] of users) {
       const fault = this.userFault(name, user)
       if (fault !== undefined) throw new AccessChangeError(this.#isReadOnly(name, user) ? 'conflict' : 'invalid', fault)
+      const why = user && this.upgradeFault(name, user)
+      if (why !== undefined) throw new AccessChangeError('conflict', why)
       if (slices.isOver()) await slices.next()
     }
     for (const [id, rule] of rules) {

@@ -1,12 +1,18 @@
 import type { z } from 'zod'
 import { fromStored, toStored } from '../../clients/access/login/no-password.ts'
 import { keepOldFault, untilAfter, withoutOldPassword } from '../../clients/access/login/old-password.ts'
-import { parseHash } from '../../clients/access/login/password-hash.ts'
 import type { StoredUser } from '../../clients/access/stored-access.ts'
 import { api, type ApiCall } from '../api/index.ts'
 import { keepOldSeconds } from '../api/keep-old.ts'
 import type { CsvUserOutcome, LineProblem, userCsvContract } from '../api/user-csv.ts'
-import { entryOf, isChange, needsPassword, type PlannedUser, planUser } from '../../fleet/devices/csv/plan.ts'
+import {
+  entryOf,
+  givenHash,
+  isChange,
+  needsPassword,
+  type PlannedUser,
+  planUser,
+} from '../../fleet/devices/csv/plan.ts'
 import { BusyError, type PasswordHasher, type Random } from '../../base/host.ts'
 import { AdminProblem, malformed } from '../http/problem.ts'
 import type { AccessInUse } from '../routes/access.ts'
@@ -117,10 +123,6 @@ function faultOf(
 /** A dry run needs only some new hash, and real ones take time. */
 const placeholder: StoredUser = {
   password: `$6$${Buffer.alloc(12).toString('base64')}$${Buffer.alloc(64).toString('base64')}`,
-}
-
-function givenHash({ password }: PlannedUser): StoredUser | undefined {
-  return typeof parseHash(password) === 'string' ? undefined : { password }
 }
 
 async function secretsOf({ access }: CsvImportParts, change: RowChange, dryRun: boolean): Promise<StoredUser> {

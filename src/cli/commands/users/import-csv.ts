@@ -2,7 +2,7 @@ import { lstatSync, rmSync, writeFileSync } from 'node:fs'
 import { availableParallelism, EOL } from 'node:os'
 import { dirname } from 'node:path'
 import { withoutOldPassword } from '../../../clients/access/login/old-password.ts'
-import { hashGeneratedPassword, hashPassword, parseHash } from '../../../clients/access/login/password-hash.ts'
+import { hashGeneratedPassword, hashPassword } from '../../../clients/access/login/password-hash.ts'
 import { makeVerifier } from '../../../clients/access/login/scram.ts'
 import type { StoredUser } from '../../../clients/access/stored-access.ts'
 import { passwordsCsv } from '../../../admin/api/csv-text.ts'
@@ -10,6 +10,7 @@ import type { NameProof } from '../../../admin/api/name-proofs.ts'
 import { faultText } from '../../../node/config/files.ts'
 import {
   entryOf,
+  givenHash,
   isChange,
   keepsPasswordBesideCertificate,
   needsPassword,
@@ -107,9 +108,9 @@ export async function importUsers(
   if (until !== undefined) checkKeepOld(replaced.map(({ row, old }) => [row.name, old]))
   const generated = planned.filter(({ row, keepsPassword }) => row.password === undefined && !keepsPassword)
   if (generated.length > 0 && lstatSync(generate!, { throwIfNoEntry: false })) throw fileExists(generate!)
-  // The check needs only some new hash, and real ones can take minutes.
+  // For a plain password, the check needs only some new hash, and real ones can take minutes.
   const placeholder = { password: await hashGeneratedPassword(blockingHasher, random, random.bytes(16)) }
-  await target.check(new Map(planned.map((user) => entryOf(user, placeholder, until))))
+  await target.check(new Map(planned.map((user) => entryOf(user, givenHash(user) ?? placeholder, until))))
   const compared = await importAttributes(rows, target.attributes, true)
 
   if (!dryRun && planned.length > 0) {
@@ -171,7 +172,8 @@ function refuseExisting(planned: readonly PlannedUser[], path: string, target: U
 async function secretsOf(user: PlannedUser, { hasScram }: UsersTarget): Promise<StoredUser> {
   const { row, old, password, keepsPassword } = user
   if (keepsPassword) return {}
-  if (typeof parseHash(password) !== 'string') return { password }
+  const given = givenHash(user)
+  if (given) return given
   const hashOf = row.password === undefined ? hashGeneratedPassword : hashPassword
   const hash = await hashOf(parallelHasher, random, Buffer.from(password))
   if (!hasScram && old?.scram === undefined) return { password: hash }

@@ -50,6 +50,11 @@ export async function planUser(row: CsvUser, old: StoredUser | undefined, option
   return { row, old, password: row.password ?? passwordForCell(random), keepsPassword }
 }
 
+/** Undefined: the password has yet to be hashed. */
+export function givenHash({ password }: PlannedUser): StoredUser | undefined {
+  return typeof parseHash(password) === 'string' ? undefined : { password }
+}
+
 async function isPasswordOf(hasher: PasswordHasher, password: string, stored = ''): Promise<boolean> {
   const hash = parseHash(stored)
   if (typeof hash === 'string') return false
