@@ -130,6 +130,8 @@ const contents: [name: string, fields: Codec<unknown>, value: unknown, hex: stri
   ['tunnel data', tunnelFrames, { type: 'data', isFromOpener: false, number: 300, bytes: Buffer.of(8,9) }, '0200ac02020809'],
   ['tunnel close', tunnelFrames, { type: 'close', isFromOpener: true, number: 300, bytes: Buffer.of() }, '0301ac0200'],
   ['settings', settingsFrames, { type: 'settings', settings: [{ section: 's', key: 'k', digest: 'd', effect: 3 }] }, '01010173016b016403'],
+  ['lost filters', lostSubscriberFrames, { type: 'filters', claim: 'c', filters: ['t'], recorded: undefined }, '010163010174'],
+  ['lost filters, recorded', lostSubscriberFrames, { type: 'filters', claim: 'c', filters: ['t'], recorded: { epoch: 300, filters: ['t'] } }, '010163010174ac02010174'],
   ['lost wait', lostSubscriberFrames, { type: 'wait', node: 'b', leftMs: 300, claims: ['c'], routes: [['t', true]] }, '020162ac0201016301017401'],
   ['absent versions', absentSubscriptionFrames, { type: 'versions', tables: [storedTable] }, '000101630203'],
   ['absent subscription', absentSubscriptionFrames, { type: 'subscription', ...storedTable, key: 'k', value: 300 }, '0101630203016bac02'],

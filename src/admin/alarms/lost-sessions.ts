@@ -13,7 +13,8 @@ export function lostSessionAlarms(waits: readonly LostWait[]): AlarmCause[] {
       text: `${counted(messages, 'message')} kept for ${recipients} that node ${node} has lost, for another ${left}`,
       remedy:
         'reconnect the clients to any node with a persistent session and subscribe again; ' +
-        'messages that are not collected become dead letters (godwit dlq ls)',
+        'uncollected messages, and QoS 2 messages that a client may already have received, become dead letters ' +
+        '(godwit dlq ls, godwit dlq replay --to-client)',
     }
   })
 }

@@ -32,10 +32,13 @@ export const forwardingFrames = {
   stalled: new LinkFrame(FrameType.stalled, flag),
 }
 
+/** The session has replaced the one of `epoch`, and its duplicate filter has recorded all that it received for these filters. */
+const recordedFilters = struct({ epoch: varint, filters: list(text) })
+
 /** The channel of `LostSubscribers`. A session is named by the key of its claim. */
 export const lostSubscriberFrames = variants({
   question: [0, struct({ claim: text })],
-  filters: [1, struct({ claim: text, filters: list(text) })],
+  filters: [1, struct({ claim: text, filters: list(text), recorded: trailing(recordedFilters, undefined) })],
   /** A part of the sessions and routes that the sender still waits for, for a node that has not seen their loss. */
   wait: [2, struct({ node: text, leftMs: varint, claims: list(text), routes: list(row(text, flag)) })],
 })

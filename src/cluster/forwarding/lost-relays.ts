@@ -11,7 +11,7 @@ import type { KnownTable } from './persisted-tables.ts'
 import { decodeDurability, movedSessions } from './publish-frame.ts'
 import { type OutgoingStream, StreamDeliveryOptions } from './stream.ts'
 
-type LostRelaysParts = Pick<ClusterNode, 'gossip' | 'nodes' | 'forwarding' | 'persistedTables'>
+type LostRelaysParts = Pick<ClusterNode, 'gossip' | 'nodes' | 'forwarding' | 'persistedTables' | 'lostSubscribers'>
 
 /** Messages that have waited for a node, and are not all acknowledged. */
 interface RelayBacklog {
@@ -30,6 +30,7 @@ const kind = 'withdrawn'
  *   queue for a ─▶ copies for `movedSessions` in the other queues ─▶ `LateMessageRelay.deliverCopy` ─▶ sessions that lack them
  *
  * Only its duplicate filter tells what a session lacks. So no filter ends while a node announces a backlog.
+ * The announcement also covers the messages that `LostSubscribers` has for new sessions.
  */
 export class LostRelays {
   readonly #parts: LostRelaysParts
@@ -76,14 +77,14 @@ export class LostRelays {
 
   /** Announces whether there is a backlog. Call it also before the first link. */
   tick(): void {
-    const { forwarding, gossip } = this.#parts
+    const { forwarding, gossip, lostSubscribers } = this.#parts
     for (const queue of forwarding.nodes()) if (isWaiting(queue)) this.#extend(queue)
     for (const [node, { ends, withdrawn }] of this.#backlogs) {
       if (ends.some(([{ outbox }, next]) => outbox.head < next)) continue
       for (const key of withdrawn) this.#rows.delete(rowOf(node, key))
       this.#backlogs.delete(node)
     }
-    gossip.own.set(backlogKey, this.#backlogs.size > 0 ? 1 : 0)
+    gossip.own.set(backlogKey, this.#backlogs.size > 0 || lostSubscribers.needsDuplicateFilters ? 1 : 0)
   }
 
   /** The nodes, including this one, that may have a session for which `node` has neither a claim nor a relay any more. */

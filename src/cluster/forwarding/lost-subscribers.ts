@@ -4,7 +4,7 @@ import { type ValueOf, writing } from '../../coordination/port/wire/fields.ts'
 import type { Log } from '../../base/host.ts'
 import type { Message } from '../../base/message/message.ts'
 import { parseFilter } from '../../base/message/topic.ts'
-import type { Match } from '../../routing/delivery.ts'
+import { type Match, unpackGrant } from '../../routing/delivery.ts'
 import type { LocalSubscriber } from '../../sessions/local-subscriber.ts'
 import type { Session } from '../../sessions/session.ts'
 import { internalQueues } from '../../sessions/stored/stored-sessions.ts'
@@ -24,8 +24,12 @@ import { DurabilityCode, returnedSession } from './publish-frame.ts'
 import { StreamDeliveryOptions } from './stream.ts'
 import { severalKey } from './subscriptions.ts'
 
-type Parts = Pick<ClusterNode, 'channel' | 'gossip' | 'nodes' | 'forwarding' | 'onDrain' | 'ready' | 'draining'>
+type Parts = Pick<
+  ClusterNode,
+  'channel' | 'gossip' | 'nodes' | 'forwarding' | 'handover' | 'onDrain' | 'ready' | 'draining'
+>
 type WaitFrame = Extract<ValueOf<typeof lostSubscriberFrames>, { type: 'wait' }>
+type FiltersFrame = Extract<ValueOf<typeof lostSubscriberFrames>, { type: 'filters' }>
 
 interface LostSession {
   readonly node: NodeId
@@ -50,6 +54,8 @@ export interface LostWait {
 export const lostSessionMs = 48 * 3_600_000
 /** Values of `LostSession.afterSerial`. */
 const getsAll = 1
+/** The client had a new session before the loss, which may have received any of the messages directly. */
+const getsMissed = 2
 const getsNone = Number.MAX_SAFE_INTEGER
 const itemsPerFrame = 1000
 /** The time that a client has for its subscriptions after it has connected. */
@@ -65,10 +71,13 @@ const maxQueued = 10_000
  *
  *   a node claims a lost session again ─▶ question ─▶ ◀─ its filters ─▶ their messages, for this session alone
  *   a shared subscription has a member again ─▶ its messages
- *   `lostSessionMs` are over, or the limit is reached ─▶ dead letters
+ *   `lostSessionMs` are over, the limit is reached, or nobody is missing ─▶ dead letters
  *
  * Tables do not say which session had which filter. So while one session is missing, each message may be for it, unless a session has
  * returned with a filter that only one had.
+ *
+ * A session that has replaced an unreachable one (`absentOwner: fresh`) has a duplicate filter for the merge. It gets all messages, and
+ * the filter drops those that it has received. Without that filter, a QoS 2 message that it may have received becomes a dead letter.
  */
 export class LostSubscribers {
   /** Messages that were kept for the subscribers of evicted nodes. */
@@ -81,6 +90,9 @@ export class LostSubscribers {
   readonly #orphans = new Map<NodeId, Orphans>()
   /** By the key of their row. They take turns. */
   readonly #sessions = new Map<string, LostSession>()
+  /** The epochs of the sessions with `getsMissed`, by the key of their row. A restart forgets them. */
+  readonly #replaced = new Map<string, number>()
+  #replacedUntilMs = 0
   /** The messages that may still be read in this tick. */
   #budget = 0
   /** A session that had received a message up to `#settledSerial` would be known here by now. */
@@ -149,6 +161,11 @@ export class LostSubscribers {
         messages: size,
         leftMs: Math.max(0, endMs - nowMs),
       }))
+  }
+
+  /** New sessions have yet to get their messages. One that never subscribes must not keep the duplicate filters of all nodes. */
+  get needsDuplicateFilters(): boolean {
+    return this.#replaced.size > 0 && this.#parts.forwarding.now() < this.#replacedUntilMs
   }
 
   /** Announces that this node has all the data of its start with this incarnation. */
@@ -222,10 +239,13 @@ export class LostSubscribers {
       const others = this.#epochsElsewhere(claim, node)
       // A session that began without its predecessor (`absentOwner: fresh`) gets the messages that a merge would have brought.
       const isLost = !others.some((other) => creationIdOf(other) === creationIdOf(epoch) || hasEnded(other, epoch))
-      const afterSerial = !isLost ? getsNone : mayHaveMoved ? forwarding.serial : getsAll
-      this.#addSession(orphans, { node, claim, afterSerial, absentSerial: others.length > 0 ? 0 : forwarding.serial })
+      const hasSession = others.length > 0
+      const afterSerial = !isLost ? getsNone : mayHaveMoved ? forwarding.serial : hasSession ? getsMissed : getsAll
+      this.#addSession(orphans, { node, claim, afterSerial, absentSerial: hasSession ? 0 : forwarding.serial })
+      if (afterSerial === getsMissed) this.#replaced.set(rowOf(node, claim), epoch)
       isAnyLost ||= isLost
     }
+    this.#replacedUntilMs = forwarding.now() + lostRecipientMs
     if (!isAnyLost || routes.length === 0) return
     this.#log.warn({ node, sessions: claims.size }, 'a node has lost sessions: their messages are kept for 48 hours')
     orphans.reportedBy = undefined
@@ -247,6 +267,7 @@ export class LostSubscribers {
 
   #deleteSession(orphans: Orphans, row: string): void {
     this.#sessions.delete(row)
+    this.#replaced.delete(row)
     this.#rows.delete(row)
     orphans.missing--
   }
@@ -302,8 +323,12 @@ export class LostSubscribers {
     const delivery = broker.tree.match(message.topic).deliveries.find(({ subscriber }) => subscriber === session)
     if (session === undefined || delivery === undefined) return undefined
     message.persistent = store.hasDisk && durability !== 'memory'
-    // A duplicate filter would take a message from before the session for a repetition.
-    return session.deliverUnfiltered(message, delivery, false, false) ? store.endMessage(message, durability) : 0
+    // The note of the duplicate filter must not be stored without the message.
+    return store.atomically(() => {
+      // `session.deliver` would also drop the messages from before the session's last move.
+      if (!this.#parts.handover.duplicates.accept(session, message)) return 0
+      return session.deliverUnfiltered(message, delivery, false, false) ? store.endMessage(message, durability) : 0
+    })
   }
 
   tick(): void {
@@ -339,7 +364,7 @@ export class LostSubscribers {
     const leftMs = orphans.endMs - forwarding.now()
     if (orphans.missing === 0 || leftMs <= 0) routes.deleteSome(messagesPerTick)
     if (routes.size === 0 && leftMs > lostRecipientMs) this.#endIn(orphans, lostRecipientMs)
-    if (leftMs <= 0) this.#giveUp(orphans)
+    if (leftMs <= 0 || !orphans.isAwaited) this.#giveUp(orphans)
     while (this.#budget > 0 && this.#usage(orphans) > 1)
       this.#giveUpOldest(orphans, ', and the limit for kept messages is reached')
     orphans.pruneIndex()
@@ -358,7 +383,7 @@ export class LostSubscribers {
     }
     const nowMs = this.#parts.forwarding.now()
     if (nowMs - (lost.returnedMs ??= nowMs) < subscribeMs) return
-    if (here) this.#returned(host, claim, filtersOf(here))
+    if (here) this.#returned(host, this.#answer(claim, here))
     else this.#channel.send(host, writing(lostSubscriberFrames, { type: 'question', claim }))
   }
 
@@ -367,14 +392,24 @@ export class LostSubscribers {
     if (frame === undefined) return
     if (frame.type === 'wait') return this.#adopt(from, frame)
     const { claim } = frame
-    if (frame.type === 'filters') return this.#returned(from, claim, frame.filters)
+    if (frame.type === 'filters') return this.#returned(from, frame)
     const session = this.#claims.sessionOf(claim)
-    if (session)
-      this.#channel.send(from, writing(lostSubscriberFrames, { type: 'filters', claim, filters: filtersOf(session) }))
+    if (session) this.#channel.send(from, writing(lostSubscriberFrames, this.#answer(claim, session)))
+  }
+
+  #answer(claim: string, session: Session): FiltersFrame {
+    const { duplicates } = this.#parts.handover
+    const filters = filtersOf(session)
+    const epoch = filters.length > 0 ? duplicates.replacedEpochOf(session) : undefined
+    if (epoch === undefined) return { type: 'filters', claim, filters, recorded: undefined }
+    // The filter must last until the messages that follow this answer have arrived.
+    duplicates.queryAgain(session)
+    // It does not record copies with QoS 0.
+    return { type: 'filters', claim, filters, recorded: { epoch, filters: filtersOf(session, 1) } }
   }
 
   /** If it sends nothing now, the session is asked again. */
-  #returned(host: NodeId, claim: string, filters: readonly string[]): void {
+  #returned(host: NodeId, { claim, filters, recorded }: FiltersFrame): void {
     const { forwarding } = this.#parts
     if (filters.length === 0 || this.#budget <= 0 || (forwarding.findQueue(host)?.messages ?? 0) >= maxQueued) return
     for (const orphans of this.#orphans.values()) {
@@ -384,10 +419,25 @@ export class LostSubscribers {
       const { routes } = orphans
       const hadRoutes = routes.size > 0
       for (const filter of filters) routes.subscribed(filter)
+      const replaced = this.#replaced.get(row)
+      const isSuccessor = replaced !== undefined && creationIdOf(replaced) === creationIdOf(recorded?.epoch ?? -1)
+      const deduplicated = new Set(isSuccessor ? recorded?.filters : [])
       const numbers = [...new Set(filters.flatMap((filter) => orphans.byFilter.get(filter) ?? []))]
       for (const seq of numbers.sort((a, b) => a - b)) {
         const found = orphans.find(seq)
-        if (found === undefined || !this.#handOver(host, lost, found.message, orphans.alsoRouted.has(seq))) continue
+        if (found === undefined || (lost.afterSerial > getsMissed && found.message.serial <= lost.afterSerial)) continue
+        // QoS 2 allows no second copy [MQTT-4.3.3].
+        if (
+          mayHaveReceived(lost, found.message, orphans.alsoRouted.has(seq)) &&
+          !found.filters.some((filter) => deduplicated.has(filter))
+        )
+          this.#withhold(
+            orphans,
+            seq,
+            found.filters.find((filter) => filters.includes(filter))!,
+            found.message,
+          )
+        else if (!this.#send(host, claim, found.message)) continue
         if (hadRoutes && !found.filters.some((filter) => routes.has(filter))) orphans.remove(seq)
         else orphans.taken.add(seq)
       }
@@ -398,14 +448,18 @@ export class LostSubscribers {
     forwarding.store.sync()
   }
 
-  /** False: the session may lack the message, which therefore becomes a dead letter. */
-  #handOver(host: NodeId, lost: LostSession, message: Message, isAlsoRouted: boolean): boolean {
-    if (lost.afterSerial !== getsAll && message.serial <= lost.afterSerial) return false
-    // QoS 2 allows no second copy [MQTT-4.3.3].
-    if (isAlsoRouted && message.serial > lost.absentSerial) return false
-    return this.#send(host, lost.claim, message)
+  /** All sessions share one dead letter. */
+  #withhold({ node, withheld }: Orphans, seq: number, filter: string, message: Message): void {
+    if (withheld.has(seq) || message.expiresAtMs <= this.#parts.forwarding.now()) return
+    withheld.add(seq)
+    this.addDeadLetter(
+      filter,
+      message,
+      `a client of node ${node} may have received this QoS 2 message in its new session`,
+    )
   }
 
+  /** False: the session does not take the message, which therefore becomes a dead letter. */
   #send(host: NodeId, claim: string, message: Message): boolean {
     const { forwarding } = this.#parts
     const { store } = forwarding
@@ -453,6 +507,7 @@ export class LostSubscribers {
     const isTaken = orphans.taken.has(seq)
     const isLetter =
       found !== undefined &&
+      !orphans.withheld.has(seq) &&
       found.message.expiresAtMs > this.#parts.forwarding.now() &&
       (!isTaken || orphans.missing > 0)
     const detail = isTaken
@@ -487,9 +542,18 @@ export class LostSubscribers {
  * The filters as tables have them. A shared subscription gets its messages as a group, so its filter is empty, and only shows that the
  * client has subscribed. A client without a persistent session has not asked for earlier messages.
  */
-function filtersOf({ subscriptions, persistent }: Session): string[] {
+function filtersOf({ subscriptions, persistent }: Session, minQos = 0): string[] {
   if (!persistent) return []
-  return [...subscriptions.keys()].map(parseFilter).map(({ filter, group }) => (group === undefined ? filter : ''))
+  return [...subscriptions]
+    .filter(([, grant]) => unpackGrant(grant).qos >= minQos)
+    .map(([name]) => parseFilter(name))
+    .map(({ filter, group }) => (group === undefined ? filter : ''))
+}
+
+/** May the client's new session have received this QoS 2 message directly? */
+function mayHaveReceived(lost: LostSession, { qos, serial }: Message, isAlsoRouted: boolean): boolean {
+  // A restart forgets `Orphans.alsoRouted`.
+  return qos === 2 && (isAlsoRouted || lost.afterSerial === getsMissed) && serial > lost.absentSerial
 }
 
 function shown(filter: string, { topic }: Message): string {

@@ -15,6 +15,8 @@ export class Orphans extends StoredMessages {
   readonly taken = new Set<number>()
   /** The numbers of the QoS 2 messages that a returning session may also have received directly. */
   readonly alsoRouted = new Set<number>()
+  /** The numbers of those that were withheld from a session for that reason, and have a dead letter. */
+  readonly withheld = new Set<number>()
   /** The numbers of the messages by filter, the oldest first. They include removed ones. */
   readonly byFilter = new Map<string, number[]>()
   /** The filters that are shared subscriptions. */
@@ -35,6 +37,11 @@ export class Orphans extends StoredMessages {
     context: StoredContext,
   ) {
     super(internalQueues.orphans.prefix + node, context)
+  }
+
+  /** Can a session or a member of a shared subscription still collect a message? */
+  get isAwaited(): boolean {
+    return this.missing > 0 || [...this.groups].some((group) => this.byFilter.get(group)!.length > 0)
   }
 
   override restore(session: RecoveredSession): void {
@@ -60,6 +67,7 @@ export class Orphans extends StoredMessages {
   override remove(seq: number): boolean {
     this.taken.delete(seq)
     this.alsoRouted.delete(seq)
+    this.withheld.delete(seq)
     this.#removed++
     return super.remove(seq)
   }

@@ -78,6 +78,15 @@ export class DuplicateFilter {
     return [...(this.#sessions.get(session)?.received.inherited ?? [])]
   }
 
+  /**
+   * The epoch of the unreachable session that this one has replaced, if the filter has recorded all messages since then. A merge
+   * adds another epoch, and the messages that the other session had completed are not recorded.
+   */
+  replacedEpochOf(session: Session): number | undefined {
+    const received = this.#sessions.get(session)?.received
+    return received?.recordsDirect === true && received.inherited.size === 1 ? [...received.inherited][0] : undefined
+  }
+
   inherit(session: Session, epoch: number): void {
     this.#sessions.get(session)?.received.inherit(epoch)
   }

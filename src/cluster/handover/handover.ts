@@ -24,6 +24,7 @@ import {
   refusedUnmerged,
   type WaitingClient,
 } from './context.ts'
+import type { DuplicateFilter } from './duplicate-filter.ts'
 import { endedClaimKey } from './ended-sessions.ts'
 import type { HeldPacketIds } from './held-packet-ids.ts'
 import { SessionMerger } from './merger.ts'
@@ -124,6 +125,10 @@ export class Handover implements ClusterModule {
 
   get heldIds(): HeldPacketIds {
     return this.#context.heldIds
+  }
+
+  get duplicates(): DuplicateFilter {
+    return this.#context.duplicates
   }
 
   /** See `SessionExporter.exportedAt`. */

@@ -1,6 +1,7 @@
 import { describe, expect, test } from 'vitest'
 import { lostSessionAlarms } from '../../../src/admin/alarms/lost-sessions.ts'
 import { lostSessionMs } from '../../../src/cluster/forwarding/lost-subscribers.ts'
+import { backlogKey } from '../../../src/cluster/gossip/keys.ts'
 import { DestinationCluster, persistent } from '../../destinations/destination-cluster.ts'
 import type { TestClusterOptions } from '../support/test-cluster.ts'
 
@@ -150,4 +151,79 @@ test('a session that began while its node was down gets what waited for the old 
   const device = cluster.client('a', 'device', persistent)
   cluster.run(1000)
   expect([device.texts, cluster.node('c').lostSubscribers.waits()]).toEqual([['waiting', 'direct'], []])
+})
+
+describe.each(ways)('a client has a new session before its node is %s', (how) => {
+  /** Nodes a and c publish throughout, and both forward to a because of another subscriber. */
+  function replaceSession(qos: 1 | 2, subscribedQos: 0 | 2 = 2) {
+    const cluster = new DestinationCluster('abc', { settings: { absentOwner: 'fresh' } })
+    for (const [id, filter] of Object.entries({ device: 't/#', asleep: 'u/#' })) subscribe(cluster, 'b', id, filter)
+    cluster.persistentSubscriber('a', 'bystander', 't/#')
+    cluster.crash('b')
+    cluster.run(15_000)
+    const publishers = ['a', 'c'].map((node) => cluster.client(node, `publisher-${node}`))
+    const sent: string[] = []
+    const publishFor = (rounds: number): void => {
+      for (let round = 0; round < rounds; round++) {
+        for (const publisher of publishers) {
+          sent.push(String(sent.length))
+          cluster.publish(publisher, 't/a', sent.slice(-1), qos)
+        }
+        cluster.run(200)
+      }
+    }
+    publishFor(3)
+    const device = cluster.client('a', 'device', persistent)
+    publishFor(3)
+    cluster.subscribe(device, 't/#', subscribedQos)
+    publishFor(3)
+    const loseNode = (): void => {
+      if (how === 'evicted') return void cluster.machine('a').process.enter(() => cluster.node('a').evict('b'))
+      cluster.machine('b').replaceDisk()
+      cluster.restart('b')
+    }
+    return { cluster, device, sent, publishFor, loseNode }
+  }
+
+  test.each([
+    [1, 'a'],
+    [2, 'a'],
+    [2, 'c'],
+  ] as const)('it receives each QoS %i message once, on node %s', (qos, home) => {
+    const { cluster, device, sent, publishFor, loseNode } = replaceSession(qos)
+    device.disconnect()
+    const resumed = cluster.client(home, 'device', persistent)
+    publishFor(3)
+    loseNode()
+    publishFor(30)
+    expect([...device.texts, ...resumed.texts].sort()).toEqual(sent.toSorted())
+    expect([letters(cluster), alarms(cluster)]).toEqual([[], []])
+    // Otherwise no duplicate filter in the cluster would end.
+    for (const node of 'ac') expect(cluster.node(node).gossip.own.get(backlogKey)).toBe(0)
+    cluster.audit()
+  })
+
+  test('with a QoS 0 subscription, which has no record of its messages, they become dead letters at once', () => {
+    const { cluster, device, sent, loseNode } = replaceSession(2, 0)
+    loseNode()
+    cluster.run(8000)
+    expect([device.texts, letters(cluster).sort(), alarms(cluster)]).toEqual([sent.slice(-6), sent.toSorted(), []])
+  })
+
+  test('a node that restarts before the delivery sends no second copy', () => {
+    const { cluster, device, sent, loseNode } = replaceSession(2)
+    loseNode()
+    cluster.until(() => cluster.node('c').lostSubscribers.waits().length > 0)
+    cluster.powerCycle('c')
+    cluster.run(8000)
+    expect(device.texts).toEqual([...new Set(device.texts)])
+    expect(new Set([...device.texts, ...letters(cluster)])).toEqual(new Set(sent))
+  })
+})
+
+test('messages become dead letters as soon as no session is missing', () => {
+  const cluster = lose('evicted', { device: 't/#' })
+  cluster.send('c', ['kept'])
+  expect(subscribe(cluster, 'a', 'device', 'other')).toEqual([])
+  expect([letters(cluster), alarms(cluster)]).toEqual([['kept'], []])
 })

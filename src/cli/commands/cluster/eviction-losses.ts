@@ -66,7 +66,9 @@ export function evictionLines(
   const lines = all.some((one) => one.kept)
     ? [
         `${node} was evicted; ${totalText(all, 'kept', 'kept for its subscribers')}, and ${dropped}`,
-        'a kept message becomes a dead letter unless its client resubscribes within 48 hours: see godwit dlq ls',
+        'a client receives its kept messages if it has already resubscribed, or does so within 48 hours',
+        'the rest, and QoS 2 messages that a client may already have received, become dead letters: ' +
+          'list them with godwit dlq ls, and send them with godwit dlq replay --to-client',
       ]
     : [`${node} was evicted; ${dropped}`]
   for (const other of others.filter(({ messages }) => messages === undefined))
