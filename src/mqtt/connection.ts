@@ -288,7 +288,7 @@ export class Connection<S> extends ConnectionBase<S> implements StreamEvents {
 
   #checkRareHeader(first: number, length: number, chunk: Uint8Array, body: number): void {
     if (this.state === 'opened' && (first >> 4 !== 1 || isTls(first, length)))
-      throw wrongProtocol(first, length, this.sender.stream.protocol)
+      throw wrongProtocol(first, length, chunk.subarray(body), this.sender.stream.protocol)
     const isConnected = this.state === 'connected'
     const limit = isConnected ? this.#limits.packetBytes : this.#limits.packetBytesBeforeConnect
     if (1 + varintLength(length) + length > limit)

@@ -1,3 +1,5 @@
+import type { Bytes } from '../base/host.ts'
+import { beginsWithProxyHeader, proxySignature, unexpectedProxyHeader } from '../base/message/proxy-signature.ts'
 import { remedies } from '../base/message/remedies.ts'
 import { MqttError, Reason } from '../base/message/reason.ts'
 
@@ -8,8 +10,15 @@ export function isTls(first: number, second: number): boolean {
 
 const httpMethods = ['GET', 'HEAD', 'POST', 'PUT', 'DELETE', 'OPTIONS', 'PATCH', 'CONNECT', 'TRACE', 'PRI']
 
-/** The error for a connection whose first two bytes are not those of a CONNECT. Names the listener to use instead. */
-export function wrongProtocol(first: number, second: number, protocol = 'tcp'): MqttError {
+/**
+ * The error for a connection whose first two bytes are not those of a CONNECT. Names the listener or the setting to use.
+ * @param rest the bytes that have arrived after these two
+ */
+export function wrongProtocol(first: number, second: number, rest: Bytes, protocol = 'tcp'): MqttError {
+  if (beginsWithProxyHeader(Uint8Array.of(first, second, ...rest.subarray(0, proxySignature.length))))
+    return new MqttError(Reason.protocolError, 'MQTT-3.1.0-1', unexpectedProxyHeader, {
+      remedy: remedies.unlistedProxy,
+    })
   const why = wrongProtocolMessage(first, second, protocol)
   return new MqttError(Reason.protocolError, 'MQTT-3.1.0-1', why, { remedy: remedies.wrongListener })
 }

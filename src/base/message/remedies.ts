@@ -115,6 +115,7 @@ export const remedies = {
     'add the origin of the page to the origins option of createBroker, which has the same format as listeners.origins',
   proxyCertificate: 'use a valid client certificate, or correct the TLS settings of the proxy in listeners.proxy',
   proxy: 'configure the proxy to send a valid header with the client address, or remove the proxy from listeners.proxy',
+  unlistedProxy: 'if the sender is your load balancer or proxy, add its address to listeners.proxy',
   wrongListener: 'connect with the port and protocol of a listener in listeners.url',
   faultyClient: 'fix the client; godwit trace client CLIENT shows what it sends',
 } as const

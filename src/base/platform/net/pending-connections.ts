@@ -8,6 +8,7 @@ import { type Handshake, HandshakeQueue, minWaitMs } from './handshake-queue.ts'
 import type { ProxiedTls } from './proxy-fields.ts'
 import type { PeerAddress } from './proxy-header.ts'
 import type { ProxyResult } from './trusted-proxies.ts'
+import { beginsWithProxyHeader, proxySignature, unexpectedProxyHeader } from '../../message/proxy-signature.ts'
 import { remedies, raiseLimit } from '../../message/remedies.ts'
 import { Reason, type Refusal } from '../../message/reason.ts'
 
@@ -72,6 +73,8 @@ const protectedBytes = 8192
 const maxHelloBytes = 128 * 1024
 /** Memory of a kept chunk besides its bytes. */
 const chunkBytes = 256
+/** The first byte of a ClientHello. */
+const handshakeRecord = 0x16
 /** For WebSocket framing around the CONNECT packet. */
 const framingBytes = 1024
 
@@ -253,6 +256,7 @@ export class PendingConnections {
       chunks.push(new Uint8Array(chunk))
       this.#charge(connection, chunk.length + chunkBytes)
       if (connection.refused || connection.handshake) return
+      if (chunk[0] !== handshakeRecord) connection.notTls = new Uint8Array(chunk.subarray(0, proxySignature.length))
       const bytes = bytesOf(chunk)
       connection.handshake = { bytes, start: () => begin(bytes), displace: () => this.#refuseForMemory(connection) }
       this.#handshakes.add(connection.handshake)
@@ -285,8 +289,11 @@ export class PendingConnections {
     if (connection.refused || connection.failed) return
     connection.failed = true
     this.refused[failure]++
-    const { remote } = connection
-    if (failure === 'bad-tls') this.#report(remote, failure, `a TLS handshake failed: ${why}`, handshakeRemedy(why))
+    const { remote, notTls } = connection
+    if (why === unexpectedProxyHeader || (notTls && beginsWithProxyHeader(notTls)))
+      this.#report(remote, failure, unexpectedProxyHeader, remedies.unlistedProxy)
+    else if (failure === 'bad-tls')
+      this.#report(remote, failure, `a TLS handshake failed: ${why}`, handshakeRemedy(why))
     else this.#report(remote, failure, `a WebSocket handshake failed: ${why}`)
   }
 
@@ -394,6 +401,8 @@ export class PendingConnection<S extends Closable = Closable> {
   queue: LinkedQueue<PendingConnection> | undefined = undefined
   /** Set by the first bytes of a TLS client. */
   handshake: Handshake | undefined = undefined
+  /** The first bytes on a TLS listener, if they cannot begin a handshake. They explain its failure. */
+  notTls: Bytes | undefined = undefined
   readonly #pending: PendingConnections
 
   constructor(socket: S, source: PeerAddress, bytes: number, pending: PendingConnections) {

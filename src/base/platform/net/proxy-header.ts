@@ -1,5 +1,6 @@
 import { isIPv4, isIPv6, SocketAddress } from 'node:net'
 import type { Bytes } from '../../host.ts'
+import { proxySignature, proxyWord } from '../../message/proxy-signature.ts'
 import { fieldsIn, type ProxiedTls, tlsIn } from './proxy-fields.ts'
 
 export interface PeerAddress {
@@ -25,12 +26,10 @@ export type ProxyReading =
 
 /** The longest line of version 1, with its end (haproxy's proxy-protocol.txt, 2.1). */
 const maxLineBytes = 107
-const signature = Buffer.from('0d0a0d0a000d0a515549540a', 'hex')
 const fixedBytes = 16
 /** Version 2 allows 65,535 bytes. This is enough for the largest address and the extensions of known proxies. */
 const maxBodyBytes = 4096
 
-const word = Buffer.from('PROXY ')
 const more: ProxyReading = { kind: 'more' }
 
 /**
@@ -65,8 +64,8 @@ export class ProxyHeader {
   #check(chunk: Bytes, at: number): ProxyReading | undefined {
     const size = this.#size
     const last = this.#held[size - 1]!
-    if (this.#held[0] === signature[0]) {
-      if (size <= signature.length) return last === signature[size - 1] ? undefined : fault('no PROXY header')
+    if (this.#held[0] === proxySignature[0]) {
+      if (size <= proxySignature.length) return last === proxySignature[size - 1] ? undefined : fault('no PROXY header')
       if (size < fixedBytes) return size === 13 ? unknownCommand(last) : undefined
       const bytes = fixedBytes + this.#held.readUInt16BE(14)
       if (size === fixedBytes) {
@@ -75,7 +74,7 @@ export class ProxyHeader {
       }
       return size < bytes ? undefined : readBinary(this.#held, chunk.subarray(at), this.#readsCertificate)
     }
-    if (size <= word.length) return last === word[size - 1] ? undefined : fault('no PROXY header')
+    if (size <= proxyWord.length) return last === proxyWord[size - 1] ? undefined : fault('no PROXY header')
     if (last === 0x0a) return readLine(this.#held.toString('latin1', 0, size), chunk, at)
     return size < maxLineBytes ? undefined : fault('an unterminated PROXY line')
   }

@@ -3,6 +3,7 @@ import { createServer as createHttpsServer } from 'node:https'
 import type { Duplex } from 'node:stream'
 import type { TlsOptions } from 'node:tls'
 import { type ServerOptions, type WebSocket, WebSocketServer } from 'ws'
+import { beginsWithProxyHeader, unexpectedProxyHeader } from '../../message/proxy-signature.ts'
 import { isStomp, selectSubprotocol } from './subprotocols.ts'
 import type { UpgradeAnswer, UpgradeRequest } from './upgrade-check.ts'
 
@@ -23,12 +24,17 @@ export function upgradeServer(options: UpgradeOptions, secure?: TlsOptions): Htt
   const server = secure ? createHttpsServer(secure) : createHttpServer()
   // Unlimited here and checked at the upgrade: Node drops headers over its limit, and the Origin could be among them.
   server.maxHeadersCount = 0
+  // A listener for `clientError` would have to replace Node's responses to all malformed requests.
+  function explain(this: Duplex, { rawPacket }: Error & { rawPacket?: Buffer }): void {
+    if (rawPacket && beginsWithProxyHeader(rawPacket)) failed(this, unexpectedProxyHeader)
+  }
+  if (!secure) server.on('connection', (socket: Duplex) => socket.on('error', explain))
   server.on('request', (_request, response) => {
     response.writeHead(426, { 'content-type': 'text/plain', upgrade: 'websocket', connection: 'close' })
     response.end(`This is an MQTT broker. Connect a WebSocket to ${path} with the subprotocol "mqtt".\n`)
   })
   server.on('upgrade', (request, socket, head) => {
-    socket.on('error', () => socket.destroy())
+    socket.off('error', explain).on('error', () => socket.destroy())
     const upgrade = (answer: UpgradeAnswer): void => {
       if (answer) {
         failed(socket, answer.why)

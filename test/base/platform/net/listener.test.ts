@@ -1,8 +1,10 @@
 import { createConnection } from 'node:net'
 import { connect as connectTls } from 'node:tls'
-import { expect, test } from 'vitest'
+import { describe, expect, onTestFinished, test, vi } from 'vitest'
+import { remedies } from '../../../../src/base/message/remedies.ts'
 import { startBroker, type TestBroker } from '../../../support/broker.ts'
 import { listenerTls, makeCertificates } from '../../../support/certificates.ts'
+import { headerWith } from '../../../support/proxy-headers.ts'
 
 // Clients with another protocol: the log names the protocol, and the listener that the client needs.
 
@@ -41,6 +43,29 @@ test('HTTP on a tls:// listener', async () => {
   socket.write('GET / HTTP/1.1\r\n\r\n')
   await new Promise((closed) => socket.once('close', closed))
   expect(lines(broker)).toEqual(['received HTTP on a tls:// listener: WebSocket clients need a wss:// listener'])
+})
+
+describe.each(['auto', 'node'])('a PROXY header from an unlisted address, socket engine %s', (engine) => {
+  const headers = { 1: 'PROXY TCP4 192.0.2.1 198.51.100.2 50000 1883\r\n', 2: headerWith() }
+  const cases = (['tcp', 'tls', 'ws', 'wss'] as const).flatMap((scheme) => [[scheme, 1] as const, [scheme, 2] as const])
+
+  test.each(cases)('%s://, version %i', async (scheme, version) => {
+    vi.stubEnv('GODWIT_SOCKET_ENGINE', engine)
+    onTestFinished(() => void vi.unstubAllEnvs())
+    const broker = await startBroker({ tls: listenerTls(await makeCertificates()) })
+    await sends(scheme === 'tcp' ? broker.port : Number(new URL(broker[scheme]).port), headers[version])
+    await expect.poll(() => lines(broker)).toEqual(['received an unexpected PROXY protocol header'])
+    expect(JSON.stringify(broker.log)).toContain(remedies.unlistedProxy)
+  })
+})
+
+test.each([
+  ['PRI * HTTP/2.0\r\n\r\n', 'received HTTP on a tcp:// listener: WebSocket clients need a ws:// listener'],
+  ['\r\n\r\nno signature', 'the first packet must be CONNECT'],
+])('%j only begins like a PROXY header', async (bytes, line) => {
+  const broker = await startBroker()
+  await sends(broker.port, bytes)
+  expect(lines(broker)).toEqual([line])
 })
 
 test('a protocol name with the level of another version', async () => {
