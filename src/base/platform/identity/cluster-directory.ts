@@ -218,7 +218,7 @@ export class ClusterDirectory {
     const known = readSecret(file)?.trim()
     if (known !== undefined && known !== keyHash(publicKey))
       throw new JoinRefusal(
-        `another node is named ${node}: choose another name, or remove ${file} if that node will not return`,
+        `another node is named ${node}: choose another name or, if that node will not return, remove ${file} on the machine with this address`,
       )
   }
 

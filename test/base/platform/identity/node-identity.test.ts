@@ -215,6 +215,17 @@ describe('a token', () => {
     await directory.redeem(token, 'd', publicKey())
   })
 
+  test('says which file on which machine reserves the name of a lost node', async () => {
+    const { directory } = await cluster()
+    await directory.redeem(directory.token(expiresMs), 'b', publicKey())
+    const [token, file] = [directory.token(expiresMs), join(directory.root, 'nodes', 'b')]
+    await expect(directory.redeem(token, 'b', publicKey())).rejects.toThrow(
+      `remove ${file} on the machine with this address`,
+    )
+    rmSync(file)
+    await directory.redeem(token, 'b', publicKey())
+  })
+
   test('expires', async () => {
     const { directory } = await cluster()
     await expect(directory.redeem(directory.token(Date.now() - 1000), 'd', publicKey())).rejects.toThrow(
