@@ -264,7 +264,9 @@ function notPossible(why: string): AdminProblem {
 }
 
 function unreachable(node: string): AdminProblem {
-  return notPossible(`node ${node} is unreachable, and changing an output requires all nodes: start or evict it`)
+  return notPossible(
+    `node ${node} is unreachable, and changing an output requires all nodes: see godwit cluster status`,
+  )
 }
 
 function readOnly(name: string, node: string): AdminProblem {

@@ -95,7 +95,7 @@ export class SourceChanges {
   obstacleOf(name: string, address: string): string | undefined {
     const node = this.enderOf(name, address)
     if (node !== undefined && this.#destinations.outputNodes.reachable([node]).length === 0)
-      return `its previous source is on node ${node}, which is unreachable. Start that node, or evict it`
+      return `its previous source is on node ${node}, which is unreachable: see godwit cluster status`
     const waiting = this.#waiting.get(name)
     return waiting?.address === address && this.isBoundElsewhere(name, address) ? waiting.why : undefined
   }
