@@ -199,13 +199,13 @@ export class ClusterNode implements Cluster {
       broker: () => this.broker,
     })
     this.capacity = new Capacity(this, () => clock.now())
-    const { links, membership, nodes, gossip, persistedTables } = this
+    const { links, membership, nodes, gossip, persistedTables, isStandIn } = this
     const voters = () => this.broker.parts.voters.all()
     this.leases = new Leases({ clock, peers: links, membership, nodes, voters, replica: store.replica })
     const { absent } = this.#tableChanges
     const joins = options.join.length > 0
     this.firstJoin = new FirstJoin({ links, membership, nodes, gossip, tables, absent, isFirstStart }, options)
-    this.#readiness = new Readiness({ clock, log, links, membership, nodes, persistedTables, absent, joins })
+    this.#readiness = new Readiness({ clock, log, links, membership, nodes, persistedTables, absent, joins, isStandIn })
     this.#modules.push(membership, this.gossip, this.forwarding, this.handover, this.leases, channels)
     this.#listen()
   }

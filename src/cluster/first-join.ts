@@ -132,6 +132,8 @@ export class FirstJoin {
 
   #report(missing: readonly NodeId[]): void {
     const { host, join } = this.#options
+    // `Readiness` reports that.
+    if (this.#parts.links.nameRejection) return
     const waits = 'this new node accepts no clients until'
     if (missing.length > 0)
       return host.log.warn({ nodes: missing }, `${waits} it has received the subscriptions of these nodes`)

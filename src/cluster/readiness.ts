@@ -1,10 +1,14 @@
 import type { Clock, Log } from '../base/host.ts'
 import type { ClusterNode } from './cluster.ts'
+import type { NameRejection } from './transport/links.ts'
 
 /** A node that has joined accepts clients after this time, whether the other nodes have answered or not. */
 const maxWaitMs = 5000
 /** The conditions must hold for this number of ticks, which leaves time to discover further nodes. */
 const stableTicks = 3
+/** A node that has moved is rejected until the links of its earlier process fall silent, which needs no action of the operator. */
+const firstReportTicks = 100
+const reportTicks = 300
 
 export interface ReadinessParts extends Pick<ClusterNode, 'links' | 'membership' | 'nodes' | 'persistedTables'> {
   readonly clock: Clock
@@ -12,6 +16,7 @@ export interface ReadinessParts extends Pick<ClusterNode, 'links' | 'membership'
   readonly absent: { readonly areKnown: boolean }
   /** There are addresses of other nodes to contact. */
   readonly joins: boolean
+  readonly isStandIn: boolean
 }
 
 /** Delays clients after a start until the subscriptions of the other nodes are known. */
@@ -19,6 +24,7 @@ export class Readiness {
   readonly #parts: ReadinessParts
   #startedMs = Infinity
   #stableTicks = 0
+  #rejectedTicks = 0
   /** Undefined: ready. */
   #callbacks: (() => void)[] | undefined = []
 
@@ -44,6 +50,9 @@ export class Readiness {
   /** @param isJoining see `FirstJoin` */
   tick(isJoining: boolean): void {
     if (!this.#callbacks) return
+    // A stand-in accepts no clients.
+    const rejection = this.#parts.isStandIn ? undefined : this.#parts.links.nameRejection
+    if (rejection) return this.#waitForName(rejection)
     const waitedMs = this.#parts.clock.now() - this.#startedMs
     this.#stableTicks = this.#knowsSubscriptions() ? this.#stableTicks + 1 : 0
     if (isJoining || (waitedMs < maxWaitMs && this.#stableTicks < stableTicks)) return
@@ -51,6 +60,20 @@ export class Readiness {
     const callbacks = this.#callbacks
     this.#callbacks = undefined
     for (const then of callbacks) then()
+  }
+
+  /** No other node would receive the messages that this one acknowledges. */
+  #waitForName({ node, why, needsRestart }: NameRejection): void {
+    const { clock, log } = this.#parts
+    // The tables can only arrive after the rejection has ended.
+    this.#startedMs = clock.now()
+    this.#stableTicks = 0
+    if (++this.#rejectedTicks % reportTicks !== firstReportTicks) return
+    log.error(
+      { node, why },
+      'this node accepts no clients while the cluster rejects its name. If it is a copy of another node, stop it, and start it with ' +
+        `its own cluster.node and an empty data directory. Otherwise, stop the other process${needsRestart ? ' and restart this one' : ''}`,
+    )
   }
 
   #knowsSubscriptions(): boolean {

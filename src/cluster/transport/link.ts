@@ -42,8 +42,8 @@ export interface LinkOwner {
   readonly frameBytes: number
   /** The peer has sent its hello. The owner calls `welcome` or `refuse`. */
   helloReceived(link: Link): void
-  /** The peer refuses us, and has accepted this incarnation of our name before. */
-  refusedAfter(incarnation: number): void
+  /** The peer rejects our hello. @param laterStart it has accepted this incarnation of our name before */
+  rejected(link: Link, why: string, laterStart: number | undefined): void
   /** Both nodes have welcomed each other. */
   up(link: Link): void
   frame(link: Link, type: number, reader: RecordReader): void
@@ -222,7 +222,7 @@ export class Link implements StreamEvents, LinkFrameSink {
 
   #goodbye(reader: RecordReader): void {
     const { end, why, laterStart } = transportFrames.goodbye.read(reader)
-    if (end === 'refused' && laterStart !== undefined) this.#owner.refusedAfter(laterStart)
+    if (end === 'refused') this.#owner.rejected(this, why, laterStart)
     if (end === 'refused') this.abort('refused', `${this.node} rejected the link: ${why}`)
     else this.abort(end === 'duplicate' || end === 'itself' ? end : 'closed', why)
   }

@@ -52,6 +52,16 @@ export interface LinksOptions extends Pick<ClusterOptions, 'address' | 'clusterI
   readonly modules: readonly ClusterModule[]
 }
 
+/** Another process has, or has had, the name of this node. */
+export interface NameRejection {
+  /** The node that has rejected this one. */
+  readonly node: NodeId
+  readonly why: string
+  /** The other process has a higher incarnation, so this one is also rejected after the other has stopped. */
+  readonly needsRestart: boolean
+  readonly atMs: number
+}
+
 const tickMs = 100
 /** The node with the greater name waits before it dials, so that two nodes rarely dial each other at the same time. */
 const dialDelayMs = 100
@@ -101,6 +111,8 @@ export class Links implements Peers, LinkOwner {
   readonly #turnedAwayListeners: ((node: NodeId, dialledMs: number) => void)[] = []
   /** The last logged reason for each node without a link. It is logged once. */
   readonly #loggedReasons = new Map<NodeId, string>()
+  /** The last rejection by each node that has not had a link since. */
+  readonly #rejections = new Map<NodeId, NameRejection>()
   readonly #ownAddresses = new Set<string>()
   readonly #stopTicking: () => void
   #dirty: Link[] = []
@@ -207,6 +219,20 @@ export class Links implements Peers, LinkOwner {
     return this.#links.has(node) ? undefined : this.#dialer.target(node)?.fault
   }
 
+  /**
+   * Why the cluster does not accept this process. A rejection is repeated at each attempt. Silence does not withdraw that of a member,
+   * unless another member has accepted this process.
+   */
+  get nameRejection(): NameRejection | undefined {
+    const isAccepted = this.#links.size > 0
+    for (const rejection of this.#rejections.values()) {
+      const isRecent = this.#clock.now() - rejection.atMs <= 2 * this.#limits.refusedMs
+      // Two processes with one name reject each other, so the other members decide between them.
+      if (rejection.node === this.self ? isRecent && !isAccepted : isRecent || !isAccepted) return rejection
+    }
+    return undefined
+  }
+
   /** See `DialerOwner.turnedAway`. */
   onTurnedAway(listener: (node: NodeId, dialledMs: number) => void): void {
     this.#turnedAwayListeners.push(listener)
@@ -276,7 +302,11 @@ export class Links implements Peers, LinkOwner {
     if (node === this.self && hello.incarnation === this.#options.incarnation)
       return link.refuse('itself', 'it is the node itself')
     const refusal = this.#refusalReason(hello, node)
-    if (refusal !== undefined) return link.refuse('refused', refusal)
+    if (refusal !== undefined) {
+      // That process rejects this one too, but the link ends before its goodbye arrives.
+      if (node === this.self && link.target) this.rejected(link, refusal, undefined)
+      return link.refuse('refused', refusal)
+    }
     const outdated = this.#newerStart(hello)
     if (outdated !== undefined) return link.refuse('refused', outdated, this.#incarnations.get(node)!.incarnation)
     const stored = this.#options.storedIncarnationOf?.(node) ?? 0
@@ -292,14 +322,17 @@ export class Links implements Peers, LinkOwner {
     link.welcome(Math.min(this.#options.wire.newest, hello.newest), this.#clock.now())
   }
 
-  refusedAfter(incarnation: number): void {
-    this.#options.superseded?.(incarnation)
+  /** Both nodes check the cluster and the release, and this one has done so before it reads a goodbye. That leaves the name. */
+  rejected({ node }: Link, why: string, laterStart: number | undefined): void {
+    this.#rejections.set(node, { node, why, needsRestart: laterStart !== undefined, atMs: this.#clock.now() })
+    if (laterStart !== undefined) this.#options.superseded?.(laterStart)
   }
 
   up(link: Link): void {
     const { node, version, remote, target } = link
     const { address, incarnation } = link.hello
     this.#links.set(node, link)
+    this.#rejections.delete(node)
     this.#loggedReasons.delete(node)
     if (target) this.#dialer.identified(target, node, address)
     this.#dialer.linked(node)

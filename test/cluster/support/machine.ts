@@ -166,6 +166,11 @@ export class Machine {
     }
   }
 
+  /** Replaces the disk by a copy of one whose process has ended. */
+  copyDisk(from: SimDisk): void {
+    this.#disk = from.kill(this.testCluster.random, this.later())
+  }
+
   /** Replaces the disk by an empty one. */
   replaceDisk(): void {
     this.#disk = new SimDisk(this.testCluster.random.fork(this.name.charCodeAt(0)), this.later())
