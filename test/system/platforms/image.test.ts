@@ -85,7 +85,8 @@ test.for([
   expect(await readRetained(container)).toBe('bright\n')
   expect(await readSession(container, 4)).toBe('1\n2\n1\n2\n')
   expect(await container.output('godwit replica verify')).toContain('is intact')
-  expect(await container.output('ls -A /tmp')).toBe('')
+  // The directory of the running broker's health socket.
+  expect(await container.output('ls -A /tmp')).toBe('godwit-runtime\n')
 })
 
 test('a backup in /backups is restored to a new volume', async () => {
