@@ -94,9 +94,10 @@ test('evict reports what all nodes keep, and what the lost node has stored', asy
   const answer = route.handle({ body: { node: 'b' } } as never) as Parameters<typeof evictionLines>[0]
   const losses = lossesElsewhere()
   cluster.run(2000)
-  expect(evictionLines(answer, 'a', await losses).slice(0, 3)).toEqual([
+  expect(evictionLines(answer, 'a', await losses).slice(0, 4)).toEqual([
     'b was evicted; 3 messages kept for its subscribers (1 on a, 2 on c), and 0 messages dropped from its forwarding queues',
-    expect.stringContaining('becomes a dead letter'),
+    expect.stringContaining('within 48 hours'),
+    expect.stringContaining('become dead letters'),
     'given up with its data directory: 1 persistent session, 1 message queued for sessions',
   ])
 })

@@ -121,10 +121,13 @@ describe('with `slow`, the broker', () => {
 
   test('keeps the debt after a reconnect, also with a clean start', () => {
     const server = new InProcessBroker({ rates: slow })
-    server.client('fast').send(...frames(11))
-    const again = server.client('fast')
-    again.send(...frames(5))
-    expect(server.broker.ledger.published).toBe(12)
+    server
+      .client('fast')
+      .send(...frames(40))
+      .close()
+    server.advance(1100)
+    server.client('fast').send(...frames(5))
+    expect(server.broker.ledger.published).toBe(41)
   })
 
   test('logs the start and the end once each', () => {
