@@ -225,6 +225,32 @@ test('a queue that moves has the state "moved", and a change is refused with 409
   expect(cluster.consume('b', queue).texts).toEqual(['kept'])
 })
 
+test.each([queue, stream])('%s has no duplicates if a sender with a slow disk crashes after its move', (address) => {
+  let slowNode: string | undefined
+  const crosses = (_from: string, _to: string, bytes: Uint8Array) => {
+    if (Buffer.from(bytes).includes('"type":"cut"')) slowNode = 'a'
+  }
+  const cluster = new DestinationCluster('abc', { crosses }).configure(address, { node: 'c' })
+  vi.spyOn(cluster, 'syncMs').mockImplementation((node) => (node === slowNode ? 300 : 1))
+  const sender = cluster.client('a', 'sender')
+  const { hosted } = cluster.machine('c').broker.destinations
+  cluster.configure(address, { node: 'b' }, 0)
+  for (let sent = 0; slowNode === undefined && sent < 5000; sent++) {
+    sender.publish('t/a', String(sent), 2)
+    cluster.run(1)
+  }
+  cluster.until(() => !hosted.has(address))
+  const accepted = sender.acked.length
+  cluster.crash('a', 'power')
+  slowNode = undefined
+  cluster.powerCycle('c')
+  cluster.restart('a')
+  cluster.run(10_000)
+  const texts = readAll(cluster, 'b', address).map(({ text }) => text)
+  expect(accepted).toBeGreaterThan(0)
+  expect(texts).toEqual(numbers(0, Math.max(texts.length, accepted)))
+})
+
 describe('a stream that is created again', () => {
   const recreate = (cluster: DestinationCluster) => {
     const { process, broker } = cluster.machine('a')

@@ -69,7 +69,10 @@ export interface Channel {
   reachesAll(): boolean
   /** False: a node has been down since this one joined, so what it has announced is not known here. */
   knowsAll(): boolean
-  /** Calls `then` when the messages that the other nodes have queued for this one are here. Never if a link ends before. */
+  /**
+   * Calls `then` when the messages that the other nodes have queued for this one are here, and the values that they know are
+   * durable there. Never if a link ends before.
+   */
   whenForwarded(then: () => void): void
   /** Calls `then` when the reachable nodes know the subscriptions and values of this one, or after some seconds with false. */
   whenKnown(then: (isKnown: boolean) => void): void

@@ -84,7 +84,7 @@ export class DestinationDeparture {
 
   receive(step: MoveStep): void {
     if (step.type === 'refused') return this.#fail(step.why)
-    if (step.type === 'done') return this.#finishWhenKnown()
+    if (step.type === 'done') return this.#finishWhenStored()
     if (!this.#tryAdvance(step.type)) return
     if (step.type === 'holding') this.#settle()
     else if (step.type === 'complete') this.#decide()
@@ -219,11 +219,14 @@ export class DestinationDeparture {
     this.#send({ type: 'commit' })
   }
 
-  /** After a restart, a node that has not seen the departure would take the destination for lost, and send its messages again. */
-  #finishWhenKnown(): void {
+  /** After a restart, a node that has not stored the departure would take the destination for lost, and send its messages again. */
+  #finishWhenStored(): void {
     const { channel } = this.#context
     channel.whenKnown((isKnown) => {
-      if (isKnown && channel.reachesAll() && this.#tryAdvance('done')) this.#finish()
+      if (!isKnown || !channel.reachesAll()) return
+      channel.whenForwarded(() => {
+        if (this.#tryAdvance('done')) this.#finish()
+      })
     })
   }
 

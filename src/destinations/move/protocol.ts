@@ -19,7 +19,7 @@ import { moveFrame, type MoveStep } from './frames.ts'
 //                                   end ─▶
 //   records the decision            ◀─ complete     the copy is durable; from now on only the old node decides
 //                                   commit ─▶       appends the held messages, and serves the destination
-//   deletes its copy                ◀─ done         all nodes know the new node
+//   deletes its copy                ◀─ done         all nodes know the new node, and have stored the departure
 //
 // A move of an empty destination begins at the second offer.
 // `complete` and `commit` are repeated until they are answered. A node that does not know the move answers `abort` or `refused`.

@@ -223,7 +223,7 @@ export class Machine {
 
   protected later(process = this.process): (run: () => void) => void {
     const { testCluster } = this
-    return (run) => void testCluster.time.after(testCluster.syncMs(), () => process.enter(run))
+    return (run) => void testCluster.time.after(testCluster.syncMs(this.name), () => process.enter(run))
   }
 
   #open(topics: TopicTable): { store: Store; recovered: Recovered } {

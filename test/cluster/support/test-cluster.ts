@@ -165,7 +165,8 @@ export class TestCluster {
     return this.#lasts(this.#networkConditions.latencyMs)
   }
 
-  syncMs(): number {
+  /** @param _node lets a test replace this method to slow down one disk */
+  syncMs(_node?: NodeId): number {
     return this.#lasts(this.#networkConditions.syncMs)
   }
 
