@@ -35,6 +35,7 @@ import {
   stateOf,
   timeOf,
   withMark,
+  withoutMark,
   witnessFor,
   witnessOf,
 } from './outcomes.ts'
@@ -506,6 +507,14 @@ export class Commands {
     const [chunk, offset] = this.#placeOf(recipient)
     if (chunk === undefined || this.#progressAt(chunk, offset)[mark]) return
     this.#writer.record(chunk, offset, withMark(chunk.outcomeAt(offset), mark))
+    this.#catalog.review(chunk.owner)
+  }
+
+  /** The newer message is resent ahead of a command that is paused or in a long backoff, and so does not supersede it. */
+  clearOvertaken(recipient: Recipient): void {
+    const [chunk, offset] = this.#placeOf(recipient)
+    if (chunk === undefined || !this.#progressAt(chunk, offset).isOvertaken) return
+    this.#writer.record(chunk, offset, withoutMark(chunk.outcomeAt(offset), 'isOvertaken'))
     this.#catalog.review(chunk.owner)
   }
 

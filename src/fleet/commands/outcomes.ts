@@ -139,6 +139,12 @@ export function withMark(outcome: string, mark: keyof Marks): string {
   return [start.slice(0, reasonAt + 1), '--', markBitsOf(outcome) | markBits[mark]].join('')
 }
 
+/** For a recipient that no longer waits. The result is a millisecond later, so that it wins over the outcome with the mark. */
+export function withoutMark(outcome: string, mark: keyof Marks): string {
+  const bits = markBitsOf(outcome) & ~markBits[mark]
+  return outcomeOf(stateOf(outcome), timeOf(outcome) + 1, reasonOf(outcome), bits === 0 ? noWitness : `--${bits}`)
+}
+
 /** Outcomes that differ only in their time give the same text, under which they are counted. */
 export function withoutTime(outcome: string): string {
   return `${outcome.charAt(0)}000000000${outcome.slice(reasonAt)}`

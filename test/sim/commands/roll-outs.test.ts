@@ -24,3 +24,7 @@ test('a turn from before a stop is not used after an immediate resume', () => {
 test('a pause just after a turn does not hold back the messages of the device', () => {
   expect(() => new RollOutSimulation(80_639_454, 1, 'good').run()).not.toThrow()
 })
+
+test('a restart after a message has passed the repeat of a paused command does not fail the device', () => {
+  expect(() => new RollOutSimulation(213_191_239, 1, 'unidentified').run()).not.toThrow()
+})

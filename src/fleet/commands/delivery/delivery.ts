@@ -317,10 +317,11 @@ export class CommandDelivery implements CommandOrdering {
 
   /** See `SessionListeners.holdsBack`. */
   #holdsBack(client: MqttClient, message: Message): boolean {
+    const behind = this.#ofGateways.devicesOn(message.topic.shown, client.session!.username, client.clientId)
+    const isHeld = [undefined, ...behind].some((deviceId) => this.#senderFor(client, deviceId)?.holdsBack(message))
     // After a crash, a command must not be repeated behind this message because its outcome was lost.
     this.#parts.commands.writeSoon()
-    const behind = this.#ofGateways.devicesOn(message.topic.shown, client.session!.username, client.clientId)
-    return [undefined, ...behind].some((deviceId) => this.#senderFor(client, deviceId)?.holdsBack(message))
+    return isHeld
   }
 
   #opened(command: Command): void {

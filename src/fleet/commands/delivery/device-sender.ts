@@ -171,11 +171,8 @@ export class DeviceSender implements Timed {
       this.#backlog.resumeLine(this.#backlog.lineOn(held.topic)!)
     }
     if (this.#held === undefined && this.#session.persistent)
-      for (const { recipient, history } of this.#inFlight.values()) {
-        if (this.#topicsOf(recipient).topic !== topic) continue
-        commands.mark(recipient, 'isOvertaken')
-        history.passedInPause.delete(recipient.index)
-      }
+      for (const { recipient } of this.#inFlight.values())
+        if (this.#topicsOf(recipient).topic === topic) commands.mark(recipient, 'isOvertaken')
     return this.#held !== undefined
   }
 
@@ -412,8 +409,7 @@ export class DeviceSender implements Timed {
         return 'busy'
       case 'send':
         // The newer message passes a paused command too, which must not end the command for this device.
-        if (progress.isOvertaken && recipient.command.control?.isPaused)
-          copy.history!.passedInPause.add(recipient.index)
+        if (recipient.command.control?.isPaused) commands.clearOvertaken(recipient)
         return this.#sendIfAdmitted(recipient, offer, copy as Required<Copy>)
       case 'not-permitted':
       case 'not-subscribed':
@@ -424,7 +420,7 @@ export class DeviceSender implements Timed {
         this.#runAt(this.#startEndMs)
         break
       case 'no-acknowledgement':
-        if (progress.isOvertaken && this.#pausesLong(recipient)) copy.history!.passedInPause.add(recipient.index)
+        if (this.#pausesLong(recipient)) commands.clearOvertaken(recipient)
         this.#runAt(clock.now() + offer.repeatMs)
         break
       case 'earlier-question':
@@ -452,7 +448,7 @@ export class DeviceSender implements Timed {
     const [session, nowMs, topic] = [this.#session, this.#parts.clock.now(), message?.topic]
     const held = this.#held && timeOfId(command.id) <= this.#held.commandMs ? this.#held : undefined
     const isRepeat = progress.state === 'sent'
-    const isOvertaken = progress.isOvertaken && !history?.passedInPause.has(index)
+    const { isOvertaken } = progress
     return {
       isDue: history !== undefined,
       hasValidTopics: topic !== undefined,

@@ -7,8 +7,6 @@ const pauses = { firstMs: 5000, factor: 3, maxMs: 6 * 3_600_000 } as const
 export class CommandHistory {
   /** The recipients that have held back a later command for lack of a subscription, with the `connectNumber` of that connection. */
   readonly heldBackOn = new Map<number, number>()
-  /** The recipients that get a newer message again while the command waits for its next copy. That message does not supersede the command. */
-  readonly passedInPause = new Set<number>()
   readonly #clock: Clock
   readonly #unacknowledged = new Map<number, { readonly copies: number; readonly repeatMs: number }>()
 

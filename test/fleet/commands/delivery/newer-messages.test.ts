@@ -1,4 +1,4 @@
-import { expect, test, vi } from 'vitest'
+import { describe, expect, test, vi } from 'vitest'
 import { isRemaining } from '../../../../src/fleet/commands/outcomes.ts'
 import { finish } from '../../../../src/base/util/steps.ts'
 import { InProcessBroker } from '../../../support/in-process-broker.ts'
@@ -104,6 +104,45 @@ test.each([
   expect(acknowledge(pump)).toEqual(atOnce)
   plant.advance(16_000)
   expect([acknowledge(pump), plant.outcomes(command)]).toEqual([later, ['acknowledged']])
+})
+
+describe.each(['pause', 'backoff'])('a message that passes an unacknowledged command in a %s', (cause) => {
+  function passed() {
+    const { plant, publish } = start()
+    let pump = plant.connect(kept).subscribe('set/+', 1)
+    const command = plant.command('update')
+    publish('poll')
+    if (cause === 'pause') plant.broker.commands.pause(command.id)
+    for (let lost = 0; lost < (cause === 'pause' ? 1 : 3); lost++) {
+      if (lost === 2) plant.advance(6000)
+      pump.close()
+      pump = plant.connect(kept)
+    }
+    expect(acknowledge(pump)).toEqual(['poll'])
+    const stored = () => {
+      const restarted = new InProcessBroker({ store: plant.store }).broker.commands
+      finish(restarted.restore())
+      return restarted.progressOf({ command, index: 0 })
+    }
+    return { plant, publish, pump, command, stored }
+  }
+
+  test('does not count against the command after a restart', () => {
+    expect(passed().stored()).toMatchObject({ state: 'sent', isOvertaken: false })
+  })
+
+  test('does not let a later repeat undo the next message', () => {
+    const { plant, publish, pump, command, stored } = passed()
+    if (cause === 'pause') plant.broker.commands.resume(command.id)
+    plant.advance(16_000)
+    publish('close')
+    expect(stored()).toMatchObject({ state: 'sent', isOvertaken: true })
+    const messages = messagesOf(pump)
+    expect(messages.map(({ payload }) => String(payload))).toEqual(['update', 'close'])
+    puback(pump, messages[1])
+    pump.close()
+    expect([acknowledge(plant.connect(kept)), plant.outcomes(command)]).toEqual([[], ['refused superseded']])
+  })
 })
 
 test('a superseded command is stored without waiting for the next batch', () => {
