@@ -4,6 +4,7 @@ import { readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { type ConfirmChannel, connect } from 'amqplib'
 import { expect, test } from 'vitest'
+import { importAcl } from '../../src/cli/commands/defs/emqx/acl.ts'
 import { AuthFiles } from '../support/auth.ts'
 import { startGodwit } from '../support/program.ts'
 import { godwit } from './godwit.ts'
@@ -272,6 +273,45 @@ test('rules for everybody and a tenant with a similar name give new users nothin
   await as('writer', attempts['publish']!)
   for (const topic of ['devices/writer/a', '$queue/failed']) expect(await allows('writer', 'pub', topic)).toBe(false)
   expect(await allows('ops', 'pub', 'devices/ops/a')).toBe(true)
+})
+
+const afterEmqx = (last: string) =>
+  importAcl('acl.conf', `{allow, {user, "ops"}, all, ["secret/#"]}. {deny, all, all, ["secret/#"]}. ${last}`)
+    .permissions
+/** As the roles of Mosquitto's dynamic security plugin become. */
+const denial = (who: object, topic: string, priority: number) => ({
+  effect: 'deny',
+  who,
+  actions: ['publish'],
+  topics: [topic],
+  priority,
+})
+
+test.for<[string, readonly object[], RegExp]>([
+  ['a final denial', afterEmqx('{deny, all}.'), /user "shop": .*still apply.*rule 2 \(deny/],
+  ['a final grant', afterEmqx('{allow, all}.'), /user "shop": .*still apply.*rule 2 \(deny/],
+  [
+    'a catch-all',
+    [
+      denial({ everybody: true }, 'secret/#', -1),
+      denial({ users: ['ops'] }, 'a', -3),
+      denial({ everybody: true }, '#', -2),
+    ],
+    /user "shop": .*override.*rule 3 \(deny/,
+  ],
+])('deny rules of an earlier import with %s apply to new users', async ([, rules, warning]) => {
+  const { load, as, allows } = await site(`permissions: ${JSON.stringify(rules)}`)
+  const text = await load({
+    ...shop,
+    users: [user('shop'), user('worker')],
+    permissions: [may('shop'), may('worker', { configure: 'new' })],
+  })
+  expect(await allows('shop', 'pub', 'secret/a')).toBe(false)
+  expect(await allows('worker', 'pub', 'secret/a')).toBe(false)
+  expect(await allows('shop', 'pub', 'a')).toBe(true)
+  expect(text).toMatch(warning)
+  expect(text).not.toContain('is disabled')
+  await as('shop', attempts['publish']!)
 })
 
 test('no rule for everybody is added if log-ins bring their own rules', async () => {

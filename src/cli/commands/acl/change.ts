@@ -13,7 +13,7 @@ import { type ConfigFile, checkEditable, readConfigFile } from '../config/load.t
 import { canAsk, confirm } from '../../support/confirm.ts'
 import { CliError, Exit, note, usageError, type Io } from '../../support/io.ts'
 import { escapeControls, shellWord } from '../../support/terminal.ts'
-import { rankingOf } from './priority.ts'
+import { notesOf, rankingOf } from './priority.ts'
 import { fileContextOf, warnOfRule } from './review.ts'
 import { withRule } from './rules-text.ts'
 
@@ -36,14 +36,15 @@ export async function setRule({ effect, ...rest }: RuleArguments, flags: AclSetF
   const old = replaced === undefined ? undefined : describeRule(file, replaced)
   const at = replaced === undefined ? file.rules.length : replaced - 1
   const contextOf = await fileContextOf(file.source, flags.data, io)
-  const { priority, notes } = rankingOf(given, file.rules, at, new RuleReview(contextOf([])))
+  const ranking = rankingOf(given, file.rules, at, new RuleReview(contextOf([])))
+  const { priority } = ranking
   const rule = { ...given, ...refinementsOf({ priority }) }
   const same = file.rules.findIndex((other) => isDeepStrictEqual(other, rule) || isDeepStrictEqual(other, given))
   if (same >= 0 && replaced === undefined) return note(io, `rule ${same + 1} is identical, so nothing was changed`)
   const text = withRule(file.text, at, { ...written, ...refinementsOf({ priority }) })
   const rules = file.rules.toSpliced(at, 1, rule)
   verify(file, text, rules)
-  for (const line of notes) note(io, escapeControls(line))
+  for (const line of notesOf(ranking)) note(io, escapeControls(line))
   warnOfRule(contextOf(rules), at, io)
   const isFirst = file.rules.length === 0 && !hasOtherRules(file)
   if (isFirst) note(io, 'warning: this is the first ACL rule: anything that no rule allows will be denied')

@@ -9,8 +9,10 @@ import type { RuleReview } from '../../../node/config/rule-review/review.ts'
 
 export interface Ranking {
   readonly priority: number
-  /** Which deny rules still apply, and which the new rule overrides. */
-  readonly notes: readonly string[]
+  /** The deny rules for its clients that still apply because of this priority. */
+  readonly applying: readonly string[]
+  /** Those that the new rule overrides. */
+  readonly overridden: readonly string[]
 }
 
 /** A deny rule that the new rule would override at priority 0. */
@@ -26,7 +28,7 @@ const maxListed = 5
 
 /** The priority for a new rule of a file. @param at the index in `rules` that it replaces or is appended at */
 export function rankingOf(rule: Rule, rules: readonly Rule[], at: number, review: RuleReview): Ranking {
-  if (rule.effect === 'deny') return { priority: 0, notes: [] }
+  if (rule.effect === 'deny') return { priority: 0, applying: [], overridden: [] }
   const denials = rules.flatMap((other, index) => (index === at ? [] : denialOf(other, index, rule, review)))
   const specific = denials.filter(({ isCatchAll }) => !isCatchAll)
   const shared = denials.filter(({ sharesClients }) => sharesClients)
@@ -37,23 +39,28 @@ export function rankingOf(rule: Rule, rules: readonly Rule[], at: number, review
   // Groups change, so the deny rules of other clients count too, unless a catch-all would then cancel the new rule.
   const preferred = Math.max(lowestOf(specific), aboveCatchAlls)
   const priority = Math.min(preferred, lowestOf(specific.filter(({ sharesClients }) => sharesClients)))
-  const applying = shared.filter((one) => one.priority >= priority)
-  const overridden = shared.filter((one) => one.priority < priority)
-  return {
-    priority,
-    notes: [
-      ...listed(
-        `this rule gets priority ${priority}, so these deny rules still apply; to override them, remove its priority from the file:`,
-        applying,
-      ),
-      ...listed('warning: for its clients and topics, this rule overrides these deny rules:', overridden),
-    ],
-  }
+  const applying = shared.filter((one) => one.priority >= priority).map(({ text }) => text)
+  const overridden = shared.filter((one) => one.priority < priority).map(({ text }) => text)
+  return { priority, applying, overridden }
+}
+
+/** What `acl set` says about a ranking. */
+export function notesOf({ priority, applying, overridden }: Ranking): string[] {
+  return [
+    ...listed(
+      `this rule gets priority ${priority}, so these deny rules still apply; to override them, remove its priority from the file:`,
+      applying,
+    ),
+    ...listed('warning: for its clients and topics, this rule overrides these deny rules:', overridden),
+  ]
 }
 
 function denialOf(other: Rule, index: number, rule: Rule, review: RuleReview): Denial[] {
   const { effect, who, actions, topics, filters, priority = 0 } = other
   if (effect === 'allow' || priority >= 0 || !actions.some((action) => rule.actions.includes(action))) return []
+  const sharesClients = review.mayShareClients(rule.who, who)
+  // No change of a group makes the rule of one user apply to another.
+  if (!sharesClients && rule.who.groups === undefined && who.groups === undefined) return []
   const allowed = rule.topics.map((topic) => levelsOf(topic).map((level) => (hasPlaceholder(level) ? '+' : level)))
   const meets = filters === 'exact' ? covers : overlaps
   const opened = topics.filter((topic) => allowed.some((levels) => meets(levels, levelsOf(topic))))
@@ -65,7 +72,7 @@ function denialOf(other: Rule, index: number, rule: Rule, review: RuleReview): D
       text: `rule ${index + 1} (${ruleText(other)})`,
       priority,
       isCatchAll: isDefault && opened.every((topic) => /^(\$[^/]*\/)?#$/.test(topic)),
-      sharesClients: review.mayShareClients(rule.who, who),
+      sharesClients,
     },
   ]
 }
@@ -74,8 +81,8 @@ function lowestOf(denials: readonly Denial[]): number {
   return denials.reduce((lowest, { priority }) => Math.min(lowest, priority), 0)
 }
 
-function listed(heading: string, denials: readonly Denial[]): string[] {
+function listed(heading: string, denials: readonly string[]): string[] {
   if (denials.length === 0) return []
   const more = denials.length > maxListed ? [`  and ${denials.length - maxListed} more`] : []
-  return [heading, ...denials.slice(0, maxListed).map(({ text }) => `  ${text}`), ...more]
+  return [heading, ...denials.slice(0, maxListed).map((text) => `  ${text}`), ...more]
 }

@@ -1,8 +1,17 @@
 // The rules for a new user, beside those that the broker has.
 import { groupBy } from '../../../../base/util/group-by.ts'
 import { covers, overlaps } from '../../../../node/config/rule-review/pattern-index.ts'
+import { RuleReview } from '../../../../node/config/rule-review/review.ts'
 import { levelsOf } from '../../../../clients/access/rules/placeholders.ts'
-import { type Action, actions, namesEverybody, type Rule, ruleText } from '../../../../clients/access/rules/rules.ts'
+import {
+  type Action,
+  actions,
+  namesEverybody,
+  refinementsOf,
+  type Rule,
+  ruleText,
+} from '../../../../clients/access/rules/rules.ts'
+import { rankingOf } from '../../acl/priority.ts'
 import { allTopics, type Grants } from './grants.ts'
 
 /**
@@ -30,6 +39,33 @@ export function allowingRules(user: string, { publish, subscribe }: Grants, rece
   return rulesOf({ effect: 'allow', who: { users: [user] } }, granted)
 }
 
+/** Gives the grants of a new user the priorities that `acl set` would, so that the deny rules of an earlier import stay in effect. */
+export function rankedRules(own: readonly Rule[], fileRules: readonly Rule[], warn: (text: string) => void): Rule[] {
+  // A new user has no groups.
+  const review = new RuleReview({
+    policies: [],
+    hasOtherRules: false,
+    users: [],
+    userCoverage: 'all',
+    groupCoverage: 'all',
+  })
+  const [applying, overridden] = [new Set<string>(), new Set<string>()]
+  const rules = own.flatMap((rule) => {
+    // Each topic is ranked alone, because a lowered grant can conflict with the user's `denyingRules`.
+    const byPriority = groupBy(rule.topics, (topic) => {
+      const ranking = rankingOf({ ...rule, topics: [topic] }, fileRules, fileRules.length, review)
+      for (const text of ranking.applying) applying.add(text)
+      for (const text of ranking.overridden) overridden.add(text)
+      return ranking.priority
+    })
+    return Array.from(byPriority, ([priority, topics]) => ({ ...rule, topics, ...refinementsOf({ priority }) }))
+  })
+  if (applying.size > 0)
+    warn(`its rules get a lower priority, so these deny rules still apply: ${[...applying].join('; ')}`)
+  if (overridden.size > 0) warn(`its rules override these deny rules: ${[...overridden].join('; ')}`)
+  return rules
+}
+
 /**
  * Keeps the broker's rules from giving a new user more than its own ones do.
  * @returns the text of a rule that no denial can cancel without also cancelling one of the user's own
@@ -43,11 +79,11 @@ export function denyingRules(user: string, own: readonly Rule[], present: readon
     const denial = { effect: 'deny', who: { users: [user] }, ...(priority !== 0 && { priority }) } as const
     // A rule that allows these features has no effect, but one that denies them has.
     const topics = rule.topics.filter((topic) => !/^\$(?:delayed|tx)\//.test(topic))
+    const cancellable = own.filter((one) => (one.priority ?? 0) <= priority)
     const excess: [Action, string[]][] = []
     // The other actions have no effect without these.
     for (const action of rule.actions.filter((one) => ['publish', 'subscribe', 'receive'].includes(one))) {
-      const granted =
-        priority < 0 ? [] : own.flatMap((one) => (one.actions.includes(action) ? one.topics.map(levelsOf) : []))
+      const granted = cancellable.flatMap((one) => (one.actions.includes(action) ? one.topics.map(levelsOf) : []))
       const beyond = topics.filter((topic) => !granted.some((filter) => covers(filter, levelsOf(topic))))
       if (beyond.some((topic) => granted.some((filter) => overlaps(filter, levelsOf(topic))))) return ruleText(rule)
       excess.push([action, beyond])

@@ -13,7 +13,7 @@ import type { DefinitionChange } from '../definitions.ts'
 import { takesCertificateUsers } from '../certificate-users.ts'
 import type { RabbitmqFile, Warn } from './file.ts'
 import { allowCommand, allowsNothing, allTopics, grantsOf, type Resources } from './grants.ts'
-import { allowingRules, denyingRules, joinedRules, openRule } from './rules.ts'
+import { allowingRules, denyingRules, joinedRules, openRule, rankedRules } from './rules.ts'
 import type { Target } from './target.ts'
 
 /** A virtual host in the broker. */
@@ -148,7 +148,7 @@ function accessOf(
   context: Context,
   warn: WarnOfUser,
 ): { rules: Rule[]; whyDisabled?: string } {
-  const own = permission ? rulesFor(permission, context, warn) : []
+  const own = permission ? rankedRules(rulesFor(permission, context, warn), context.target.fileRules, warn) : []
   const denials = denyingRules(user, own, present)
   const rules = [...own, ...foreignDenial(permission, context, warn)]
   if (typeof denials === 'string')
