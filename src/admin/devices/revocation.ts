@@ -1,3 +1,4 @@
+import type { BanItem } from '../api/bans.ts'
 import type { DeviceChoice, Revocation, RevocationRequest } from '../api/devices.ts'
 import { api, type ApiCall } from '../api/index.ts'
 import type { Device } from '../../fleet/devices/device.ts'
@@ -42,13 +43,16 @@ export async function revokeCertificate(
     throw new AdminProblem(409, 'no-certificate', [why, ...otherAccess].join(' '))
   }
   const used = `${JSON.stringify(id)} has used ${certificatesText(known)}.`
-  if (chosen === undefined && (known.size > 1 || doubts.length > 0)) {
+  const others = new Map(known)
+  for (const other of known.keys())
+    if (other === fingerprint || (await bansOf(other, call)).some(isRevocation)) others.delete(other)
+  if (chosen === undefined && (others.size > 0 || doubts.length > 0)) {
     const why = 'nothing was revoked, because it is unclear which certificate is meant:'
     const remedy = 'Repeat the request with the fingerprint to revoke (--fingerprint).'
     throw new AdminProblem(409, 'ambiguous-certificate', [why, used, ...doubts, remedy].join(' '))
   }
   // A repeated request verifies a revocation, when the registry may already show the replacement.
-  if (!known.has(fingerprint) && !(await isBanned(fingerprint, call))) {
+  if (!known.has(fingerprint) && (await bansOf(fingerprint, call)).length === 0) {
     const why = `nothing was revoked: ${used} To ban another certificate, run "godwit bans add --fingerprint ${fingerprint}".`
     throw new AdminProblem(409, 'other-certificate', why)
   }
@@ -70,7 +74,8 @@ export async function revokeCertificate(
   const confirmed = nodes.filter((node) => !unconfirmed.includes(node)).sort()
   const warnings = [
     ...(await sharingOf(device, fingerprint, scans)),
-    ...otherCertificatesOf(device, fingerprint, known),
+    ...otherCertificatesOf(device, others),
+    ...doubts,
     ...otherAccess,
   ]
   if (unconfirmed.length === 0) return { fingerprint, nodes: dryRun ? [] : confirmed, warnings }
@@ -80,19 +85,26 @@ export async function revokeCertificate(
   throw new AdminProblem(503, 'not-confirmed', [why, ...warnings].join(' '))
 }
 
-async function isBanned(fingerprint: string, call: ApiCall): Promise<boolean> {
+async function bansOf(fingerprint: string, call: ApiCall): Promise<BanItem[]> {
   const { items } = await call(api.bans.list, { search: fingerprint })
-  return items.some((ban) => ban.fingerprint === fingerprint)
+  return items.filter((ban) => ban.fingerprint === fingerprint)
 }
 
-/** The certificates of the device that the revocation does not cover. */
-function otherCertificatesOf(device: Device, revoked: string, known: ReadonlyMap<string, string>): string[] {
-  const others = [...known].filter(([fingerprint]) => fingerprint !== revoked)
-  if (others.length > 0) return [`The revocation does not cover ${certificatesText(others)}.`]
+/** Whether a ban of a fingerprint is permanent, and applies to every client. */
+function isRevocation({ client, user, address, tenant, expiresAt }: BanItem): boolean {
+  return (client ?? user ?? address ?? tenant ?? expiresAt) === undefined
+}
+
+/** The certificates of the device that the revocation does not cover. @param others those that are known and not revoked */
+function otherCertificatesOf(device: Device, others: ReadonlyMap<string, string>): string[] {
+  if (others.size > 0)
+    return [
+      `The revocation does not cover ${certificatesText(others)}. To revoke another certificate, repeat the request with its fingerprint (--fingerprint).`,
+    ]
   const { firstConnectMs = Infinity, certificateFromMs = 0 } = device
   if (firstConnectMs >= certificateFromMs) return []
   return [
-    `The device first connected before this certificate became valid. The revocation does not cover any earlier certificate, which the registry does not record. ${banByFile}.`,
+    `The device first connected before this certificate became valid. The registry has no other valid certificate for it, but lacks any that it used up to its last connection to godwit 0.8.0 or older. ${banByFile}.`,
   ]
 }
 

@@ -4,18 +4,19 @@ import type { SessionSummary } from '../api/sessions.ts'
 import { Reason, reasonName } from '../../base/message/reason.ts'
 import { timeText } from '../../base/platform/host.ts'
 import type { Device } from '../../fleet/devices/device.ts'
+import { maxEarlierCertificates } from '../../fleet/devices/row.ts'
 
-/** The registry records one certificate for each device, but a stolen unit and its replacement can be connected at once. */
+/** A stolen unit and its replacement are the same device, and either can have connected last. */
 export interface UsedCertificates {
-  /** Describes the connection of each fingerprint. */
+  /** Describes the connection of each fingerprint. The first is the one that the device last used. */
   readonly known: ReadonlyMap<string, string>
   /** Why the device may be using a further certificate. */
   readonly doubts: readonly string[]
 }
 
-/** The certificate that a device last used, and those of its connections on all nodes. */
+/** The certificate that a device last used, its unexpired earlier ones, and those of its connections on all nodes. */
 export async function usedCertificatesOf(device: Device, call: ApiCall): Promise<UsedCertificates> {
-  const { id, user, tenant, certificateFingerprint: last, lastDisconnect } = device
+  const { id, user, tenant, certificateFingerprint: last, earlierCertificates, lastDisconnect } = device
   const known = new Map<string, string>()
   const doubts = new Set<string>()
   const isOfLastConnection = device.certificateExpiresMs !== undefined
@@ -23,9 +24,15 @@ export async function usedCertificatesOf(device: Device, call: ApiCall): Promise
     const use = useText(device.client!, device.remote, timeText(device.lastConnectMs!))
     known.set(last, isOfLastConnection ? use : 'an earlier connection')
   }
+  for (const [fingerprint, expiresMs] of earlierCertificates)
+    known.set(fingerprint, `an earlier connection, valid until ${timeText(expiresMs)}`)
+  if (earlierCertificates.size >= maxEarlierCertificates)
+    doubts.add(
+      `The registry keeps only ${maxEarlierCertificates} earlier certificates, and the device may have used more.`,
+    )
   if (isOfLastConnection && lastDisconnect?.reason.includes(reasonName(Reason.sessionTakenOver)))
     doubts.add(
-      `A connection from ${lastDisconnect.remote} with the same client ID was taken over, and its certificate is not recorded.`,
+      `A connection from ${lastDisconnect.remote} with the same client ID was taken over, and its certificate may not be recorded.`,
     )
   // Only the name of a user can stand for several clients.
   if (id !== user || device.naming === 'topic') return { known, doubts: [...doubts] }

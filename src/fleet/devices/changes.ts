@@ -224,7 +224,10 @@ export class PendingChanges {
     const { runs } = this.#context
     // The device has moved to another node, which has written its row first.
     const hasMoved = known && !own.isOpen && known.node !== own.node && (runs.isLive(known) || known.atMs > own.atMs)
-    if (hasMoved && !displaces(this.#context, own, known)) return known
+    if (hasMoved && !displaces(this.#context, own, known)) {
+      const kept = withFingerprintOf(known, own)
+      return kept === known ? known : { ...kept, stampMs: known.stampMs + 1 }
+    }
     // Only the change has this object, so it needs no copy.
     return Object.assign(withFingerprintOf(own, known), { stampMs: Math.max(stampMs, (known?.stampMs ?? 0) + 1) })
   }

@@ -348,7 +348,7 @@ export class DeviceConnections {
   }
 
   #noteEnd(client: MqttClient, watched: Watched, reason: string, faults?: Faults): void {
-    if (watched.role === 'shared' && !this.#holds(client, watched)) return
+    if (watched.role === 'shared' && !this.#holds(client, watched) && !this.#hasNewCertificate(client, watched)) return
     const change = this.#noteConnection(client, watched, false)
     if (change === undefined) return
     const { table, clock } = this.#context
@@ -360,6 +360,13 @@ export class DeviceConnections {
     if (problem) change.refusal = rowRefusalOf(client, problem, atMs, true)
     change.hasFault ||= faults !== undefined
     change.disconnects = mergeDisconnects(change.disconnects, [disconnect])
+  }
+
+  /** A brief connection can end before the row has recorded its certificate, which must be revocable. */
+  #hasNewCertificate(client: MqttClient, watched: Watched): boolean {
+    const { fingerprint } = this.#connectionOf(client, watched, false)
+    const last = this.#changes.lastConnection(watched.key!)
+    return fingerprint !== undefined && fingerprint !== last?.fingerprint && !last?.earlier?.includes(fingerprint)
   }
 
   #checkRecovery(client: MqttClient, watched: Watched): void {

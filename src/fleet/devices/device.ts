@@ -9,7 +9,7 @@ import { gatewayKey, nameOf, userKey } from './keys.ts'
 import type { LazyRow } from './lazy-row.ts'
 import { NamelessUser } from './nameless-user.ts'
 import { problemOf, recoveredAfterMs } from './problems.ts'
-import { type DeviceRow, emptyRow, lastContactMs } from './row.ts'
+import { certificatesIn, type DeviceRow, emptyRow, lastContactMs } from './row.ts'
 import type { AuthenticationMethod, DeviceState } from './states.ts'
 
 export interface DeviceOwner {
@@ -293,6 +293,15 @@ export class Device implements DeviceName {
   get certificateFingerprint(): string | undefined {
     const fingerprint = this.naming === 'topic' ? undefined : this.#row.connection?.fingerprint
     return fingerprint && Buffer.from(fingerprint, 'base64url').toString('hex')
+  }
+
+  /** When each unexpired certificate of its earlier connections expires, by fingerprint. That of its last connection is not among them. */
+  get earlierCertificates(): ReadonlyMap<string, number> {
+    const all = this.naming === 'topic' ? [] : certificatesIn(this.#row.connection?.earlier)
+    const valid = all.filter(([, expiresMs]) => expiresMs > this.#context.clock.wall())
+    return new Map(
+      valid.map(([fingerprint, expiresMs]) => [Buffer.from(fingerprint, 'base64url').toString('hex'), expiresMs]),
+    )
   }
 
   /** The start of the certificate of its last connection. */

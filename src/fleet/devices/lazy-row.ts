@@ -187,6 +187,10 @@ class LazyConnection implements RowConnection {
     return credentialsIn(this.#credentials).fingerprint
   }
 
+  get earlier(): string | undefined {
+    return credentialsIn(this.#credentials).earlier
+  }
+
   get #credentials(): string {
     const reader = this.#part(0)
     // The connection, the disconnects, the refusal and the attributes.

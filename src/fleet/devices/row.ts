@@ -1,3 +1,4 @@
+import { compare } from '../../base/util/compare.ts'
 import type { Validity } from '../../clients/connections/certificate-facts.ts'
 import type { DeviceDisconnect, DeviceRefusal, GatewayKind } from './device.ts'
 import { RowReader } from './row-reader.ts'
@@ -29,9 +30,14 @@ export interface RowConnection {
   readonly authentication?: AuthenticationMethod | undefined
   /** SHA-256 of the last verified certificate, in base64url. A connection without one inherits it from the previous connection. */
   readonly fingerprint?: string | undefined
+  /** The unexpired certificates of earlier connections, except that of this one. Few readers need them, so see `certificatesIn`. */
+  readonly earlier?: string | undefined
 }
 
-type RowCredentials = Pick<RowConnection, 'newPasswordOf' | 'certificate' | 'authentication' | 'fingerprint'>
+type RowCredentials = Pick<
+  RowConnection,
+  'newPasswordOf' | 'certificate' | 'authentication' | 'fingerprint' | 'earlier'
+>
 
 export interface RowRefusal extends DeviceRefusal {
   /** False: the attempt may have come from a stranger. */
@@ -150,18 +156,18 @@ const methodMarks = { certificate: '~c', psk: '~k', password: '~p', other: '~o' 
 const methodsByLetter = new Map(authenticationMethods.map((method) => [methodMarks[method][1], method]))
 
 /**
- * `[newPasswordOf][~method[fingerprint]][.from.expires]`. The field follows the attributes, and is omitted with its separator if empty.
+ * `[newPasswordOf][~method[fingerprint[,earlier:expires]…]][.from.expires]`. The field follows the attributes, and is omitted with its separator if empty.
  * 0.8.0 rejects a row with a further field or part, but keeps any text before the first dot, which it only compares with
  * the id of a password change. That id implies a password, so it stays unmarked if possible, and 0.8.0 still recognizes it.
  * The times are in seconds, because a certificate may expire in the year 9999.
  */
 export function credentialsText(credentials: RowCredentials): string {
-  const { newPasswordOf = '', certificate, authentication, fingerprint = '' } = credentials
+  const { newPasswordOf = '', certificate, authentication, fingerprint = '', earlier = '' } = credentials
   const isImplied = newPasswordOf !== '' && authentication === 'password' && fingerprint === ''
   const head =
     authentication === undefined || isImplied
       ? newPasswordOf
-      : newPasswordOf + methodMarks[authentication] + fingerprint
+      : newPasswordOf + methodMarks[authentication] + fingerprint + earlier
   if (certificate === undefined) return head
   return `${head}.${timeText(certificate.fromMs / 1000)}.${timeText(certificate.expiresMs / 1000)}`
 }
@@ -235,18 +241,50 @@ export function credentialsIn(text: string): RowCredentials {
   const mark = head.indexOf('~')
   const method = mark < 0 ? undefined : methodsByLetter.get(head[mark + 1])
   const newPasswordOf = (method ? head.slice(0, mark) : head) || undefined
-  const fingerprint = (method && head.slice(mark + 2)) || undefined
-  return { newPasswordOf, certificate, authentication: method ?? (head === '' ? undefined : 'password'), fingerprint }
+  const comma = method ? head.indexOf(',', mark) : -1
+  const fingerprint = (method && head.slice(mark + 2, comma < 0 ? undefined : comma)) || undefined
+  const earlier = comma < 0 ? undefined : head.slice(comma)
+  const authentication = method ?? (head === '' ? undefined : 'password')
+  return { newPasswordOf, certificate, authentication, fingerprint, earlier }
 }
 
 function readValidity(reader: RowReader): Validity {
   return { fromMs: reader.time() * 1000, expiresMs: Math.min(reader.time() * 1000, lastCertificateMs) }
 }
 
-/** Keeps a certificate revocable after its holder has connected without it. @returns `connection`, unless it inherits */
+/** A row keeps those that expire last. */
+export const maxEarlierCertificates = 4
+
+/** Parses `RowConnection.earlier`. */
+export function certificatesIn(earlier = ''): [fingerprint: string, expiresMs: number][] {
+  return Array.from(earlier.matchAll(/,([\w-]+):([\da-z]{1,8})/g), ([, fingerprint, seconds]) => [
+    fingerprint!,
+    Number.parseInt(seconds!, 36) * 1000,
+  ])
+}
+
+/**
+ * Keeps a certificate revocable after the device has connected with another one, or without any.
+ * @returns `connection`, unless it inherits
+ */
 export function withFingerprintOf(connection: RowConnection, previous: RowConnection | undefined): RowConnection {
-  const fingerprint = connection.fingerprint === undefined ? previous?.fingerprint : undefined
-  return fingerprint === undefined ? connection : { ...connection, fingerprint }
+  if (previous?.fingerprint === undefined || connection.authentication === undefined) return connection
+  const fingerprint = connection.fingerprint ?? previous.fingerprint
+  const earlier = earlierText(connection, previous)
+  const isSame = fingerprint === connection.fingerprint && earlier === connection.earlier
+  return isSame ? connection : { ...connection, fingerprint, earlier }
+}
+
+function earlierText(connection: RowConnection, previous: RowConnection): string | undefined {
+  const own = connection.certificate && connection.fingerprint
+  if (own === previous.fingerprint && previous.earlier === undefined) return connection.earlier
+  const all = new Map([...certificatesIn(previous.earlier), ...certificatesIn(connection.earlier)])
+  if (previous.certificate) all.set(previous.fingerprint!, previous.certificate.expiresMs)
+  const kept = [...all]
+    .filter(([fingerprint, expiresMs]) => fingerprint !== own && expiresMs > connection.atMs)
+    .sort((one, other) => other[1] - one[1] || compare(one[0], other[0]))
+    .slice(0, maxEarlierCertificates)
+  return kept.map(([fingerprint, expiresMs]) => `,${fingerprint}:${timeText(expiresMs / 1000)}`).join('') || undefined
 }
 
 export function readPresence(reader: RowReader): RowPresence | undefined {

@@ -152,6 +152,59 @@ test.for([
   await good.publishAsync('state', 'on', { qos: 1 })
 })
 
+const fingerprintOf = ({ cert }: IssuedCertificate) =>
+  new X509Certificate(cert.pem).fingerprint256.replaceAll(':', '').toLowerCase()
+
+test.for([
+  ['client', 'meter', 'meter', 'nothing'],
+  ['client', 'meter', 'meter', 'a restart'],
+  ['client', 'meter', 'meter', 'a password'],
+  ['client', 'mqttjs_0a1b2c3d', 'mqttjs_4e5f6a7b', 'nothing'],
+  ['user', 'ESP-a1', 'ESP-b2', 'a restart'],
+] as const)(
+  'a replacement does not hide the certificate of an offline unit (by %s: %s, %s, with %s between)',
+  async ([by, one, other, between]) => {
+    const data = temporaryFolder()
+    let broker = await start(data, 'certificate, users', by)
+    await broker.addUser()
+    const report = async (issued: IssuedCertificate | undefined, options: IClientOptions) => {
+      const client = await broker.connect(issued, options)
+      await client.publishAsync('state', 'on', { qos: 1 })
+      await client.endAsync()
+    }
+    await report(stolen, { clientId: one })
+    if (between === 'a password') await report(undefined, login)
+    if (between === 'a restart') {
+      await broker.node.close()
+      broker = await start(data, 'certificate, users', by)
+    }
+    for (let times = 0; times < 2; times++) await report(replacement, { clientId: other })
+    const { run, devices, bans, connect } = broker
+    // These bans do not lock the certificate out for good.
+    await bans.add({ fingerprint, seconds: 60 })
+    await bans.add({ fingerprint, client: one })
+    const { code, err } = await run(['devices', 'revoke', 'meter', '--yes'])
+    expect(code).not.toBe(0)
+    expect(err).toMatch(new RegExp(`nothing was revoked.*${fingerprintOf(replacement)}.*${fingerprint}.*--fingerprint`))
+    const plan = await devices.revoke('meter', { fingerprint: fingerprintOf(replacement), dryRun: true })
+    expect(plan.warnings.join()).toContain(`does not cover ${fingerprint}`)
+    await devices.revoke('meter', { fingerprint })
+    await expect(connect(stolen, { clientId: 'any' })).rejects.toMatchObject(banned)
+    await report(replacement, { clientId: other })
+    const next = await devices.revoke('meter')
+    expect(next.fingerprint).toBe(fingerprintOf(replacement))
+    expect(next.warnings.join()).not.toContain('does not cover')
+  },
+)
+
+test('if a device has used more certificates than the registry keeps, a revocation says so', async () => {
+  const { connect, devices } = await start()
+  for (let count = 0; count < 6; count++) await (await connect(await authority.issue('CN=meter'))).endAsync()
+  await (await connect(stolen)).endAsync()
+  await expect(devices.revoke('meter')).rejects.toThrow('may have used more')
+  expect((await devices.revoke('meter', { fingerprint })).warnings.join()).toContain('may have used more')
+})
+
 test('after a takeover, the certificate must be chosen', async () => {
   const { connect, devices, bans } = await start()
   await connect(replacement)

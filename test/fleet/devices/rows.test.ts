@@ -26,7 +26,8 @@ function randomRow(random: SeededRandom): DeviceRow {
   const newPasswordOf = text() || undefined
   const authentication = newPasswordOf ? 'password' : [undefined, ...authenticationMethods][random.below(5)]
   const fingerprint = authentication && flag() ? (flag() ? '-' : 'A').repeat(43) : undefined
-  const credentials = { newPasswordOf, certificate, authentication, fingerprint }
+  const earlier = fingerprint && flag() ? `,${'_'.repeat(43)}:zz`.repeat(1 + random.below(2)) : undefined
+  const credentials = { newPasswordOf, certificate, authentication, fingerprint, earlier }
   const process = { node: text(), run: time(), isOpen: flag(), isTool: flag(), ...credentials }
   return {
     removedMs: random.once(4) ? time() : 0,
@@ -93,8 +94,9 @@ test('a certificate is in the field in which 0.8.0 keeps any text, and other row
     { authentication: 'password', newPasswordOf: 'id' },
     { authentication: 'password', newPasswordOf: 'id', fingerprint: 'F-_' },
     { authentication: 'certificate', fingerprint: 'F', certificate },
+    { authentication: 'certificate', fingerprint: 'F', earlier: ',E:10', certificate },
   ]
-  expect(later.map(furtherFields)).toEqual([['~p'], ['id'], ['id~pF-_'], ['~cF.a.10']])
+  expect(later.map(furtherFields)).toEqual([['~p'], ['id'], ['id~pF-_'], ['~cF.a.10'], ['~cF,E:10.a.10']])
   expect(['', '.a.10', 'id.a.10'].map((text) => credentialsIn(text).authentication)).toEqual([
     undefined,
     undefined,

@@ -71,19 +71,45 @@ test('a revocation picks no certificate after a takeover between nodes', async (
   await expect(change(api.devices.revoke, { id: 'meter' })).rejects.toThrow(/nothing was revoked.*was taken over/)
 })
 
-test('a revocation after a renewal warns of the earlier certificate', async () => {
+test.for(['before', 'beside'])('a brief connection %s that of a replacement on another node counts', async (when) => {
+  const { cluster, change } = new SimOperator(
+    'a',
+    () => new TestCluster(['a', 'b', 'c'], { joinsAll: true, logIns: true }),
+  )
+  cluster.run(3000)
+  const steps = [
+    () => cluster.client('b', 'mqttjs_0a1b2c3d', { certificate: certificates.stolen, username: 'meter' }).disconnect(),
+    () => cluster.client('c', 'mqttjs_4e5f6a7b', { certificate: certificates.good, username: 'meter' }),
+  ]
+  for (const step of when === 'before' ? steps : steps.toReversed()) {
+    step()
+    cluster.run(20_000)
+  }
+  await expect(change(api.devices.revoke, { id: 'meter' })).rejects.toThrow(fingerprintOf('stolen'))
+  expect(await change(api.devices.show, { id: 'meter' })).toMatchObject({ connected: true, node: 'c' })
+})
+
+test('after a renewal, the certificate must be chosen only until the earlier one expires', async () => {
   const operator = new SimOperator('a', () => new TestCluster(['a']))
   const { cluster, change } = operator
-  cluster.client('a', 'meter', session('stolen')).disconnect()
+  const expiring = {
+    ...certificates.stolen,
+    valid_to: new Date(operator.brokerOf('a').parts.clock.wall() + 60_000).toUTCString(),
+  }
+  cluster.client('a', 'meter', { ...session('stolen'), certificate: expiring }).disconnect()
   cluster.run(3000)
   const certificate = {
     ...certificates.good,
     valid_from: new Date(operator.brokerOf('a').parts.clock.wall()).toUTCString(),
   }
   cluster.client('a', 'meter', { ...session('good'), certificate })
+  await expect(change(api.devices.revoke, { id: 'meter' })).rejects.toThrow(fingerprintOf('stolen'))
+  cluster.run(60_000)
   expect(await change(api.devices.revoke, { id: 'meter' })).toMatchObject({
     fingerprint: fingerprintOf('good'),
-    warnings: expect.arrayContaining([expect.stringContaining('does not cover any earlier certificate')]) as unknown,
+    warnings: expect.arrayContaining([
+      expect.stringContaining('first connected before this certificate became valid'),
+    ]) as unknown,
   })
 })
 
