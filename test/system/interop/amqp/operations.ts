@@ -209,7 +209,9 @@ export class Operations {
       const { fields, ...rest } = this.#publish('a/confirms')
       return { ...rest, fields: { ...fields, exchange: '', routingKey: this.queues[0] } }
     }
-    const channel = random.pick(['a/plain', 'b/plain', 'a/confirms', 'a/confirms', 'a/tx'])
+    // godwit counts a message at once, but it overtakes others only when it is on disk, which a publisher without confirms cannot see.
+    const withoutConfirms = this.#hasPriorities ? ['a/confirms', 'a/confirms'] : ['a/plain', 'b/plain']
+    const channel = random.pick([...withoutConfirms, 'a/confirms', 'a/confirms', 'a/tx'])
     if (channel === 'a/tx') {
       const more = Array.from({ length: this.#hasPriorities ? 0 : random.below(4) }, () => this.#publish(channel))
       this.#planned.push(...more, operation(channel, random.once(4) ? methods.txRollback : methods.txCommit, {}))
