@@ -99,7 +99,8 @@ export class CommandSender {
     const selected = await this.#inOrder(request, () => this.#select(draft, request, visit))
     const { recipients, draft: complete } = selected
     const total = recipients.size
-    const obstacle = total > 0 ? await inSlices(commands.checkRecipients(complete, recipients), clock) : undefined
+    const obstacle =
+      total > 0 ? await inSlices(commands.submissions.checkRecipients(complete, recipients), clock) : undefined
     if (obstacle) throw problemOf(obstacle)
     const held = await inSlices(commands.holds.ofDraft(draft.topic, recipients), clock)
     const warnings = [...selected.warnings, ...warningsOf(draft, commands.admissions), ...holdWarnings(held)]
@@ -109,7 +110,7 @@ export class CommandSender {
 
   /** @throws AdminProblem when the draft is refused */
   #repeatOf(draft: CommandDraft): Acceptance | undefined {
-    const earlier = this.#parts.commands.check(draft)
+    const earlier = this.#parts.commands.submissions.check(draft)
     if (earlier === undefined) checkName(this.#parts.commands, draft.name)
     return earlier && { command: unlessRefused(earlier), repeated: true, warnings: [] }
   }
@@ -133,7 +134,7 @@ export class CommandSender {
   async #select(draft: CommandDraft, request: CommandRequest, visit?: (device: Device) => void): Promise<Selected> {
     const { commands, clock } = this.#parts
     const continuation = await inSlices(Continuation.of(commands, request), clock)
-    const recipients = commands.newRecipients()
+    const recipients = commands.submissions.newRecipients()
     const forbidden = new ForbiddenTopics(this.#parts, draft.topic)
     const add = (device: Device): void => {
       recipients.add(device)
@@ -166,7 +167,7 @@ export class CommandSender {
     this.#checkNode()
     continuation.check()
     const beganMs = Math.floor(clock.wall())
-    const command = unlessRefused(await inSlices(commands.accept(draft, recipients), clock))
+    const command = unlessRefused(await inSlices(commands.submissions.accept(draft, recipients), clock))
     // An earlier command with the same key can arrive from another node between two slices.
     const repeated = command.createdMs < beganMs
     if (!repeated) continuation.takeOver()

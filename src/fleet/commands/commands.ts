@@ -2,17 +2,14 @@ import type { BrokerServices } from '../../clients/broker-services.ts'
 import { ChannelKind, noChannel } from '../../coordination/port/channel.ts'
 import { LargeTableSync } from '../../coordination/tables/large-tables.ts'
 import { isLeader } from '../../coordination/quorum/leader.ts'
-import { whyFull } from '../../store/port.ts'
 import { BackgroundWork } from '../../base/util/background-work.ts'
 import type { Steps } from '../../base/util/steps.ts'
 import { Admissions } from './admissions.ts'
-import { CommandCatalog, overheadBytes, rowBytes } from './catalog.ts'
+import { CommandCatalog } from './catalog.ts'
 import type {
   Command,
   CommandAnswer,
   CommandCounts,
-  CommandDraft,
-  CommandRefusal,
   DeviceKeys,
   Marks,
   Progress,
@@ -20,7 +17,6 @@ import type {
   RecipientName,
 } from './command.ts'
 import { Controls } from './controls.ts'
-import { type ChunkRows, chunkRowsOf, faultOfDraft, faultOfReservedTopics } from './drafts.ts'
 import { Holds } from './holds.ts'
 import { type CommandEvent, OutcomeWriter } from './outcome-writer.ts'
 import {
@@ -39,11 +35,12 @@ import {
   witnessFor,
   witnessOf,
 } from './outcomes.ts'
-import { isNamed, NewRecipients } from './recipient-names.ts'
-import { commandId, encodeAnswer, encodeHeader, rowKey, rowKinds } from './rows.ts'
+import { isNamed } from './recipient-names.ts'
+import { encodeAnswer } from './rows.ts'
 import { Silences, type Stall } from './silences.ts'
 import { commandLimits, type RecipientReason, type RecipientState, recipientStates } from './states.ts'
 import { type Chunk, emptyCounts } from './stored-command.ts'
+import { Submissions } from './submissions.ts'
 
 type CommandParts = Pick<BrokerServices, 'host' | 'clock' | 'store' | 'cluster' | 'accounts' | 'wheel' | 'voters'> & {
   readonly memory: { readonly limitBytes: number }
@@ -62,13 +59,14 @@ const unwrittenAnswerBytes = 256
 /**
  * The commands of the cluster, and the outcome of each recipient.
  *
- *   accept, cancel ───────────────────────┐
+ *   submissions, cancel ──────────────────┐
  *   advance, answered ─▶ OutcomeWriter ───┴─▶ table ◀─▶ other nodes
  *                             └─▶ events        └─▶ CommandCatalog ─▶ openFor, countsOf, visit
  */
 export class Commands {
   /** Whether any recipient is open. A field, because each connect and subscription reads it. */
   hasOpen = false
+  readonly submissions: Submissions
   readonly admissions: Admissions
   readonly holds: Holds
   readonly #parts: CommandParts
@@ -132,6 +130,7 @@ export class Commands {
       },
     })
     this.#controls = new Controls(this.#catalog, this.admissions, this.#circumstances)
+    this.submissions = new Submissions({ ...parts, catalog: this.#catalog, controls: this.#controls })
     this.holds = new Holds(this.#catalog, this.#circumstances)
     this.#silences = new Silences({
       ...this.#circumstances,
@@ -200,84 +199,6 @@ export class Commands {
   }
 
   // ── admin API ──────────────────────────────────────────────────────────────────────────────────────────────────
-
-  /** Checks what does not depend on the recipients. @returns the earlier command if the draft repeats its request */
-  check(draft: CommandDraft): Command | CommandRefusal | undefined {
-    const earlier = draft.idempotency && this.#catalog.byKey.get(draft.idempotency.key)?.header
-    if (earlier === undefined)
-      return (
-        faultOfDraft(draft) ??
-        faultOfReservedTopics(draft, this.#parts.isOrdinaryTopic) ??
-        this.#controls.faultOfOptions(draft)
-      )
-    if (earlier.idempotency?.fingerprint === draft.idempotency?.fingerprint) return earlier
-    return { kind: 'key-reused', text: `idempotencyKey: another request has used this key for command ${earlier.id}` }
-  }
-
-  newRecipients(): NewRecipients {
-    return new NewRecipients(this.#parts.accountOf)
-  }
-
-  /** Makes the remaining checks of `accept`, and stores nothing. */
-  *checkRecipients(draft: CommandDraft, recipients: NewRecipients): Steps<CommandRefusal | undefined> {
-    const chunks = yield* chunkRowsOf(draft, recipients, 0)
-    if (!Array.isArray(chunks)) return chunks
-    const { size } = recipients
-    const wallMs = Math.floor(this.#parts.clock.wall())
-    const header = encodeHeader({
-      ...draft,
-      id: '',
-      createdMs: wallMs,
-      expiresMs: wallMs,
-      cancelledMs: undefined,
-      size,
-    })
-    return this.#lackOfRoom(bytesOfCommand(header, chunks, size), draft.sender)
-  }
-
-  /** Stores a command with all its recipients, or nothing. It repeats `check`. Await `whenConfirmed` before answering the sender. */
-  *accept(draft: CommandDraft, recipients: NewRecipients): Steps<Command | CommandRefusal> {
-    const { clock, host } = this.#parts
-    const catalog = this.#catalog
-    const createdMs = Math.floor(clock.wall())
-    const chunks = this.check(draft) ?? (yield* chunkRowsOf(draft, recipients, createdMs))
-    if (!Array.isArray(chunks)) return chunks
-    const { size, usesGateways } = recipients
-    // The id also orders the command and the retained messages, whose node may have a clock that is ahead.
-    catalog.latestIdMs = Math.max(createdMs, catalog.latestIdMs + 1, this.#parts.cluster.retained.latestStampMs() + 1)
-    const id = commandId(catalog.latestIdMs, host.random.bytes(4))
-    const expiresMs = createdMs + Math.ceil(draft.expiresSeconds * 1000)
-    const header = encodeHeader({
-      ...draft,
-      id,
-      createdMs,
-      expiresMs,
-      cancelledMs: undefined,
-      size,
-      ...(usesGateways && { usesGateways }),
-    })
-    let neededBytes = bytesOfCommand(header, chunks, size)
-    for (const [number, { names, outcomes }] of chunks.entries()) {
-      if (number > 0) yield
-      // Another request can have taken the key or the room during the pause.
-      const instead = this.check(draft) ?? this.#lackOfRoom(neededBytes, draft.sender)
-      if (instead && number > 0) catalog.forget(id)
-      if (instead) return instead
-      catalog.rows.replace(rowKey(id, rowKinds.names, number), names)
-      catalog.rows.replace(rowKey(id, rowKinds.outcomes, number), outcomes)
-      neededBytes -= rowBytes(names) + rowBytes(outcomes)
-    }
-    catalog.rows.replace(rowKey(id, rowKinds.header), header)
-    const stored = catalog.byId.get(id)!
-    while (catalog.load(stored)) yield
-    return stored.header!
-  }
-
-  #lackOfRoom(neededBytes: number, sender: string | undefined): CommandRefusal | undefined {
-    const { store } = this.#parts
-    if (store.full) return { kind: 'full', text: `the command cannot be stored: ${whyFull(store)}` }
-    return this.#catalog.lackOfRoom(neededBytes, sender)
-  }
 
   /** Nothing more is sent. A recipient that already has the command can still acknowledge and answer it. A `stop` becomes `handled`. */
   cancel(id: string): void {
@@ -349,7 +270,7 @@ export class Commands {
     const stored = this.#catalog.byId.get(id)
     if (stored !== undefined && stored.phase !== 'partial') return stored.counts(this.#circumstances)
     const counts = emptyCounts()
-    // `check` can return a command whose recipients are on their way.
+    // `submissions.check` can return a command whose recipients are on their way.
     if (stored) counts.statuses.waiting = counts.states.waiting = counts.results.open = size
     return counts
   }
@@ -600,9 +521,4 @@ export class Commands {
   #leads(): boolean {
     return isLeader(this.#parts.cluster, this.#sync?.channel ?? noChannel) && this.#isCurrent()
   }
-}
-
-function bytesOfCommand(header: string, chunks: readonly ChunkRows[], size: number): number {
-  const otherBytes = overheadBytes.command + 2 * rowBytes(header) + size * overheadBytes.open
-  return chunks.reduce((sum, { names, outcomes }) => sum + rowBytes(names) + rowBytes(outcomes), otherBytes)
 }

@@ -73,7 +73,7 @@ test('a bad request names its field, and sends nothing', async () => {
       status,
       detail: expect.stringMatching(detail) as string,
     })
-  vi.spyOn(parts.commands, 'check').mockReturnValueOnce({ kind: 'full', text: 'no room' })
+  vi.spyOn(parts.commands.submissions, 'check').mockReturnValueOnce({ kind: 'full', text: 'no room' })
   expect(await ask('POST', '/v1/commands', off)).toMatchObject({ status: 409, error: 'full', detail: 'no room' })
   expect(await commands.list()).toEqual({ items: [], total: 0 })
 })

@@ -17,7 +17,7 @@ export function accept(
   text: string,
   more: Partial<CommandDraft> = {},
 ): Command {
-  const recipients = commands.newRecipients()
+  const recipients = commands.submissions.newRecipients()
   for (const device of devices) recipients.add(device)
   const draft: CommandDraft = {
     topic: 'devices/%u/set',
@@ -32,7 +32,7 @@ export function accept(
     idempotency: undefined,
     ...more,
   }
-  const result = finish(commands.accept(draft, recipients))
+  const result = finish(commands.submissions.accept(draft, recipients))
   assert('id' in result, `${text} is refused: ${JSON.stringify(result)}`)
   return result
 }

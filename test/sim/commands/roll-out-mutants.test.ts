@@ -10,6 +10,7 @@ import { isPaced } from '../../../src/fleet/commands/drafts.ts'
 import { RateBudget } from '../../../src/fleet/commands/rate-budget.ts'
 import { Silences } from '../../../src/fleet/commands/silences.ts'
 import { type Standing, StoredCommand } from '../../../src/fleet/commands/stored-command.ts'
+import { Submissions } from '../../../src/fleet/commands/submissions.ts'
 import { DiskStore } from '../../../src/store/disk-store.ts'
 import { patch, searchFailure } from '../patch.ts'
 import { OrderSimulation } from './order-simulation.ts'
@@ -42,10 +43,10 @@ function miscount(change: (standing: Standing) => Partial<Standing>): () => void
 
 function changeDrafts(change: (draft: CommandDraft) => Partial<CommandDraft>): () => void {
   return patch(
-    Commands.prototype,
+    Submissions.prototype,
     'accept',
     (accept) =>
-      function (this: Commands, draft, recipients) {
+      function (this: Submissions, draft, recipients) {
         return accept.call(this, { ...draft, ...change(draft) }, recipients)
       },
   )

@@ -41,7 +41,7 @@ export class Plant extends Site {
     selects = ({ user }: Device): boolean => user === 'pump',
   ): Command {
     const { commands } = this.broker
-    const recipients = commands.newRecipients()
+    const recipients = commands.submissions.newRecipients()
     for (const device of listOf(this.broker)) if (selects(device)) recipients.add(device)
     const draft: CommandDraft = {
       topic: 'set/%u',
@@ -56,7 +56,7 @@ export class Plant extends Site {
       idempotency: undefined,
       ...more,
     }
-    const command = finish(commands.accept(draft, recipients))
+    const command = finish(commands.submissions.accept(draft, recipients))
     if ('kind' in command) throw new Error(command.text)
     this.runTurns()
     return command

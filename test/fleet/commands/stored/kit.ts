@@ -31,7 +31,7 @@ export function draftOf(more: Partial<CommandDraft> = {}): CommandDraft {
 }
 
 export function setOf({ commands }: FleetBroker, devices: readonly Device[]): NewRecipients {
-  const recipients = commands.newRecipients()
+  const recipients = commands.submissions.newRecipients()
   for (const device of devices) recipients.add(device)
   return recipients
 }
@@ -41,7 +41,7 @@ export function offer(
   devices: readonly Device[],
   more?: Partial<CommandDraft>,
 ): Command | CommandRefusal {
-  return finish(broker.commands.accept(draftOf(more), setOf(broker, devices)))
+  return finish(broker.commands.submissions.accept(draftOf(more), setOf(broker, devices)))
 }
 
 export function send(broker: FleetBroker, devices: readonly Device[], more?: Partial<CommandDraft>): Command {

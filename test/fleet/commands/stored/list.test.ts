@@ -172,18 +172,18 @@ test('a client cannot publish the event of a command', () => {
 
 test('two requests with one key give one command, also when their steps alternate', () => {
   const { site, broker, commands, table } = start()
-  const slow = commands.accept(draftOf(withKey('a')), setOf(broker, fleet(600)))
+  const slow = commands.submissions.accept(draftOf(withKey('a')), setOf(broker, fleet(600)))
   while (table.size === 0) slow.next()
   const command = send(broker, fleet(600), withKey('a'))
   expect([finish(slow), offer(broker, [], withKey('a'))]).toEqual([command, command])
-  expect(commands.check(draftOf(withKey('b')))).toMatchObject({ kind: 'key-reused' })
+  expect(commands.submissions.check(draftOf(withKey('b')))).toMatchObject({ kind: 'key-reused' })
   site.advance(100)
   expect([commands.latest(9), table.size]).toEqual([[command], 7])
 })
 
 test('a crash during the acceptance leaves nothing visible, and its rows are removed later', () => {
   const { broker, commands, table, restart } = start()
-  const steps = commands.accept(draftOf(), setOf(broker, fleet(600)))
+  const steps = commands.submissions.accept(draftOf(), setOf(broker, fleet(600)))
   while (table.size < 4) steps.next()
   const next = restart()
   expect([next.broker.commands.latest(9), next.broker.commands.hasOpen]).toEqual([[], false])
@@ -272,7 +272,7 @@ test('a full store refuses commands, and outcomes wait for it', () => {
 
 test('a large command is accepted in small steps, takes little memory, and expires in slices', () => {
   const { site, broker, commands } = start()
-  const steps = commands.accept(draftOf(), setOf(broker, fleet(10_000)))
+  const steps = commands.submissions.accept(draftOf(), setOf(broker, fleet(10_000)))
   let [count, step] = [1, steps.next()]
   for (; !step.done; count++) step = steps.next()
   const command = step.value as Command
