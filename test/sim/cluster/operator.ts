@@ -22,6 +22,7 @@ export class Operator {
   readonly evicted = new Set<NodeId>()
   /** Nodes that were evicted since their last start, and the nodes that evicted them and still know it. */
   readonly #givenUp = new Map<NodeId, Set<NodeId>>()
+  #hasEvicted = false
   readonly #controls = new Map<NodeId, ClusterControl>()
   /** The number of copies that each process has discarded. */
   readonly #evictions = new Map<ClusterControl, number>()
@@ -151,6 +152,8 @@ export class Operator {
         this.hasKept = true
         losses.keeps(message)
       }
+      // An evicted node has restarted, and its sessions are not known yet. The message must arrive, and QoS 2 also adds a dead letter.
+      this.hasKept ||= isKept && message.qos === 2 && this.#hasEvicted
       return isKept
     }
     const evict = forwarding.evict.bind(forwarding)
@@ -159,6 +162,7 @@ export class Operator {
       const isEvicted = cluster.membership.state(other) !== 'left'
       const held = isEvicted ? losses.givesUp(forwarding.findQueue(other), store) : 0
       if (isEvicted) {
+        this.#hasEvicted = true
         this.#givenUp.set(other, (this.#givenUp.get(other) ?? new Set()).add(node))
         if (this.#givenUp.get(other)!.size === 1) this.#simulation.sessions.givesUp(other)
         losses.forgets(node, other, this.#simulation.time.seq)
