@@ -285,6 +285,9 @@ export class RollOutChecker {
     // That turn is also spent if the device's response arrives first, so that no copy is sent.
     for (const { lastCopyMs, answeredMs } of this.#unrecorded)
       if (lastCopyMs < calmSinceMs && answeredMs < Infinity) turnsMs.push(answeredMs)
+    // So is a turn that a crash of the device's node has left unused.
+    for (const [{ firstCopyMs }, atMs] of this.#reservedMs)
+      if (atMs < calmSinceMs && firstCopyMs > atMs + jitterMs) turnsMs.push(atMs)
     return (
       pauseStartMs > Math.max(this.#acceptedMs, calmSinceMs, ...turnsMs) &&
       turnsMs.filter((atMs) => atMs > sinceMs - 60_000).length < perMinute

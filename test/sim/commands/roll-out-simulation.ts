@@ -89,10 +89,19 @@ export class RollOutSimulation {
       this.#operate('resume', id)
       this.#settle()
     }
-    if (this.#kind === 'good')
-      for (const { name, result } of outcomesOf(site.running[0]!.broker, id))
-        assert(result === 'succeeded', `stands still: a good update is ${result} for ${name.id}`)
+    if (this.#kind === 'good') this.#expectSuccess(id)
     return devices.filter(({ hasUpdate }) => hasUpdate).length
+  }
+
+  #expectSuccess(id: string): void {
+    const site = this.#site
+    const other = () => outcomesOf(site.running[0]!.broker, id).find(({ result }) => result !== 'succeeded')
+    // If a crash has lost a copy, the stage is full, and its repeat may still wait for the rate.
+    if (this.#hasFaults && other()?.result === 'open' && this.#plan.perMinute < Infinity) {
+      this.#pass(60_000)
+      this.#settle()
+    }
+    assert(!other(), `stands still: a good update is ${other()?.result} for ${other()?.name.id}`)
   }
 
   #firmware(): Firmware {
