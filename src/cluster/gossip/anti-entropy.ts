@@ -189,7 +189,9 @@ function addResult(
   } else if (replica === undefined) {
     if (digest.version > 0) comparison.newer.push(node)
   } else {
-    const order = compareReplicas(digest.incarnation, digest.version, replica)
+    // The checksum omits tables without changes, so their incarnations are not synchronized.
+    const hasChanges = digest.version > 0 || replica.version > 0
+    const order = hasChanges ? compareReplicas(digest.incarnation, digest.version, replica) : 0
     if (order !== 0) (order > 0 ? comparison.newer : comparison.older).push(node)
     else if (digest.low === replica.table.low && digest.high === replica.table.high) comparison.equal++
     else comparison.different.push(node)

@@ -13,6 +13,10 @@ test('a snapshot is not continued by a node that lacks a change which was applie
   expect(() => runModel(889_934_855)).not.toThrow()
 })
 
+test('a verification reports no difference between empty tables of two incarnations', () => {
+  expect(() => runModel(804_963_055)).not.toThrow()
+})
+
 test('the seeds cover snapshots, requests and dropped frames', () => {
   // Few seeds exceed `pendingBytes`.
   const seedsWithOverruns = [595, 615, 715, 903]
