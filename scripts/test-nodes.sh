@@ -9,6 +9,8 @@ versions=("$@")
 package=node-linux-$(node -p process.arch)
 folder=$(mktemp -d)
 trap 'rm -rf "$folder"' EXIT
+# Some tests run Node as another user.
+chmod 755 "$folder"
 
 npm run -s build
 summaries=()
