@@ -496,8 +496,6 @@ export class DeviceSender implements Timed {
     const { commands } = this.#parts
     if (commands.progressOf(recipient).state === 'sent') commands.mark(recipient, 'isOvertaken')
     commands.advance(recipient, 'refused', 'superseded')
-    // Later retained messages are not marked as newer than this command. If a crash opened the command again, it would follow them.
-    commands.writeSoon()
   }
 
   /** How long a command waits, so that its answer cannot be confused with that to an earlier one. */

@@ -11,7 +11,7 @@ const maxComparedTemplates = 32
 const mark = '\u0001'
 
 interface NewerMessageParts extends Pick<BrokerServices, 'clock' | 'retained'> {
-  readonly commands: Pick<Commands, 'whenFinished'>
+  readonly commands: Pick<Commands, 'whenFinished' | 'writeSoon'>
 }
 
 /** The open commands with one topic, which has this text before its first placeholder and after its last one. */
@@ -44,7 +44,14 @@ export class NewerMessages {
     use.commands++
     uses.set(topic, use)
     this.#latestMs = Math.max(this.#latestMs, timeOfId(command.id))
-    this.#parts.commands.whenFinished(command, () => void (--use.commands === 0 && uses.delete(topic)), true)
+    const { commands } = this.#parts
+    const release = (): void => {
+      if (--use.commands > 0) return
+      uses.delete(topic)
+      // Later messages are not marked as newer. If a crash lost the outcome, the command would be repeated after them.
+      commands.writeSoon()
+    }
+    commands.whenFinished(command, release, true)
   }
 
   /** 0: the message is neither queued nor retained, or no open command can have its topic. */

@@ -155,6 +155,19 @@ test('a superseded command is stored without waiting for the next batch', () => 
   expect(restarted.progressOf({ command, index: 0 })).toMatchObject({ reason: 'superseded' })
 })
 
+test.each([
+  ['an acknowledgement', 0, 'acknowledged'],
+  ['a refusal', 0x80, 'refused'],
+])('%s that ends the last command on a topic is stored without waiting for the next batch', (_, reasonCode, state) => {
+  const { plant } = start()
+  const pump = plant.connect(kept).subscribe('set/+', 1)
+  const command = plant.command('open')
+  puback(pump, messagesOf(pump)[0], reasonCode)
+  const restarted = new InProcessBroker({ store: plant.store }).broker.commands
+  finish(restarted.restore())
+  expect(restarted.progressOf({ command, index: 0 })).toMatchObject({ state })
+})
+
 test('the PUBACK of a command that a message has followed is stored without waiting for the next batch', () => {
   const { plant, publish } = start()
   const pump = plant.connect(kept).subscribe('set/+', 1)
