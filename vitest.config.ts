@@ -99,8 +99,6 @@ export default defineConfig({
     // into a function call. Only coverage reports need it.
     experimental: { viteModuleRunner: hasOption('--coverage'), nodeLoader: false },
     execArgv: [
-      // typescript.mjs needs the module loader of Node.js 20.
-      ...(process.versions.node.startsWith('20.') ? ['--expose-internals'] : []),
       `--import=${new URL('test/support/typescript.mjs', import.meta.url).href}`,
       // Simulations create much garbage, which costs less time in a large young generation.
       '--min-semi-space-size=32',

@@ -30,16 +30,7 @@ updates:
         dependency-type: development
         update-types: [minor, patch]
     ignore:
-      # The next major versions of these do not support Node.js 20.
-      - dependency-name: commander
-        update-types: ['version-update:semver-major']
-      - dependency-name: dependency-cruiser
-        update-types: ['version-update:semver-major']
-      - dependency-name: vitest
-        update-types: ['version-update:semver-major']
-      - dependency-name: '@vitest/*'
-        update-types: ['version-update:semver-major']
-      # Newer types would allow APIs that Node.js 20 lacks.
+      # Newer types would allow APIs that Node.js 26 lacks.
       - dependency-name: '@types/node'
         update-types: ['version-update:semver-major']
       # dependency-cruiser needs TypeScript 6. The compiler is `typescript-native`.

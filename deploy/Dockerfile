@@ -1,6 +1,6 @@
 # Run in the repository root: docker build -f deploy/Dockerfile -t godwit .
 # BASE is an image with Node.js, npm and glibc.
-ARG BASE=node:24-slim
+ARG BASE=node:26-slim
 
 FROM $BASE AS build
 WORKDIR /source

@@ -50,7 +50,8 @@ function shippedOf(entries) {
   const places = new Set(bundled.map((name) => foundFrom('', name, entries)))
   // The loop also visits the places that it adds.
   for (const place of places)
-    for (const wish of Object.keys(entries.get(place).dependencies ?? {})) places.add(foundFrom(place, wish, entries))
+    for (const found of wanted(entries.get(place)).flatMap((wish) => foundFrom(place, wish, entries) ?? []))
+      places.add(found)
   return [...entries].filter(([place, { dev }]) => place !== '' && (!dev || places.has(place)))
 }
 

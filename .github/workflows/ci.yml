@@ -24,7 +24,7 @@ jobs:
         part: [static, core, disk, node-engine, plugins, replica, net, long, peers, ui, prove]
     # The tests install packages of Debian 12, and create namespaces and mounts.
     container:
-      image: node:20-bookworm
+      image: node:26-bookworm
       options: --privileged --init
     steps:
       - uses: actions/checkout@v5

@@ -20,7 +20,7 @@ jobs:
         part: [core, long, peers, ui, net, replica, platforms, node-engine, nodes, bench]
     # The tests install packages of Debian 12, and create namespaces and mounts.
     container:
-      image: node:20-bookworm
+      image: node:26-bookworm
       options: --privileged --init
     steps:
       - uses: actions/checkout@v5
@@ -45,7 +45,7 @@ jobs:
           persist-credentials: false
       - uses: actions/setup-node@v5
         with:
-          node-version: 24
+          node-version: 26
       - name: Compare the tag with the version
         run: |
           version=$(node -p 'require("./package.json").version')
@@ -128,7 +128,7 @@ jobs:
           name: release
       - uses: actions/setup-node@v5
         with:
-          node-version: 24
+          node-version: 26
       - name: Publish the tarball
         run: |
           sha256sum --check SHA256SUMS

@@ -7,6 +7,7 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { Duplex } from 'node:stream'
 import { connect as connectTls } from 'node:tls'
+import 'reflect-metadata'
 import { generate } from 'selfsigned'
 
 const mebibyte = 2 ** 20

@@ -3,6 +3,7 @@ import { execFileSync } from 'node:child_process'
 import { writeFileSync } from 'node:fs'
 import path from 'node:path'
 import { fileURLToPath } from 'node:url'
+import 'reflect-metadata'
 import { generate } from 'selfsigned'
 import { runToEnd, temporaryFolder } from '../support/processes.mjs'
 

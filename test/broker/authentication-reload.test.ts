@@ -166,7 +166,7 @@ test('disconnects clients whose token is for another audience', async () => {
 test('disconnects clients when the token key changes', async () => {
   const broker = await start()
   const client = await enter(broker, 'whoever', await token({ exp: Math.floor(Date.now() / 1000) + 3600 }))
-  files.write('key.pem', generateKeyPairSync('ed25519').publicKey.export({ type: 'spki', format: 'pem' }) as string)
+  files.write('key.pem', generateKeyPairSync('ed25519').publicKey.export({ type: 'spki', format: 'pem' }))
   await reload(broker)
   await client.expectDisconnect(Reason.notAuthorized)
 })

@@ -69,7 +69,7 @@ function hashOf(salt: string): PasswordHash {
 
 /** Runs all callbacks of promises. */
 function settled(): Promise<void> {
-  return new Promise(setImmediate)
+  return new Promise((resolve) => setImmediate(resolve))
 }
 
 function times<T>(count: number, make: (at: number) => T): T[] {

@@ -47,7 +47,7 @@ export async function brokerWith(faults: Faults): Promise<{ port: number; close:
         to.send({ ...packet, messageId: (count % 65_535) + 1 })
     }
     const reader = parser()
-    if (!faults.mute) socket.on('data', (bytes) => reader.parse(bytes))
+    if (!faults.mute) socket.on('data', (bytes: Buffer) => reader.parse(bytes))
     reader.on('packet', (packet) => {
       switch (packet.cmd) {
         case 'connect':

@@ -68,7 +68,7 @@ export async function startScripted(
         if (packet.cmd === 'disconnect') socket.end()
         answer(packet, conversation)
       })
-      socket.on('data', (bytes) => void parser.parse(bytes))
+      socket.on('data', (bytes: Buffer) => void parser.parse(bytes))
     }),
   )
 }

@@ -1,5 +1,6 @@
 import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
+import 'reflect-metadata'
 import { generate } from 'selfsigned'
 
 /** Files of a self-signed certificate, and of a client certificate that it has signed. */

@@ -1,12 +1,12 @@
 import { Readable } from 'node:stream'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { expect, test } from 'vitest'
 import { lineBatches, wholeInput } from '../../src/cli/support/input.ts'
 
 test('returns the same lines, however the bytes are split', async () => {
   const byte = fc.constantFrom(10, 10, 65, 13, 255)
   await fc.assert(
-    fc.asyncProperty(fc.array(fc.array(byte, { minLength: 1 })), async (cuts) => {
+    fc.property(fc.array(fc.array(byte, { minLength: 1 })), async (cuts) => {
       const chunks = cuts.map((bytes) => Buffer.from(bytes))
       const whole = Buffer.concat(chunks).toString('latin1')
       const lines: string[] = []

@@ -5,11 +5,10 @@ import { main, run } from '../support/program.ts'
 
 test.each([
   ['18.20.4', false],
-  ['20.9.0', false],
-  ['20.18.3', false],
-  ['20.19.0', true],
-  ['21.0.0', true],
-  ['24.1.0', true],
+  ['24.24.0', false],
+  ['25.9.0', false],
+  ['26.0.0', true],
+  ['100.1.0', true],
 ])('Node.js %s is supported: %s', (version, will) => expect(nodeVersionFault(version) === undefined).toBe(will))
 
 test('package.json asks for the same version', () => {
@@ -23,6 +22,6 @@ test('reports an old version before loading anything else', async () => {
   expect(await run(process.execPath, ['--import', preload, main, 'start'])).toEqual({
     code: 1,
     out: '',
-    err: 'error: godwit needs Node.js 20.19 or newer, but this is 18.20.4\n',
+    err: 'error: godwit needs Node.js 26 or newer, but this is 18.20.4\n',
   })
 })

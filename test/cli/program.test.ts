@@ -84,6 +84,10 @@ describe('exits with 2 for misspelled commands and options', () => {
     [['sbu'], `error: unknown command 'sbu'\n(Did you mean sub?)\n`],
     [['--port'], `error: unknown option '--port'\n`],
     [['sub', '--topci', 'a'], `error: unknown option '--topci'\n(Did you mean --topic?)\n`],
+    [
+      ['users', 'add', 'alice', 'pass. but got 9: word'],
+      `error: too many arguments for 'add'. Expected 1 argument but got 2.\n`,
+    ],
     [['version', 'x'], `error: too many arguments for 'version'. Expected 0 arguments but got 1.\n`],
   ] as const)
     test(args.join(' '), async () => expect(await godwit(args)).toEqual({ code: 2, out: '', err: wanted }))

@@ -53,7 +53,7 @@ beforeEach(async () => {
   write('users.yaml', JSON.stringify({ users }))
   write('token', 'planted-token')
   write('passwd', readFileSync('test/clients/access/mosquitto-pbkdf2.txt', 'utf8'))
-  write('key.pem', publicKey.export({ type: 'spki', format: 'pem' }) as string)
+  write('key.pem', publicKey.export({ type: 'spki', format: 'pem' }))
   write('ca.pem', '-----BEGIN CERTIFICATE-----\n')
   write('server.key', '-----BEGIN PRIVATE KEY-----\n')
   write(

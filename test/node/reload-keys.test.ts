@@ -36,7 +36,7 @@ const jwks = (...keys: string[]) =>
       x: Buffer.from(x, 'base64').subarray(-32).toString('base64url'),
     })),
   })
-const otherPem = otherPublic.export({ type: 'spki', format: 'pem' }) as string
+const otherPem = otherPublic.export({ type: 'spki', format: 'pem' })
 const [ownDer, otherDer] = [tokenKey, otherPem].map((pem) => pem.split('\n')[1]!) as [string, string]
 const users = (entries: object): string => JSON.stringify({ users: entries })
 const [x, y] = [await quickHash('x'), await quickHash('y')]

@@ -1,4 +1,4 @@
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { expect, test } from 'vitest'
 import { compilePattern } from '../../src/payloads/expressions/cel/library.ts'
 import { longMatch } from '../../src/payloads/expressions/cel/long-match.ts'
@@ -137,7 +137,7 @@ test('an object with many keys is like any other', () => {
   )
 })
 
-test('a match in steps agrees with the library', () => {
+test('a match in steps agrees with the library', async () => {
   const atoms = [
     'a',
     'b',
@@ -158,7 +158,7 @@ test('a match in steps agrees with the library', () => {
   ]
   const part = fc.tuple(fc.constantFrom(...atoms), fc.constantFrom('', '', '*', '?', '{2}', '|'))
   const text = fc.string({ unit: fc.constantFrom(...'ab😀 \nk_'), maxLength: 6 })
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(part, { maxLength: 4 }), fc.array(text, { minLength: 5 }), (parts, texts) => {
       const pattern = compilePattern(parts.flat().join(''))
       for (const one of texts)

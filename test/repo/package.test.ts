@@ -23,8 +23,10 @@ function bundledIn(folder: string): { name: string; version: string; notice: str
 
 test('no bundled library is also installed, except mqtt.js, which programs pass to godwit/client', () => {
   const ofMqtt = new Set(['mqtt'])
+  // mqtt.js can have its own version of a library, with other dependencies.
   for (const name of ofMqtt)
-    for (const needed of Object.keys(packages[`node_modules/${name}`]?.dependencies ?? {})) ofMqtt.add(needed)
+    for (const folder of ['node_modules', 'node_modules/mqtt/node_modules'])
+      for (const needed of Object.keys(packages[`${folder}/${name}`]?.dependencies ?? {})) ofMqtt.add(needed)
   const twice = bundledIn('command')
     .map(({ name }) => name)
     .filter((name) =>

@@ -1,9 +1,9 @@
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { expect, test } from 'vitest'
 import { ExpiryHeap } from '../../src/retain/expiry.ts'
-test('the heap returns the earliest expiry, whatever was removed', () => {
+test('the heap returns the earliest expiry, whatever was removed', async () => {
   const step = fc.record({ remove: fc.boolean(), which: fc.nat(40), time: fc.nat(100) })
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(step, { maxLength: 120, size: 'max' }), (steps) => {
       const heap = new ExpiryHeap<{ heapIndex: number; time: number }>()
       const naive: { heapIndex: number; time: number }[] = []

@@ -1,4 +1,4 @@
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { expect, test } from 'vitest'
 import { finish } from '../../src/base/util/steps.ts'
 import { Message } from '../../src/base/message/message.ts'
@@ -55,7 +55,7 @@ test.each([undefined, 3, 200, 20_000])('a packed message with %s bytes of proper
   }
 })
 
-test('after any changes, the quota tells the bytes of the messages that each owner and publisher has', () => {
+test('after any changes, the quota tells the bytes of the messages that each owner and publisher has', async () => {
   const change = fc.record({
     name: fc.constantFrom('a', 'b', 'ж'),
     clientId: fc.constantFrom(undefined, 'one', 'onf', 'one2'),
@@ -63,7 +63,7 @@ test('after any changes, the quota tells the bytes of the messages that each own
     length: fc.constantFrom(0, 5, 6, 600),
     properties: fc.constantFrom(undefined, Buffer.of(1, 1)),
   })
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(change, { minLength: 10 }), (changes) => {
       const store = new RetainedStore({ messages: Infinity, bytes: Infinity })
       const quotas = new Quotas({ sharePercent: 90 }, () => true)

@@ -1,4 +1,4 @@
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { describe, expect, test } from 'vitest'
 import { parseFilter, type TopicFilter, TopicTable } from '../../src/base/message/topic.ts'
 import { Message } from '../../src/base/message/message.ts'
@@ -183,9 +183,9 @@ test('a search in many topics starts immediately, and continues despite changes'
   expect([...seen].some((name) => name.endsWith('new'))).toBe(false)
 })
 
-test('nodes of the tree split and merge during searches', { tags: ['full'] }, () => {
+test('nodes of the tree split and merge during searches', { tags: ['full'] }, async () => {
   const change = fc.tuple(fc.boolean(), fc.nat(2999), fc.nat(20))
-  fc.assert(
+  await fc.assert(
     fc.property(
       fc.array(change, { minLength: 50, maxLength: 50 }),
       fc.integer({ min: 1, max: 400 }),
@@ -258,8 +258,8 @@ const step = fc.oneof(
   { weight: 1, arbitrary: fc.record({ do: fc.constant('wait' as const), ms: fc.nat(6) }) },
 )
 
-test('any sequence of set, clear, expire and searches gives the same result as a Map', { tags: ['full'] }, () => {
-  fc.assert(
+test('any sequence of set, clear, expire and searches gives the same result as a Map', { tags: ['full'] }, async () => {
+  await fc.assert(
     fc.property(fc.array(step, { maxLength: 80, size: 'max' }), fc.constantFrom(20, 60, Infinity), (steps, limit) => {
       const limits = { messages: limit / 5, bytes: limit * 60 }
       const store = new RetainedStore(limits)

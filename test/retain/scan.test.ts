@@ -1,4 +1,4 @@
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { expect, test } from 'vitest'
 import { FilterScan } from '../../src/retain/scan.ts'
 import { filters, naiveMatches, topicNames } from '../routing/naive.ts'
@@ -13,8 +13,8 @@ const wild = fc.oneof(
   fc.constantFrom('a/+/b', 'a/b/#', '+/b/a', 'a/b', '+/b/#', '+/+/b', 'a/+/b/#', '/b/#', 'b!/+', '+/b!/a'),
 )
 
-test('a skip moves forward, and misses no match', { tags: 'slow' }, () => {
-  fc.assert(
+test('a skip moves forward, and misses no match', { tags: 'slow' }, async () => {
+  await fc.assert(
     fc.property(wild, names, fc.array(names, { maxLength: 30, size: 'max' }), (filter, name, others) => {
       const scan = new FilterScan(filter)
       for (const other of [name, ...others]) {

@@ -1,4 +1,4 @@
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { expect, test } from 'vitest'
 import { Topic, TopicTable } from '../../src/base/message/topic.ts'
 import { FilterIndex } from '../../src/routing/filter-index.ts'
@@ -7,8 +7,8 @@ import { filters, naiveMatches, topicNames } from './naive.ts'
 /** Without filters, a change deletes its key. */
 const changes = fc.array(fc.tuple(fc.nat(5), fc.option(fc.array(filters, { maxLength: 4 }))), { maxLength: 30 })
 
-test('after each change, cached and new topics find the values of a naive map, once and in its order', () => {
-  fc.assert(
+test('after each change, cached and new topics find the values of a naive map, once and in its order', async () => {
+  await fc.assert(
     fc.property(changes, fc.array(topicNames, { minLength: 1, maxLength: 8 }), (steps, names) => {
       const topics = new TopicTable()
       const index = new FilterIndex<number, number>()

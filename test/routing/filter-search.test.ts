@@ -1,4 +1,4 @@
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { expect, test } from 'vitest'
 import { parseFilter, TopicTable } from '../../src/base/message/topic.ts'
 import { SubscriptionTree } from '../../src/routing/tree.ts'
@@ -28,8 +28,8 @@ function subscriptions() {
   return { toggle, search }
 }
 
-test('finds the same filters as a linear search', () => {
-  fc.assert(
+test('finds the same filters as a linear search', async () => {
+  await fc.assert(
     fc.property(fc.array(filters), topicNames, (all, name) => {
       const { toggle, search } = subscriptions()
       all.forEach(toggle)

@@ -1,5 +1,5 @@
 // A simple, slow implementation of MQTT 5.0 section 4.7 that splits strings.
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 
 export function naiveMatches(filter: string, topic: string): boolean {
   if (topic.startsWith('$') && (filter.startsWith('+') || filter.startsWith('#'))) return false

@@ -1,4 +1,4 @@
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { expect, test } from 'vitest'
 import { Message } from '../../src/base/message/message.ts'
 import { noOrigin } from '../../src/base/message/origin.ts'
@@ -35,17 +35,17 @@ const fleets = fc
   }))
 const runs = { seed: 136, numRuns: 30 }
 
-test('each member owns an equal part of the keys', () => {
+test('each member owns an equal part of the keys', async () => {
   const property = fc.property(fleets, ({ members, messages }) => {
     const owners = ownersIn(groupOf(members), messages)
     const mean = messages.length / members.length
     for (const { clientId } of members)
       expect(Math.abs(owners.filter((owner) => owner === clientId).length - mean)).toBeLessThan(4.5 * Math.sqrt(mean))
   })
-  fc.assert(property, runs)
+  await fc.assert(property, runs)
 })
 
-test('a member that leaves or returns moves only its own keys', () => {
+test('a member that leaves or returns moves only its own keys', async () => {
   const property = fc.property(fleets, fc.nat(), ({ members, messages }, at) => {
     const group = groupOf(members)
     const leaver = members[at % members.length]!
@@ -56,7 +56,7 @@ test('a member that leaves or returns moves only its own keys', () => {
     group.join(leaver, grant)
     expect(ownersIn(group, messages)).toEqual(before)
   })
-  fc.assert(property, runs)
+  await fc.assert(property, runs)
 })
 
 test.each([

@@ -1,4 +1,4 @@
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { expect, test } from 'vitest'
 import { Topic, type TopicFilter } from '../../src/base/message/topic.ts'
 import type { Grant, Subscriber } from '../../src/routing/delivery.ts'
@@ -113,9 +113,9 @@ test('a slow member gets fewer messages', () => {
   expect(workers[0]!.freeSlots).toBe(9)
 })
 
-test('any sequence of joins, leaves and selections selects a member, an online one if there is one', () => {
+test('any sequence of joins, leaves and selections selects a member, an online one if there is one', async () => {
   const step = fc.tuple(fc.constantFrom('join', 'leave', 'toggle', 'bar', 'pick'), fc.nat(19))
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(step, { maxLength: 100, size: 'max' }), (steps) => {
       const all = manySubscribers(20, (id) => (id % 2 ? online(id) : offline(id)))
       const members = new Set<Fake>()

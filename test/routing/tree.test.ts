@@ -1,5 +1,5 @@
 import assert from 'node:assert/strict'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { expect, test } from 'vitest'
 import { parseFilter, type Topic, TopicTable } from '../../src/base/message/topic.ts'
 import type { Delivery, Grant, Subscriber } from '../../src/routing/delivery.ts'
@@ -99,8 +99,8 @@ const step = fc.oneof(
   fc.record({ do: fc.constant('match' as const), topic: topicNames }),
 )
 
-test('any sequence of subscribe, unsubscribe and match agrees with a list of subscriptions', () => {
-  fc.assert(
+test('any sequence of subscribe, unsubscribe and match agrees with a list of subscriptions', async () => {
+  await fc.assert(
     fc.property(fc.array(step, { maxLength: 60, size: 'max' }), (steps) => {
       const table = new TopicTable()
       const interests = new Set<string>()
@@ -284,9 +284,9 @@ test.each([{}, { subscriberNumber: 0 }])(
   },
 )
 
-test('levels with few and with many children agree with a set of filters', () => {
+test('levels with few and with many children agree with a set of filters', async () => {
   const names = ['a', 'b', '0'].flatMap((parent) => Array.from({ length: 14 }, (_, child) => `${parent}/${child}`))
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(fc.constantFrom(...names), { minLength: 150, maxLength: 150 }), (toggled) => {
       const tree = new SubscriptionTree<Session>()
       const table = new TopicTable()

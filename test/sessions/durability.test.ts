@@ -1,4 +1,4 @@
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { describe, expect, test } from 'vitest'
 import { DurabilityRules, type DurabilityRule } from '../../src/sessions/durability.ts'
 import { parseFilter, Topic } from '../../src/base/message/topic.ts'
@@ -80,13 +80,13 @@ test('a new instance does not reuse the cached results of another one', () => {
   }
 })
 
-test('gives the same results as a simple filter match for random rules and topics', () => {
+test('gives the same results as a simple filter match for random rules and topics', async () => {
   const durability = fc.constantFrom('fsync', 'os', 'memory')
   const rules = fc.array(fc.record({ filter: filters.map((text) => parseFilter(text).filter), durability }), {
     maxLength: 5,
   })
   const asked = fc.array(topicNames, { minLength: 1, maxLength: 5 })
-  fc.assert(
+  await fc.assert(
     fc.property(rules, asked, durability, (given, names, listener) => {
       const made = new DurabilityRules(given)
       for (const name of names) {

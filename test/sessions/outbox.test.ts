@@ -1,4 +1,4 @@
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { describe, expect, test } from 'vitest'
 import { Message } from '../../src/base/message/message.ts'
 import type { QoS } from '../../src/base/message/topic.ts'
@@ -222,8 +222,8 @@ const step: fc.Arbitrary<Step> = fc.oneof(
 )
 
 describe('an outbox', () => {
-  test('behaves like a list', { tags: ['full'] }, () => {
-    fc.assert(
+  test('behaves like a list', { tags: ['full'] }, async () => {
+    await fc.assert(
       fc.property(
         fc.record({
           keepsSent: fc.boolean(),

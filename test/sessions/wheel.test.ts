@@ -1,4 +1,4 @@
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { describe, expect, test } from 'vitest'
 import { type Timed, TimingWheel } from '../../src/sessions/wheel.ts'
 
@@ -86,8 +86,8 @@ describe('a timing wheel', () => {
     expect([ticks.size <= 2, item.calls]).toEqual([true, [7_654_400]])
   })
 
-  test('behaves like a list', () => {
-    fc.assert(fc.property(fc.nat(300_000), fc.array(step, { maxLength: 80 }), run), { numRuns: 2000 })
+  test('behaves like a list', async () => {
+    await fc.assert(fc.property(fc.nat(300_000), fc.array(step, { maxLength: 80 }), run), { numRuns: 2000 })
   })
 })
 

@@ -1,4 +1,4 @@
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { describe, expect, test } from 'vitest'
 import { PagedArray } from '../../src/store/paged-array.ts'
 
@@ -13,8 +13,8 @@ describe('PagedArray', () => {
     fc.nat(3),
   )
 
-  test('behaves like a map', () => {
-    fc.assert(
+  test('behaves like a map', async () => {
+    await fc.assert(
       fc.property(commands(number), (steps) => {
         const numbered = new PagedArray<{ at: number }>()
         const map = new Map<number, { at: number }>()

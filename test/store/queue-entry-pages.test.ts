@@ -1,4 +1,4 @@
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { describe, expect, test } from 'vitest'
 import { noPage, type QueueEntryPage, pageSlots, QueueEntryPages, slotsFor } from '../../src/store/queue-entry-pages.ts'
 
@@ -13,9 +13,9 @@ describe('QueueEntryPages', () => {
     [5_000_000, 8_388_608],
   ] as const)('a queue of %i has %i', (length, slots) => expect(slotsFor(length)).toBe(slots))
 
-  test('blocks do not overlap, contain zeros, and are reused', () => {
+  test('blocks do not overlap, contain zeros, and are reused', async () => {
     const block = fc.record({ length: fc.oneof(fc.integer({ min: 1, max: 40 }), fc.constant(3000)), ends: fc.nat(8) })
-    fc.assert(
+    await fc.assert(
       fc.property(fc.array(block, { maxLength: 400 }), (steps) => {
         const slots = new QueueEntryPages()
         const held: { page: QueueEntryPage; first: number; count: number; mark: number }[] = []

@@ -68,7 +68,7 @@ const quick = { memoryKiB: 64, passes: 1 }
 export function token(payload: object, key = privateKey): Promise<string> {
   return new SignJWT({ iss: 'i', aud: 'a', sub: 'thing', ...payload }).setProtectedHeader({ alg: 'EdDSA' }).sign(key)
 }
-export const tokenKey = publicKey.export({ type: 'spki', format: 'pem' }) as string
+export const tokenKey = publicKey.export({ type: 'spki', format: 'pem' })
 
 /** The client side of SCRAM-SHA-256, implemented from RFC 5802. */
 export class ScramClient {

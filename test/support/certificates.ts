@@ -1,3 +1,4 @@
+import 'reflect-metadata'
 import { generate } from 'selfsigned'
 import type { TlsSettings } from '../../src/node/config/listener.ts'
 

@@ -1,5 +1,5 @@
 // Vitest runs this before each test file.
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { afterEach } from 'vitest'
 import { openWaits } from './condition.ts'
 import { givenSeed } from './size.ts'

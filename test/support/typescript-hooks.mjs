@@ -1,9 +1,12 @@
 // Module hook that lets Node import TypeScript files. typescript.mjs registers it.
 import { createHash, randomUUID } from 'node:crypto'
 import { existsSync, mkdirSync, readFileSync, renameSync, writeFileSync } from 'node:fs'
+import { createRequire } from 'node:module'
 import { join } from 'node:path'
 import { fileURLToPath } from 'node:url'
 
+/** Hooks are synchronous, and most processes find all files compiled and never need Rolldown. */
+const require = createRequire(import.meta.url)
 const root = fileURLToPath(new URL('../..', import.meta.url))
 /** Each test process imports hundreds of the same files, so the compiled files are kept. */
 const cache = join(root, 'node_modules/.cache/typescript')
@@ -20,24 +23,24 @@ export function cachePathOf(path) {
   return join(cache, hashOf(settings, path, readFileSync(path)))
 }
 
-export async function load(url, context, next) {
+export function load(url, context, next) {
   const { protocol, pathname } = new URL(url)
   if (protocol !== 'file:' || !/\.tsx?$/.test(pathname)) return next(url, context)
   const path = fileURLToPath(url)
   const compiled = cachePathOf(path)
-  if (!existsSync(compiled)) await compile(path, compiled)
+  if (!existsSync(compiled)) compile(path, compiled)
   return { format: 'module', source: readFileSync(compiled), shortCircuit: true }
 }
 
 let tsconfigs
 
-async function compile(path, target) {
-  const { transformSync, TsconfigCache } = await import('rolldown/utils')
+function compile(path, target) {
+  const { transformSync, TsconfigCache } = require('rolldown/utils')
   tsconfigs ??= new TsconfigCache()
   const source = readFileSync(path, 'utf8')
   const { code, map, errors } = transformSync(
     path,
-    usesPlugins ? await rewritten(source, path) : source,
+    usesPlugins ? rewritten(source, path) : source,
     { sourcemap: true },
     tsconfigs,
   )
@@ -47,9 +50,9 @@ async function compile(path, target) {
 }
 
 /** Calls the plugins as Rolldown does. */
-async function rewritten(code, path) {
-  const { parseAst } = await import('rolldown/parseAst')
-  const { v8Plugins } = await import('../../scripts/v8-plugins.mjs')
+function rewritten(code, path) {
+  const { parseAst } = require('rolldown/parseAst')
+  const { v8Plugins } = require('../../scripts/v8-plugins.mjs')
   for (const { filter, handler } of v8Plugins.map(({ transform }) => transform))
     if (filter.id.test(path) && code.includes(filter.code ?? '')) code = handler.call({ parse: parseAst }, code, path)
   return code

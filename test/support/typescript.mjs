@@ -1,23 +1,10 @@
 // `node --import ./test/support/typescript.mjs FILE.ts` runs TypeScript without a build. Types are not checked.
 import { readFileSync } from 'node:fs'
-import { createRequire, register, SourceMap } from 'node:module'
+import { registerHooks, SourceMap } from 'node:module'
 import { fileURLToPath } from 'node:url'
 import { cachePathOf, load, resolve } from './typescript-hooks.mjs'
 
-if (process.versions.node.startsWith('20.') && process.execArgv.includes('--expose-internals')) hookInThisThread()
-else register('./typescript-hooks.mjs', import.meta.url)
-
-/**
- * `register` runs the hooks in another thread, with a message for each of thousands of imports. Node.js 20 has no public way to
- * avoid that thread.
- */
-function hookInThisThread() {
-  const loader = createRequire(import.meta.url)('internal/modules/esm/loader').getOrInitializeCascadedLoader()
-  const [nextResolve, nextLoad] = [loader.resolve.bind(loader), loader.load.bind(loader)]
-  loader.resolve = (specifier, parentURL, attributes) =>
-    resolve(`${specifier}`, { parentURL }, () => nextResolve(specifier, parentURL, attributes))
-  loader.load = async (url, context) => ({ responseURL: url, ...(await load(url, context, nextLoad)) })
-}
+registerHooks({ resolve, load })
 
 // Node would read the source maps of all modules while they load, which takes over a second in each process. So the modules name no
 // map, and a map is read when a stack trace needs it.

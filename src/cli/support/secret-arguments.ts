@@ -12,6 +12,8 @@ export function withoutSecrets(message: string, args: readonly string[], env: Io
     // `-Psecret` and a long option with one dash look the same.
     /'-[a-z][a-z-]+'$/.test(found) ? `${start}${hidden}': a long option begins with two dashes` : `${start}${hidden}'`,
   )
+  // Commander lists all arguments, and an extra one is often a password.
+  text = text.replace(/(too many arguments.*? but got \d+): [^]*\./, '$1.')
   for (const [name = '', value = ''] of given) {
     if (value.length < minSecretLength || !isSecret(name, value)) continue
     const shown = /^\w+:\/\/.*[@?]/s.test(value) ? shownUrl(value) : hidden

@@ -1,5 +1,4 @@
 import type { ByteStream, PeerCertificate } from '../../base/host.ts'
-import { attempt } from '../../base/util/attempt.ts'
 import type { JwtKey } from './login/jwt-keys.ts'
 import type { Rotation } from './login/old-password.ts'
 import type { Restriction, Rule } from './rules/rules.ts'
@@ -178,12 +177,6 @@ export function isName(value: unknown): value is string {
     value.length > 0 &&
     value.length <= maxNameChars &&
     !controls.test(value) &&
-    isWellFormed(value)
+    value.isWellFormed()
   )
-}
-
-// The types of Node.js 20 do not have `String.prototype.isWellFormed`. `encodeURIComponent` throws for a lone
-// surrogate.
-function isWellFormed(text: string): boolean {
-  return attempt(() => encodeURIComponent(text)) !== undefined
 }

@@ -83,7 +83,7 @@ export function parseAddress(given: string): ListenAddress | string {
   return path === '' || path === '/' ? { ...address, path: '' } : `a ${scheme}:// address has no path`
 }
 
-/** The size of `sun_path` on Linux, less its terminator. Node.js 20 would cut a longer path. */
+/** The size of `sun_path` on Linux, less its terminator. */
 const maxSocketPathBytes = 107
 
 function parseSocketPath(text: string): ListenAddress | string {

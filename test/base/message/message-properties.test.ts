@@ -1,4 +1,4 @@
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { expect, test } from 'vitest'
 import { decodeMessageProperties, encodeMessageProperties } from '../../../src/base/message/message-properties.ts'
 
@@ -15,8 +15,8 @@ const all = fc.record(
   { requiredKeys: [] },
 )
 
-test('what is encoded can be decoded', () => {
-  fc.assert(
+test('what is encoded can be decoded', async () => {
+  await fc.assert(
     fc.property(all, (properties) => {
       const block = encodeMessageProperties(properties, limits)
       expect(block === undefined).toBe(Object.keys(properties).length === 0)

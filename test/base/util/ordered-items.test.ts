@@ -1,5 +1,5 @@
 import assert from 'node:assert/strict'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { expect, test } from 'vitest'
 import { OrderedItems } from '../../../src/base/util/ordered-items.ts'
 
@@ -10,8 +10,8 @@ const run = fc.record({
   stride: fc.constantFrom(1, 1, 0, -1, 2, 37),
 })
 
-test('runs of ascending, repeated and scattered names agree with a map', () => {
-  fc.assert(
+test('runs of ascending, repeated and scattered names agree with a map', async () => {
+  await fc.assert(
     fc.property(fc.array(run, { minLength: 10 }), (runs) => {
       const items = new OrderedItems()
       const model = new Map<string, { name: string }>()

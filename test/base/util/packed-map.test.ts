@@ -1,5 +1,5 @@
 import assert from 'node:assert/strict'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { expect, test } from 'vitest'
 import { bucketCount, bucketOf } from '../../../src/base/util/bucket-map.ts'
 import { PackedMap } from '../../../src/base/util/packed-map.ts'
@@ -26,8 +26,8 @@ const text = fc.array(piece, { maxLength: 8 }).map((pieces) => pieces.join(''))
 const rowOf = (at: number, round = 0) =>
   `\u0001myf${(mix(at + round) >>> 8).toString(36)}\u0002node-a\u000210.0.${at >> 8}.${at & 255}:40000\u0002disconnected\u0001firmware=1.${at % 7}`
 
-test('each packed text stays readable while later ones add samples', () => {
-  fc.assert(
+test('each packed text stays readable while later ones add samples', async () => {
+  await fc.assert(
     fc.property(fc.array(text, { maxLength: 40, size: 'max' }), (texts) => {
       const packer = new TextPacker()
       const results = texts.map((one) => {
@@ -58,14 +58,14 @@ test('long texts are packed, also when the samples are full', () => {
   }
 })
 
-test('runs of changes agree with a map, also during an iteration', () => {
+test('runs of changes agree with a map, also during an iteration', async () => {
   const run = fc.record({
     action: fc.constantFrom('set', 'set', 'delete', 'next'),
     first: fc.nat(keys.length),
     count: fc.nat(200),
     value: text,
   })
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(run, { minLength: 20 }), (runs) => {
       const map = new PackedMap(0x5eed)
       const model = new Map<string, string>()

@@ -1,7 +1,5 @@
 import 'reflect-metadata'
 import { webcrypto, X509Certificate } from 'node:crypto'
-// If `toLegacyObject` is the first to load this module, Node.js 20 leaves it without `createSecureContext` for later tests.
-import 'node:tls'
 import * as x509 from '@peculiar/x509'
 import { describe, expect, test } from 'vitest'
 import { CertificateAuthenticator, type CertificateName } from '../../../src/clients/access/login/certificate.ts'

@@ -1,5 +1,5 @@
 import { BlockList } from 'node:net'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { expect, test } from 'vitest'
 import { Topic } from '../../../src/base/message/topic.ts'
 import { compileConditions, parseAddress } from '../../../src/clients/access/rules/conditions.ts'
@@ -45,8 +45,8 @@ test.for<[Who, user: string | undefined, clientId: string, remote: string, match
   expect(may(permissionsOf(rule('allow', { everybody: true }), rule('deny', who)))).toBe(!matches)
 })
 
-test('ranges contain the same addresses as those of Node.js', () => {
-  fc.assert(
+test('ranges contain the same addresses as those of Node.js', async () => {
+  await fc.assert(
     fc.property(
       fc.boolean(),
       fc.bigInt(0n, 2n ** 128n - 1n),

@@ -1,4 +1,4 @@
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { describe, expect, test } from 'vitest'
 import { parseTopicName, Topic, type TopicFilter } from '../../../src/base/message/topic.ts'
 import { identityOf } from '../../../src/clients/access/login/claims.ts'
@@ -180,13 +180,15 @@ describe('any acl', () => {
   })
   const brokerRules = fc.option(fc.array(brokerRule, { maxLength: 4 }), { nil: undefined, freq: 2 })
 
-  function holds(check: (rights: ClientPermissions, acl: Acl, without: ClientPermissions) => void): void {
+  async function holds(
+    check: (rights: ClientPermissions, acl: Acl, without: ClientPermissions) => void,
+  ): Promise<void> {
     const property = fc.property(acls, brokerRules, (acl, rules) => {
       const rights = rightsOf(acl, rules)
       fc.pre(typeof rights !== 'string')
       check(rights, acl, rightsOf(undefined, rules) as ClientPermissions)
     })
-    fc.assert(property, { numRuns: 300 })
+    await fc.assert(property, { numRuns: 300 })
   }
 
   test('allows nothing that is denied without it', () =>

@@ -16,7 +16,7 @@ const pairs = {
   p521: generateKeyPairSync('ec', { namedCurve: 'P-521' }),
   ed: generateKeyPairSync('ed25519'),
 }
-const pem = (key: KeyObject): string => key.export({ type: 'spki', format: 'pem' }) as string
+const pem = (key: KeyObject): string => key.export({ type: 'spki', format: 'pem' })
 
 function usable(key: JwtKey | string | undefined): JwtKey {
   if (typeof key !== 'object') throw new Error(key ?? 'not for tokens')
@@ -312,7 +312,7 @@ describe('keys', () => {
   })
 
   test('accepts a public key in PEM, never a private one', () => {
-    expect(() => publicJwk(pairs.rsa.privateKey.export({ type: 'pkcs8', format: 'pem' }) as string)).toThrow(
+    expect(() => publicJwk(pairs.rsa.privateKey.export({ type: 'pkcs8', format: 'pem' }))).toThrow(
       'contains a private key: use the public key',
     )
     expect(() => publicJwk('-----BEGIN PUBLIC KEY-----\nplanted\n-----END PUBLIC KEY-----')).toThrow(

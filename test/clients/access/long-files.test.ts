@@ -1,4 +1,4 @@
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { describe, expect, test } from 'vitest'
 import { explain } from '../../../src/clients/access/rules/explain.ts'
 import { ShardedMap } from '../../../src/base/util/sharded-map.ts'
@@ -106,7 +106,7 @@ test('truncates long lines in messages', () => {
   expect(new ConfigError([{ source: 'acl', message: 'x'.repeat(1e6) }]).message.length).toBe(1000)
 })
 
-test('reads a sharded map', () => {
+test('reads a sharded map', async () => {
   const [long, model] = [new ShardedMap<number>(), new Map<string, number>()]
   const check = (): void => {
     expect(long.size).toBe(model.size)
@@ -117,7 +117,7 @@ test('reads a sharded map', () => {
     model.set(`n${at}`, at)
   }
   check()
-  fc.assert(
+  await fc.assert(
     fc.property(fc.nat(20_000), fc.nat(), (at, value) => {
       const name = `n${at}`
       expect([long.has(name), long.get(name)]).toEqual([model.has(name), model.get(name)])

@@ -1,4 +1,4 @@
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { describe, expect, test } from 'vitest'
 import { patternOf } from '../../../src/clients/access/rules/placeholders.ts'
 import { RequestedTopic, RuleTree } from '../../../src/clients/access/rules/rule-tree.ts'
@@ -29,8 +29,8 @@ function overlapping(tree: RuleTree<string>, asked: string): string[] {
 const covers = (wide: string, narrow: string): boolean => covering(treeOf(wide), narrow).length > 0
 const overlaps = (one: string, other: string): boolean => overlapping(treeOf(one), other).length > 0
 
-test('matches topics as the MQTT standard defines', () => {
-  fc.assert(
+test('matches topics as the MQTT standard defines', async () => {
+  await fc.assert(
     fc.property(filters, topicNames, (filter, topic) => {
       expect(covers(filter, topic)).toBe(naiveMatches(filter, topic))
     }),
@@ -81,8 +81,8 @@ test('covering and overlapping filters agree with a check of every topic, alone 
   expect(small.length).toBeGreaterThan(150)
 })
 
-test('for longer filters, covering implies matching, and overlapping is symmetric', () => {
-  fc.assert(
+test('for longer filters, covering implies matching, and overlapping is symmetric', async () => {
+  await fc.assert(
     fc.property(filters, filters, topicNames, (one, other, topic) => {
       expect(overlaps(one, other)).toBe(overlaps(other, one))
       if (covers(one, other)) expect(overlaps(one, other)).toBe(true)

@@ -1,4 +1,4 @@
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { expect, test } from 'vitest'
 import { readAclFile } from '../../../src/clients/access/rules/acl-file.ts'
 import { RequestedTopic } from '../../../src/clients/access/rules/rule-tree.ts'
@@ -9,8 +9,8 @@ const filter = fc
   .tuple(fc.array(fc.constantFrom('a', 'b', '', '+', '$s'), { maxLength: 3 }), fc.boolean())
   .map(([levels, open]) => [...levels, ...(open ? ['#'] : [])].join('/') || '#')
 
-test('topic lines match as the same rules of a configuration do', () => {
-  fc.assert(
+test('topic lines match as the same rules of a configuration do', async () => {
+  await fc.assert(
     fc.property(fc.array(fc.tuple(user, filter), { minLength: 20 }), user, filter, (lines, name, wanted) => {
       const packed = readAclFile('acl', lines.map(([who, topic]) => `user ${who}\ntopic read ${topic}\n`).join(''), [])!
       const model = compileRules(

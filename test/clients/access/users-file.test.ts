@@ -1,4 +1,4 @@
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { describe, expect, test } from 'vitest'
 import type { LineError } from '../../../src/clients/access/login/mosquitto-passwords.ts'
 import { finish } from '../../../src/base/util/steps.ts'
@@ -36,8 +36,8 @@ const files = fc
   )
   .map(([head, list]) => head + list.map((entry, at) => entry(`u${at}`)).join(''))
 
-test('reads entries as YAML', () => {
-  fc.assert(
+test('reads entries as YAML', async () => {
+  await fc.assert(
     fc.property(files, (text) => {
       // A file with an anchor is read completely by the YAML parser.
       const whole = text.replace('users:', 'users: &all')
@@ -46,8 +46,8 @@ test('reads entries as YAML', () => {
   )
 })
 
-test('a change keeps all other users', () => {
-  fc.assert(
+test('a change keeps all other users', async () => {
+  await fc.assert(
     fc.property(files, fc.constantFrom('u0', 'u2', 'new'), fc.boolean(), (text, name, removes) => {
       const file = opened(text)
       const before = file.users

@@ -1,5 +1,5 @@
 import { isIP, isIPv4 } from 'node:net'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { describe, expect, test } from 'vitest'
 import { isLoopbackAddress, addressKey, parseV4, parseV6 } from '../../../src/clients/connections/address.ts'
 import { ConnectionRates } from '../../../src/clients/limits/rates/connection-rates.ts'
@@ -47,7 +47,7 @@ describe('groups clients by address', () => {
     test(`${address} ${wanted ? 'is' : 'is not'} a loopback address`, () =>
       expect(isLoopbackAddress(address)).toBe(wanted))
 
-  test('accepts the same addresses as the parser of Node.js', () => {
+  test('accepts the same addresses as the parser of Node.js', async () => {
     const part = fc.oneof(
       fc.constantFrom('', '0', '1', 'ffff', '12345', 'g', ':', '1.2.3.4', '256', '::'),
       fc.nat(70_000).map((value) => value.toString(16)),
@@ -58,7 +58,7 @@ describe('groups clients by address', () => {
       fc.array(part, { maxLength: 9 }).map((parts) => parts.join(':')),
       fc.array(fc.nat(300).map(String), { maxLength: 5 }).map((parts) => parts.join('.')),
     )
-    fc.assert(
+    await fc.assert(
       fc.property(text, (address) => {
         expect(parseV4(address) !== undefined).toBe(isIPv4(address))
         expect(parseV6(address) !== undefined).toBe(isIP(address) === 6)

@@ -101,7 +101,7 @@ export async function scriptedRemote() {
     const parser = mqttPacket.parser()
     let protocolVersion = 4
     const send = (packet: Packet): void => void socket.write(mqttPacket.generate(packet, { protocolVersion }))
-    socket.on('data', (chunk) => parser.parse(chunk))
+    socket.on('data', (chunk: Buffer) => parser.parse(chunk))
     parser.on('packet', (packet: Packet) => {
       if (socket.writableEnded) return
       script.packets.push(packet)

@@ -1,4 +1,4 @@
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { expect, test } from 'vitest'
 import { compileExpression } from '../../../src/payloads/expressions/expression.ts'
 import { JsonReader } from '../../../src/payloads/expressions/json-reader.ts'
@@ -95,7 +95,7 @@ test('a long key or text may be divided at any place of an escape', () => {
   }
 })
 
-test('the reader agrees with JSON.parse, also on damaged texts', () => {
+test('the reader agrees with JSON.parse, also on damaged texts', async () => {
   const attempt = (read: () => unknown): unknown => {
     try {
       return JSON.stringify(read(), (_, value: unknown) => (typeof value === 'bigint' ? Number(value) : value))
@@ -104,7 +104,7 @@ test('the reader agrees with JSON.parse, also on damaged texts', () => {
     }
   }
   const edit = fc.constantFrom('', ' ', ...'{}[]",:\\-+.e0\n')
-  fc.assert(
+  await fc.assert(
     fc.property(fc.json({ stringUnit: 'binary' }), fc.nat(), fc.nat(1), edit, (json, place, removed, added) => {
       const at = place % json.length
       const text = json.slice(0, at) + added + json.slice(at + removed)

@@ -1,4 +1,4 @@
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { describe, expect, test } from 'vitest'
 import { CorruptRecordError, RecordReader, RecordWriter } from '../../../src/store/records/codec.ts'
 
@@ -46,8 +46,8 @@ function read(reader: RecordReader, one: Field): unknown {
 }
 
 describe('fields of a record', () => {
-  test('are read as they were written', () => {
-    fc.assert(
+  test('are read as they were written', async () => {
+    await fc.assert(
       fc.property(fc.array(field), (fields) => {
         const writer = new RecordWriter(1)
         for (const one of fields) write(writer, one)
@@ -60,8 +60,8 @@ describe('fields of a record', () => {
     )
   })
 
-  test('truncated or random, are refused or read within their bounds', () => {
-    fc.assert(
+  test('truncated or random, are refused or read within their bounds', async () => {
+    await fc.assert(
       fc.property(fc.array(field), fc.uint8Array({ maxLength: 60 }), fc.boolean(), (fields, noise, cut) => {
         const writer = new RecordWriter()
         for (const one of fields) write(writer, one)

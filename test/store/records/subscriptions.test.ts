@@ -1,4 +1,4 @@
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { describe, expect, test } from 'vitest'
 import { RecordReader, RecordWriter } from '../../../src/store/records/codec.ts'
 import { writeSubscription } from '../../../src/store/records/records.ts'
@@ -25,14 +25,14 @@ describe('PackedSubscriptions', () => {
     expect([[...read], read.size, reader.left]).toEqual([grants, grants.length, 0])
   })
 
-  test('behave like a map', () => {
+  test('behave like a map', async () => {
     // Filters with common prefixes, with one-byte and two-byte characters, and more than fit in one string.
     const filter = fc.oneof(
       fc.constantFrom('a', 'a/b', 'c/#', 'ä/+', '温度/+', 'x'.repeat(127), 'x'.repeat(128), 'y'.repeat(65_535)),
       fc.nat(60).map(String),
     )
     const grants = [0, 1, 2, 127, 128, 0x7fff_ffff, -0x8000_0000, -1]
-    fc.assert(
+    await fc.assert(
       fc.property(fc.nat(40), commands(filter), (first, steps) => {
         const grantsBefore = Array.from({ length: first }, (_, at) => [String(at), at] as const)
         const subscriptions = PackedSubscriptions.of(grantsBefore)

@@ -12,10 +12,10 @@ import type { TestBroker } from '../../support/broker.ts'
 
 // Tests with mqtt.js, an independent client implementation.
 
-// test/library/client/newest-mqtt.test.ts sets the variable.
+// test/library/client/older-mqtt.test.ts sets the variable.
 const connect =
-  process.env['TEST_MQTT'] === 'newest'
-    ? ((await import('mqtt-newest')).connect as unknown as typeof connectInstalled)
+  process.env['TEST_MQTT'] === 'older'
+    ? ((await import('mqtt-older')).connect as unknown as typeof connectInstalled)
     : connectInstalled
 
 export const versions = [3, 4, 5] as const

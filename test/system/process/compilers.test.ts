@@ -65,10 +65,8 @@ test('the young generation stays small after a thread has started', async () => 
   expect(broker.out.text).toContain('growth 0 with')
 })
 
-const hasMaglev = Number.parseInt(process.versions.node) >= 22
-
 test.skipIf(process.platform !== 'linux').each([1, 2])(
-  "on %i cores, V8's helper threads have a lower priority, and with Maglev a still lower one for a fleet",
+  "on %i cores, V8's helper threads have a lower priority, and a still lower one for a fleet",
   async (count) => {
     const port = String(await freePort())
     const core = /Cpus_allowed_list:\s*(\d+)/.exec(readFileSync('/proc/self/status', 'utf8'))![1]!
@@ -84,7 +82,6 @@ test.skipIf(process.platform !== 'linux').each([1, 2])(
         .filter((priority) => priority !== getPriority(broker.pid))
     const loweredBy = (steps: number) => Array.from({ length: 4 }, () => Math.min(19, getPriority() + steps))
     expect(lowered()).toEqual(loweredBy(4))
-    if (!hasMaglev) return
     godwit(['bench', 'conn', '-p', port, '-n', '1000', '--hold', '600'])
     await expect.poll(lowered, { timeout: 30_000 }).toEqual(loweredBy(10))
   },

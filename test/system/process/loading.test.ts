@@ -8,10 +8,15 @@ import { godwit, startGodwit, temporary } from '../../support/program.ts'
 // To start fast, a broker loads large modules only when its configuration needs them. The test reads the loaded modules from the
 // coverage report of Node.
 
+/** The bundler names this file after a folder of the library. */
+const x509File = readdirSync('dist/command').find((file) =>
+  readFileSync(join('dist/command', file), 'latin1').includes('X509CrlGenerator'),
+)
+
 const heavy = new Map([
   ['jose', '/node_modules/jose/'],
   ['ws', '/node_modules/ws/'],
-  ['x509', '/dist/command/x509'],
+  ['x509', `/dist/command/${x509File}`],
   ['cluster', '/dist/command/node-cluster-'],
   ['admin routes', '/dist/command/admin-routes-index-'],
   ['amqp', '/dist/command/protocols-amqp-'],
@@ -51,7 +56,7 @@ describe('a broker loads', () => {
     test(what, async () => {
       const folder = temporary()
       const authority = await Authority.make('ours')
-      const { cert, key } = await authority.issue('server')
+      const { cert, key } = await authority.issue('CN=server')
       const list = await authority.revoke([])
       const files = { 'cert.pem': cert, 'key.pem': key, 'ca.pem': authority.cert, 'list.pem': list }
       for (const [name, { pem }] of Object.entries(files)) writeFileSync(join(folder, name), pem)

@@ -106,7 +106,7 @@ export class Client {
       this.onNews?.()
     })
     parser.on('error', (fault: Error) => this.#blame(`sent what is no MQTT: ${fault.message}`))
-    socket.on('data', (chunk) => this.#socket === socket && parser.parse(chunk))
+    socket.on('data', (chunk: Buffer) => this.#socket === socket && parser.parse(chunk))
     socket.on('error', () => {})
     socket.on('close', () => this.#socket === socket && this.#cut())
     this.#send(this.#connectPacket(will))

@@ -58,7 +58,7 @@ export function Chart(props: ChartProps): VNode {
     format = (value: number) => (fit ? exact.format(value) : value < 1 ? compact.format(value) : number(value)),
   } = props
   const box = useRef<HTMLDivElement>(null)
-  const plot = useRef<uPlot>()
+  const plot = useRef<uPlot>(undefined)
   const latest = useRef(props)
   const [pointed, setPointed] = useState<number>()
   latest.current = props
@@ -82,7 +82,7 @@ export function Chart(props: ChartProps): VNode {
         ref={box}
         role="img"
         aria-label={`${visible(title)} over time`}
-        style={{ minHeight: height }}
+        style={{ minHeight: `${height}px` }}
       />
       <div class="chart-legend">
         {Object.entries(series).map(([name, values], line) => {

@@ -1,4 +1,10 @@
-import type { ComponentChildren, InputHTMLAttributes, TextareaHTMLAttributes, VNode } from 'preact'
+import type {
+  ComponentChildren,
+  InputHTMLAttributes,
+  LooseInputHTMLAttributes,
+  TextareaHTMLAttributes,
+  VNode,
+} from 'preact'
 import { useId, useState } from 'preact/hooks'
 import { visible } from '../format.ts'
 import { type Parent, Problem } from './display.tsx'
@@ -76,12 +82,14 @@ interface Labelled {
   readonly hint?: string
 }
 
-export function Field({ label, hint, ...input }: Labelled & InputHTMLAttributes<HTMLInputElement>): VNode {
+export function Field({ label, hint, ...input }: Labelled & LooseInputHTMLAttributes): VNode {
   const id = useId()
+  // The strict type pairs each `type` with its ARIA roles, so it rejects a `type` that is chosen at run time.
+  const attributes = input as InputHTMLAttributes
   return (
     <div class={input.type === 'checkbox' ? 'check' : 'field grow'}>
       <label for={id}>{label}</label>
-      <input id={id} aria-describedby={hint && `${id}-hint`} {...verbatim} {...input} />
+      <input id={id} aria-describedby={hint && `${id}-hint`} {...verbatim} {...attributes} />
       {hint && <small id={`${id}-hint`}>{hint}</small>}
     </div>
   )

@@ -34,7 +34,7 @@ export function useSamples(
   output: string | undefined,
 ): { samples?: Samples; error?: string; renew?: () => void } {
   // The search for letters may read thousands of them, so it is not repeated.
-  const letters = useRef<Sample[]>()
+  const letters = useRef<Sample[]>(undefined)
   const { data, error } = usePolling(
     JSON.stringify([filters, output]),
     async () => {
@@ -44,7 +44,7 @@ export function useSamples(
     },
     'live',
   )
-  const kept = useRef<Samples>()
+  const kept = useRef<Samples>(undefined)
   const [, render] = useState<Samples>()
   if (data && (!kept.current?.messages.length || kept.current.topic !== data.topic)) kept.current = data
   const hasNewer = data?.newestAt !== undefined && data.newestAt !== kept.current?.newestAt

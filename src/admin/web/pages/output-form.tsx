@@ -20,7 +20,7 @@ interface Known {
 
 /** Changes the output `name`, or creates one, which is proposed if there is a `topic`. */
 export function OutputForm({ query: { name, topic } }: PageProps): VNode {
-  const known = useRef<Known>()
+  const known = useRef<Known>(undefined)
   const [wantsTopic, setWantsTopic] = useState(false)
   // Only the connectors are read again: a newer revision would hide that somebody else has changed the output.
   const { data, error } = usePolling('', async () => ({
@@ -78,7 +78,7 @@ function Drafting({ connectors, outputs, stored, source }: Known & { source: str
   const mayAsk = !stored && request.topic !== '' && (samples !== undefined || sampled.error !== undefined)
   const answer = useDebounced(api.storedOutputs.propose, mayAsk ? request : undefined)
   // A failed request must not discard the input.
-  const latest = useRef<OutputProposal>()
+  const latest = useRef<OutputProposal>(undefined)
   latest.current = answer.data ?? latest.current
   if (source && !stored && !latest.current) return <Loaded from={{ error: answer.error }}>{() => null}</Loaded>
   const proposal = latest.current ?? blankProposal

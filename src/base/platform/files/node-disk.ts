@@ -215,9 +215,8 @@ class NodeFile implements DiskFile {
   }
 }
 
-// Node's type allows an undefined `code`, which does not occur.
 function faultOf(error: NodeJS.ErrnoException | null): DiskError | undefined {
-  return error === null ? undefined : (error as DiskError)
+  return error ?? undefined
 }
 
 /** `pieces` without their first `count` bytes. */

@@ -32,7 +32,7 @@ export class Volume {
     return counts[count] * this.#blockBytes
   }
 
-  /** Node 20 does not report `frsize`. The usual file systems have 4 KiB for both sizes, and need no further process. */
+  /** For a Node.js that does not report `frsize`. The usual file systems have 4 KiB for both sizes, and need no further process. */
   #askSystem({ bsize }: BlockCounts): number | undefined {
     if (process.platform !== 'linux' || bsize <= 4096) return undefined
     const args = ['-f', '-c', '%S', '--', this.#path]

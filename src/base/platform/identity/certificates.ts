@@ -38,7 +38,7 @@ export interface CertificatePair {
 /** A private key, as PEM. */
 export function newKey(): string {
   const { privateKey } = generateKeyPairSync('ec', { namedCurve: 'P-256' })
-  return privateKey.export({ type: 'pkcs8', format: 'pem' }) as string
+  return privateKey.export({ type: 'pkcs8', format: 'pem' })
 }
 
 /** Creates the certificate authority of a cluster, which can only sign certificates of nodes. */
@@ -78,7 +78,7 @@ export async function issue(
   const certificate = await x509.X509CertificateGenerator.create({
     serialNumber: serial(),
     subject: `CN=${node}`,
-    issuer: issuer.subject,
+    issuer: issuer.subjectName,
     publicKey: await importedPublic(publicKey),
     signingKey: await imported(authority.key),
     signingAlgorithm: signing,

@@ -11,7 +11,7 @@ export function publicJwk(pem: string | Readonly<Record<string, unknown>>): Read
     throw new Error('contains a private key: use the public key')
   try {
     const key = typeof pem === 'string' ? createPublicKey(pem) : createPublicKey({ key: pem, format: 'jwk' })
-    return key.export({ format: 'jwk' })
+    return { ...key.export({ format: 'jwk' }) }
   } catch {
     throw new Error('contains no public key')
   }

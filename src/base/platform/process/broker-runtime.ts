@@ -61,8 +61,8 @@ function lowerHelperPriority(niceness: number): void {
 }
 
 /**
- * V8's helpers have no names in Node.js 20. But Node.js blocks SIGUSR1, and no other signal, only while it creates them, and they
- * inherit that. The first such thread runs their timers. Unless exactly four others have this mark, no thread is chosen.
+ * Node.js blocks SIGUSR1, and no other signal, only while it creates V8's helpers, and they inherit that.
+ * The first such thread runs their timers. Unless exactly four others have this mark, no thread is chosen.
  */
 export function helpersAmong(threads: readonly number[], statusOf: (thread: number) => string): number[] {
   const marked = threads.filter((thread) => /^SigBlk:\s*0*200$/m.test(statusOf(thread))).sort((a, b) => a - b)

@@ -2,7 +2,7 @@ import { readFileSync } from 'node:fs'
 import { availableParallelism } from 'node:os'
 import { attempt } from '../../util/attempt.ts'
 
-// Limits of this process's control group (version 1 or 2) and its parents. Node.js 20 reads only some of them.
+// Limits of this process's control group (version 1 or 2) and its parents. Node.js reports only some of them.
 
 /** Returns the text of a file, or undefined when it does not exist. */
 type ReadText = (path: string) => string | undefined

@@ -1,4 +1,4 @@
-import { type IntervalHistogram, monitorEventLoopDelay, performance } from 'node:perf_hooks'
+import { type ELDHistogram, monitorEventLoopDelay, performance } from 'node:perf_hooks'
 import { attempt } from '../../util/attempt.ts'
 
 export interface ProcessStats {
@@ -32,7 +32,7 @@ export function processUsage(): Omit<ProcessStats, 'delayP99Seconds' | 'delayMax
 
 /** Figures of this process for one reader: the delays are those since the last `read`, and 0 at the first one. */
 export class ProcessMeter {
-  #delays: IntervalHistogram | undefined
+  #delays: ELDHistogram | undefined
 
   read(): ProcessStats {
     const delays = (this.#delays ??= startMonitor())
@@ -52,7 +52,7 @@ export class ProcessMeter {
   }
 }
 
-function startMonitor(): IntervalHistogram {
+function startMonitor(): ELDHistogram {
   const monitor = monitorEventLoopDelay({ resolution: tickMs })
   monitor.enable()
   return monitor

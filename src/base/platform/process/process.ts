@@ -23,10 +23,8 @@ export async function freeAfterRestore(sessions: number): Promise<void> {
 const compilerOption =
   /--(no[-_]?)?(opt|turbofan|maglev|sparkplug|jitless|lite[-_]mode|max[-_]opt\w*|disable[-_]opt\w*)\b/
 const compilers = ['turbofan', 'sparkplug']
-/** Node.js 20 does not use the intermediate compiler Maglev, and may not know its flag. */
-const hasMaglev = Number.parseInt(process.versions.node) >= 22
 
-/** Maglev shortens the slow phase after a start, but its jobs leave memory in the allocator. */
+/** The intermediate compiler Maglev shortens the slow phase after a start, but its jobs leave memory in the allocator. */
 const minMemoryForMaglevBytes = 512 * MiB
 
 let usesMaglev = false
@@ -44,7 +42,6 @@ export function isMaglevOn(): boolean {
 export function useCompilers(isOn: boolean, limitBytes = 0): void {
   if (compilerOption.test(`${process.execArgv.join(' ')} ${process.env.NODE_OPTIONS ?? ''}`)) return
   for (const name of compilers) tuneV8(isOn ? `--${name}` : `--no-${name}`)
-  if (!hasMaglev) return
   usesMaglev = isOn && limitBytes >= minMemoryForMaglevBytes
   tuneV8(usesMaglev ? '--maglev' : '--no-maglev')
   // By default, TurboFan starts after 3,000 calls. For the code of a CONNECT, it then takes more time than it saves for a whole fleet.
@@ -70,7 +67,7 @@ let standIns = 0
 
 /**
  * For the time of a stand-in, whose moves leave much garbage in the old generation. With enough memory, V8 would let that grow to
- * four times its live size. The young generation stays small, because Node.js 24 would let it take 128 MiB.
+ * four times its live size. The young generation stays small, because V8 would let it take 128 MiB.
  * @returns a function that ends the tuning
  */
 export function tuneForStandIn(): () => void {
@@ -79,7 +76,7 @@ export function tuneForStandIn(): () => void {
   return () => void standIns--
 }
 
-/** Node.js 24 lets the young generation take 128 MiB. With a lower memory limit, a full node has no room for that. */
+/** V8 lets the young generation take 128 MiB. With a lower memory limit, a full node has no room for that. */
 const minMemoryForYoungGrowthBytes = 768 * MiB
 
 /** Lets V8's young generation grow while a start reads its state. @returns a function that shrinks it at once */

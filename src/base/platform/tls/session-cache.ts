@@ -34,7 +34,7 @@ export class SessionCache {
     })
     server.on('resumeSession', (id, done) => {
       const session = this.#sessions.get(id.toString('latin1'))
-      done(null, session === undefined ? null : Buffer.from(session, 'latin1'))
+      done(null, session === undefined ? undefined : Buffer.from(session, 'latin1'))
     })
   }
 

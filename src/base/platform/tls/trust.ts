@@ -26,9 +26,6 @@ export const certificates =
 const maxFileBytes = 16_777_216
 const maxContexts = 32
 
-/** Since Node.js 22.15. */
-const { getCACertificates } = tls as { getCACertificates?: (type: 'default' | 'system') => string[] }
-
 /** Loading some hundred authorities takes tens of milliseconds, which is too long for each connection. */
 const contexts = new Map<string, tls.SecureContext>()
 
@@ -41,7 +38,8 @@ export function trustingContext(options: tls.SecureContextOptions, env: Variable
   const known = contexts.get(key)
   if (known) return known
   const store = new CertificateFiles()
-  const ca = [...[options.ca ?? []].flat(), ...unique([...nodeAuthorities(store), ...systemAuthorities(env, store)])]
+  const trusted = unique([...tls.getCACertificates('default'), ...systemAuthorities(env, store)])
+  const ca = [...[options.ca ?? []].flat(), ...trusted]
   const context = tls.createSecureContext({ ...options, ca })
   if (contexts.size === maxContexts) contexts.delete(contexts.keys().next().value!)
   if (store.isComplete) contexts.set(key, context)
@@ -56,18 +54,8 @@ export function systemAuthorities(env: Variables, store = new CertificateFiles()
   return unique([
     ...(bundle ? store.inFile(bundle) : []),
     ...(folders?.flatMap((folder) => store.inFolder(folder)) ?? store.inFolder(systemFolder, hashedName)),
-    ...((hasKeyStore && getCACertificates?.('system')) || []),
+    ...(hasKeyStore ? tls.getCACertificates('system') : []),
   ])
-}
-
-function nodeAuthorities(store: CertificateFiles): readonly string[] {
-  if (getCACertificates) return getCACertificates('default')
-  const { NODE_OPTIONS = '', NODE_EXTRA_CA_CERTS } = process.env
-  const hasOwnList = ![NODE_OPTIONS, ...process.execArgv].some((flags) => flags.includes('--use-openssl-ca'))
-  return [
-    ...(hasOwnList ? tls.rootCertificates : []),
-    ...(NODE_EXTRA_CA_CERTS ? store.inFile(NODE_EXTRA_CA_CERTS) : []),
-  ]
 }
 
 /** Reads certificates. As in OpenSSL, files that are missing or contain none are skipped. */

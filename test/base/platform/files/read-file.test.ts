@@ -1,6 +1,6 @@
 import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { describe, expect, test } from 'vitest'
 import { loadConfig } from '../../../../src/node/config/config.ts'
 import { readTextFile, readTextPieces } from '../../../../src/cli/support/read-file.ts'
@@ -55,9 +55,9 @@ test('reads a file to which programs with different encodings have appended', ()
   for (const empty of [[], [0xff, 0xfe], [0xef, 0xbb, 0xbf]]) expect(decodeText(Buffer.from(empty))).toBe('')
 })
 
-test('returns the same text for chunks of any length', () => {
+test('returns the same text for chunks of any length', async () => {
   const text = fc.array(fc.constantFrom('a', 'ü', '€', '日', '😀', '\n', '\r', '\r\n', '#'), { maxLength: 30 })
-  fc.assert(
+  await fc.assert(
     fc.property(text, fc.constantFrom(...savedAs.slice(0, 4)), fc.nat(7), (parts, [, saved], more) => {
       const bytes = saved(parts.join(''))
       const chunks = Array.from({ length: Math.ceil(bytes.length / (more + 1)) }, (_, at) =>

@@ -1,4 +1,4 @@
-import { constants, generateKeyPairSync, type KeyPairKeyObjectResult, sign, X509Certificate } from 'node:crypto'
+import { constants, generateKeyPairSync, type KeyObject, sign, X509Certificate } from 'node:crypto'
 import { expect, test } from 'vitest'
 import { revocationLists } from '../../../../src/base/platform/identity/certificates.ts'
 
@@ -20,7 +20,7 @@ const rsa = generateKeyPairSync('rsa', { modulusLength: 1024 })
 const ec = generateKeyPairSync('ec', { namedCurve: 'P-256' })
 
 /** Without a signature. */
-function certificate(serial: string, { publicKey } = ec): X509Certificate {
+function certificate(serial: string, { publicKey }: { publicKey: KeyObject } = ec): X509Certificate {
   const algorithm = sequence(der(6, hex(ecdsaSha256)))
   const key = publicKey.export({ type: 'spki', format: 'der' })
   const body = sequence(der(2, hex(serial)), algorithm, name('Our ca'), sequence(time, time), name('Our ca'), key)
@@ -56,7 +56,7 @@ test.for<[string, boolean]>([
   expect([list!.has(certificate('05')), list!.hasWrongSignature]).toEqual([expected, expected])
 })
 
-test.for<[string, string | null, string, KeyPairKeyObjectResult, number?]>([
+test.for<[string, string | null, string, Record<'publicKey' | 'privateKey', KeyObject>, number?]>([
   ['RSA', 'sha224', '2a864886f70d01010e', rsa],
   ['RSA', 'sha3-256', '60864801650304030e', rsa],
   ['RSA-PSS', 'sha1', '2a864886f70d01010a', rsa, constants.RSA_PKCS1_PSS_PADDING],

@@ -1,4 +1,5 @@
 import { X509Certificate } from 'node:crypto'
+import 'reflect-metadata'
 import { generate } from 'selfsigned'
 import { expect, test } from 'vitest'
 import { signatureTwin } from '../../../../src/base/platform/identity/signature-twin.ts'

@@ -1,7 +1,7 @@
 import { createConnection, type Socket } from 'node:net'
 import { Duplex } from 'node:stream'
 import { connect as connectTls } from 'node:tls'
-import mqttPacket, { type Packet } from 'mqtt-packet'
+import mqttPacket, { type Packet, type Parser } from 'mqtt-packet'
 import { Condition } from '../../../support/condition.ts'
 
 export const transports = ['TCP', 'TLS', 'WebSocket'] as const
@@ -32,7 +32,7 @@ export class Recorder {
   readonly #version: 4 | 5
   readonly #socket: Socket
   readonly #stream: Duplex
-  #parser: mqttPacket.Parser
+  #parser: Parser
   #unread = Buffer.alloc(0)
   #isOpen = false
   #isEnded = false
@@ -174,7 +174,7 @@ export class Recorder {
     }
   }
 
-  #newParser(): mqttPacket.Parser {
+  #newParser(): Parser {
     return mqttPacket.parser({ protocolVersion: this.#version }).on('packet', (packet) => this.packets.push(packet))
   }
 

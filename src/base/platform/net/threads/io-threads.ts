@@ -102,7 +102,7 @@ export class IoThreads {
     const thread = new IoThread(engine, script, { toCore, toThread, epoll: descriptors[2], hasTls, hasWebSockets })
     const { worker } = thread
     let fault = new Error('its I/O thread has exited')
-    worker.on('error', (error) => (fault = error))
+    worker.on('error', (error: Error) => (fault = error))
     const exit = new Promise((resolve) => worker.once('exit', resolve)).then(() => {
       this.#exits.delete(exit)
       if (this.#threads.delete(thread) && this.#wanted !== 0)

@@ -1,4 +1,3 @@
-import { groupBy } from '../../../../base/util/group-by.ts'
 import { type RabbitmqFile, subjectOf, type Warn } from './file.ts'
 import { matching } from './patterns.ts'
 
@@ -90,7 +89,7 @@ export class Policies {
   constructor(file: RabbitmqFile, warn: Warn) {
     this.#isVersion3 = file.rabbit_version.startsWith('3.')
     this.#warn = warn
-    const entries = groupBy([...file.queues, ...file.exchanges], ({ vhost }) => vhost)
+    const entries = Map.groupBy([...file.queues, ...file.exchanges], ({ vhost }) => vhost)
     const prepare = (policies: readonly Policy[]): MatchedPolicy[] =>
       policies
         .map((policy) => matched(policy, entries.get(policy.vhost) ?? [], warn))

@@ -1,5 +1,4 @@
 // The rules for a new user, beside those that the broker has.
-import { groupBy } from '../../../../base/util/group-by.ts'
 import { covers, overlaps } from '../../../../node/config/rule-review/pattern-index.ts'
 import { RuleReview } from '../../../../node/config/rule-review/review.ts'
 import { levelsOf } from '../../../../clients/access/rules/placeholders.ts'
@@ -52,7 +51,7 @@ export function rankedRules(own: readonly Rule[], fileRules: readonly Rule[], wa
   const [applying, overridden] = [new Set<string>(), new Set<string>()]
   const rules = own.flatMap((rule) => {
     // Each topic is ranked alone, because a lowered grant can conflict with the user's `denyingRules`.
-    const byPriority = groupBy(rule.topics, (topic) => {
+    const byPriority = Map.groupBy(rule.topics, (topic) => {
       const ranking = rankingOf({ ...rule, topics: [topic] }, fileRules, fileRules.length, review)
       for (const text of ranking.applying) applying.add(text)
       for (const text of ranking.overridden) overridden.add(text)
@@ -98,7 +97,7 @@ function rulesOf(
   common: Omit<Rule, 'actions' | 'topics'>,
   topicsByAction: readonly [Action, readonly string[]][],
 ): Rule[] {
-  const groups = groupBy(topicsByAction, ([, topics]) => JSON.stringify(topics))
+  const groups = Map.groupBy(topicsByAction, ([, topics]) => JSON.stringify(topics))
   const rules = Array.from(groups.values(), (same) => ({
     ...common,
     actions: same.map(([action]) => action),
@@ -109,7 +108,7 @@ function rulesOf(
 
 /** Rules that differ only in their users become one. */
 export function joinedRules(rules: readonly Rule[]): Rule[] {
-  const groups = groupBy(rules, (rule) => JSON.stringify({ ...rule, who: undefined }))
+  const groups = Map.groupBy(rules, (rule) => JSON.stringify({ ...rule, who: undefined }))
   return Array.from(groups.values(), (same) => ({
     ...same[0]!,
     who: { users: [...new Set(same.flatMap(({ who }) => who.users!))] },

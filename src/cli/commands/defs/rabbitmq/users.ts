@@ -1,5 +1,4 @@
 // The new users and their rules. A user that the broker has is never changed, and no rule is added for its name.
-import { groupBy } from '../../../../base/util/group-by.ts'
 import { random } from '../../../../base/platform/host.ts'
 import { filterCovers } from '../../../../base/message/filter-cover.ts'
 import { blockingHasher } from '../../../../base/platform/passwords/password-work.ts'
@@ -47,7 +46,7 @@ export async function planUsers(context: Context, warn: Warn): Promise<Definitio
   }
   const added = target.fileRules.length === 0 && !target.hasAclFile ? [openRule] : []
   const present = [...added, ...target.fileRules, ...target.storedRules]
-  const permissions = groupBy(file.permissions, ({ user }) => user)
+  const permissions = Map.groupBy(file.permissions, ({ user }) => user)
   const changes: DefinitionChange[] = []
   const rules: Rule[] = []
   for (const user of file.users) {
