@@ -33,9 +33,6 @@ updates:
       # Newer types would allow APIs that Node.js 26 lacks.
       - dependency-name: '@types/node'
         update-types: ['version-update:semver-major']
-      # dependency-cruiser needs TypeScript 6. The compiler is `typescript-native`.
-      - dependency-name: typescript
-        update-types: ['version-update:semver-major']
 
   - package-ecosystem: github-actions
     directory: /

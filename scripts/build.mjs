@@ -15,7 +15,7 @@ const sources = hashOfSources()
 if (!existsSync(stamp) || readFileSync(stamp, 'utf8') !== sources) build()
 
 function build() {
-  const compiler = findProgram('typescript-native', 'bin/tsc')
+  const compiler = findProgram('typescript', 'bin/tsc')
   const rolldown = findProgram('rolldown', 'bin/cli.mjs')
   const vite = findProgram('vite', 'bin/vite.js')
   if (compiler === undefined || rolldown === undefined || vite === undefined) {

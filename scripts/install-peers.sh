@@ -30,7 +30,7 @@ elif [ "${1:-}" = platforms ]; then
 fi
 
 # Node-RED has its own folder, so that its 300 packages are no dependencies of the project.
-node_red=4.1.18
+node_red=5.0.12
 peers=$(cd "$(dirname "$0")/.." && pwd)/.peers
 if [ "${1:-peers}" = peers ] && [ ! -e "$peers/node-red-$node_red" ]; then
   echo "peers: installing node-red $node_red"
@@ -40,8 +40,7 @@ if [ "${1:-peers}" = peers ] && [ ! -e "$peers/node-red-$node_red" ]; then
   touch "$peers/node-red-$node_red"
 fi
 
-# This client runs on Node.js 20, but two of its packages ask for 22, so `npm ci` would warn.
-platformatic=1.35.0
+platformatic=2.20.0
 if [ "${1:-peers}" = peers ] && [ ! -e "$peers/platformatic/$platformatic" ]; then
   echo "peers: installing @platformatic/kafka $platformatic"
   mkdir -p "$peers/platformatic"
@@ -49,7 +48,7 @@ if [ "${1:-peers}" = peers ] && [ ! -e "$peers/platformatic/$platformatic" ]; th
   touch "$peers/platformatic/$platformatic"
 fi
 
-aedes_redis=12.0.0
+aedes_redis=12.0.1
 if [ "${1:-peers}" = peers ] && [ ! -e "$peers/aedes-redis/$aedes_redis" ]; then
   echo "peers: installing aedes-persistence-redis $aedes_redis"
   mkdir -p "$peers/aedes-redis"

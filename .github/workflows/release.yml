@@ -17,7 +17,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        part: [core, long, peers, ui, net, replica, platforms, node-engine, nodes, bench]
+        part: [core, long, peers, ui, net, replica, platforms, node-engine, bench]
     # The tests install packages of Debian 12, and create namespaces and mounts.
     container:
       image: node:26-bookworm

@@ -15,7 +15,7 @@ import { godwit } from './godwit.ts'
 const [password, salt] = ['plänted', '0f$a']
 const nodeName = (digest: string): string => (digest === 'sha' ? 'sha1' : digest)
 const hex = (digest: string, text: string): string => createHash(nodeName(digest)).update(text).digest('hex')
-const bcrypt = hashSync(password, { cost: 4 })
+const bcrypt = hashSync(password, 4)
 
 const samples: (readonly [scheme: EmqxScheme, hash: string, salt: string])[] = [
   ...(['md5', 'sha', 'sha256', 'sha512'] as const).flatMap((algorithm) => [

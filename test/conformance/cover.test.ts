@@ -1,5 +1,6 @@
 import { readdirSync, readFileSync, writeFileSync } from 'node:fs'
-import ts from 'typescript'
+import { parseAst } from 'rolldown/parseAst'
+import { Visitor } from 'rolldown/utils'
 import { expect, test } from 'vitest'
 import { clauses, rowsOf } from './covering.ts'
 
@@ -49,19 +50,20 @@ test('what counts as impossible to cover exists, has a reason, and is covered no
 /** Finds the calls of `covers` in a source file. @throws when their arguments are not literals */
 function claimsOf(file: string, source: string): Claim[] {
   const found: Claim[] = []
-  const tree = ts.createSourceFile(file, source, ts.ScriptTarget.Latest, true)
-  const visit = (node: ts.Node): void => {
-    if (ts.isCallExpression(node) && node.expression.getText() === 'covers') found.push(claimOf(node))
-    ts.forEachChild(node, visit)
-  }
-  const claimOf = ({ arguments: [claimed, title], pos }: ts.CallExpression): Claim => {
-    const ids = claimed && ts.isArrayLiteralExpression(claimed) ? [...claimed.elements] : []
-    if (!title || !(ts.isStringLiteralLike(title) || ts.isTemplateExpression(title)) || !ids.every(ts.isStringLiteral))
-      throw new Error(`${file}:${tree.getLineAndCharacterOfPosition(pos).line + 1}: covers() wants literals`)
-    // The source text, which includes the names in `${…}`.
-    return { file, title: title.getText().slice(1, -1), clauses: ids.map(({ text }) => text) }
-  }
-  visit(tree)
+  new Visitor({
+    CallExpression({ callee, arguments: [claimed, title], start }) {
+      if (callee.type !== 'Identifier' || callee.name !== 'covers') return
+      const elements = claimed?.type === 'ArrayExpression' ? claimed.elements : []
+      const ids = elements.map((element) => (element?.type === 'Literal' ? element.value : undefined))
+      if (
+        (title?.type !== 'Literal' && title?.type !== 'TemplateLiteral') ||
+        !ids.every((id) => typeof id === 'string')
+      )
+        throw new Error(`${file}:${source.slice(0, start).split('\n').length}: covers() wants literals`)
+      // The source text, which includes the names in `${…}`.
+      found.push({ file, title: source.slice(title.start + 1, title.end - 1), clauses: ids })
+    },
+  }).visit(parseAst(source, { lang: 'ts' }))
   return found
 }
 

@@ -48,7 +48,7 @@ test('the programs compile, and those of the README run', async () => {
   for (const { file, text } of programs) writeFileSync(join(folder, `${file}.mts`), text)
   const options = ['--noEmit', '--strict', '--skipLibCheck', '--module', 'nodenext', '--types', 'node']
   const files = programs.map(({ file }) => `${file}.mts`)
-  const compiler = join(root, 'node_modules/typescript-native/bin/tsc')
+  const compiler = join(root, 'node_modules/typescript/bin/tsc')
   const compiled = await run(process.execPath, [compiler, ...options, ...files], { cwd: folder })
   expect(compiled).toEqual({ code: 0, out: '', err: '' })
   for (const { text } of programs.filter(({ name }) => name === 'README.md')) {

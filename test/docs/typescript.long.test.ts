@@ -15,12 +15,12 @@ test.each([
   writeFileSync(join(cwd, file), exampleWith(part))
 
   // Links to the locked versions replace the download.
-  expect(install).toBe('npm install --save-dev typescript @types/node@20')
+  expect(install).toBe('npm install --save-dev typescript @types/node')
   const modules = join(cwd, 'node_modules')
   for (const name of ['.bin', '@types']) mkdirSync(join(modules, name), { recursive: true })
   symlinkSync(root, join(modules, 'godwit'))
   for (const name of ['mqtt', '@types/node']) symlinkSync(join(root, 'node_modules', name), join(modules, name))
-  symlinkSync(join(root, 'node_modules/typescript-native/bin/tsc'), join(modules, '.bin/tsc'))
+  symlinkSync(join(root, 'node_modules/typescript/bin/tsc'), join(modules, '.bin/tsc'))
 
   const ended = await run('sh', ['-ec', commands.join('\n')], { cwd, group: true })
   expect(ended).toMatchObject({ code: 0, out: expect.stringMatching(output) as string })

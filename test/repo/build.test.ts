@@ -27,7 +27,7 @@ function project(): string {
 test('builds again when the sources have changed, and says so', async () => {
   const folder = project()
   // A fake compiler and fake bundlers, to save time.
-  for (const [name, program] of Object.entries({ 'typescript-native': 'tsc', rolldown: 'cli.mjs', vite: 'vite.js' })) {
+  for (const [name, program] of Object.entries({ typescript: 'tsc', rolldown: 'cli.mjs', vite: 'vite.js' })) {
     const tool = join(folder, 'node_modules', name)
     mkdirSync(join(tool, 'bin'), { recursive: true })
     writeFileSync(join(tool, 'package.json'), '{}')
@@ -51,7 +51,7 @@ test('builds again when the sources have changed, and says so', async () => {
     'base',
     'command',
     'dashboard',
-    'typescript-native',
+    'typescript',
     'vite',
   ])
   expect(readdirSync(join(folder, 'dist/command'))).toEqual(['program.archive'])

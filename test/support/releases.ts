@@ -38,7 +38,7 @@ async function compile(release: string): Promise<string> {
   const folder = temporary()
   symlinkSync(join(root, 'node_modules'), join(folder, 'node_modules'))
   const archive = join(folder, 'release.tar')
-  const compiler = join(root, 'node_modules/typescript-native/bin/tsc')
+  const compiler = join(root, 'node_modules/typescript/bin/tsc')
   for (const [command, ...args] of [
     ['git', 'archive', '-o', archive, release, 'src', 'package.json', 'tsconfig.json', 'tsconfig.build.json'],
     ['tar', '-xf', archive, '-C', folder],

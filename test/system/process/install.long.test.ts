@@ -99,7 +99,7 @@ async function expectGuideWorks(project: string): Promise<void> {
   const node = (...args: string[]): Promise<string> => succeeds(project, process.execPath, ...args)
   rmSync(join(project, 'tsconfig.json'))
   const options = ['--strict', '--module', 'nodenext', '--types', 'node', '--skipLibCheck']
-  await node(join(root, 'node_modules/typescript-native/bin/tsc'), ...options, ...files)
+  await node(join(root, 'node_modules/typescript/bin/tsc'), ...options, ...files)
 
   expect(await node('guide-0.mjs')).toBe('meter-1 has 1 subscriptions\n')
   expect(await node('guide-1.mjs')).toBe('sensors/hall: 21.5 °C\n')
@@ -145,8 +145,7 @@ test(
     // Only the devDependencies that the build needs, because installing all of them is slow.
     const bundled = readFileSync(join(root, 'dist/command/licenses.txt'), 'utf8')
     const needed = Object.entries(manifest.devDependencies).filter(
-      ([name]) =>
-        /^(typescript-native|rolldown|vite|preact|uplot|@types\/.*)$/.test(name) || bundled.includes(`# ${name} `),
+      ([name]) => /^(typescript|rolldown|vite|preact|uplot|@types\/.*)$/.test(name) || bundled.includes(`# ${name} `),
     )
     const text = JSON.stringify({ ...manifest, devDependencies: Object.fromEntries(needed) })
     writeFileSync(join(repository, 'package.json'), text)
@@ -155,6 +154,6 @@ test(
     const author = ['-c', 'user.name=test', '-c', 'user.email=test@localhost']
     await succeeds(repository, 'git', ...author, 'commit', '-q', '-m', 'Add the sources')
 
-    await expectWorks(await projectWith(`git+${pathToFileURL(repository).href}`), 'typescript-native')
+    await expectWorks(await projectWith(`git+${pathToFileURL(repository).href}`), 'typescript')
   },
 )

@@ -151,7 +151,7 @@ test('attributes are columns, and can be searched, broken down and exported', as
   const { page, main } = ui
   const sites = ['North Yard', 'Köln, Süd', '=1+1']
   const idOf = (at: number): string => `water-meter-0000-4a7f-9c21-${at}`
-  const hash = hashSync(password, { cost: 4 })
+  const hash = hashSync(password, 4)
   // More than one page of the REST API.
   const lines = Array.from({ length: 1100 }, (_, at) =>
     [

@@ -16,8 +16,7 @@ export function hashNow(work: PasswordWork): Bytes {
       return hashRawSync(work.password, optionsOf(work))
     case 'bcrypt': {
       const password = work.prehash ? createHash(work.prehash).update(work.password).digest('hex') : work.password
-      const hash = bcrypt().hashSync(password, { cost: work.cost, salt: work.salt })
-      return Buffer.from(hash.slice(-bcryptHashChars))
+      return Buffer.from(bcrypt().hashSync(password, work.cost, work.salt).slice(-bcryptHashChars))
     }
     case 'pbkdf2': {
       const { password, iterations, bytes, digest, retry } = work

@@ -9,7 +9,8 @@ import {
   readHuffmanTable,
 } from './zstd-entropy.ts'
 
-// Frames of Zstandard without a dictionary (RFC 8878, section 3). Node.js 20 has no decoder.
+// Frames of Zstandard without a dictionary (RFC 8878, section 3). The decoder of Node.js can limit only its output, and
+// not the time that a frame of many small blocks takes.
 
 const magic = 0xfd2fb528
 const Flag = { dictionary: 3, checksum: 4, reserved: 8, singleSegment: 32 } as const
