@@ -21,6 +21,7 @@ describe('a broker', () => {
     ['3.1.1: bad password', 4, 4, 'bad user name or password (0x04)'],
     ['3.1.1: not authorized', 4, 5, 'not authorized (0x05)'],
     ['5: not authorized', 5, 0x87, 'not authorized (0x87)'],
+    ['5: malformed packet', 5, 0x81, 'malformed packet (0x81)'],
     ['5: QoS', 5, 0x9b, 'QoS not supported (0x9b)'],
     ['5: a code from the future', 5, 0xf0, 'reason (0xf0)'],
   ] as const)

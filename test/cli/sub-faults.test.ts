@@ -30,6 +30,18 @@ describe('a broker that refuses a subscription', () => {
     })
 })
 
+/** A PUBACK with reserved flags. */
+const malformed = Uint8Array.of(0x48, 0)
+
+test('a broker that responds to MQTT 5 with a malformed packet: falls back to MQTT 3.1.1', async () => {
+  const port = await startScripted((packet, conversation) => {
+    if (packet.cmd === 'connect' && packet.protocolVersion === 5) return void conversation.socket.write(malformed)
+    accept(packet, conversation)
+    if (packet.cmd === 'subscribe') conversation.send(publish('a', 'x'))
+  }, 4)
+  expect(await godwit(['sub', '-p', String(port), '-t', 'a', '-C', '1'])).toEqual({ code: 0, out: 'x\n', err: '' })
+})
+
 describe('a lost connection', () => {
   /** A broker that closes the first connection in the way of `end`, and sends a message on the second. */
   function flaky(end: number | undefined): Promise<number> {
@@ -56,6 +68,22 @@ describe('a lost connection', () => {
         err: `lost the connection to ${url}: ${why}; retrying every second\nreconnected to ${url}\n`,
       })
     })
+
+  test('after a malformed packet: reconnects', async () => {
+    let connections = 0
+    const port = await startScripted((packet, conversation) => {
+      if (packet.cmd === 'subscribe' && ++connections === 1) {
+        accept(packet, conversation)
+        return conversation.send(publish('a', 'first', { qos: 1, messageId: 1 }))
+      }
+      accept(packet, conversation)
+      if (packet.cmd === 'puback') conversation.socket.write(malformed)
+      if (packet.cmd === 'subscribe') conversation.send(publish('a', 'back'))
+    })
+    const { code, out, err } = await godwit(['sub', '-V', '5', '-p', String(port), '-t', 'a', '-q', '1', '-C', '2'])
+    expect([code, out]).toEqual([0, 'first\nback\n'])
+    expect(err).toMatch(/^lost the connection to \S+: this is not MQTT: .+; retrying every second\nreconnected/)
+  })
 
   test('by a takeover: does not reconnect, as this would disconnect the other client', async () => {
     const port = await flaky(0x8e)

@@ -82,14 +82,16 @@ export function causeOf(error: Error | undefined): string {
   return escapeControls(tlsErrorText(error))
 }
 
-/** Whether this is an error of mqtt-packet for data that it cannot read. */
+/** Whether mqtt-packet could not parse the data. mqtt.js prefixes the message of such an error with "Malformed Packet". */
 export function isNotMqtt({ message }: Error): boolean {
   return /^(Invalid|Cannot parse|Malformed|Not supported|Packet|Unknown property)/.test(message)
 }
 
 /** The reason code of a refusal: mqtt.js gives it as the error's code. */
 export function codeOf(error: Error | undefined): number | undefined {
-  const code = (error as { code?: unknown } | undefined)?.code
+  // mqtt.js also sets the code 0x81 for data that it cannot parse, although the broker has rejected nothing.
+  if (!error || isNotMqtt(error)) return undefined
+  const { code } = error as { code?: unknown }
   return typeof code === 'number' ? code : undefined
 }
 

@@ -83,8 +83,9 @@ export class ClientLink {
    * code of MQTT 3 [MQTT-3.1.2-2], or just closes the connection.
    */
   get mayLackVersion5(): boolean {
+    const reason = codeOf(this.#fault)
+    if (reason !== undefined) return reason < 0x80 || reason === Reason.unsupportedProtocolVersion
     const code = (this.#fault as { readonly code?: unknown } | undefined)?.code
-    if (typeof code === 'number') return code < 0x80 || code === Reason.unsupportedProtocolVersion
     return !this.#fault || code === 'ECONNRESET' || code === 'EPIPE' || isNotMqtt(this.#fault)
   }
 
@@ -125,7 +126,7 @@ export class ClientLink {
     const { client } = this
     client.on('error', (error) => {
       this.#fault = error
-      // After invalid data, mqtt.js would keep waiting for CONNACK.
+      // mqtt.js keeps the connection open after some errors.
       client.stream.destroy()
     })
     client.on('packetreceive', (packet) => {
