@@ -30,6 +30,21 @@ describe('a broker that refuses a subscription', () => {
     })
 })
 
+test('a broker that rejects an unsubscription: prints a note, and keeps the other subscriptions', async () => {
+  const port = await startScripted((packet, conversation) => {
+    if (packet.cmd !== 'unsubscribe') return accept(packet, conversation)
+    conversation.send({ cmd: 'unsuback', messageId: packet.messageId!, granted: [0x87] })
+    conversation.send(publish('a', 'x'))
+  })
+  const command = new Godwit(['sub', '-V', '5', '-p', String(port), '-t', 'a', '-U', 'b'])
+  await Promise.all([command.out.until('x\n'), command.err.until('\n')])
+  command.signal('SIGINT')
+  expect([await command.code, command.err.text]).toEqual([
+    130,
+    'the broker rejected an unsubscription: not authorized (0x87)\n',
+  ])
+})
+
 /** A PUBACK with reserved flags. */
 const malformed = Uint8Array.of(0x48, 0)
 

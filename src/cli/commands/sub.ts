@@ -1,6 +1,7 @@
 import { Option, type Command } from 'commander'
 import { ClientCommand } from '../support/client/command.ts'
 import { subscribeTo, withConnection, type WantedSubscription } from '../support/client/connection.ts'
+import { codeOf, reasonWords } from '../support/client/fault.ts'
 import { clientFlags, type ClientFlags } from '../support/client/flags.ts'
 import { Inbox, type InboxFlags } from '../support/client/inbox.ts'
 import type { ClientLink } from '../support/client/link.ts'
@@ -157,7 +158,14 @@ async function changeSubscriptions(
     await subscribeTo(client, subscriptionsOf(filters, flags, io), options, io)
   }
   if (flags.unsubscribe) {
-    await client.unsubscribeAsync([...flags.unsubscribe], unsubscribe ? { properties: unsubscribe } : {})
+    try {
+      await client.unsubscribeAsync([...flags.unsubscribe], unsubscribe ? { properties: unsubscribe } : {})
+    } catch (error) {
+      const code = codeOf(error as Error)
+      if (code === undefined) throw error
+      // Not a failure, because UNSUBACK has no reason codes in MQTT 3, and without -V both versions behave alike.
+      note(io, `the broker rejected an unsubscription: ${reasonWords(code, 5)}`)
+    }
   }
   return filters.length > 0 && !flags.exitAfterSubscribe
 }
