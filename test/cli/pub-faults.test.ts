@@ -86,6 +86,16 @@ describe('a broker', () => {
     expect(err).toBe(`error: lost the connection to mqtt://127.0.0.1:${port}: the broker closed the connection\n`)
   })
 
+  test('whose packet limit is exceeded only with the properties', async () => {
+    const port = await startScripted((packet, conversation) => {
+      if (packet.cmd !== 'connect') return accept(packet, conversation)
+      conversation.send({ cmd: 'connack', reasonCode: 0, sessionPresent: false, properties: { maximumPacketSize: 50 } })
+    })
+    const property = ['-D', 'publish', 'content-type', 'x'.repeat(50)]
+    const { code, err } = await godwit(['pub', '-p', String(port), '-t', 'a', '-m', 'x', '-q', '1', ...property])
+    expect([code, err]).toEqual([5, expect.stringContaining('Maximum Packet Size 50')])
+  })
+
   for (const [name, properties, flags, wanted] of [
     ['QoS 2', { maximumQoS: 1 }, ['-q', '2'], 'this broker supports a maximum QoS of 1'],
     ['retained messages', { retainAvailable: false }, ['-r'], 'this broker does not support retained messages'],

@@ -108,6 +108,8 @@ export class Publisher {
   }
 
   #refusalOf(error: Error, packet: Packet | undefined): CliError {
+    // mqtt.js checks the broker's limits itself, and its packet size includes the properties.
+    if (error.message.includes('exceeds the server Maximum Packet Size')) return refused(error.message)
     const code = codeOf(error)
     if (code === undefined) return new CliError(Exit.failure, `cannot publish: ${causeOf(error)}`)
     const text = packet?.cmd === 'puback' || packet?.cmd === 'pubrec' ? packet.properties?.reasonString : undefined
