@@ -6,7 +6,7 @@ import { protocolError } from '../../base/message/reader.ts'
 import { MqttError, Reason, reasonName } from '../../base/message/reason.ts'
 
 /** First bytes of packets. */
-export const First = { puback: 0x40, pubrec: 0x50, pubrel: 0x62, pubcomp: 0x70 } as const
+export const First = { puback: 0x40, pubrec: 0x50, pubrel: 0x62, pubcomp: 0x70, unsuback: 0xb0 } as const
 
 /** Packet ids up to this one are for messages, those above it for the bridge itself. */
 export const maxMessageId = 65_000
@@ -181,6 +181,8 @@ export class BridgeLink implements StreamEvents, FrameSink {
         (chunk[body]! << 8) | chunk[body + 1]!,
         end - body > 2 ? chunk[body + 2]! : 0,
       )
+    // The bridge does not use the reason codes of UNSUBACK, and mqtt-packet would reject a packet that lacks them.
+    if (first === First.unsuback && end - body >= 2) return this.#events.subscribed(0)
     // A broker without MQTT 5 refuses it with a CONNACK of 3.1.1.
     const packet = decode(chunk.subarray(start, end), type === 2 && end - body === 2 ? 4 : this.version)
     if (packet.cmd === 'connack' && this.#state === 'connecting') {
@@ -191,7 +193,6 @@ export class BridgeLink implements StreamEvents, FrameSink {
       this.#events.connack({ ...packet, reasonCode })
     } else if (packet.cmd === 'pingresp') this.#events.pinged(++this.#pongs)
     else if (packet.cmd === 'suback') this.#events.subscribed(highestCode(packet.granted as number[]))
-    else if (packet.cmd === 'unsuback') this.#events.subscribed(0)
     else if (packet.cmd === 'disconnect') {
       const hasTooMany = packet.properties?.reasonString === tooManyProperties
       const reason = hasTooMany ? Reason.packetTooLarge : (packet.reasonCode ?? 0)
