@@ -37,3 +37,18 @@ test.each([
   const { ask } = await adminNode()
   expect(await ask('POST', path, body)).toMatchObject({ status, detail })
 })
+
+test.each([
+  [
+    '/v1/commands',
+    { to: { devices: ['lamp'] }, topic: 'a', payload: '', stopAfterFailures: 0.5 },
+    'stopAfterFailures: must be a device count of at least 1, or a percentage',
+  ],
+  ['/v1/streams/s/trim', { before: 1.5 }, 'before: must be earliest, latest, an offset'],
+])('POST %s with a fraction lists all valid forms of the field', async (path, body, detail) => {
+  const { ask } = await adminNode()
+  expect(await ask('POST', path, body)).toMatchObject({
+    status: 400,
+    detail: expect.stringContaining(detail) as string,
+  })
+})

@@ -50,6 +50,7 @@ test.each([
   ["{ url: 'unix:///s' }, { url: 'unix:///s' }", 'listed twice'],
   [`{ ${url}, joinPackets: true }`, 'joinPackets: tcp://127.0.0.1:0 is not an MQTT listener with TLS or WebSocket'],
   ["{ url: 'unix:///s', socketMode: 999 }", 'three octal digits'],
+  ["{ url: 'unix:///s', socketMode: 6.6 }", 'three octal digits'],
   ["{ url: 'unix:///s', tls: { cert: a, key: b } }", 'cannot use TLS'],
   [`{ ${url}, socketMode: 660 }`, 'is not a Unix socket'],
 ])('the listener %s is refused', (listeners, message) => {

@@ -197,7 +197,7 @@ const removed = z.object({ messages: int.describe('Messages that were deleted.')
 export type Removed = z.output<typeof removed>
 
 export const position = z
-  .union([z.string(), int], `must be ${startRule}`)
+  .union([z.string(), z.int(`must be ${startRule}`)], `must be ${startRule}`)
   .transform((given, context) => {
     const start = parseStart(String(given))
     if (start === undefined) context.addIssue(`must be ${startRule}`)

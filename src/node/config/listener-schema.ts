@@ -26,7 +26,7 @@ export const maxConnections = wholeNumber(0, 2 ** 31)
 const modeRule = "must be three octal digits like '660'"
 // YAML reads 660 and 0660 as a decimal number with the same digits.
 const socketMode = z
-  .union([z.string(), z.int()], modeRule)
+  .union([z.string(), z.int(modeRule)], modeRule)
   .refine((mode) => /^0?[0-7]{3}$/.test(String(mode)), modeRule)
   .transform((mode) => parseInt(String(mode), 8))
 
