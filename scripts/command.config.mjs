@@ -34,7 +34,10 @@ const asciiOnly = {
   },
 }
 
-/** The parser of mqtt-packet needs only the list of `bl`. Its main file would add a copy of Node's streams, with 0.2 MB of code. */
+/**
+ * mqtt.js uses mqtt-packet 9, whose parser needs only the list of `bl`. The main file of `bl` would add a copy of Node's streams,
+ * with 0.2 MB of code.
+ */
 const plainBufferList = {
   name: 'plain-buffer-list',
   resolveId: {
@@ -47,13 +50,13 @@ const plainBufferList = {
 
 /**
  * With `DEBUG=*` in the environment, mqtt-packet's parser would print every field that it reads, including the passwords of
- * clients. Its disabled log calls also slow down each CONNECT.
+ * clients, and its encoder and mqtt.js would print the password of `godwit pub`. Disabled log calls also slow down each CONNECT.
  */
-const silentParser = {
-  name: 'silent-parser',
+const silentMqtt = {
+  name: 'silent-mqtt',
   resolveId: {
     filter: { id: /^debug$/ },
-    handler: (_, importer) => (/mqtt-packet[\\/]parser\.js$/.test(importer) ? '\0no-debug.cjs' : null),
+    handler: (_, importer) => (/node_modules[\\/]mqtt(-packet)?[\\/]/.test(importer) ? '\0no-debug.cjs' : null),
   },
   load: { filter: { id: /^\0no-debug\.cjs$/ }, handler: () => 'module.exports = () => () => {}' },
 }
@@ -105,6 +108,6 @@ export default {
   external: [...Object.keys(dependencies).filter((name) => !alsoBundled.includes(name)), 'supports-color'],
   // No other file may import main.js: it waits for the command, so that import would never end.
   preserveEntrySignatures: 'strict',
-  plugins: [moduleUrls, ...v8Plugins, plainBufferList, silentParser, asciiOnly, licenses],
+  plugins: [moduleUrls, ...v8Plugins, plainBufferList, silentMqtt, asciiOnly, licenses],
   output: { dir: 'dist', entryFileNames, chunkFileNames, comments: false, codeSplitting: { groups: [base] } },
 }

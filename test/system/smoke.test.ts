@@ -44,6 +44,14 @@ test('DEBUG=* does not print the password of a client', async () => {
   expect(program.err.text).not.toMatch(/secret|73 65 63 72 65 74/)
 })
 
+test('DEBUG=* does not print the password of godwit pub', async () => {
+  const { port } = await startGodwit()
+  const args = ['pub', '-p', String(port), '-t', 'a', '-m', 'x', '-u', 'u', '-P', 'secret']
+  const program = godwit(args, { env: { DEBUG: '*' } })
+  await program.code
+  expect(program.err.text).not.toMatch(/secret|73 65 63 72 65 74/)
+})
+
 test('an AMQP client gets the message of a device', async () => {
   const { url, publish } = await nodeWith('amqp')
   const connection = await connectAmqp(url)
