@@ -12,7 +12,7 @@ export interface PacketLimits extends PropertyLimits {
 }
 
 /**
- * Validates a packet before mqtt-packet decodes it. The library accepts invalid UTF-8, truncated, repeated or misplaced
+ * Validates a packet before mqtt-packet decodes it. The library accepts invalid UTF-8, repeated or misplaced
  * properties and trailing bytes, and its errors carry no reason code.
  *
  * In each method, `frame` is the whole packet and its content starts at `body`. The first fault throws an `MqttError`.

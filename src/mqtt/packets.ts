@@ -191,7 +191,7 @@ export class PacketDecoder {
       retainHandling: (rh ?? 0) as 0 | 1 | 2,
     }))
     const packet = { packetId: messageId!, subscriptionId: properties?.subscriptionIdentifier ?? 0, entries }
-    // mqtt-packet groups user properties by name, and drops an empty value if its name is repeated.
+    // mqtt-packet groups user properties by name, which loses their order.
     return properties?.userProperties
       ? { ...packet, userProperties: userPropertyPairs(frame, this.#checker.block) }
       : packet

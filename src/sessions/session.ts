@@ -329,7 +329,7 @@ export class Session extends SessionDelivery implements Timed, SessionState {
 
   /**
    * A QoS 2 message has come from the client. If it is not the message for which its packet id is open, the id is released: a
-   * device that restarts before PUBREL forgets the id. DUP cannot decide this, because mqtt.js repeats messages without it.
+   * device that restarts before PUBREL forgets the id. DUP cannot decide this, because mqtt.js 5.16 repeats messages without it.
    */
   receivedQos2(packetId: number, message: Message, stored: StoredFingerprints | undefined): void {
     const ids = (this.#incomingIds ??= new PacketIds())
