@@ -104,8 +104,7 @@ export default {
     'src/base/platform/passwords/password-worker.ts',
   ],
   platform: 'node',
-  // `debug` uses supports-color if it happens to be installed.
-  external: [...Object.keys(dependencies).filter((name) => !alsoBundled.includes(name)), 'supports-color'],
+  external: Object.keys(dependencies).filter((name) => !alsoBundled.includes(name)),
   // No other file may import main.js: it waits for the command, so that import would never end.
   preserveEntrySignatures: 'strict',
   plugins: [moduleUrls, ...v8Plugins, plainBufferList, silentMqtt, asciiOnly, licenses],
