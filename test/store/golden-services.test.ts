@@ -13,6 +13,7 @@ import { eventually, scriptedRemote } from '../outputs/bridges/kit.ts'
 import { temporaryFolder } from '../support/broker.ts'
 import { connectPacket, RawClient } from '../support/raw.ts'
 import { formatOfFolder } from './golden/folders.ts'
+import { setWallClock } from './golden/make-queues.ts'
 import { goldenPart, readExpected, saveExpected } from './golden/parts.ts'
 import { format } from '../../src/base/platform/files/store-format.ts'
 
@@ -20,23 +21,28 @@ import { format } from '../../src/base/platform/files/store-format.ts'
 // stored users, rules and bans. Release 5f7f5628 has written state-6/services.
 
 const here = fileURLToPath(new URL('golden/', import.meta.url))
+/** A user that its file has lost is deleted after a week, and each stored sample is younger than that at this time. */
+const nowMs = Date.parse('2027-01-05T00:00:00Z')
 const never = 0xffff_ffff
 const persistent = { clean: false, properties: { sessionExpiryInterval: never } }
 const numbering = { properties: { userProperties: { 'producer-offset': '1' } } }
 const incoming = { cmd: 'publish', topic: 'down/a', qos: 2, retain: false, dup: false } as const
 
 goldenPart('state', async (to) => {
+  setWallClock(nowMs)
   const clientId = await makeServices(join(to, 'services'))
   saveExpected(join(to, '..', `expected-${format}`), 'bridge-client-id', clientId)
 })
 
 test('a new store has the same content as the stored ones', async () => {
+  setWallClock(nowMs)
   const folder = temporaryFolder()
   const clientId = await makeServices(folder)
   expect(await expectServices(folder, true)).toBe(clientId)
 })
 
 test.each(readdirSync(here).filter((name) => existsSync(join(here, name, 'services'))))('%s', async (name) => {
+  setWallClock(nowMs)
   const clientId = await expectServices(join(here, name, 'services'), formatOfFolder(name) >= 7)
   // The remote broker knows the session of the bridge by this id.
   expect(clientId).toBe(readExpected(formatOfFolder(name), 'bridge-client-id'))
