@@ -56,7 +56,7 @@ export class BridgeConnector {
   readonly #clientId: string
   readonly #dial: DialUrl
   readonly #clock: Clock
-  /** Aedes, which has no MQTT 5, accepts the flag, but then repeats old messages at each reconnect. */
+  /** Aedes 1, which has no MQTT 5, accepts the flag, but then repeats old messages at each reconnect. */
   readonly #mayOmitFlag: boolean
   readonly #variants: readonly ProtocolVariant[]
   /** The variant that each address has last accepted. */

@@ -95,7 +95,7 @@ export class BridgeIncoming {
   #refusedMessage: Message | undefined = undefined
   /** The checksum of the last QoS 2 message that was read. */
   #checksum = 0
-  /** Repeats come before new messages. Aedes, which has no MQTT 5, sends them without DUP. */
+  /** Repeats come before new messages. Aedes 1, which has no MQTT 5, sends them without DUP. */
   #hasNewQos2 = false
   readonly #remote: RemoteBroker
   readonly #source: BridgeSource

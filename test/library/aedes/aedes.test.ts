@@ -1,6 +1,6 @@
 import { createServer, type AddressInfo } from 'node:net'
 import { join } from 'node:path'
-import { Aedes } from 'aedes'
+import { Aedes } from 'aedes-1'
 import mqtt, { type IClientOptions, type MqttClient } from 'mqtt'
 import { afterEach, describe, expect, test } from 'vitest'
 import { aedesPersistence } from '../../../src/library/aedes/index.ts'

@@ -1,6 +1,7 @@
 import { once } from 'node:events'
 import { type AddressInfo, createServer } from 'node:net'
 import { Aedes } from 'aedes'
+import { Aedes as Aedes1 } from 'aedes-1'
 import type { Packet } from 'mqtt-packet'
 import { describe, expect, onTestFinished, test } from 'vitest'
 import { RetainedMemory } from '../../../src/outputs/bridges/retained-memory.ts'
@@ -133,14 +134,19 @@ describe('plain MQTT 3.1.1', () => {
     for (const { got } of watchers) expect(got).toEqual(['t/a x', 't/b end'])
   })
 
-  test.each(['auto', '3.1.1'])('is used for Aedes with protocol %s, so no old message returns', async (protocol) => {
-    const aedes = await Aedes.createBroker()
+  test.each([
+    [1, { protocol: 'auto' }],
+    [1, { protocol: '3.1.1' }],
+    // Aedes 2 has MQTT 5, so it is not recognized. It repeats messages to every client that asks for their retain flag.
+    [2, { protocol: '3.1.1', bridgeFlag: false }],
+  ])('is used for Aedes %i with %j, so no old message returns', async (version, settings) => {
+    const aedes = await (version === 1 ? Aedes1 : Aedes).createBroker()
     const server = createServer({ noDelay: true }, (socket) => serveWithAedes(aedes, socket))
     await once(server.listen(0, '127.0.0.1'), 'listening')
     onTestFinished(() => (server.close(), aedes.close()))
     const { port } = server.address() as AddressInfo
     const proxy = await breakingProxy(port, () => Infinity)
-    const local = await startSite({ url: proxy.url, both: 't/#', protocol })
+    const local = await startSite({ url: proxy.url, both: 't/#', ...settings })
     const [here, there] = [await watch(local.port), await watch(port, 't/#', { protocolVersion: 4 })]
     await local.connected()
     await there.client.publishAsync('t/other', 'x', { qos: 1, retain: true })
@@ -149,7 +155,7 @@ describe('plain MQTT 3.1.1', () => {
     await local.shows({ sent: 1 })
     await there.client.publishAsync('t/other', 'y', { qos: 1, retain: true })
     await eventually(() => here.got.at(-1)).toBe('t/other y')
-    await local.configure({ url: proxy.url, both: 't/#', protocol, keepAliveSeconds: 50 })
+    await local.configure({ url: proxy.url, both: 't/#', ...settings, keepAliveSeconds: 50 })
     await local.connected()
     await there.client.publishAsync('t/end', 'x', { qos: 1 })
     await eventually(() => here.got).toContain('t/end x')

@@ -62,7 +62,8 @@ export class Client {
       this.#bell.notifyAll()
     })
     this.mqtt.on('packetreceive', (packet) => {
-      this.received.push(packet)
+      // A copy, because mqtt.js then replaces a topic alias with its topic.
+      this.received.push({ ...packet })
       this.#bell.notifyAll()
     })
     this.mqtt.on('packetsend', (packet) => this.sent.push(packet))
