@@ -39,7 +39,8 @@ function installPackages() {
   for (const name of ['package.json', 'package-lock.json']) cpSync(join(root, name), join(folder, name))
   const platform = ['--os=linux', `--cpu=${cpu}`, '--libc=glibc']
   const flags = ['--omit=dev', '--ignore-scripts', '--no-audit', '--no-fund', '--loglevel=error']
-  execFileSync('npm', ['ci', '--prefix', folder, ...platform, ...flags], { stdio: ['ignore', 'ignore', 'inherit'] })
+  // With --prefix, npm would ignore its global npmrc, which may name a registry, a proxy or a CA.
+  execFileSync('npm', ['ci', ...platform, ...flags], { cwd: folder, stdio: ['ignore', 'ignore', 'inherit'] })
   return folder
 }
 
