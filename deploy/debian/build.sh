@@ -1,11 +1,11 @@
 #!/usr/bin/env bash
 # After `npm ci`: bash deploy/debian/build.sh [DIRECTORY [ARCHITECTURE]] writes godwit_VERSION_ARCHITECTURE.deb, and prints its path.
-# The package contains Node.js, because Debian 12's is too old. It bundles the Node.js that runs this script. With an ARCHITECTURE (amd64
+# The package contains Node.js, because Debian's is too old. It bundles the Node.js that runs this script. With an ARCHITECTURE (amd64
 # or arm64), the script downloads Node.js from nodejs.org or NODEJS_ORG_MIRROR, and npm downloads the native dependencies.
 # DEB_REVISION (default: 1), DEBFULLNAME and DEBEMAIL set the revision and the maintainer.
 set -euo pipefail
 umask 022
-downloaded_node=24.24.0
+downloaded_node=26.15.1
 output=$(realpath "${1:-.}")
 cd "$(dirname "$0")/../.."
 
@@ -13,6 +13,10 @@ fail() { echo "error: $*" >&2 && exit 1; }
 
 [ -d "$output" ] || fail "$output is not a directory"
 command -v dpkg-deb >/dev/null || fail 'dpkg-deb is not installed'
+required=$(node -p 'require("./package.json").engines.node.match(/\d+/)[0]')
+for found in "$(node -p process.versions.node)" ${2:+"$downloaded_node"}; do
+  [ "${found%%.*}" -ge "$required" ] || fail "godwit needs Node.js $required or newer, but the build would use $found"
+done
 case ${2:-$(node -p 'process.platform + "-" + process.arch')} in
   amd64 | linux-x64) architecture=amd64 cpu=x64 elf_machine=62 ;;
   arm64 | linux-arm64) architecture=arm64 cpu=arm64 elf_machine=183 ;;
