@@ -1,21 +1,26 @@
 import { createHash } from 'node:crypto'
-import { existsSync, mkdtempSync, rmSync, symlinkSync, writeFileSync } from 'node:fs'
+import { existsSync, mkdirSync, mkdtempSync, readFileSync, rmSync, symlinkSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
-import { join } from 'node:path'
+import { basename, dirname, join } from 'node:path'
+import { pathToFileURL } from 'node:url'
 import { connect, type IClientOptions, type MqttClient } from 'mqtt'
 import { afterAll, expect, onTestFinished, test } from 'vitest'
 import type { BrokerStatus } from '../../../src/admin/api/status.ts'
 import { makeCertificates } from '../../support/certificates.ts'
 import { Condition } from '../../support/condition.ts'
 import { main, Program, readListeners, root, temporary } from '../../support/program.ts'
+import { nodeLibraries, nodeRelease } from './node.ts'
 import { debianRoot, outputOf, packTarball, requirePrograms, setupTimeoutMs } from './support.ts'
 
-// The npm tarball on Debian's Node.js for arm64. QEMU emulates the processor, and passes the system calls to the kernel of this machine.
+// The npm tarball and the Debian package on arm64. QEMU emulates the processor, and passes the system calls to the kernel of this machine.
 
 /** The program and the first arguments that run the command line of godwit. */
 type Command = readonly [program: string, ...args: string[]]
 
 const x64: Command = [process.execPath, main]
+const buildScript = join(root, 'deploy/debian/build.sh')
+/** The version that the Debian packages of a release contain. */
+const nodeVersion = /^downloaded_node=(.+)$/m.exec(readFileSync(buildScript, 'utf8'))![1]!
 const password = 'the password of ann'
 const certificates = await makeCertificates()
 const project = mkdtempSync(join(tmpdir(), 'godwit-arm64-'))
@@ -42,10 +47,8 @@ test.for([
   for (const client of crowd) expect(await client.received(1)).toEqual([summary('all', 'hello')])
 
   // The broker silently uses the sockets of Node.js if it cannot load koffi or OpenSSL.
-  const status = async () =>
-    (JSON.parse(await output(x64, ['status', '--json', '--data', join(config, '../data')])) as BrokerStatus).nodes
   const listeners = first.urls.map((url) => ({ url, engine: variant.engine }))
-  await expect.poll(status).toMatchObject([{ listeners, threads: variant.threads }])
+  await expect.poll(() => nodesOf(config)).toMatchObject([{ listeners, threads: variant.threads }])
 
   expect(first.urls.map((url) => new URL(url).protocol)).toEqual(['tcp:', 'tls:', 'ws:', 'wss:'])
   for (const url of first.urls) {
@@ -102,24 +105,68 @@ test('a store that was written on x64 opens completely', options, async () => {
   expect((await reader.received(retained.length)).toSorted()).toEqual(retained.toSorted())
 })
 
+test('the Debian package that is built on x64 runs with its own Node.js', options, async () => {
+  requirePrograms('curl', 'dpkg-deb')
+  const folder = temporary()
+  const env = { NODEJS_ORG_MIRROR: await nodeMirror(), DPKG_DEB_COMPRESSOR_TYPE: 'none' }
+  const file = (await outputOf('bash', [buildScript, folder, 'arm64'], { env })).trim()
+  const depends = await outputOf('dpkg-deb', ['--field', file, 'Depends'])
+  for (const library of nodeLibraries) expect(depends).toContain(library)
+  await outputOf('dpkg-deb', ['--extract', file, join(folder, 'root')])
+
+  const lib = join(folder, 'root/usr/lib/godwit')
+  const godwit: Command = [...(await emulate(join(lib, 'node'))), join(lib, 'dist/main.js')]
+  const config = configuration()
+  const { program, urls, tls } = await start(godwit, config, { GODWIT_SOCKET_ENGINE: 'auto' })
+  await expect.poll(() => nodesOf(config)).toMatchObject([{ listeners: urls.map((url) => ({ url, engine: 'epoll' })) }])
+  const client = await Client.connect(tls)
+  await client.mqtt.subscribeAsync('echo', { qos: 2 })
+  const echoed = await publish(client, 'echo', 6)
+  expect(await client.received(6)).toEqual(echoed)
+  program.signal('SIGTERM')
+  expect(await program.code).toBe(0)
+})
+
+/** Returns the URL of a directory that has the files of nodejs.org for arm64. */
+async function nodeMirror(): Promise<string> {
+  const release = await nodeRelease('arm64', nodeVersion)
+  const mirror = temporary()
+  const cwd = join(mirror, `v${nodeVersion}`)
+  const archive = `${basename(release)}.tar.gz`
+  mkdirSync(cwd)
+  await outputOf('tar', ['-I', 'gzip -1', '-cf', archive, '-C', dirname(release), basename(release)], { cwd })
+  writeFileSync(join(cwd, 'SHASUMS256.txt'), await outputOf('sha256sum', [archive], { cwd }))
+  return pathToFileURL(mirror).href
+}
+
 /** Not a hook, because the helpers that run programs work only inside a test. */
 function installOnce(): Promise<Command> {
   return (installed ??= install())
 }
 
-async function install(): Promise<Command> {
+/** Returns the command that runs a Node.js for arm64 with the libraries of Debian 13. */
+async function emulate(node: string): Promise<Command> {
   requirePrograms('qemu-aarch64-static')
-  const system = await debianRoot({ suite: 'trixie', architecture: 'arm64', variant: 'extract', packages: ['nodejs'] })
+  const system = await debianRoot({
+    suite: 'trixie',
+    architecture: 'arm64',
+    variant: 'extract',
+    packages: nodeLibraries,
+  })
   // Programs name their loader in /lib, and a system that is only unpacked lacks this link.
   if (!existsSync(join(system, 'lib'))) symlinkSync('usr/lib', join(system, 'lib'))
   // The processor of a Raspberry Pi 4. The default one has newer instructions, which would hide their use and are slow to emulate.
-  const emulated = ['-cpu', 'cortex-a72', '-L', system, join(system, 'usr/bin/node')]
+  const emulated = ['-cpu', 'cortex-a72', '-L', system, node]
   expect(await outputOf('qemu-aarch64-static', [...emulated, '-p', 'process.arch'])).toBe('arm64\n')
+  return ['qemu-aarch64-static', ...emulated]
+}
 
+async function install(): Promise<Command> {
+  const node = await emulate(join(await nodeRelease('arm64', nodeVersion), 'bin/node'))
   const platform = ['--cpu=arm64', '--os=linux', '--libc=glibc']
   const flags = ['--ignore-scripts', '--no-audit', '--no-fund']
   await outputOf('npm', ['install', '--prefix', project, ...platform, ...flags, await packTarball(project)])
-  return ['qemu-aarch64-static', ...emulated, join(project, 'node_modules/godwit/dist/main.js')]
+  return [...node, join(project, 'node_modules/godwit/dist/main.js')]
 }
 
 /** Writes a configuration with a listener for each transport, and returns its path. */
@@ -150,6 +197,10 @@ async function start([name, ...args]: Command, config: string, variables: Record
 
 function output([name, ...first]: Command, args: readonly string[]): Promise<string> {
   return outputOf(name, [...first, ...args])
+}
+
+async function nodesOf(config: string): Promise<BrokerStatus['nodes']> {
+  return (JSON.parse(await output(x64, ['status', '--json', '--data', join(config, '../data')])) as BrokerStatus).nodes
 }
 
 const session = { clientId: 'offline', clean: false, properties: { sessionExpiryInterval: 3600 } }

@@ -1,10 +1,11 @@
 import { execFileSync } from 'node:child_process'
 import { randomUUID } from 'node:crypto'
-import { mkdtempSync, realpathSync, rmSync } from 'node:fs'
+import { copyFileSync, mkdtempSync, realpathSync, rmSync, symlinkSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { onTestFinished } from 'vitest'
 import { Program, temporary } from '../../support/program.ts'
+import { nodeLibraries } from './node.ts'
 import { debianRoot, outputOf, requirePrograms } from './support.ts'
 
 const image = 'localhost/godwit'
@@ -101,22 +102,22 @@ export class Engine {
     execFileSync('podman', [...this.#options, ...args], { stdio: 'pipe' })
   }
 
-  /** The replacement for node:24-slim: Debian with its Node.js, and the npm of this machine. */
+  /** The replacement for node:26-slim: Debian 13 with the Node.js that runs the tests, and the npm of this machine. */
   async #importBase(): Promise<void> {
     const system = await debianRoot({
       suite: 'trixie',
       architecture: 'amd64',
       variant: 'essential',
-      packages: ['nodejs'],
+      packages: nodeLibraries,
     })
     const archive = join(temporary(), 'base.tar')
     await outputOf('tar', ['-cf', archive, '-C', system, '.'])
-    // Debian's package of npm depends on several hundred others.
     const npm = join(realpathSync((await outputOf('sh', ['-c', 'command -v npm'])).trim()), '../..')
     await outputOf('tar', ['-rf', archive, '-C', npm, '--transform=s,^\\.,./opt/npm,S', '.'])
-    const links = temporary()
-    await outputOf('ln', ['-s', '/opt/npm/bin/npm-cli.js', join(links, 'npm')])
-    await outputOf('tar', ['-rf', archive, '-C', links, '--transform=s,^,./usr/local/bin/,S', 'npm'])
+    const programs = temporary()
+    copyFileSync(process.execPath, join(programs, 'node'))
+    symlinkSync('/opt/npm/bin/npm-cli.js', join(programs, 'npm'))
+    await outputOf('tar', ['-rf', archive, '-C', programs, '--transform=s,^,./usr/local/bin/,S', 'node', 'npm'])
     // The entries of the cache are named by the address of the registry.
     const registry = (await outputOf('npm', ['config', 'get', 'registry'])).trim()
     const variables = [

@@ -5,6 +5,7 @@ import { afterAll, expect, test } from 'vitest'
 import { format } from '../../../src/base/platform/files/store-format.ts'
 import { makeCertificates } from '../../support/certificates.ts'
 import { temporary } from '../../support/program.ts'
+import { packagingPath } from './node.ts'
 import { cache, outputOf, requirePrograms, setupTimeoutMs } from './support.ts'
 import { Machine } from './systemd-machine.ts'
 
@@ -26,6 +27,7 @@ test('the service runs with the hardening of its unit, and reloads without dropp
   expect(await machine.sh('systemctl is-enabled godwit; systemctl is-active godwit')).toBe('enabled\nactive')
   await expectHardening(machine)
   await expectEpoll(machine)
+  await expectDependencies(machine)
 
   // The command has hashed the password outside the service. The broker hashes it again for each log-in.
   expect(await machine.sh(`cat ${users}`)).toContain('$argon2id$')
@@ -140,7 +142,7 @@ test('an upgrade from 0.4.0 asks nothing, and keeps the data and the edited conf
 /** Builds the package of a checkout, and returns its path. */
 async function buildPackage(script: string, folder: string, revision: string): Promise<string> {
   requirePrograms('dpkg-deb')
-  const env = { DEB_REVISION: revision, DPKG_DEB_COMPRESSOR_TYPE: 'none' }
+  const env = { PATH: await packagingPath(), DEB_REVISION: revision, DPKG_DEB_COMPRESSOR_TYPE: 'none' }
   return (await outputOf('bash', [script, folder], { env })).trim()
 }
 
@@ -205,6 +207,15 @@ async function expectMessages(machine: Machine, payload: string): Promise<void> 
     mosquitto_sub ${ann} -t retained -v -C 1 -W 60
     mosquitto_sub ${ann} -i offline -t unused -E`)
   expect(received).toBe(`queued ${payload}\nretained ${payload}`)
+}
+
+/** The machine has no network, so its libraries are installed in advance, and one that `Depends` omits would go unnoticed. */
+async function expectDependencies(machine: Machine): Promise<void> {
+  const declared = await machine.sh("dpkg-query --show --showformat='${Depends}' godwit")
+  const owners = await machine.sh(`ldd /usr/lib/godwit/node | awk '/=>/ { print "*/" $1 }' | xargs dpkg-query --search`)
+  const needed = new Set(owners.match(/^[^:\n]+/gm))
+  expect(needed).toContain('libc6')
+  expect(needed.difference(new Set(declared.split(', ').map((entry) => entry.split(' ')[0])))).toEqual(new Set())
 }
 
 /** A broker that cannot load the epoll engine uses the sockets of Node.js without an error. */
