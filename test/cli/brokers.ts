@@ -1,6 +1,6 @@
 import { once } from 'node:events'
 import { createServer, type AddressInfo, type Server, type Socket } from 'node:net'
-import { Aedes, type AedesOptions } from 'aedes'
+import { Aedes, type AedesOptions } from 'aedes-1'
 import mqttPacket, { type IPublishPacket, type Packet } from 'mqtt-packet'
 import { onTestFinished } from 'vitest'
 import { serveWithAedes } from '../support/aedes.ts'
@@ -31,7 +31,7 @@ export interface TestBroker {
   readonly published: { topic: string; payload: Buffer; qos: number; retain: boolean }[]
 }
 
-/** Starts Aedes in this process. `wrap` adds TLS or WebSocket to its connections. */
+/** Starts Aedes 1, a broker without MQTT 5, in this process. `wrap` adds TLS or WebSocket to its connections. */
 export async function startAedes(
   options: AedesOptions = {},
   wrap: (handle: (socket: Socket) => void) => Server = createServer,
