@@ -1,4 +1,4 @@
-import { copyFileSync, existsSync, mkdirSync, mkdtempSync, renameSync, rmSync } from 'node:fs'
+import { copyFileSync, existsSync, mkdirSync, mkdtempSync, renameSync, rmSync, writeFileSync } from 'node:fs'
 import { delimiter, join } from 'node:path'
 import { temporary } from '../../support/program.ts'
 import { cache, outputOf } from './support.ts'
@@ -28,13 +28,13 @@ export async function nodeRelease(cpu: string, version: string): Promise<string>
  * Returns a PATH with which deploy/debian/build.sh bundles the Node.js that runs the tests. The script needs the licence beside the
  * binary, where some installations lack it.
  */
-export async function packagingPath(): Promise<string> {
+export function packagingPath(): string {
   const path = process.env.PATH ?? ''
   if (existsSync(join(process.execPath, '../../LICENSE'))) return path
 
   const prefix = temporary()
   mkdirSync(join(prefix, 'bin'))
   copyFileSync(process.execPath, join(prefix, 'bin/node'))
-  copyFileSync(join(await nodeRelease(process.arch, process.versions.node), 'LICENSE'), join(prefix, 'LICENSE'))
+  writeFileSync(join(prefix, 'LICENSE'), 'A placeholder in a package that only a test installs.\n')
   return join(prefix, 'bin') + delimiter + path
 }

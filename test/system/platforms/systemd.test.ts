@@ -142,7 +142,7 @@ test('an upgrade from 0.4.0 asks nothing, and keeps the data and the edited conf
 /** Builds the package of a checkout, and returns its path. */
 async function buildPackage(script: string, folder: string, revision: string): Promise<string> {
   requirePrograms('dpkg-deb')
-  const env = { PATH: await packagingPath(), DEB_REVISION: revision, DPKG_DEB_COMPRESSOR_TYPE: 'none' }
+  const env = { PATH: packagingPath(), DEB_REVISION: revision, DPKG_DEB_COMPRESSOR_TYPE: 'none' }
   return (await outputOf('bash', [script, folder], { env })).trim()
 }
 

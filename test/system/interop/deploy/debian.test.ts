@@ -5,6 +5,7 @@ import { expect, test } from 'vitest'
 import { canMount } from '../../../support/mounts.ts'
 import { Program, temporary } from '../../../support/program.ts'
 import { bySize } from '../../../support/size.ts'
+import { packagingPath } from '../../platforms/node.ts'
 import { deploy, output, tool } from './kit.ts'
 import { notified, notifyListener } from './notify.ts'
 
@@ -44,7 +45,7 @@ test('the package installs, runs within the limits of its unit, upgrades and is 
   context.skip(!canMount, 'mount namespaces need root')
   tool('systemd-analyze', context)
   const [scratch, shared] = [temporary(), temporary()]
-  const env = bySize({ DPKG_DEB_COMPRESSOR_TYPE: 'none' }, {})
+  const env = { PATH: packagingPath(), ...bySize({ DPKG_DEB_COMPRESSOR_TYPE: 'none' }, {}) }
   const built = await output(new Program('bash', [join(deploy, 'debian/build.sh'), shared], { env }))
   const install = `dpkg --force-unsafe-io --no-triggers -i /mnt/${basename(built.trim())}`
 
