@@ -89,6 +89,7 @@ export default defineConfig({
     slowTestThreshold: 10_000,
     setupFiles: ['test/support/setup.ts'],
     tags,
+    provide: { skippedTags: tags.filter(({ skip }) => skip).map(({ name }) => name) },
     ...(process.env.npm_lifecycle_event === 'test' &&
       size === 'short' &&
       filters.length === 0 && {
