@@ -58,10 +58,13 @@ function copyPublicTypes() {
   // The loop also visits the files that it adds.
   for (const file of needed) {
     const source = join(file.startsWith(`zod${sep}`) ? 'node_modules' : 'dist', file)
-    const text = readFileSync(source, 'utf8').replace(
-      /(?<=(?:from |import\()['"])zod(\/[^'"]*)?(?=['"])/g,
-      (name) => `./${relative(dirname(file), name).replaceAll(sep, '/')}/index.js`,
-    )
+    const text = readFileSync(source, 'utf8')
+      // No public type needs zod's translations, which are most of its files.
+      .replace(/^export \* as locales from .*\n/m, '')
+      .replace(
+        /(?<=(?:from |import\()['"])zod(\/[^'"]*)?(?=['"])/g,
+        (name) => `./${relative(dirname(file), name).replaceAll(sep, '/')}/index.js`,
+      )
     mkdirSync(join('dist/types', dirname(file)), { recursive: true })
     writeFileSync(join('dist/types', file), text)
     const imports = text.matchAll(/(?:from |import[ (])['"](\.[^'"]*)\.[jt]s['"]/g)
