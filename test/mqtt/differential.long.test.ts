@@ -65,6 +65,12 @@ describe('invalid packets', () => {
     [0, 'no will behind the flag', '100d 00044d515454 04 06 0000 000163'],
     [0, 'no name behind the flag', '100d 00044d515454 04 82 0000 000163'],
     [0, 'an empty CONNECT', '1000'],
+    [0, 'a password without a user name', '1010 00044d515454 04 42 0000 000163 000170'],
+    [5, 'a property longer than its block', '3006 000161 01 0100'],
+    [4, 'PUBLISH without its packet id', '3204 000161 00'],
+    [4, 'PUBACK without a packet id', '4000'],
+    [4, 'SUBSCRIBE without a filter', '8202 0001'],
+    [4, 'UNSUBSCRIBE without a filter', 'a202 0001'],
   ]
   for (const [version, name, text] of refused)
     test(name, () => {

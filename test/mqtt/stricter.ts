@@ -39,7 +39,6 @@ export const stricter: readonly StricterRule[] = (
     ['MQTT-2.1.3-1', 'PINGREQ is empty', 4, 'c00100', (f) => is(f, 'pingreq') && f.total > 2],
 
     // Fields of any packet.
-    ['MQTT-4.13.1-1', 'a field ends where its packet or block ends', 5, '3006 000161 01 0100', overruns],
     ['MQTT-1.5.4-1', 'text is well-formed', 4, '3003 0001ff', (f) => containsText(f, /\ufffd/)],
     ['MQTT-1.5.4-2', 'text without U+0000', 4, '3003 000100', (f) => containsText(f, /\0/)],
     [
@@ -68,14 +67,12 @@ export const stricter: readonly StricterRule[] = (
     ['MQTT-3.3.2-7', 'an alias that was set', 5, '3006 0000 03 230001', noTopic],
 
     // PUBLISH, and wills.
-    ['MQTT-3.3.2-1', 'PUBLISH has its id', 4, '3204 000161 00', (f) => is(f, 'publish') && f.packet?.messageId === -1],
     ['MQTT-3.3.1-2', 'no DUP at QoS 0', 4, '3803 000161', (f) => f.bytes[0]! >> 1 === 0x1c],
     ['MQTT-4.7.3-1', 'a topic is not empty', 4, '3002 0000', (f) => topicOf(f) === ''],
     ['MQTT-3.3.2-2', 'a topic without wildcards', 4, '3003 000123', (f) => /[+#]/.test(topicOf(f) ?? '')],
     ['MQTT-4.7.3', 'our limit on levels', 4, `3066 0064 ${'2f'.repeat(100)}`, tooDeep],
 
     // Acknowledgements.
-    ['MQTT-2.2.1-5', 'it has a packet id', 4, '4000', (f) => isAck(f) && f.packet?.messageId === -1],
     ['MQTT-2.3.1-6', 'before v5 it has nothing else', 4, '4003 0001 00', (f) => isAck(f) && f.version !== 5],
     ['MQTT-3.4.2-1', 'PUBACK ends with its properties', 5, '4005 0001 00 00 00', (f) => is(f, 'puback') && unread(f)],
     ['MQTT-3.5.2-1', 'PUBREC ends with its properties', 5, '5005 0001 00 00 00', (f) => is(f, 'pubrec') && unread(f)],
@@ -83,20 +80,11 @@ export const stricter: readonly StricterRule[] = (
     ['MQTT-3.7.2-1', 'PUBCOMP ends with its properties', 5, '7005 0001 00 00 00', (f) => is(f, 'pubcomp') && unread(f)],
 
     // SUBSCRIBE and UNSUBSCRIBE.
-    ['MQTT-3.8.3-2', 'SUBSCRIBE has a filter', 4, '8202 0001', noFilter],
     ['MQTT-3.8.3-4', 'no local is not for groups', 5, '8210 0001 00 000a 2473686172652f672f61 05', noLocalGroup],
-    ['MQTT-3.10.3-2', 'UNSUBSCRIBE has a filter', 4, 'a202 0001', noFilter],
 
     // CONNECT.
     ['MQTT-3.1.2-2', 'name and level are a pair', 0, '100d 00044d515454 03 02 0000 000163', (f) => !isPair(f)],
     ['MQTT-3.1.2-12', 'will QoS up to 2', 0, '1012 00044d515454 041e0000 000163 000177 0000', willQos3],
-    [
-      'MQTT-3.1.2-22',
-      'no password without user',
-      0,
-      '1010 00044d515454 04 42 0000 000163 000170',
-      hasPasswordWithoutUser,
-    ],
     ['MQTT-3.1.4-1', 'CONNECT ends with its last field', 0, '100e 00044d515454 04 02 0000 000163 00', unread],
 
     // DISCONNECT and AUTH.
@@ -174,16 +162,6 @@ function first(frame: FrameInContext): boolean {
 /** Whether mqtt-packet has left bytes of the packet unread. */
 function unread(frame: FrameInContext): boolean {
   return frame.read < frame.total - frame.body
-}
-
-function overruns(frame: FrameInContext): boolean {
-  return hasHole(frame.packet) || blocksIn(frame).some(({ fits }) => !fits)
-}
-
-/** mqtt-packet returns null, -1 or undefined for missing fields. */
-function hasHole(value: unknown): boolean {
-  if (value === null || value === -1 || value === undefined) return true
-  return typeof value === 'object' && !Buffer.isBuffer(value) && Object.values(value).some(hasHole)
 }
 
 /** Whether a string of the packet matches, including names of user properties. */
@@ -277,11 +255,6 @@ function tooDeep(frame: FrameInContext): boolean {
   return topicOf(frame)!.split('/').length > 100
 }
 
-function noFilter({ packet }: FrameInContext): boolean {
-  const { subscriptions, unsubscriptions } = packet as { subscriptions?: object[]; unsubscriptions?: string[] }
-  return (subscriptions ?? unsubscriptions)?.length === 0
-}
-
 function filtersOf({ packet }: FrameInContext): ISubscribePacket['subscriptions'] {
   return packet?.cmd === 'subscribe' ? packet.subscriptions : []
 }
@@ -294,11 +267,6 @@ function isPair({ packet }: FrameInContext): boolean {
   const { protocolId, protocolVersion, bridgeMode } = packet as IConnectPacket & { bridgeMode?: boolean }
   // Only MQTT 3.x has a bridge flag; MQTT 5 has subscription options instead.
   return protocolId === 'MQTT' ? protocolVersion === 4 || (protocolVersion === 5 && !bridgeMode) : protocolVersion === 3
-}
-
-function hasPasswordWithoutUser({ packet }: FrameInContext): boolean {
-  const { username, password, protocolVersion } = packet as IConnectPacket
-  return protocolVersion !== 5 && username === undefined && password !== undefined
 }
 
 function serversReason(frame: FrameInContext): boolean {

@@ -66,7 +66,7 @@ test('only a certificate that HAProxy has verified logs in, also in a resumed se
   const lenient = 'verify optional ca-ignore-err all crt-ignore-err all'
   const { authority, ports, users, log, tlsOf } = await start(['tcp'], lenient)
   const clients = {
-    valid: await authority.issue('CN=zähler 7'),
+    valid: await authority.issue('CN=zähler 7', { names: [{ type: 'dns', value: 'meter' }] }),
     foreign: await (await Authority.make('other')).issue('CN=foreign'),
     expired: await authority.issue('CN=expired', { toMs: Date.now() - 60_000 }),
     none: undefined,

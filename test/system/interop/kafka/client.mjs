@@ -55,5 +55,7 @@ async function platformatic() {
   const stream = await consumer.consume({ topics: [topic], mode: 'committed', fallbackMode: 'earliest' })
   stream.on('data', (message) => show(message, [...message.headers]))
   await once(process, 'SIGTERM')
-  return consumer.close(true)
+  // Closing only the consumer would discard the offsets that it has not committed yet.
+  await stream.close()
+  return consumer.close()
 }
