@@ -67,7 +67,7 @@ let standIns = 0
 
 /**
  * For the time of a stand-in, whose moves leave much garbage in the old generation. With enough memory, V8 would let that grow to
- * four times its live size. The young generation stays small, because V8 would let it take 128 MiB.
+ * four times its live size. The young generation stays small, because Node.js 24 would let it take 128 MiB.
  * @returns a function that ends the tuning
  */
 export function tuneForStandIn(): () => void {
@@ -76,7 +76,7 @@ export function tuneForStandIn(): () => void {
   return () => void standIns--
 }
 
-/** V8 lets the young generation take 128 MiB. With a lower memory limit, a full node has no room for that. */
+/** Node.js 24 lets the young generation take 128 MiB. With a lower memory limit, a full node has no room for that. */
 const minMemoryForYoungGrowthBytes = 768 * MiB
 
 /** Lets V8's young generation grow while a start reads its state. @returns a function that shrinks it at once */
