@@ -54,6 +54,7 @@ export interface NodeReplica {
   answerRecall(standIn: RecalledStandIn): void
   refuseTakeovers(): void
   stopStandIns(): Wait
+  requireCopy(): void
 }
 
 export interface StoredParts {
@@ -336,6 +337,7 @@ export class NodeAssembly<L extends Listeners = Listeners> {
     this.fileUsers.stop()
     this.stored.oldPasswords.stop()
     broker.revocation.stop()
+    replication?.requireCopy()
     yield cluster?.close()
     broker.stop()
     yield listeners.stopThreads()

@@ -236,6 +236,11 @@ export class Replication {
     await Promise.all(this.#ends.keys())
   }
 
+  /** See `Replicator.requireCopy`. */
+  requireCopy(): void {
+    this.replicator.requireCopy()
+  }
+
   /** Call it after the store is closed. */
   async close(): Promise<void> {
     await new Promise<void>((resolve) => this.replicator.stop(resolve))

@@ -135,6 +135,8 @@ export class Replicator implements StoreReplica {
   #copied: Lsn = 0
   /** Acknowledgements do not wait for the database. */
   #isLagging = true
+  /** See `requireCopy`. */
+  #requiresCopy = false
   /** The copy has all that was acknowledged, and the database was told so. */
   #isCurrent = false
   #claims = 0
@@ -272,6 +274,14 @@ export class Replicator implements StoreReplica {
   rebuild(): void {
     this.#rebuilds = true
     this.#wake()
+  }
+
+  /**
+   * From now on, a new outage does not let acknowledgements continue without the copy. Call it before the cluster links close:
+   * the other nodes take that for the end of the process, and may take over the copy as it is.
+   */
+  requireCopy(): void {
+    this.#requiresCopy = true
   }
 
   /** The disk is damaged, and the copy is not. The store fails, and nothing that it writes from now on is copied. */
@@ -512,10 +522,11 @@ export class Replicator implements StoreReplica {
 
   #beginOutage(): void {
     const { host, node } = this.#context
-    this.#isLagging ||= !this.refuses
-    const effect = this.refuses
-      ? 'messages that must be stored are rejected'
-      : 'messages are stored on the local disk only'
+    const continues = !this.refuses && !this.#requiresCopy
+    this.#isLagging ||= continues
+    const effect = continues
+      ? 'messages are stored on the local disk only'
+      : 'messages that must be stored are rejected'
     host.log.error({ node, err: this.#counts.lastFault }, `the replica is unreachable: ${effect}`)
     this.#store.progress()
   }

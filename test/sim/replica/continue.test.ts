@@ -57,6 +57,23 @@ test.each<[string, number, (scene: Scene) => void]>([
   expect(scene.received()).toEqual(['copied'])
 })
 
+test.each([100, 1000])('a node that stops %i ms into an outage returns after its takeover', (ms) => {
+  const scene = continuing()
+  const { site } = scene
+  const publisher = site.client('b', 'p')
+  site.database.cut.add('b')
+  publisher.publish('u', 'unacknowledged', 1)
+  site.run(ms)
+  // The process outlasts the timeout, as it does when its last commit gets no response.
+  site.machine('b').stop(3000)
+  site.until(scene.isTakenOver, 40_000)
+  expect(publisher.acked).toEqual([])
+  expect(scene.received()).toEqual(['copied'])
+  site.database.cut.clear()
+  const { exits, ready } = site.boot('b')
+  expect({ exits, ready }).toEqual({ exits: [], ready: true })
+})
+
 test('a node is taken over when its copy has caught up after an outage', () => {
   const scene = continuing()
   storeWithoutDatabase(scene)

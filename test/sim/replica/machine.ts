@@ -25,6 +25,8 @@ import { Process } from '../process.ts'
 import type { Deployment } from './deployment.ts'
 import { checkRestored, Folder, standInDisk, warmFolders } from './folders.ts'
 
+const usualCloseMs = 100
+
 /** A broker or a stand-in. */
 interface Instance extends Pick<StandInRequest, 'node' | 'address' | 'join' | 'net'>, Pick<OpenOptions, 'warmFiles'> {
   readonly host: Host & { readonly clock: Process }
@@ -122,26 +124,26 @@ export class ReplicatedMachine extends Machine {
     this.isRunning = true
   }
 
-  /** Stops in order. */
-  stop(): void {
+  /** Stops in order. @param closeMs how long the store takes to close */
+  stop(closeMs = usualCloseMs): void {
     this.ready = false
     const { process } = this
-    simulateSequence(this.#drainAndStop())
+    simulateSequence(this.#drainAndStop(closeMs))
     this.deployment.until(() => process.isOver)
   }
 
-  *#drainAndStop(): Sequence {
+  *#drainAndStop(closeMs: number): Sequence {
     const node = assemblyOf(this.broker)
     yield* node.drain(5000)
     yield* node.stop()
-    yield* this.#closeStore(this.process, this.replicator)
+    yield* this.#closeStore(this.process, this.replicator, closeMs)
     yield (done) => this.process.endOfTurn(done)
     this.deployment.crash(this.name)
   }
 
   /** `Store.close` needs promises, so the store gets time for its last sync instead. */
-  *#closeStore(process: Process, replicator: Replicator): Sequence {
-    yield (done) => this.deployment.time.after(100, () => process.enter(done))
+  *#closeStore(process: Process, replicator: Replicator, closeMs = usualCloseMs): Sequence {
+    yield (done) => this.deployment.time.after(closeMs, () => process.enter(done))
     yield (done) => replicator.stop(done)
   }
 
@@ -285,6 +287,7 @@ export class ReplicatedMachine extends Machine {
         stopAnswering = answerRecall({ ...parts, settleOutputs, node, replicator, database: this.#connect(host.clock) })
       },
       refuseTakeovers: () => this.#failover?.stop(),
+      requireCopy: () => replicator.requireCopy(),
       stopStandIns: () => {
         if (standIn !== undefined) return stopAnswering()
         this.#stopTakeovers()
