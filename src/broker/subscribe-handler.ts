@@ -140,7 +140,7 @@ export class SubscribeHandler {
     }
     if (answer.wait !== undefined) gate.sendWhenConfirmed(from, 0, answer.wait, () => {})
     // After SUBACK the client must get what is published on other nodes, so SUBACK waits until they know the subscription.
-    gate.sendWhenConfirmed(from, answer.lsn, cluster.subscribeBarrier(), suback)
+    gate.sendWhenConfirmed(from, answer.lsn, cluster.subscribeBarrier(answer.lsn > 0), suback)
   }
 
   /** @returns the user properties of SUBACK if the client has asked for a marker, and will get it */

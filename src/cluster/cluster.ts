@@ -400,8 +400,8 @@ export class ClusterNode implements Cluster {
     return wait
   }
 
-  subscribeBarrier(): RemoteAckCounter | undefined {
-    return subscribeBarrier(this, this.#shared.clock, this.#options.settings.barrierMs)
+  subscribeBarrier(isStored: boolean): RemoteAckCounter | undefined {
+    return subscribeBarrier(this, this.#shared.clock, this.#options.settings.barrierMs, isStored)
   }
 
   forward(message: Message, durability: Durability, local: Match<LocalSubscriber>, handling: Handling): Forwarded {
@@ -509,7 +509,7 @@ export class ClusterNode implements Cluster {
 
   #tick(): void {
     this.#announceEarlyClaim()
-    // No acknowledgement waits for the copies of other nodes' state, so those of one tick share a sync.
+    // Only barriers wait for the copies of other nodes' state, so the others of one tick share a sync.
     this.#options.store.requestSync(Math.max(this.persistedTables.barrierLsn, this.retained.unsyncedLsn))
     this.nodes.tick()
     this.leases.tick()

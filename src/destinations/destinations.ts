@@ -226,7 +226,7 @@ export class Destinations {
   whenEffective(hosted: HostedDestination | undefined, then: () => void): void {
     const { store } = this.#parts
     const recorded = (): void => {
-      const wait = this.#parts.cluster.subscribeBarrier()
+      const wait = this.#parts.cluster.subscribeBarrier(store.hasDisk && hosted?.isTemporary !== true)
       if (wait === undefined || wait.over) then()
       else wait.waiter = { over: then }
     }

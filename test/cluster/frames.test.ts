@@ -94,6 +94,12 @@ const frames: [name: string, frame: LinkFrame<unknown>, body: unknown, typeAndBo
   ['forwarding unserved', forwardingFrames.unserved, { index: 1, seq: 300, group: 'g' }, '3301ac020167'],
   ['forwarding barrier', forwardingFrames.barrier, { id: 7, isOfSent: false }, '350700'],
   ['forwarding barrier', forwardingFrames.barrier, { id: 7, isOfSent: true, isMove: true }, '35070101'],
+  [
+    'forwarding barrier',
+    forwardingFrames.barrier,
+    { id: 7, isOfSent: true, isMove: false, isOfTable: true },
+    '3507010001',
+  ],
   ['forwarding barrierPassed', forwardingFrames.barrierPassed, { id: 7, serial: 300 }, '3607ac02'],
   ['forwarding fullSubscriptions', forwardingFrames.fullSubscriptions, [['a', 3], ['b', 0]], '37016103016200'],
   ['forwarding stalled', forwardingFrames.stalled, true, '3801'],

@@ -5,7 +5,7 @@ import { forwardingFrames } from './frames.ts'
 
 /**
  * @param hasPassed false: the link broke before
- * @param serial the last message that was published on the node when it was asked; 0 if the barrier has not passed
+ * @param serial the last message that was published on the node when it was asked; 0 if the barrier has not passed, and for `table`
  */
 export type BarrierListener = (hasPassed: boolean, serial: number) => void
 
@@ -13,8 +13,16 @@ export type BarrierListener = (hasPassed: boolean, serial: number) => void
  * Which messages a barrier waits for: `sent`, all that the node had sent when it was asked; `withdrawn`, also those that it goes on
  * sending for a while because it applies a removed subscription late (`DelayedUnsubscribes`). `move` is like `sent`, but a node with a
  * stalled store answers without having stored the subscriptions, so the old owner of the session must relay its messages.
+ * `table` waits for no messages, but only until the node has stored its copy of this node's table. 0.8.0 treats it as `sent`.
  */
-export type BarrierExtent = 'sent' | 'withdrawn' | 'move'
+export type BarrierExtent = 'sent' | 'withdrawn' | 'move' | 'table'
+
+const flagsOf = {
+  withdrawn: { isOfSent: false, isMove: undefined, isOfTable: undefined },
+  sent: { isOfSent: true, isMove: undefined, isOfTable: undefined },
+  move: { isOfSent: true, isMove: true, isOfTable: undefined },
+  table: { isOfSent: true, isMove: false, isOfTable: true },
+} as const
 
 /** The listeners of the barriers to one node. */
 interface NodeBarriers {
@@ -76,8 +84,7 @@ export class BarrierRequests {
       const id = this.#nextId++
       unsent.delete(extent)
       sent.set(id, listeners)
-      const barrier = { id, isOfSent: extent !== 'withdrawn', isMove: extent === 'move' || undefined }
-      if (!forwardingFrames.barrier.send(this.#peers, node, barrier)) this.unlinked(node)
+      if (!forwardingFrames.barrier.send(this.#peers, node, { id, ...flagsOf[extent] })) this.unlinked(node)
     }
   }
 }

@@ -501,7 +501,8 @@ export class Forwarding implements ClusterModule, NodeQueueContext, StreamReceiv
       case FrameType.stalled:
         return this.queueTo(from).setStalled(forwardingFrames.stalled.read(reader))
       case FrameType.barrier: {
-        const { id, isOfSent, isMove } = forwardingFrames.barrier.read(reader)
+        const { id, isOfSent, isMove, isOfTable } = forwardingFrames.barrier.read(reader)
+        if (isOfTable) return this.queueTo(from).tableBarrier(id)
         return isOfSent ? this.queueTo(from).barrier(id, isMove === true) : this.#delayedUnsubscribes.barrier(from, id)
       }
       case FrameType.barrierPassed:

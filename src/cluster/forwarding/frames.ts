@@ -23,8 +23,11 @@ export const forwardingFrames = {
   streams: new LinkFrame(FrameType.streams, streamList),
   /** Returns a message, because its shared subscription has no member left on the sender. */
   unserved: new LinkFrame(FrameType.unserved, struct({ index: varint, seq: varint, group: text })),
-  /** The flags stand for a `BarrierExtent`: `withdrawn` has neither, `sent` the first, and `move` both. */
-  barrier: new LinkFrame(FrameType.barrier, struct({ id: varint, isOfSent: flag, isMove: trailing(flag, undefined) })),
+  /** The flags stand for a `BarrierExtent`. */
+  barrier: new LinkFrame(
+    FrameType.barrier,
+    struct({ id: varint, isOfSent: flag, isMove: trailing(flag, undefined), isOfTable: trailing(flag, undefined) }),
+  ),
   barrierPassed: new LinkFrame(FrameType.barrierPassed, struct({ id: varint, serial: varint })),
   /** Filters with their `Rejects`; 0: the subscription has space again. A link begins with all full subscriptions. */
   fullSubscriptions: new LinkFrame(FrameType.fullSubscriptions, remaining(row(text, u8))),

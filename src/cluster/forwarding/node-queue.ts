@@ -414,6 +414,16 @@ export class NodeQueue implements StreamLink {
     this.#update()
   }
 
+  /** Answers the node when this node's copy of its table is durable. Messages may still be queued, so the answer has no serial. */
+  tableBarrier(id: number): void {
+    const { store, peers } = this.#context
+    const link = this.#frames
+    store.whenDurable(this.#context.barrierLsn(), () => {
+      // The ID means nothing on a later link.
+      if (this.#frames === link) forwardingFrames.barrierPassed.send(peers, this.node, { id, serial: 0 })
+    })
+  }
+
   /** The node was evicted: drops all messages, and new ones until it has a link again. */
   evict(): void {
     this.#state = 'evicted'

@@ -270,8 +270,11 @@ export interface Cluster {
   persistenceChanged(session: Session): void
   /** CONNACK for a new persistent session waits until the other nodes know its owner; undefined: it need not wait. */
   sessionBarrier(): RemoteAckCounter | undefined
-  /** SUBACK waits until the other nodes know the subscription; undefined: it need not wait. */
-  subscribeBarrier(): RemoteAckCounter | undefined
+  /**
+   * SUBACK waits until the other nodes know the subscription; undefined: it need not wait.
+   * @param isStored the subscription is stored here, so they must store it too
+   */
+  subscribeBarrier(isStored: boolean): RemoteAckCounter | undefined
 
   /**
    * Forwards a message that was published here to the nodes with matching subscriptions.
