@@ -148,6 +148,8 @@ test('a node that has left restores nothing that others have taken over, however
   for (let atMs = 0; atMs < 100; atMs += 10) {
     const cluster = new TestCluster(['a', 'b'], { joinsAll: true })
     const client = cluster.persistentSubscriber('b', 's', 't')
+    // The drain disconnects its first client at once, and the next one after ten seconds.
+    cluster.client('a', 'first')
     const publisher = cluster.client('a', 'p')
     const result = drain(cluster, 'a', 0.1)
     cluster.run(atMs)

@@ -52,7 +52,9 @@ const subscriber = (filter: string): Recipient => ({
   name: filter,
   topic: 't/a',
   create: (cluster, node) => {
-    const client = cluster.persistentSubscriber(node, 'device', filter)
+    const client = cluster.client(node, 'device', { clean: false, expirySeconds: 10_000 })
+    // Kept messages can arrive before SUBACK, so the client does not wait for it.
+    client.subscribe(filter, 2)
     client.disconnect()
     cluster.run(2000)
     expect(client.texts).toEqual([])

@@ -265,14 +265,19 @@ test('subscribers on all nodes end with the state that a connected client keeps 
 test('a subscription that all nodes know gets no further copy when a comparison overtakes the forwarded messages', () => {
   // With little credit and a slow disk, forwarding to b falls behind the replication to c.
   const networkConditions = { ...slowLinks, syncMs: [150, 150] } as const
-  const cluster = new TestCluster(['a', 'b', 'c'], { networkConditions, creditBytes: 100 })
-  const plug = cluster.client('a', 'plug')
-  const homes = levels.map((qos) => subscriber(cluster, 'b', `home${qos}`, qos, lasting))
-  const texts = Array.from({ length: 200 }, (_, number) => String(number))
-  for (const text of texts) retain(cluster, plug, text, 2)
-  cluster.run(outageMs)
-  expect(cluster.node('c').retained.counts.repaired).toBeGreaterThan(0)
-  for (const home of homes) expect(home.texts).toEqual(texts)
+  // Only some comparisons overtake the messages, so the publisher starts at several times.
+  const repairs = [0, 100, 200, 300, 400, 500].map((delayMs) => {
+    const cluster = new TestCluster(['a', 'b', 'c'], { networkConditions, creditBytes: 100 })
+    const plug = cluster.client('a', 'plug')
+    const homes = levels.map((qos) => subscriber(cluster, 'b', `home${qos}`, qos, lasting))
+    const texts = Array.from({ length: 200 }, (_, number) => String(number))
+    cluster.run(delayMs)
+    for (const text of texts) retain(cluster, plug, text, 2)
+    cluster.run(outageMs)
+    for (const home of homes) expect(home.texts).toEqual(texts)
+    return cluster.node('c').retained.counts.repaired
+  })
+  expect(Math.max(...repairs)).toBeGreaterThan(0)
 })
 
 // After a crash of node a, its publisher would repeat the message, and subscribers would have got it as a correction before.
