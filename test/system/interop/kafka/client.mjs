@@ -57,5 +57,8 @@ async function platformatic() {
   await once(process, 'SIGTERM')
   // Closing only the consumer would discard the offsets that it has not committed yet.
   await stream.close()
+  // The stream waits for a commit that is in flight, but leaves the offsets that were queued behind it.
+  const offsets = [...stream.offsetsToCommit.values()]
+  if (offsets.length > 0) await consumer.commit({ offsets })
   return consumer.close()
 }
