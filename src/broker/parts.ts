@@ -14,6 +14,7 @@ import { Fullness, FullQueues } from '../destinations/full-queues.ts'
 import { BridgeMesh } from './publish/deduplication/bridge-mesh.ts'
 import { PublisherOrigins } from '../clients/access/authorization/publisher-origins.ts'
 import { StoredSessions } from '../sessions/stored/stored-sessions.ts'
+import { Releases } from '../coordination/port/releases.ts'
 import { Voters } from '../coordination/quorum/voters.ts'
 import { ReplicatedTables } from '../coordination/tables/tables.ts'
 import { RetainedStore } from '../retain/retained.ts'
@@ -228,6 +229,7 @@ export function createParts(
     collections,
     replicatedTables: new ReplicatedTables(store, cluster, clock),
     voters: new Voters(cluster, store),
+    releases: new Releases(cluster),
     accounts: new Accounts(collections),
     pastBans: new PastBans(collections, clock),
     ledger,

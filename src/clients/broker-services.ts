@@ -4,6 +4,7 @@ import type { SendTurn } from '../mqtt/send-turn.ts'
 import type { Pace } from '../base/util/pace.ts'
 import type { TopicTable } from '../base/message/topic.ts'
 import type { StoredSessions } from '../sessions/stored/stored-sessions.ts'
+import type { Releases } from '../coordination/port/releases.ts'
 import type { Voters } from '../coordination/quorum/voters.ts'
 import type { ReplicatedTables } from '../coordination/tables/tables.ts'
 import type { RetainedStore } from '../retain/retained.ts'
@@ -68,6 +69,7 @@ export interface BrokerServices {
   readonly collections: Collections
   readonly replicatedTables: ReplicatedTables
   readonly voters: Voters
+  readonly releases: Releases
   readonly publisherOrigins: PublisherOrigins
   readonly ledger: Ledger
   readonly events: EventLog

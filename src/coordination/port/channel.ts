@@ -41,6 +41,7 @@ export const ChannelKind = {
   admissions: 47,
   certificateBans: 48,
   displacements: 51,
+  releases: 52,
   // The announcements of these two are not stored.
   temporaryQueues: 45,
   temporaryBindings: 46,
