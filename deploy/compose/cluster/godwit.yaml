@@ -13,9 +13,6 @@ cluster:
   directory: /secrets/cluster
   listen: 0.0.0.0:7001
   join: ['a:7001', 'b:7001', 'c:7001']
-  # If you remove the replica, enable these, so that clients can connect while their node is down.
-  # absentOwner: fresh
-  # freshAfterSeconds: 30
 
 replica:
   url: postgres://godwit@postgres:5432/godwit

@@ -34,9 +34,6 @@ config:
   limits:
     # Load balancers may drop a connection that is idle for four minutes. TCP keepalive probes prevent that.
     probeSeconds: 120
-  # Without a replica, the chart gives clients new sessions when their node has been down for 30 seconds.
-  # To keep them waiting instead, or with an image up to 0.8.0:
-  # cluster: { absentOwner: wait }
   # Recommended: mqtt.js with MQTT 5 then keeps reconnecting during any temporary fault. Images up to 0.7.0 reject this key.
   # temporaryRefusals: close
   # replica: { url: 'postgres://godwit@db.example.com/mqtt', passwordFile: /secrets/replica-password }

@@ -123,9 +123,9 @@ function withWaitingDevices(cause: AlarmCause, node: string, cluster: Cluster): 
     text += `; ${counted(devices, 'device')} with a persistent session on it cannot connect without a clean start`
     if (!isIsolated)
       remedy =
-        'start it, or check the network; to let its devices connect in the meantime, set cluster.absentOwner: fresh and ' +
-        'cluster.freshAfterSeconds: 30 on the other nodes and run godwit config reload; only if it will not come back: ' +
-        'godwit cluster evict NODE, which discards its sessions'
+        'start it, or check the network; if its devices must connect in the meantime and can tolerate reordered and repeated ' +
+        'messages, set cluster.absentOwner: fresh on the other nodes and run godwit config reload; only if it will not come ' +
+        'back: godwit cluster evict NODE, which discards its sessions'
   }
   if (wills) text += `; ${counted(wills, 'last will')} cannot be published until it returns`
   return { ...cause, text, remedy }

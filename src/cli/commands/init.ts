@@ -32,12 +32,6 @@ data: ${data}
 # With a replica (high availability), they must also reach PostgreSQL first.
 # replica: postgres://godwit@db.example.com/mqtt
 
-# Clusters only: when a node has been down for 30 seconds, its clients get
-# new sessions on the other nodes. Remove both keys if you add a replica.
-cluster:
-  absentOwner: fresh
-  freshAfterSeconds: 30
-
 # During a temporary problem, new connections are closed without an error code,
 # because some clients, such as mqtt.js, stop reconnecting after an error code.
 temporaryRefusals: close

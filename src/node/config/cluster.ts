@@ -33,7 +33,7 @@ export function clusterOf(
   const inFile = file?.values.cluster
   const merged = { ...inFile, ...env, ...flags }
   const keys = Object.keys(merged) as ClusterKey[]
-  // `godwit init` writes these two keys, and its file must also start a single broker.
+  // `godwit init` of 0.9.0 wrote these two keys, and its file must also start a single broker.
   const first = keys.find((key) => key !== 'absentOwner' && key !== 'freshAfterSeconds')
   if (first === undefined && (inFile === undefined || keys.length > 0)) return undefined
   const where = (key: ClusterKey): ProblemPlace => {

@@ -77,7 +77,7 @@ test.each([
     expect(alarm!.text).toBe(
       `node b is unreachable, with 0 messages waiting for it${devices}; 1 last will cannot be published until it returns`,
     )
-    expect(/absentOwner: fresh.*freshAfterSeconds.*evict NODE/.test(alarm!.remedy)).toBe(devices !== '')
+    expect(/reordered and repeated.*absentOwner: fresh.*evict NODE/.test(alarm!.remedy)).toBe(devices !== '')
   },
 )
 

@@ -62,14 +62,6 @@ spec:
             - { name: GODWIT_CLUSTER_NODE, valueFrom: { fieldRef: { fieldPath: metadata.name } } }
             - { name: GODWIT_CLUSTER_LISTEN, value: '0.0.0.0:7001' }
             - { name: GODWIT_CLUSTER_ADVERTISE, value: '$(GODWIT_CLUSTER_NODE).{{ $domain }}:7001' }
-            {{- /* Not in the ConfigMap: during an upgrade, pods with the old image read that too, and reject unknown keys. */}}
-            {{- $cluster := .Values.config.cluster | default dict }}
-            {{- if and (ge (int .Values.valuesVersion) 2) (not .Values.config.replica) (not $cluster.absentOwner) }}
-            - { name: GODWIT_CLUSTER_ABSENT_OWNER, value: fresh }
-            {{- if not (hasKey $cluster "freshAfterSeconds") }}
-            - { name: GODWIT_CLUSTER_FRESH_AFTER_SECONDS, value: '30' }
-            {{- end }}
-            {{- end }}
             # A node waits for a response from these addresses, so they must exist.
             - { name: GODWIT_CLUSTER_JOIN, value: '{{ $name }}-0.{{ $domain }}:7001{{ if ne (int .Values.replicaCount) 1 }},{{ $name }}-1.{{ $domain }}:7001{{ end }}' }
           ports:

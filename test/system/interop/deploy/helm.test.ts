@@ -100,17 +100,9 @@ test.for([
   expect([code, out + err]).toEqual([exit, expect.stringContaining(text)])
 })
 
-test.for([
-  ['replicaCount=3', ['fresh', '30']],
-  ['config.cluster.freshAfterSeconds=0', ['fresh']],
-  ['config.cluster.absentOwner=wait', []],
-  ['config.replica=postgres://db/mqtt', []],
-  ['valuesVersion=1', []],
-] as const)('with %s, the chart sets the policy for absent nodes to %j', async ([setting, values], context) => {
-  const { StatefulSet } = await render(tool('helm', context), '--set', setting)
-  const names = ['GODWIT_CLUSTER_ABSENT_OWNER', 'GODWIT_CLUSTER_FRESH_AFTER_SECONDS']
-  const { env } = StatefulSet.spec.template.spec.containers[0]
-  expect(env.filter(({ name }) => names.includes(name)).map(({ value }) => value)).toEqual(values)
+test('the chart sets no policy for absent nodes', async (context) => {
+  const objects = await render(tool('helm', context))
+  expect(JSON.stringify(objects)).not.toMatch(/absent_?owner|fresh_?after/i)
 })
 
 test.for([
@@ -186,8 +178,7 @@ test.for([
   [nullIds, `podSecurityContext: { ${withoutIds} }`],
 ] as const)('earlier values with %s give the same objects as the current ones', async ([setting, added], context) => {
   const helm = tool('helm', context)
-  // Earlier values keep `wait` on purpose, which the test of the policy for absent nodes checks.
-  const args = ['--set', `${setting},config.cluster.absentOwner=wait`]
+  const args = ['--set', setting]
   expect(await renderChart(helm, withEarlierValues(added), args)).toEqual(await render(helm, ...args))
 })
 
