@@ -10,7 +10,7 @@ async function start() {
   const read = (file: string | Buffer) => call(api.userCsv.read, { content: Buffer.from(file).toString('base64') })
   const send = async (
     file: string,
-    options: { replace?: boolean; generate?: boolean; keepOld?: string; dryRun?: boolean } = {},
+    options: { replace?: boolean; generate?: boolean; rotate?: boolean; keepOld?: string; dryRun?: boolean } = {},
   ) => call(api.userCsv.import, { users: (await read(file)).users, ...options })
   const names = async () => (await call(api.access.users, { stored: true })).items.map(({ name }) => name)
   return { ...broker, call, read, send, names }
@@ -38,8 +38,13 @@ test('a dry run stores nothing, and its generated passwords can be imported', as
   await connect('lamp', password)
   await connect('pump', 'its own')
 
-  const again = await send('name\nlamp\n', { replace: true, generate: true, dryRun: true })
-  expect(again).toMatchObject({ users: [{ change: 'changed' }], preview: { disconnected: 1, clients: ['lamp-1'] } })
+  expect((await send('name\nlamp\n', { replace: true, generate: true })).users).toEqual([])
+  await expect(send('name\nlamp\n', { rotate: true })).rejects.toThrow('rotate: requires replace and generate')
+  const again = await send('name\nlamp\n', { replace: true, generate: true, rotate: true, dryRun: true })
+  expect(again).toMatchObject({
+    users: [{ change: 'changed', locksOut: true }],
+    preview: { disconnected: 1, clients: ['lamp-1'] },
+  })
   await send('name,groups\nlamp,lamps\n', { replace: true })
   expect((await call(api.access.users, { group: 'lamps' })).items).toMatchObject([{ name: 'lamp' }])
   await connect('lamp', password)

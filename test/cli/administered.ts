@@ -4,6 +4,7 @@ import { type Given, Godwit, godwit } from './godwit.ts'
 
 /** A broker with an admin listener, and commands that find it by its data directory. */
 export interface AdministeredBroker extends TestBroker {
+  readonly data: string
   /** Runs a command until it ends. */
   readonly run: (args: readonly string[], given?: Given) => ReturnType<typeof godwit>
   /** Starts a command that runs until it gets a signal. */
@@ -18,6 +19,7 @@ export async function startAdministered(
   const broker = await startBroker({ ...options, data, config: { ...options.config, admin } })
   return {
     ...broker,
+    data,
     run: (args, given) => godwit([...args, '--data', data], given),
     start: (args, given) => new Godwit([...args, '--data', data], given),
   }

@@ -211,6 +211,9 @@ describe('users import of a CSV file', () => {
     const next = ['name,tenant,groups\na,,y', '--generate', `${out}2`] as const
     expect(await run(...next)).toMatchObject({ code: 5, err: containing('a (line 2); --replace') })
     expect((await run(...next, '--replace')).code).toBe(0)
+    expect(users().get('a')).toMatchObject({ groups: ['y'], password: { text: before.password!.text } })
+    const rotated = await run(...next, '--replace', '--rotate')
+    expect(rotated).toMatchObject({ code: 0, err: containing('including offline ones, cannot connect') })
     expect(users().get('a')).toMatchObject({ tenant: 'north', groups: ['y'], scram: { iterations: 4096 } })
     expect(users().get('a')!.scram).not.toEqual(before.scram)
   })
@@ -248,7 +251,7 @@ describe('users import of a CSV file', () => {
     const device = await connect(name!, password!)
     expect((await run(['users', 'groups', 'ls'])).out).toMatch(/lamps\s+1200/)
     expect((await importing(out, '--replace')).err).toContain('0 users imported')
-    const again = [csv(name!), '--replace', '--generate', `${out}2`]
+    const again = [csv(name!), '--replace', '--rotate', '--generate', `${out}2`]
     expect(await importing(...again)).toMatchObject({ code: 2, err: containing('disconnected: d1199-1') })
     expect(existsSync(`${out}2`)).toBe(false)
     await importing(...again, '--yes')

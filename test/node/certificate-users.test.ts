@@ -224,7 +224,7 @@ test.each([
       ['bare', toStored({ certificate: true })],
     ],
   })
-  const admin = new AccessAdmin(() => ({ stored: node.stored }) as never, host.clock, host.random)
+  const admin = new AccessAdmin(() => ({ stored: node.stored }) as never, host.clock, host as never)
   await expect(admin[route]({ body } as never)).rejects.toThrow(message)
 })
 

@@ -1,3 +1,4 @@
+import { isDeepStrictEqual } from 'node:util'
 import { generatePassword } from '../../clients/access/login/generated-password.ts'
 import { type LineError, parseMosquittoPasswords } from '../../clients/access/login/mosquitto-passwords.ts'
 import { fromStored, hasCredentials, toStored } from '../../clients/access/login/no-password.ts'
@@ -15,8 +16,9 @@ import { batchLength, sumOfPreviews } from '../api/access-changes.ts'
 import { type accessContract, type AccessPreview, type EntryChanges, userSources } from '../api/access.ts'
 import { api, type ApiCall } from '../api/index.ts'
 import { keepOldSeconds } from '../api/keep-old.ts'
-import type { Clock, Random } from '../../base/host.ts'
+import type { Clock, PasswordHasher, Random } from '../../base/host.ts'
 import { definedOnly } from '../../base/util/defined-only.ts'
+import { isPasswordOf } from '../../fleet/devices/csv/plan.ts'
 import { AdminProblem, malformed, missing } from '../http/problem.ts'
 import type { RouteHandling } from '../http/route.ts'
 import type { AccessInUse } from '../routes/access.ts'
@@ -35,6 +37,11 @@ interface Changed {
   readonly preview?: AccessPreview
 }
 
+export interface PasswordTools {
+  readonly random: Random
+  readonly hasher: PasswordHasher
+}
+
 const passwordIsMissing = 'password: is required unless the user has certificate: true'
 
 /**
@@ -45,9 +52,11 @@ export class AccessAdmin {
   readonly #access: () => AccessInUse
   readonly #clock: SliceClock & Pick<Clock, 'wall'>
   readonly #random: Random
+  readonly #hasher: PasswordHasher
   readonly #inTurn = serial()
 
-  constructor(access: () => AccessInUse, clock: SliceClock & Pick<Clock, 'wall'>, random: Random) {
+  constructor(access: () => AccessInUse, clock: SliceClock & Pick<Clock, 'wall'>, { random, hasher }: PasswordTools) {
+    this.#hasher = hasher
     this.#access = access
     this.#clock = clock
     this.#random = random
@@ -75,15 +84,17 @@ export class AccessAdmin {
     if (keepOld !== undefined && typeof password !== 'string')
       throw malformed('keepOld: requires password or generatePassword')
     const secrets = typeof password === 'string' ? await this.#secretsOf(password, generates === true) : undefined
+    const isRepeated = keepOld !== undefined && !endOld && (await this.#hasRotatedTo(name, password!))
     const result = await this.#run(request, () => {
       const user: StoredUser = endOld ? withoutOldPassword(this.#user(name)) : this.#user(name)
       const { tenant, groups, certificate, ...oldSecrets } = user
       const logIns = {
-        ...(password === null ? {} : (secrets ?? oldSecrets)),
+        ...(password === null ? {} : isRepeated ? oldSecrets : (secrets ?? oldSecrets)),
         ...flagged(given.certificate ?? certificate),
       }
       const next = affiliation(given.tenant === null ? undefined : (given.tenant ?? tenant), given.groups ?? groups)
-      return { users: [[name, { ...logIns, ...this.#kept(name, user, keepOld), ...next }]] }
+      const after = { ...logIns, ...(!isRepeated && this.#kept(name, user, keepOld)), ...next }
+      return { users: isRepeated && isDeepStrictEqual(after, user) ? [] : [[name, after]] }
     })
     return { ...result, ...(generates && !dryRun && { password: password! }) }
   }
@@ -233,6 +244,12 @@ export class AccessAdmin {
     const fault = keepOldFault(name, isRotating ? user : withoutOldPassword(user))
     if (fault !== undefined) throw new AdminProblem(409, isRotating ? 'has-old-password' : 'not-possible', fault)
     return keptPassword(user, untilAfter(keepOldSeconds(keepOld), this.#clock.wall()))
+  }
+
+  /** A repeated rotation must not replace the old password with the new one. */
+  async #hasRotatedTo(name: string, password: string): Promise<boolean> {
+    const user = this.#user(name)
+    return user.oldPassword !== undefined && isPasswordOf(this.#hasher, password, user.password).catch(refusal)
   }
 
   #secretsOf(password: string, isGenerated: boolean): ReturnType<StoredAccess['secretsOf']> {

@@ -1,4 +1,5 @@
 import type { z } from 'zod'
+import { isGeneratedPassword } from '../../clients/access/login/generated-password.ts'
 import { fromStored, toStored } from '../../clients/access/login/no-password.ts'
 import { keepOldFault, untilAfter, withoutOldPassword } from '../../clients/access/login/old-password.ts'
 import type { StoredUser } from '../../clients/access/stored-access.ts'
@@ -12,6 +13,7 @@ import {
   needsPassword,
   type PlannedUser,
   planUser,
+  replacesPassword,
 } from '../../fleet/devices/csv/plan.ts'
 import { BusyError, type PasswordHasher, type Random } from '../../base/host.ts'
 import { AdminProblem, malformed } from '../http/problem.ts'
@@ -68,7 +70,10 @@ export async function importCsvRows(
   if (!dryRun && attributes.length > 0) await call(api.access.importUsers, { attributes })
 
   const others = changedAttributes.filter((name) => !changes.some(({ row }) => row.name === name))
-  const outcomes = [...changes.map(outcomeOf), ...others.map((name) => ({ name, change: 'attributes' as const }))]
+  const outcomes = [
+    ...changes.map((change) => outcomeOf(change, until !== undefined)),
+    ...others.map((name) => ({ name, change: 'attributes' as const })),
+  ]
   return { users: outcomes, faults, ...(preview && { preview }) }
 }
 
@@ -77,7 +82,9 @@ async function planned(
   body: ImportBody,
 ): Promise<{ changes: RowChange[]; faults: LineProblem[] }> {
   const { access, hasher, random } = parts
-  const { replace, generate } = body
+  const { replace, generate, rotate, keepOld } = body
+  if (rotate && !(replace && generate)) throw malformed('rotate: requires replace and generate')
+  const rotates = replace && generate && (rotate || keepOld !== undefined)
   const changes: RowChange[] = []
   const faults: LineProblem[] = []
   const names = new Set<string>()
@@ -88,7 +95,7 @@ async function planned(
     const { password, certificate, tenant, groups } = user
     const row = { line, name, password, certificate, tenant, groups, attributes: new Map<string, string>() }
     const old = fromStored(access().stored.users.get(name))
-    const plan = await planUser(row, old, { hasher, random, regenerates: replace && generate })
+    const plan = await planUser(row, old, { hasher, random, rotates })
     const message = faultOf(access(), given, plan, body)
     if (message !== undefined) faults.push({ line, message })
     else if (isChange(plan)) changes.push({ ...plan, isGenerated: user.generated || password === undefined })
@@ -103,7 +110,7 @@ function faultOf(
   body: ImportBody,
 ): string | undefined {
   if (access.users?.has(name) || access.mosquitto?.has(name)) return `"${name}" is defined in a file: change it there`
-  if (user.generated && !/^[0-9a-f]{32}$/.test(user.password ?? ''))
+  if (user.generated && !isGeneratedPassword(user.password))
     return `the password of "${name}" is marked as generated, but does not have the format of a generated password`
   if (!body.generate && needsPassword(plan.row, plan.old))
     return `"${name}" has no password: add one, set a "certificate" column to true, or choose to generate passwords; import a device behind a gateway after its first report`
@@ -130,9 +137,11 @@ async function secretsOf({ access }: CsvImportParts, change: RowChange, dryRun: 
   return givenHash(change) ?? (dryRun ? placeholder : access().stored.secretsOf(change.password, change.isGenerated))
 }
 
-function outcomeOf({ row, old, password, keepsPassword }: RowChange): CsvUserOutcome {
+function outcomeOf(change: RowChange, keepsOld: boolean): CsvUserOutcome {
+  const { row, old, password, keepsPassword } = change
+  const locksOut = !keepsOld && replacesPassword(change)
   const isNew = row.password === undefined && !keepsPassword
-  return { name: row.name, change: old ? 'changed' : 'new', ...(isNew && { password }) }
+  return { name: row.name, change: old ? 'changed' : 'new', ...(isNew && { password }), ...(locksOut && { locksOut }) }
 }
 
 function whenBusy(error: unknown): never {

@@ -42,6 +42,12 @@ export function previewLines(preview: AccessPreview): string[] {
   ]
 }
 
+/** A preview lists only connected clients, but a replaced password also affects devices that are asleep. */
+export function lockOutLine(users: number): string {
+  const replaced = users === 1 ? 'The password of 1 user is' : `The passwords of ${users} users are`
+  return `${replaced} replaced. Devices with an old password, including offline ones, cannot connect until they get the new one`
+}
+
 /** What the removal of a user does to its delayed messages. */
 export function delayedLine(count: number, lostLetters = 0): string {
   const line =

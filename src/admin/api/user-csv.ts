@@ -38,6 +38,7 @@ const outcome = z.object({
   name: z.string(),
   change: z.enum(['new', 'changed', 'attributes']).describe('`attributes`: the user itself is unchanged.'),
   password: z.string().optional().describe('The generated password. It is returned only once.'),
+  locksOut: z.boolean().optional().describe('Its password is replaced, and the old one stops working.'),
 })
 export type CsvUserOutcome = z.output<typeof outcome>
 
@@ -76,10 +77,11 @@ export const userCsvContract = contractOf(paths.userCsv, () => ({
         .optional()
         .describe('`devices` means only devices behind gateways. Other rows are ignored without a warning.'),
       replace: z.boolean().default(false).describe('Update existing users.'),
-      generate: z
+      generate: z.boolean().default(false).describe('Generate a password for each user that would have none.'),
+      rotate: z
         .boolean()
         .default(false)
-        .describe('Generate the passwords of rows that have none; with `replace`, also for existing users.'),
+        .describe('With `generate` and `replace`: also for existing users whose row has none. `keepOld` implies it.'),
       keepOld,
       dryRun,
     }),

@@ -7,12 +7,11 @@ import { logInRefusal } from '../../clients/access/identity.ts'
 import { countDelayed, sumOfPreviews } from '../api/access-changes.ts'
 import { accessContract, type ruleQuestion, type ruleVerdict, type userSources } from '../api/access.ts'
 import type { NameProof } from '../api/name-proofs.ts'
-import type { Random } from '../../base/host.ts'
 import type { Reservations } from '../../broker/publish/admission/permission-checks.ts'
 import { answerOf, answerRecord } from '../../broker/publish/admission/rule-test.ts'
 import type { Definitions } from '../../destinations/definition.ts'
 import { type ConfiguredTenants, tenantFault } from '../../clients/limits/tenants.ts'
-import { AccessAdmin } from '../access/changes.ts'
+import { AccessAdmin, type PasswordTools } from '../access/changes.ts'
 import { AccessLists } from '../access/lists.ts'
 import { unlessRefused } from '../access/refused-log-in.ts'
 import type { DeviceServices } from '../devices/device-admin.ts'
@@ -41,11 +40,11 @@ export function accessRoutes(
   access: () => AccessInUse,
   services: DeviceServices & Pick<AdminServices, 'destinations'>,
   scans: DeviceScans,
-  random: Random,
+  passwords: PasswordTools,
 ): readonly Route[] {
   const { clock } = services
   const lists = new AccessLists(access, clock)
-  const admin = new AccessAdmin(access, clock, random)
+  const admin = new AccessAdmin(access, clock, passwords)
   return bind(accessContract, {
     users: ({ query }) => lists.users(query),
     addUser: (request) => admin.addUser(request),

@@ -113,7 +113,7 @@ export function adminRoutes(node: AdminParts): readonly Route[] {
     ...outputRoutes(new OutputAdmin(broker, node.outputs, node.name)),
     ...storedOutputRoutes(broker, node.storedOutputs, node.outputs, node.name),
     ...topicRoutes(broker, new DestinationAdmin('stream', services, node.name)),
-    ...accessRoutes(node.access, services, scans, node.random),
+    ...accessRoutes(node.access, services, scans, node),
     ...userCsvRoutes(node, services, scans),
     ...historyRoutes(node.dashboard.history, clock, (source) => broker.destinations.partitions.addressesOf(source)),
     ...liveRoutes(node.dashboard),

@@ -83,9 +83,8 @@ async function removeBans(flags: TargetFlags, io: Io): Promise<void> {
   const target = targetOf(flags)
   const client = await AdminClient.of(flags, io.env)
   if (canAsk(io) && !flags.yes) {
-    // A broker of an earlier release cannot count them.
-    const found = await client.call(api.bans.delete, { ...target, dryRun: true }).catch(() => undefined)
-    if (found && found.removed > 1) await confirm(io, `Remove ${plural(found.removed, 'ban')}?`)
+    const found = await client.call(api.bans.delete, { ...target, dryRun: true })
+    if (found.removed > 1) await confirm(io, `Remove ${plural(found.removed, 'ban')}?`)
   }
   const { removed } = await client.call(api.bans.delete, target)
   note(io, `removed ${plural(removed, 'ban')}`)

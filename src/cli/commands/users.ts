@@ -64,6 +64,7 @@ interface RemoveUserFlags extends FileFlags {
 export interface ImportUsersFlags extends FileFlags, KeepOldFlags, Omit<EmqxScheme, 'algorithm'> {
   readonly hash?: EmqxScheme['algorithm']
   readonly replace?: true
+  readonly rotate?: true
   readonly scram?: true
   /** The new file for generated passwords. */
   readonly generate?: string
@@ -293,7 +294,7 @@ const importHelp = `
 A CSV file has a header with the columns name, and optionally password, certificate, tenant and groups. The hashes of a
 password_file are copied; outside a cluster, each is upgraded to argon2id when its user authenticates. Nothing is
 imported if a line cannot be read, or if it would change an existing user and --replace is not given. Unchanged users
-are skipped.
+are skipped. To finish an interrupted import, repeat the same command.
 
 Additional columns, such as site or imei, become attributes of the user's devices; columns that may hold secrets are
 skipped.
@@ -319,7 +320,8 @@ function importCommand(io: Io): Command {
     )
     .addOption(new Option('--mac-fun <digest>', 'EMQX: the PBKDF2 digest').choices(macFunctions))
     .option('--iterations <count>', 'EMQX: the PBKDF2 iteration count', integer(1, 10_000_000))
-    .option('--replace', 'replace the passwords of existing users, and their tenants and groups if specified')
+    .option('--replace', 'update existing users with the passwords, tenants and groups in the file')
+    .option('--rotate', 'CSV: with --generate, give existing users new passwords too; --keep-old implies it')
     .addOption(keepOldOption())
     .option('--end-old', 'CSV: revoke the old passwords that an earlier --keep-old kept for these users')
     .option('--dry-run', 'show what would be imported, and change nothing')
@@ -331,6 +333,8 @@ function importCommand(io: Io): Command {
 async function importUsers(path: string, flags: ImportUsersFlags, io: Io): Promise<void> {
   if ((flags.keepOld ?? flags.endOld) !== undefined && !flags.replace)
     throw usageError('--keep-old and --end-old change existing users, so they need --replace')
+  if (flags.rotate && (!flags.replace || flags.generate === undefined))
+    throw usageError('--rotate needs --replace and --generate')
   if (flags.hash === undefined && (flags.saltPosition ?? flags.macFun ?? flags.iterations) !== undefined)
     throw usageError('--salt-position, --mac-fun and --iterations need --hash')
   const { readImport, rejectEmqxJson } = await import('./users/import.ts')

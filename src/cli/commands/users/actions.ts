@@ -10,6 +10,7 @@ import { random } from '../../../base/platform/host.ts'
 import { digests } from '../../../base/platform/passwords/digests.ts'
 import { blockingHasher } from '../../../base/platform/passwords/password-work.ts'
 import { definedOnly } from '../../../base/util/defined-only.ts'
+import { isPasswordOf } from '../../../fleet/devices/csv/plan.ts'
 import { applyChanges, usersChange } from '../../support/admin/apply.ts'
 import { confirm, confirmOnTerminal } from '../../support/confirm.ts'
 import { CliError, Exit, note, usageError, type Io } from '../../support/io.ts'
@@ -85,11 +86,19 @@ export async function passwd(name: string, flags: PasswdFlags, io: Io): Promise<
   const file = fileOf(flags, io)
   const user = readUsers(file).get(name)
   if (!user) throw userMissing(name, file)
-  if (flags.keepOld !== undefined) checkKeepOld(await withValidOldPasswords(new Map([[name, user]]), flags, io))
+  const generated = flags.generate && generatePassword(random)
+  const password = generated ?? (await newPassword(flags, io))
+  if (flags.keepOld !== undefined) {
+    // A repeated rotation must not replace the old password with the new one.
+    if (user.oldPassword && (await isPasswordOf(blockingHasher, password, user.password?.text))) {
+      note(io, `${escapeControls(name)} already has this password`)
+      return void (await applyChanges([usersChange(file, [name])], flags, io))
+    }
+    checkKeepOld(await withValidOldPasswords(new Map([[name, user]]), flags, io))
+  }
   // An existing SCRAM verifier belongs to the old password, so it is replaced, too.
   const scram = flags.scram ?? user.scram !== undefined
-  const generated = flags.generate && generatePassword(random)
-  const secrets = await secretsOf(generated ?? (await newPassword(flags, io)), scram, flags.generate)
+  const secrets = await secretsOf(password, scram, flags.generate)
   const until = untilOf(flags)
   await changeUsers(file, (users) => {
     const current = users.users.get(name)
@@ -226,7 +235,8 @@ export async function importUsers(from: ImportedFile, flags: ImportUsersFlags, i
     )
   if (changed.length < found.size)
     note(io, `${plural(found.size - changed.length, 'user')} already in ${file} with the same password`)
-  if (!flags.dryRun && !isUnchanged) await applyChanges([usersChange(file, changed)], flags, io)
+  // Also the unchanged users, which an interrupted import may have saved without applying them.
+  if (!flags.dryRun) await applyChanges([usersChange(file, [...found.keys()])], flags, io)
   warnOfProofs(await proofsOfFile(flags, io), 'listed', changed, io)
 }
 

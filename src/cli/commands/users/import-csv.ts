@@ -1,24 +1,22 @@
-import { lstatSync, rmSync, writeFileSync } from 'node:fs'
-import { availableParallelism, EOL } from 'node:os'
-import { dirname } from 'node:path'
+import { availableParallelism } from 'node:os'
 import { withoutOldPassword } from '../../../clients/access/login/old-password.ts'
 import { hashGeneratedPassword, hashPassword } from '../../../clients/access/login/password-hash.ts'
 import { makeVerifier } from '../../../clients/access/login/scram.ts'
 import type { StoredUser } from '../../../clients/access/stored-access.ts'
-import { passwordsCsv } from '../../../admin/api/csv-text.ts'
+import { lockOutLine } from '../../../admin/api/access-changes.ts'
 import type { NameProof } from '../../../admin/api/name-proofs.ts'
-import { faultText } from '../../../node/config/files.ts'
 import {
   entryOf,
   givenHash,
   isChange,
+  isPasswordOf,
   keepsPasswordBesideCertificate,
   needsPassword,
   type PlannedUser,
   planUser,
+  replacesPassword,
 } from '../../../fleet/devices/csv/plan.ts'
 import { type CsvUser, type CsvUsers, parseCsvUsers } from '../../../fleet/devices/csv/reader.ts'
-import { sync } from '../../../base/platform/files/file-system.ts'
 import { random } from '../../../base/platform/host.ts'
 import { digests } from '../../../base/platform/passwords/digests.ts'
 import { blockingHasher, parallelHasher } from '../../../base/platform/passwords/password-work.ts'
@@ -31,6 +29,7 @@ import { type ImportedFile, reportLines } from './import.ts'
 import { type AttributeImport, type AttributeTarget, importAttributes } from './import-attributes.ts'
 import { importDevices, importInventory, inventoryOf } from './import-devices.ts'
 import { checkKeepOld, noteKept, untilOf } from './old-passwords.ts'
+import { PasswordFile } from './password-file.ts'
 import { warnOfProofs } from './proofs.ts'
 
 //   rows ─▶ compared with the users ─▶ confirmed ─▶ hashed ─▶ file of passwords ─▶ stored ─▶ attributes
@@ -52,8 +51,12 @@ export interface UsersTarget {
   /** Those that have a name of the import, without old passwords that have ended. */
   readonly users: UsersByName
   readonly attributes: AttributeTarget
-  /** Tries the change, and asks if it affects clients or existing users. @throws CliError */
-  check(users: UsersByName): Promise<void>
+  /**
+   * Tries the change, and asks if it affects clients or existing users.
+   * @param locksOut it affects devices even if none is connected
+   * @throws CliError
+   */
+  check(users: UsersByName, locksOut?: boolean): Promise<void>
   /** @throws CliError, also if one of these users is no longer as in `users` */
   store(users: UsersByName): Promise<void>
   /** Makes stored users take effect. */
@@ -95,11 +98,14 @@ export async function importUsers(
   io: Io,
 ): Promise<void> {
   const { generate, dryRun } = flags
-  const regenerates = flags.replace === true && generate !== undefined
+  const file = generate === undefined ? undefined : new PasswordFile(generate)
+  if (file?.saved.size) note(io, `continuing the interrupted import with the passwords in ${generate}`)
+  const rotates = file !== undefined && (flags.rotate ?? flags.keepOld) !== undefined
   const endsOld = ({ name }: CsvUser) => flags.endOld === true && target.users.get(name)?.oldPassword !== undefined
   const plan = (row: CsvUser) => {
     const old = target.users.get(row.name)
-    return planUser(row, endsOld(row) ? withoutOldPassword(old!) : old, { hasher: parallelHasher, random, regenerates })
+    const options = { hasher: parallelHasher, random, rotates, generated: file?.saved.get(row.name)?.password }
+    return planUser(row, endsOld(row) ? withoutOldPassword(old!) : old, options)
   }
   const planned = (await inParallel(rows, 'compare', io, plan)).filter((user) => isChange(user) || endsOld(user.row))
   if (!flags.replace) refuseExisting(planned, path, target)
@@ -107,19 +113,23 @@ export async function importUsers(
   const until = untilOf(flags)
   if (until !== undefined) checkKeepOld(replaced.map(({ row, old }) => [row.name, old]))
   const generated = planned.filter(({ row, keepsPassword }) => row.password === undefined && !keepsPassword)
-  if (generated.length > 0 && lstatSync(generate!, { throwIfNoEntry: false })) throw fileExists(generate!)
+  if (generated.length > 0) file!.checkWritable()
+  const lockedOut = until === undefined ? planned.filter(replacesPassword).length : 0
+  if (lockedOut > 0) note(io, `warning: ${lockOutLine(lockedOut)}; --keep-old avoids that`)
   // For a plain password, the check needs only some new hash, and real ones can take minutes.
   const placeholder = { password: await hashGeneratedPassword(blockingHasher, random, random.bytes(16)) }
-  await target.check(new Map(planned.map((user) => entryOf(user, givenHash(user) ?? placeholder, until))))
+  await target.check(
+    new Map(planned.map((user) => entryOf(user, givenHash(user) ?? placeholder, until))),
+    lockedOut > 0,
+  )
   const compared = await importAttributes(rows, target.attributes, true)
 
   if (!dryRun && planned.length > 0) {
     const hashed = async (user: PlannedUser) => entryOf(user, await secretsOf(user, target), until)
     const users = new Map(await inParallel(planned, 'hash', io, hashed))
-    // First, so that no user is stored whose password nobody knows.
-    if (generated.length > 0) writePasswords(generate!, generated)
+    if (generated.length > 0) await file!.write(generated.map(({ row, password }) => ({ ...row, password })))
     await target.store(users).catch((error: Error) => {
-      if (generated.length > 0) note(io, `${generate} contains the generated passwords; import that file to store them`)
+      if (generated.length > 0) note(io, `keep ${generate}, and repeat this command to finish the import`)
       throw error
     })
   }
@@ -140,16 +150,49 @@ export async function importUsers(
     note(io, `${plural(rows.length - changed.size, 'user')} already in ${target.name} with the same password`)
   if (generated.length > 0)
     note(io, `${plural(generated.length, 'generated password')} ${dryRun ? 'would be ' : ''}written to ${generate}`)
-  else if (generate !== undefined) note(io, `no user needs a new password, so ${generate} was not written`)
-  if (!dryRun && planned.length > 0) await target.apply(planned.map(({ row }) => row.name))
+  else if (file?.saved.size === 0) note(io, `no user needs a new password, so ${generate} was not written`)
+  if (file)
+    await warnOfUnused(
+      file,
+      planned.filter(({ keepsPassword }) => !keepsPassword),
+      target.users,
+      io,
+    )
+  // Also the unchanged users, which an interrupted import may have saved without applying them.
+  if (!dryRun) await target.apply(rows.map(({ name }) => name))
   const opened = planned.filter(({ old, keepsPassword }) => !old || !keepsPassword).map(({ row }) => row.name)
   warnOfProofs(target.proofs, 'listed', opened, io)
   if (planned.some(({ old }) => old === undefined)) note(io, identifyByAdvice)
-  if (!rows.some((row) => row.attributes.size > 0)) return
-  const changedRows = rows.filter(({ name }) => changed.has(name))
-  const isDone = dryRun || compared.obstacle !== undefined
-  const result = isDone ? compared : await importAttributes(changedRows, target.attributes, false)
-  note(io, escapeControls(attributesText(attributes, result, dryRun)))
+  if (rows.some((row) => row.attributes.size > 0)) {
+    const changedRows = rows.filter(({ name }) => changed.has(name))
+    const isDone = dryRun || compared.obstacle !== undefined
+    const result = isDone ? compared : await importAttributes(changedRows, target.attributes, false)
+    note(io, escapeControls(attributesText(attributes, result, dryRun)))
+  }
+  if (!dryRun) file?.finish()
+}
+
+/** Since the interruption, a row may have been removed, or its user may have got another password. */
+async function warnOfUnused(
+  file: PasswordFile,
+  set: readonly PlannedUser[],
+  users: UsersByName,
+  io: Io,
+): Promise<void> {
+  const passwords = new Map(set.map(({ row, password }) => [row.name, password]))
+  const unused: string[] = []
+  for (const { name, password } of file.saved.values()) {
+    const works = passwords.has(name)
+      ? passwords.get(name) === password
+      : await isPasswordOf(parallelHasher, password, users.get(name)?.password)
+    if (!works) unused.push(name)
+  }
+  if (unused.length === 0) return
+  const names = escapeControls(`${unused.slice(0, 5).join(', ')}${unused.length > 5 ? ' …' : ''}`)
+  note(
+    io,
+    `warning: this import does not set the passwords of ${plural(unused.length, 'user')} in ${file.path}: ${names}`,
+  )
 }
 
 function attributesText(names: readonly string[], { changed, obstacle }: AttributeImport, dryRun = false): string {
@@ -164,8 +207,7 @@ function refuseExisting(planned: readonly PlannedUser[], path: string, target: U
   if (existing.length === 0) return
   const names = `${existing.slice(0, 5).join(', ')}${existing.length > 5 ? ' …' : ''}`
   const message = `${plural(existing.length, 'user')} from ${path} already in ${target.name}: ${names}`
-  const advice =
-    '--replace sets the passwords, tenants and groups that are given; with --generate, also new passwords for empty cells'
+  const advice = '--replace sets the passwords, tenants and groups that are given, and keeps those of empty cells'
   throw new CliError(Exit.refused, `${message}; ${advice}`)
 }
 
@@ -203,24 +245,4 @@ async function inParallel<Item, Result>(
     progress.end()
   })
   return results
-}
-
-function writePasswords(file: string, users: readonly PlannedUser[]): void {
-  const text = passwordsCsv(
-    users.map(({ row, password }) => ({ ...row, password })),
-    EOL,
-  )
-  try {
-    writeFileSync(file, text, { flag: 'wx', mode: 0o600, flush: true })
-    sync(dirname(file))
-  } catch (error) {
-    const { code, syscall } = error as NodeJS.ErrnoException
-    if (code === 'EEXIST') throw fileExists(file)
-    if (syscall !== 'open') rmSync(file, { force: true })
-    throw new CliError(Exit.config, `nothing was imported because ${file} cannot be written: ${faultText(error)}`)
-  }
-}
-
-function fileExists(file: string): CliError {
-  return new CliError(Exit.config, `${file} already exists and is never overwritten: specify a new file for --generate`)
 }

@@ -121,9 +121,9 @@ export async function storeTarget(
     proofs: await proofsOfBroker(call),
     users: before,
     attributes: { connect: () => Promise.resolve(call), isOptional: false },
-    async check(users) {
+    async check(users, locksOut) {
       const preview = await change(users, true)
-      if (flags.dryRun || affectsClients(preview)) showPreview(preview, io)
+      if (affectsClients(preview) || (flags.dryRun && !locksOut)) showPreview(preview, io)
       if (!flags.dryRun && affectsClients(preview))
         await confirm(io, `Import ${plural(users.size, 'user')}?`, flags.yes)
       else await confirmReplacing(users, before, flags, io)

@@ -71,7 +71,8 @@ export async function passwd(name: string, flags: PasswdFlags, io: Io): Promise<
   const secret = flags.generate ? { generatePassword: true } : { password: await newPassword(flags, io) }
   const { keepOld } = flags
   const hasScram = keepOld !== undefined && (await listed(name, flags, io))?.scram === true
-  await update({ name, ...secret, keepOld }, `the password of ${name}`, flags, io).catch(withEndOldHint)
+  const changed = await update({ name, ...secret, keepOld }, `the password of ${name}`, flags, io).catch(withEndOldHint)
+  if (changed === 0) return note(io, `${escapeControls(name)} already has this password`)
   noteKept('the', untilOf(flags), hasScram, io)
   warnOfProofs(await proofsOfBroker(await storeCalls(flags, io)), 'password', [name], io)
 }
@@ -120,8 +121,9 @@ async function update(fields: InputOf<typeof api.access.updateUser>, what: strin
   const call = await storeCalls(flags, io)
   const change = (dryRun: boolean) => call(api.access.updateUser, { ...fields, dryRun })
   const done = await previewed(change, { question: `Change ${what}?`, asks: 'if-affected' }, flags, io)
-  if (done) note(io, `${escapeControls(what)} was changed`)
+  if (done?.changed) note(io, `${escapeControls(what)} was changed`)
   showGenerated(done?.password, io)
+  return done?.changed
 }
 
 export async function remove(name: string, flags: FileFlags, io: Io): Promise<void> {

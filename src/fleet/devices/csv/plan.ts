@@ -21,7 +21,9 @@ export interface PlanOptions {
   readonly hasher: PasswordHasher
   readonly random: Random
   /** An empty cell replaces the password of an existing user. */
-  readonly regenerates: boolean
+  readonly rotates: boolean
+  /** The password that an interrupted import has generated for this user. */
+  readonly generated?: string | undefined
 }
 
 function hasSecret(user: StoredUser | undefined): boolean {
@@ -42,12 +44,17 @@ export function keepsPasswordBesideCertificate(
 }
 
 export async function planUser(row: CsvUser, old: StoredUser | undefined, options: PlanOptions): Promise<PlannedUser> {
-  const { hasher, random, regenerates } = options
-  const keepsPassword =
-    row.password === undefined
-      ? !needsPassword(row, old) && !(regenerates && hasSecret(old) && !row.certificate)
-      : await isPasswordOf(hasher, row.password, old?.password)
-  return { row, old, password: row.password ?? passwordForCell(random), keepsPassword }
+  const { hasher, random, rotates, generated } = options
+  const wantsPassword =
+    row.password !== undefined || needsPassword(row, old) || (rotates && hasSecret(old) && !row.certificate)
+  const known = row.password ?? generated
+  const keepsPassword = !wantsPassword || (known !== undefined && (await isPasswordOf(hasher, known, old?.password)))
+  return { row, old, password: known ?? passwordForCell(random), keepsPassword }
+}
+
+/** Whether the devices of the user can no longer authenticate as before, unless the old password is kept. */
+export function replacesPassword({ old, keepsPassword }: PlannedUser): boolean {
+  return hasSecret(old) && !keepsPassword
 }
 
 /** Undefined: the password has yet to be hashed. */
@@ -55,7 +62,8 @@ export function givenHash({ password }: PlannedUser): StoredUser | undefined {
   return typeof parseHash(password) === 'string' ? undefined : { password }
 }
 
-async function isPasswordOf(hasher: PasswordHasher, password: string, stored = ''): Promise<boolean> {
+/** @param stored the hash of a user */
+export async function isPasswordOf(hasher: PasswordHasher, password: string, stored = ''): Promise<boolean> {
   const hash = parseHash(stored)
   if (typeof hash === 'string') return false
   if (password === stored) return true

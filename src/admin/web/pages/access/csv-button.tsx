@@ -16,8 +16,9 @@ export function ImportCsv(): VNode {
       run={async (values) => (await load()).run(values)}
     >
       <Field label="File" name="file" type="file" required />
-      <Field label="Generate passwords for empty cells" name="generate" type="checkbox" />
+      <Field label="Generate missing passwords" name="generate" type="checkbox" />
       <Field label="Replace existing users" name="replace" type="checkbox" />
+      <Field label="Rotate existing passwords" name="rotate" type="checkbox" />
       <Field label="Keep replaced passwords for" name="keepOld" placeholder="7d, or until-used" />
       <progress class="import-progress" aria-label="Progress" hidden />
     </Action>

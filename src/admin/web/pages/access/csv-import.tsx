@@ -1,5 +1,5 @@
 import type { VNode } from 'preact'
-import { affectsClients, previewLines, sumOfPreviews } from '../../../api/access-changes.ts'
+import { affectsClients, lockOutLine, previewLines, sumOfPreviews } from '../../../api/access-changes.ts'
 import { passwordsCsv } from '../../../api/csv-text.ts'
 import { importDeviceRows, noInventory, readInventory } from '../../../api/device-import.ts'
 import { api } from '../../../api/index.ts'
@@ -33,7 +33,7 @@ let previewed:
 let previews = 0
 
 /** Checks all rows, and changes nothing. @throws Error with the lines that cannot be used */
-export async function preview({ file, replace, generate, keepOld }: Values): Promise<VNode> {
+export async function preview({ file, replace, generate, rotate, keepOld }: Values): Promise<VNode> {
   const [turn, bar] = [++previews, progressBar()]
   bar.closest('dialog')!.onclose = () => (previewed = undefined)
   const read = await call(api.userCsv.read, { content: await base64Of(file as unknown as File) })
@@ -59,17 +59,25 @@ export async function preview({ file, replace, generate, keepOld }: Values): Pro
       </>
     )
   }
-  const options = { replace: replace !== undefined, generate: generate !== undefined, keepOld, dryRun: true }
+  const options = {
+    replace: replace !== undefined,
+    generate: generate !== undefined,
+    ...(rotate !== undefined && { rotate: true }),
+    keepOld,
+    dryRun: true,
+  }
   const rows: CheckedRow[] = []
   const given = read.users.map(({ line, name, user }) => ({ ...user, line, name, attributes: user.attributes ?? {} }))
   const inventory = read.attributes.length > 0 ? await readInventory(call, given, options.generate) : noInventory
   const userRows = read.users.filter(({ line }) => !inventory.takenLines.has(line))
   const faults = [...inventory.faults]
+  let lockedOut = 0
   let effects = sumOfPreviews([])
   await inBatches(userRows, bar, async (users) => {
     if (turn !== previews || !bar.isConnected) throw new Error('The preview was cancelled.')
     const answer = await call(api.userCsv.import, { users, ...options })
     faults.push(...answer.faults)
+    lockedOut += answer.users.filter(({ locksOut }) => locksOut).length
     effects = sumOfPreviews([effects, answer.preview])
     for (const outcome of answer.users)
       rows.push(
@@ -91,10 +99,13 @@ export async function preview({ file, replace, generate, keepOld }: Values): Pro
       {inventory.devices.length > 0 && <p class="notice good">{ofDevices}</p>}
       <Notices kind="good" texts={changeTexts(rows, skipped, read.attributes)} />
       {generated > 0 && <p class="notice good">The import saves {many(generated, 'generated password')} as a file.</p>}
-      <Notices
-        kind={affectsClients(effects) ? 'warn' : 'good'}
-        texts={previewLines(effects).map((line) => `${line}.`)}
-      />
+      {lockedOut > 0 && <p class="notice warn">{lockOutLine(lockedOut)}.</p>}
+      {(affectsClients(effects) || lockedOut === 0) && (
+        <Notices
+          kind={affectsClients(effects) ? 'warn' : 'good'}
+          texts={previewLines(effects).map((line) => `${line}.`)}
+        />
+      )}
       {await proofNotice('listed', names)}
     </>
   )
@@ -124,7 +135,10 @@ export async function run({ replace, keepOld }: Values): Promise<string | VNode>
     await call(api.userCsv.import, { users, replace: replace !== undefined, keepOld })
     done += users.length
   }).catch(({ message }: Error) => {
-    const remedy = passwords.length > 0 ? ', or later import passwords.csv and then your file' : ''
+    const remedy =
+      passwords.length > 0
+        ? ', or later import passwords.csv with the same options, and then your file without generating passwords'
+        : ''
     throw new Error(
       `The import stopped after ${many(done, 'user')}: ${message.replace(/\.$/, '')}. Choose Import to continue${remedy}.`,
     )
