@@ -1,4 +1,6 @@
-import type { Hooks } from './clients/connections/hooks.ts'
+import { refuseAssignedHooks } from './clients/connections/hook-arguments.ts'
+import type { HookRunner } from './clients/connections/hook-runner.ts'
+import { hookNames, type Hooks } from './clients/connections/hooks.ts'
 import { type AdminMethods, adminMethods } from './admin/methods.ts'
 import { silentLog } from './admin/api/log-level.ts'
 import type { Observer } from './clients/monitoring/observer.ts'
@@ -224,7 +226,8 @@ export async function createBroker(options: BrokerOptions = {}): Promise<GodwitB
     node.isStopping && method !== 'GET'
       ? Promise.reject(new AdminProblem(503, 'closed', 'the broker is closed'))
       : node.api.call(method, target, body)
-  return {
+  if (options.log === undefined) printHookFaults(node.broker.parts.hookRunner)
+  const broker: GodwitBroker = {
     listeners: node.listeners,
     get clients() {
       return node.clients - subscriptions.online
@@ -240,6 +243,17 @@ export async function createBroker(options: BrokerOptions = {}): Promise<GodwitB
     close,
     ...adminMethods(() => ({ call })),
   }
+  return refuseAssignedHooks(broker, hookNames)
+}
+
+/** A program without a log does not see alarms. */
+function printHookFaults({ faultListeners }: HookRunner): void {
+  const printed = new Set<string>()
+  faultListeners.add((hook, { kind, message }) => {
+    if (printed.has(hook + kind)) return
+    printed.add(hook + kind)
+    print({ hook, fault: message }, 'a hook has neither allowed nor denied a request; it must return true or false')
+  })
 }
 
 /** A program without a log must still learn that its listener fails. */
@@ -283,6 +297,8 @@ class BrokerEmitter {
   }
 
   on<Name extends keyof BrokerEvents>(name: Name, listener: (event: BrokerEvents[Name]) => void): () => void {
+    const names = [...Object.keys(this.#emitters), 'failed']
+    if (!names.includes(name)) throw new TypeError(`there is no event "${name}"; the events are ${names.join(', ')}`)
     const listeners = this.#listeners.get(name) ?? new Set()
     this.#listeners.set(name, listeners.add(listener))
     if (name !== 'failed') Object.assign(this.observer, { [name]: this.#emitters[name as ObservedEvent] })

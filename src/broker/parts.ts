@@ -148,7 +148,7 @@ export function createParts(
     memoryLimitBytes: () => memory.limitBytes,
     retainedBytes: () => retained.bytes,
     onReleased: (bytes) => memory.countGarbage(bytes),
-    verifiesUsers: () => requiresLogIn(access) || hooks.authenticate !== undefined,
+    verifiesUsers: () => requiresLogIn(access) || hooks.authenticate !== undefined || hooks.exchange !== undefined,
     isClustered: !cluster.alone,
   })
   retained.share(sessions.quotas, limits, tree.hashKey)
@@ -255,7 +255,7 @@ export function createParts(
     memory,
     permissions,
     audit: new ClientAudit(access, identities),
-    hookRunner: new HookRunner(wheel, now, limits),
+    hookRunner: new HookRunner(hooks, wheel, now, limits),
     throttle: new Throttle(options.rates ?? noRates, { wheel, ledger, events, log, tenants, now }),
     warnings: new LimitWarnings({ log, clock, events, sessions, retained, tenants, memory }),
     clientObserver: undefined,

@@ -45,6 +45,17 @@ export interface WillSource {
   readonly facts?: PublisherFacts | undefined
   /** Of its certificate. It is stored only together with `facts`. */
   readonly fingerprint?: string | undefined
+  /** For a user who is in no file. It is stored only together with `facts`, like `wasDenied`. */
+  readonly grant?: WillGrant | undefined
+  /** The listener has accepted the client although its will was denied. */
+  readonly wasDenied?: boolean | undefined
+}
+
+/** What a token, a database or an HTTP service has said about the client of a will. */
+export interface WillGrant {
+  readonly groups?: readonly string[] | undefined
+  /** The actions that its own rules allowed on the topic of the will; undefined: it had no such rules. */
+  readonly granted?: number | undefined
 }
 
 export interface ConnectPacket {

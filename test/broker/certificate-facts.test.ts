@@ -61,7 +61,7 @@ test('the service decides by the certificate, and neither its cache nor a denial
 
 test.each(['tls', 'wss'] as const)('each hook sees the certificate over %s', async (transport) => {
   const seen: unknown[] = []
-  const hook = ({ certificate }: ClientInfo): void => void seen.push(certificate)
+  const hook = ({ certificate }: ClientInfo): boolean => seen.push(certificate) > 0
   const broker = await start({ hooks: { authenticate: hook, authorizePublish: hook, authorizeSubscribe: hook } })
   const { mqtt } = await join(broker, good, transport)
   await mqtt.subscribeAsync('a')

@@ -49,7 +49,7 @@ test('stops reading from a client that does not read its answers, until it does'
 test('waits for promises of other implementations, and accepts their refusals', async () => {
   const thenable = {
     then: (_: unknown, no: (fault: Error) => void) => no(new Error('nobody')),
-  } as unknown as Promise<void>
+  } as unknown as Promise<boolean>
   const broker = await startBroker({ hooks: { authenticate: () => thenable } })
   const client = await RawClient.open(broker)
   client.send({ cmd: 'connect', protocolId: 'MQTT', protocolVersion: 5, clean: true, clientId: 'x' })
@@ -57,7 +57,7 @@ test('waits for promises of other implementations, and accepts their refusals', 
 })
 
 test('an invalid late answer of a hook closes only that connection', async () => {
-  const broker = await startBroker({ hooks: { exchange: () => Promise.resolve(undefined as never) } })
+  const broker = await startBroker({ hooks: { exchange: () => Promise.resolve({ done: false, data: 7 as never }) } })
   const client = await RawClient.open(broker)
   const properties = { authenticationMethod: 'm' }
   client.send({ cmd: 'connect', protocolId: 'MQTT', protocolVersion: 5, clean: true, clientId: 'x', properties })

@@ -142,7 +142,7 @@ for (const transport of transports)
 
 covers(['5:MQTT-4.12.0-4'], 'authentication fails when the hook does not answer in time', async () => {
   const broker = await startBroker({
-    hooks: { exchange: () => new Promise(() => {}) },
+    hooks: { exchange: () => new Promise(() => {}), authenticate: () => true },
     limits: { hookSeconds: 60, connectSeconds: 3600 },
   })
   const client = await open(broker, withMethod())
@@ -227,7 +227,7 @@ covers(
   ['5:MQTT-4.12.0-6', '5:MQTT-4.12.0-7'],
   'without an authentication method in CONNECT, the broker sends no AUTH and refuses it',
   async () => {
-    const hooks = counting(0)
+    const hooks = { ...counting(0), authenticate: () => true }
     const broker = await startBroker({ hooks })
     for (const transport of transports) {
       const client = await open(broker, connect(5), transport)
@@ -270,7 +270,7 @@ for (const transport of transports)
         const users: unknown[] = []
         const hooks = counting(3, later)
         const broker = await startBroker({
-          hooks: { ...hooks, authorizePublish: ({ username }) => void users.push(username) },
+          hooks: { ...hooks, authorizePublish: ({ username }) => users.push(username) > 0 },
         })
         const client = await open(broker, withMethod(...data('3')), transport)
         await client.expect('connack')

@@ -70,6 +70,7 @@ for (const transport of transports)
             hooks: {
               authenticate() {
                 if (deny) throw new Denied(reason, 'go away')
+                return true
               },
             },
           })
@@ -89,7 +90,8 @@ for (const transport of transports)
   )
 
 covers(['5:MQTT-3.1.4-2', '3.1.1:MQTT-3.1.4-1'], 'refuses the client when a hook fails or denies it', async () => {
-  const hooks: Record<string, () => void | boolean | Promise<void | boolean>> = {
+  const hooks: Record<string, () => undefined | boolean | Promise<boolean>> = {
+    nothing: () => undefined,
     false: () => false,
     'false later': () => Promise.resolve(false),
     'a throw': () => {
@@ -135,7 +137,7 @@ for (const transport of transports)
     `accepts packets before CONNACK, and sends CONNACK first, over ${transport}`,
     async () => {
       for (const later of [false, true]) {
-        const broker = await startBroker({ hooks: { authenticate: () => (later ? Promise.resolve() : undefined) } })
+        const broker = await startBroker({ hooks: { authenticate: () => (later ? Promise.resolve(true) : true) } })
         for (const version of versions) {
           const client = await RawClient.open(broker, version, transport)
           client.bytes(
@@ -239,6 +241,7 @@ covers(
       hooks: {
         authenticate({ id }) {
           if (id === 'refused') throw new Denied(Reason.notAuthorized, 'go away')
+          return true
         },
         authorizePublish() {
           throw new Denied(Reason.notAuthorized, 'not you')
@@ -282,6 +285,7 @@ covers(
         hooks: {
           authenticate({ id }) {
             if (id === 'refused') throw new Denied(Reason.notAuthorized, 'a reason of some length')
+            return true
           },
         },
       })
@@ -332,7 +336,7 @@ covers(
   ['5:MQTT-3.2.0-1', '5:MQTT-3.14.4-3', '3.1.1:MQTT-3.14.4-3', '5:MQTT-4.13.1-1'],
   'handles packets that follow CONNECT after CONNACK was sent',
   async () => {
-    const broker = await startBroker({ hooks: { authenticate: () => Promise.resolve() } })
+    const broker = await startBroker({ hooks: { authenticate: () => Promise.resolve(true) } })
     const observerClient = await RawClient.connect(broker, 5, { clientId: 'witness' })
     await observerClient.subscribe('#')
     for (const transport of transports)

@@ -160,7 +160,7 @@ covers(
 test('allows MQTT 3.1 clients to omit an announced user name and password', async () => {
   const asked: unknown[] = []
   const broker = await startBroker({
-    hooks: { authenticate: ({ username }, password) => void asked.push([username, password?.length]) },
+    hooks: { authenticate: ({ username }, password) => asked.push([username, password?.length]) > 0 },
   })
   for (const payload of [['id'], ['id', 'user'], ['id', 'user', 'password']])
     await answer(await RawClient.open(broker, 3), connect(3, { flags: 0xc2, payload }))
@@ -179,9 +179,9 @@ covers(
     const broker = await startBroker({
       hooks: {
         authenticate: ({ id, username, version }, password) =>
-          void asked.push([version, id, username, password && Buffer.from(password).toString()]),
+          asked.push([version, id, username, password && Buffer.from(password).toString()]) > 0,
         authorizePublish: (_, { topic, payload, will }) =>
-          void asked.push([topic, Buffer.from(payload).toString(), will]),
+          asked.push([topic, Buffer.from(payload).toString(), will]) > 0,
       },
     })
     for (const transport of transports)

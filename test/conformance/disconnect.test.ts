@@ -146,7 +146,7 @@ covers(['5:MQTT-3.14.0-1'], 'sends no DISCONNECT before CONNACK', async () => {
   for (const transport of transports)
     await each(rows, async ([code, sent, cause]) => {
       const broker = await startBroker({
-        hooks: { authenticate: ({ id }) => (id === 'raw' ? pending : undefined) },
+        hooks: { authenticate: ({ id }) => (id === 'raw' ? pending.then(() => true) : true) },
         limits: { connectSeconds: 10, packetBytesBeforeConnect: 65_536 },
       })
       const client = await RawClient.open(broker, 5, transport)

@@ -129,7 +129,7 @@ covers(
   async () => {
     const right: Record<number, number> = { 4: 0, 5: 0, 6: 2, 7: 0, 8: 2, 10: 2, 12: 0, 14: 0, 15: 0 }
     const method = { properties: { authenticationMethod: 'M' } }
-    const broker = await startBroker({ hooks: { exchange: () => ({ done: true }) } })
+    const broker = await startBroker({ hooks: { authenticate: () => true, exchange: () => ({ done: true }) } })
     // MQTT 3.1 ignores these flags.
     for (const version of [4, 5] as const)
       for (const [type, rightFlags] of Object.entries(right)) {
@@ -369,7 +369,7 @@ async function expectReason(broker: TestBroker, place: Place, parts: readonly Pa
   return client.drop()
 }
 
-const startWithExchange = () => startBroker({ hooks: { exchange: () => ({ done: true }) } })
+const startWithExchange = () => startBroker({ hooks: { authenticate: () => true, exchange: () => ({ done: true }) } })
 
 for (const place of places) {
   covers(

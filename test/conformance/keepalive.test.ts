@@ -126,7 +126,7 @@ covers(['5:MQTT-3.1.2-22', '3.1.1:MQTT-3.1.2-24'], 'packets to the client do not
 test('does not apply the keep alive while the broker waits for a hook and does not read', async () => {
   let answer = () => {}
   const broker = await startBroker({
-    hooks: { authorizePublish: () => new Promise<void>((resolve) => (answer = resolve)) },
+    hooks: { authorizePublish: () => new Promise<boolean>((resolve) => (answer = () => resolve(true))) },
     limits: { hookSeconds: 3600 },
   })
   const { client } = await enter(broker, 5, 100)

@@ -86,7 +86,7 @@ covers(
     await eachRow(
       [
         ['at once', {}],
-        ['later', { authorizePublish: wait }],
+        ['later', { authorizePublish: () => wait().then(() => true) }],
       ] as const,
       async (_, hooks) => {
         const broker = await startBroker({ hooks })

@@ -364,9 +364,10 @@ covers(['5:MQTT-3.1.2-8'], 'a will is not published when its client has lost the
   const asked: boolean[] = []
   const { broker, expectNoWill, drop } = await start({
     authorizePublish(_, { will }) {
-      if (!will) return
+      if (!will) return true
       asked.push(allowed)
       if (!allowed) throw new Denied()
+      return true
     },
   })
   for (const version of versions) {

@@ -160,7 +160,7 @@ describe.each<Transport>(['tcp', 'tls', 'ws'])('over %s', (transport) => {
 
 test('a WebSocket that has closed during a hook is released when its client is kicked', async () => {
   const asked = new Collected<unknown>()
-  const authorizePublish = (client: ClientInfo): Promise<void> => (asked.add(client), latch().opened)
+  const authorizePublish = (client: ClientInfo): Promise<boolean> => (asked.add(client), new Promise(() => {}))
   const { broker } = await start({ authorizePublish, limits: { hookSeconds: 3600 } })
   const server = createHttpServer()
   const [closed, released] = [latch(), latch()]

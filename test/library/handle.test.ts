@@ -98,7 +98,8 @@ test.each([
   [['10.0.0.0/8'], `${remote}:0`],
 ])('with the proxies %j, each hook gets the headers and the address %s', async (proxies, address) => {
   const asked = new Collected<ClientInfo>()
-  const hooks = { authenticate: asked.add, authorizeSubscribe: asked.add, authorizePublish: asked.add }
+  const hook = (client: ClientInfo) => (asked.add(client), true)
+  const hooks = { authenticate: hook, authorizeSubscribe: hook, authorizePublish: hook }
   const { broker } = await start({ ...hooks, proxy: proxies })
   const headers = { cookie: 'session=1', 'x-forwarded-for': `127.0.0.1, ${remote}` }
   const { logIn, send } = open(broker, proxy, headers)
@@ -191,7 +192,7 @@ test('`close` disconnects the clients, and later streams are destroyed', async (
 test.each(['mqtts', 'wss'])('over %s, hooks get the certificate that the server has verified', async (scheme) => {
   const { cert, key } = await makeCertificates('sensor-1')
   const asked = new Collected<ClientInfo>()
-  const { broker } = await start({ authenticate: asked.add })
+  const { broker } = await start({ authenticate: (client) => (asked.add(client), true) })
   const options = { cert, key, ca: cert, requestCert: true }
   const server = scheme === 'wss' ? createHttpsServer(options) : createTlsServer(options, broker.handle)
   if (scheme === 'wss')

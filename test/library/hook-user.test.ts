@@ -40,9 +40,15 @@ async function serve(authenticate: Authenticate) {
 test.each<[what: string, hook: Authenticate, user: string]>([
   ['names the user', () => ({ username: 'ann' }), 'ann'],
   ['names the user later', () => Promise.resolve({ username: 'ann' }), 'ann'],
-  ['checks the name and password', ({ username }, password) => username === 'bob' && String(password) === 'x', 'bob'],
-  ['compares the name with the cookie', ({ username, headers }) => headers?.cookie === `user=${username}`, 'bob'],
-  ['checks a shared password', (_, password) => String(password) === 'x', 'bob'],
+  [
+    'checks the name and password',
+    ({ username }, password) => username === 'bob' && String(password) === 'x',
+    'anonymous',
+  ],
+  ['compares the name with the cookie', ({ username, headers }) => headers?.cookie === `user=${username}`, 'anonymous'],
+  ['returns the name that it has checked', ({ username }) => username === 'bob' && { username }, 'bob'],
+  ['logs the client', (client) => JSON.stringify(client).includes('user=bob'), 'anonymous'],
+  ['checks a shared password', (_, password) => String(password) === 'x', 'anonymous'],
   ['checks only the cookie', ({ headers }) => headers?.cookie === 'user=bob', 'anonymous'],
   ['checks only the cookie, later', (client) => Promise.resolve().then(() => !!client.headers?.cookie), 'anonymous'],
 ])('a hook that %s', async (_, hook, user) => {

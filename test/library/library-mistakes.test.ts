@@ -8,7 +8,7 @@ async function start(options: BrokerOptions = {}) {
   return broker
 }
 
-test.for([null, 0, ''])('a hook that returns %j denies', async (answer) => {
+test.for([undefined, null, 0, ''])('a hook that returns %j denies', async (answer) => {
   const { listeners } = await start({ authenticate: () => answer as never })
   await expect(connectAsync(listeners[0]!.url, { reconnectPeriod: 0 })).rejects.toThrow('refused')
 })

@@ -75,11 +75,11 @@ for (const [how, authenticate, code] of [
     await expect(connect(broker)).rejects.toMatchObject({ code })
   })
 
-test('authenticate allows by returning nothing, true, or a promise of these, and gets the credentials', async () => {
+test('authenticate allows by returning a promise of true, and gets the credentials', async () => {
   const asked: unknown[] = []
   const broker = await start({
     authenticate: ({ id, username, version }, password) =>
-      later(void asked.push([id, username, version, String(password)])),
+      later(asked.push([id, username, version, String(password)]) > 0),
   })
   const client = await connect(broker, { clientId: 'me', username: 'u', password: 'p' })
   await client.endAsync()
@@ -87,7 +87,7 @@ test('authenticate allows by returning nothing, true, or a promise of these, and
 })
 
 test('a hook timeout refuses the request, without blaming the client', async () => {
-  const broker = await start({ authenticate: () => new Promise<void>(() => {}), limits: { hookSeconds: 0.05 } })
+  const broker = await start({ authenticate: () => new Promise<boolean>(() => {}), limits: { hookSeconds: 0.05 } })
   await expect(connect(broker)).rejects.toMatchObject({ code: Reason.serverUnavailable })
 })
 
@@ -119,7 +119,7 @@ test('authorizePublish and authorizeSubscribe handle requests in order, sync or 
 test('handles everything that a client sent before it disconnected, however late a hook answers', async () => {
   let open = () => {}
   const gate = new Promise<void>((resolve) => (open = resolve))
-  const broker = await start({ authorizePublish: (_, { will }) => (will ? undefined : gate) })
+  const broker = await start({ authorizePublish: (_, { will }) => will || gate.then(() => true) })
   const topics: string[] = []
   broker.on('published', ({ topic }) => topics.push(topic))
   const left = new Promise<string>((resolve) => broker.on('disconnected', ({ reason }) => resolve(reason)))

@@ -39,6 +39,8 @@ interface RoutingFacts {
   readonly isUnretained: boolean
   /** Only in the record of a will: the fingerprint of the certificate of the connection that has left it. */
   readonly fingerprint: string | undefined
+  /** Only in the record of a will: `grant` and `wasDenied` of its `WillSource`, as JSON. */
+  readonly willVerdict: string | undefined
 }
 
 /** What only some messages have: one part for each protocol or feature. A part is undefined if none of its facts applies. */
@@ -122,6 +124,7 @@ const notRouted: RoutingFacts & OriginParts = {
   isOutdated: false,
   isUnretained: false,
   fingerprint: undefined,
+  willVerdict: undefined,
   amqp: undefined,
   kafka: undefined,
   sparkplug: undefined,

@@ -2,7 +2,8 @@ import type { PeerCertificate } from '../../base/host.ts'
 import type { Audit } from '../../clients/access/audit.ts'
 import type { Attempt } from '../../clients/access/login/attempt.ts'
 import type { Chain, LogIn } from '../../clients/access/login/chain.ts'
-import { Denied, type ExchangeAnswer, type ExchangeStep, HookTimeoutError } from '../../clients/connections/hooks.ts'
+import { HookTimeoutError } from '../../clients/connections/hook-results.ts'
+import { Denied, type ExchangeStep } from '../../clients/connections/hooks.ts'
 import {
   bannedDenial,
   type Credentials,
@@ -31,7 +32,7 @@ import {
   holdWhileConnected,
 } from '../../clients/connections/client.ts'
 import type { ClientBans } from './client-bans.ts'
-import { HookUser } from './hook-user.ts'
+import { unnamedUser, userVerifiedBy } from './hook-user.ts'
 import { type DelayCounts, LogInDelays, type LogInDelaysParts } from './log-in-delays.ts'
 import { clientLeft, PasswordQueue, type PasswordQueueParts } from './password-queue.ts'
 import { RequestLogIns } from './request-log-ins.ts'
@@ -334,25 +335,20 @@ export class ClientAuthentication {
   }
 
   #runExchangeHook(client: Client, step: ExchangeStep, exchange: AuthExchange): void {
-    const { hooks, hookRunner } = this.#parts
-    hookRunner.run<ExchangeAnswer>(
-      client,
-      () => hooks.exchange!(clientInfo(client), step),
-      (result) => {
-        if ('denied' in result) return this.#deniedByHost(client, result.denied)
-        const { done, data, username } = result.value
-        if (!done) {
-          this.#delays.abandoned(client)
-          return client.authenticate(Reason.continueAuthentication, data)
-        }
-        if (!exchange.packet && username !== undefined && username !== client.username)
-          return this.#deniedByHost(client, anotherUser)
-        this.#acceptedByHost(client, username)
-        if (username !== undefined) client.username = username
-        this.#exchanges.delete(client)
-        exchange.then(data)
-      },
-    )
+    this.#parts.hookRunner.exchange({ info: clientInfo(client), waiting: client }, step, (result) => {
+      if ('denied' in result) return this.#deniedByHost(client, result.denied)
+      const { done, data, username } = result.value
+      if (!done) {
+        this.#delays.abandoned(client)
+        return client.authenticate(Reason.continueAuthentication, data)
+      }
+      if (!exchange.packet && username !== undefined && username !== client.username)
+        return this.#deniedByHost(client, anotherUser)
+      this.#acceptedByHost(client, username)
+      if (exchange.packet) client.username = username ?? unnamedUser(client)
+      this.#exchanges.delete(client)
+      exchange.then(data)
+    })
   }
 
   // ── the host program ───────────────────────────────────────────────────────────────────────────────────────────
@@ -360,13 +356,12 @@ export class ClientAuthentication {
   /** The configuration accepts the client: asks the hook `authenticate`, if there is one. */
   #askHost(client: Client, { clientId, password }: ClientLogIn, data: Uint8Array | undefined, then: LoggedIn): void {
     const { hooks, hookRunner } = this.#parts
-    if (!hooks.authenticate) return then(data)
-    const hookUser = new HookUser(clientInfo(client))
-    const hook = () => hooks.authenticate!(hookUser.client, password)
+    if (!hooks.authenticate)
+      return hooks.exchange && !this.#logInsOf(client) ? this.#deniedByHost(client, lacksMethod) : then(data)
     const ask = (): void =>
-      hookRunner.run(client, hook, (result) => {
+      hookRunner.authenticate({ info: clientInfo(client), waiting: client }, password, (result) => {
         if ('denied' in result) return this.#deniedByHost(client, result.denied)
-        const verified = hookUser.verifiedBy(result.value)
+        const verified = userVerifiedBy(result.value, client)
         const denied = verified instanceof Denied ? verified : this.#useHookUser(client, verified)
         if (denied) return this.#deniedByHost(client, denied)
         this.#acceptedByHost(client, client.username)
@@ -382,7 +377,9 @@ export class ClientAuthentication {
   #useHookUser(client: Client, user: string | undefined): MqttError | undefined {
     if (user === client.username) return undefined
     // The configured authentication, or the first one of this connection, has already determined the user.
-    if (this.#logInsOf(client) || client.state === 'connected') return user === undefined ? undefined : renamedByHook
+    if (this.#parts.identities.get(client) || client.state === 'connected')
+      return user === undefined ? undefined : renamedByHook
+    if (user !== undefined && this.#logInsOf(client)) return renamedByHook
     if (user === undefined && !this.#hasIgnoredName) {
       this.#hasIgnoredName = true
       this.#parts.host.log.warn({ client: client.clientId }, ignoredName)
@@ -507,7 +504,12 @@ export class ClientAuthentication {
 const noScramData: Denial = { denied: 'SCRAM: no data was sent' }
 
 const ignoredName =
-  'the authenticate hook accepted a client by its headers without checking its user name, so the client is anonymous; return { username } from the hook'
+  'the authenticate hook returned no user name for a client with HTTP headers, so the client is anonymous; return { username } from the hook'
+
+const lacksMethod = new Denied(
+  Reason.notAuthorized,
+  'the client has named no authentication method, and there is no authenticate hook to accept it without one',
+)
 
 const renamedByHook = new Denied(
   Reason.notAuthorized,

@@ -44,6 +44,8 @@ class ConnectRequest {
   packet: ConnectPacket
   /** From `identify`, for CONNACK: the last data of an exchange such as SCRAM. */
   authenticationData: Uint8Array | undefined = undefined
+  /** From `authorizeWill`: the listener accepts the client anyway. */
+  isWillDenied = false
   /** From `admit`, and again from `fetchSession`. */
   sessionId = ''
   /** From `fetchSession`, for a new session; 0 without a cluster. */
@@ -120,6 +122,7 @@ function authorizeWill(request: ConnectRequest, next: Next): void {
   parts.wills.authorize(client, prefixed, (denied) => {
     const isTolerated = client.listener.acceptDeniedWills && denied?.reason === Reason.notAuthorized
     if (denied && !isTolerated) return refuse(denied)
+    request.isWillDenied = denied !== undefined
     if (topicPrefix) request.packet = { ...packet, will: prefixed }
     next(request)
   })
@@ -257,10 +260,14 @@ function openSession(request: ConnectRequest, next: Next): void {
 }
 
 /** Gives the session to the client. @returns the position of its record in the store */
-function assignSession({ parts, client, packet }: ConnectRequest, session: Session, present: boolean): Lsn {
+function assignSession(
+  { parts, client, packet, isWillDenied }: ConnectRequest,
+  session: Session,
+  present: boolean,
+): Lsn {
   const { limits, clients, sessions, cluster } = parts
-  session.will = packet.will && parts.wills.accepted(session, client, packet.will)
   clients.attach(client, session)
+  session.will = packet.will && parts.wills.accepted(client, packet.will, isWillDenied)
   if (packet.numbersMessages) parts.mesh.addPublisher(session, session.clientId)
   client.keepAliveSeconds = client.listener.isProgram ? 0 : keepAliveOf(packet, limits)
   sessions.attach(session, client)

@@ -1,44 +1,23 @@
 import { isName } from '../../clients/access/identity.ts'
-import { type ClientInfo, Denied } from '../../clients/connections/hooks.ts'
+import type { Client } from '../../clients/connections/client.ts'
+import { Denied } from '../../clients/connections/hooks.ts'
 
 /**
- * Determines which user one call of the hook `authenticate` has verified.
+ * The user that a hook has verified by accepting a client.
  *
- *   returns { username }                                   ─▶ that user
- *   accepts after reading `headers`, but never `username`  ─▶ no user: it cannot have checked the name in CONNECT
- *   accepts in any other way                               ─▶ the name in CONNECT
+ *   returns { username }                            ─▶ that user
+ *   accepts a client that came with HTTP headers    ─▶ no user: a cookie says nothing about the name in CONNECT
+ *   accepts another client                          ─▶ the name in CONNECT
+ *
+ * @returns undefined for an anonymous client
  */
-export class HookUser {
-  /** The argument for the hook. */
-  readonly client: ClientInfo
-  readonly #sentName: string | undefined
-  #hasReadName = false
-  #hasReadHeaders = false
+export function userVerifiedBy(accepted: unknown, client: Client): string | undefined | Denied {
+  if (typeof accepted !== 'object' || accepted === null || !('username' in accepted)) return unnamedUser(client)
+  const { username } = accepted
+  return isName(username) ? username : new Denied(undefined, 'the authenticate hook returned no valid username')
+}
 
-  constructor(client: ClientInfo) {
-    const { username, headers } = client
-    const readName = () => ((this.#hasReadName = true), username)
-    const readHeaders = () => ((this.#hasReadHeaders = true), headers)
-    this.#sentName = username
-    this.client =
-      headers === undefined
-        ? client
-        : {
-            ...client,
-            get username() {
-              return readName()
-            },
-            get headers() {
-              return readHeaders()
-            },
-          }
-  }
-
-  /** @param accepted the result of a hook that has not denied the client. @returns undefined for an anonymous client */
-  verifiedBy(accepted: unknown): string | undefined | Denied {
-    if (typeof accepted !== 'object' || accepted === null || !('username' in accepted))
-      return this.#hasReadHeaders && !this.#hasReadName ? undefined : this.#sentName
-    const { username } = accepted
-    return isName(username) ? username : new Denied(undefined, 'the authenticate hook returned no valid username')
-  }
+/** The user of a client that a hook has accepted without naming one. */
+export function unnamedUser({ transport, username }: Client): string | undefined {
+  return transport.headers === undefined ? username : undefined
 }

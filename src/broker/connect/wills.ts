@@ -8,6 +8,8 @@ import type { Address } from '../publish/admission/address.ts'
 import { publishActions, publishDenial } from '../publish/admission/permission-checks.ts'
 import type { MessagePublisher } from '../publish/admission/publishers.ts'
 import { certificateOf } from '../../clients/connections/certificate-facts.ts'
+import { clientInfo } from '../../clients/connections/client.ts'
+import type { HookClient } from '../../clients/connections/hook-arguments.ts'
 import type { MqttClient } from '../../clients/connections/mqtt-client.ts'
 import type { PublishSteps } from '../publish/publish-port.ts'
 import type { Topic } from '../../base/message/topic.ts'
@@ -38,6 +40,7 @@ type WillParts = Pick<
   | 'clock'
   | 'publisherOrigins'
   | 'permissions'
+  | 'hooks'
 >
 
 /** A will that is no longer in its session. */
@@ -64,6 +67,8 @@ export class Wills {
   /** Wills that wait for a hook, by number. */
   readonly #due: Table<DueWill>
   readonly #renewed: RenewedWills
+  /** What hooks have stored about the connection of a will. */
+  readonly #hookClients = new WeakMap<WillPacket, HookClient>()
   #lastNumber = 0
 
   constructor(parts: WillParts, steps: PublishSteps) {
@@ -88,14 +93,22 @@ export class Wills {
     })
   }
 
-  /** The form in which a session keeps the will of its client. */
-  accepted({ clientId: client }: Session, connection: MqttClient, will: WillPacket): WillPacket {
-    const { pastBans, publisherOrigins } = this.#parts
+  /** The form in which a session keeps the will of its client. Call it when the client has its session. */
+  accepted(connection: MqttClient, will: WillPacket, wasDenied: boolean): WillPacket {
+    const { pastBans, publisherOrigins, topics, hooks } = this.#parts
+    const { admission } = this.#steps
+    const client = connection.session!.clientId
     const { username, remote } = connection
     const fingerprint = certificateOf(connection.transport)?.fingerprint
     const atMs = pastBans.leftMs({ client, username, remote, fingerprint })
     const left = { remote, atMs, facts: publisherOrigins.factsToStore(client, connection) }
-    return { ...will, left: fingerprint === undefined ? left : { ...left, fingerprint } }
+    const address = admission.address('will', topics.named(will.topic))
+    const grant =
+      wasDenied || address instanceof MqttError ? undefined : admission.publishers.grantOf(connection, address.topic)
+    const source = { ...left, ...(fingerprint && { fingerprint }), ...(grant && { grant }) }
+    const accepted = { ...will, left: wasDenied ? { ...source, wasDenied } : source }
+    if (hooks.authorizePublish) this.#hookClients.set(accepted, clientInfo(connection))
+    return accepted
   }
 
   /** The client of the session has disconnected without a normal DISCONNECT, and the delay of its will is over. */
@@ -106,16 +119,16 @@ export class Wills {
     const key = String(++this.#lastNumber)
     const by = this.#leftBy(session, will)
     let isDecided = false
-    this.#check(publishers.offline(session, will), message, (result) => {
+    this.#check(publishers.offline(session, will, this.#hookClients.get(will)), message, (result) => {
       isDecided = true
-      const outcome = this.#decide(by, message, result, (topic) => publishers.rememberOffline(session, by, topic))
+      const outcome = this.#decide(by, message, result, (topic) => publishers.rememberOffline(session, will, by, topic))
       if (outcome instanceof MqttError) this.#refuse(session, message, outcome)
       this.#due.delete(key)
     })
     if (isDecided) return
     // The session is recorded without its will, so a crash would lose it before the hook has answered.
     const { topic } = this.#steps.admission.address('will', message.topic) as Address
-    this.#due.set(key, { will, publisher: publishers.rememberOffline(session, by, topic) })
+    this.#due.set(key, { will, publisher: publishers.rememberOffline(session, will, by, topic) })
   }
 
   /** For a will that has waited for a start or for its delay. */

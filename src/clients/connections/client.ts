@@ -1,5 +1,6 @@
 import { addressKey, hostOf } from './address.ts'
 import { certificateOf } from './certificate-facts.ts'
+import { HookClient } from './hook-arguments.ts'
 import type { ClientInfo } from './hooks.ts'
 import type { ByteStream } from '../../base/host.ts'
 import type { Allowance } from '../../base/message/allowance.ts'
@@ -139,10 +140,23 @@ export interface ClientFacts extends Pick<
   'clientId' | 'username' | 'topicPrefix' | 'remote' | 'version' | 'session'
 > {
   readonly transport: Pick<ByteStream, 'certificate' | 'headers'>
+  /** For a copy of a client's facts: `clientInfo` of that client. */
+  readonly info?: HookClient
 }
 
-/** What hooks learn about a client. A shared id gets a suffix, so that it gains nothing that a hook allows the owner of the id. */
-export function clientInfo(client: ClientFacts): ClientInfo {
+const hookClients = new WeakMap<ClientFacts, HookClient>()
+
+/** The object that all hooks of a connection get. */
+export function clientInfo(client: ClientFacts): HookClient {
+  if (client.info) return client.info
+  const known = hookClients.get(client)
+  if (known === undefined) hookClients.set(client, new HookClient(currentInfo(client)))
+  else HookClient.update(known, currentInfo(client))
+  return hookClients.get(client)!
+}
+
+/** A shared id gets a suffix, so that it gains nothing that a hook allows the owner of the id. */
+function currentInfo(client: ClientFacts): ClientInfo {
   const { clientId, username, topicPrefix, remote, version, session } = client
   const id = session?.sharesId ? `${clientId}~` : clientId
   const info = { id, username, tenant: topicPrefix?.tenant, remote, version }

@@ -4,7 +4,7 @@ import type { QoS } from '../../base/message/topic.ts'
 import { remedies } from '../../base/message/remedies.ts'
 import type { ClientCertificate } from './certificate-facts.ts'
 
-/** The client that a request comes from. */
+/** The client that a request comes from. All hooks of a connection get the same object, and may add fields to it. */
 export interface ClientInfo {
   readonly id: string
   readonly username: string | undefined
@@ -15,9 +15,9 @@ export interface ClientInfo {
   /** Address and port. */
   readonly remote: string
   readonly version: 3 | 4 | 5
-  /** Undefined: the client has no verified certificate, or the request is for a will or a message that it has left earlier. */
+  /** Undefined: the client has no verified certificate, or the request is for a message that an earlier connection has left. */
   readonly certificate?: ClientCertificate | undefined
-  /** Of the request that was passed to `handle`. Like `certificate`, they are known only while the client is connected. */
+  /** Of the request that was passed to `handle`. Like `certificate`, they are not stored. */
   readonly headers?: RequestHeaders | undefined
 }
 
@@ -61,33 +61,39 @@ export interface AuthenticatedUser {
   readonly username: string | undefined
 }
 
-type MaybePromise<T> = T | Promise<T>
+export type MaybePromise<T> = T | Promise<T>
+
+/** Only `true` allows a request. The other values are what `user && user.isActive` can give. */
+type Verdict = boolean | null | undefined
 
 /**
- * Decides about log-ins, publishes and subscriptions. An error, `false`, `null`, or no answer in time denies the request. Throw
- * `Denied` to choose the reason code for MQTT 5 clients.
+ * Decides about log-ins, publishes and subscriptions. A hook must return `true` to allow a request. Throw `Denied` to choose
+ * the reason code for MQTT 5 clients.
  */
 export interface Hooks {
   /**
    * Called for every client that does not use an exchange. `true` confirms the user name in CONNECT, which then selects the
    * permissions and owns the session. A hook that identifies the user in another way, such as by a cookie, returns `{ username }`.
+   * For a client that has `headers`, `true` accepts it as anonymous.
    * After a denial or an error, the next attempt with the same user and address is delayed: by 0.25 s, and twice
    * as long each time, up to 30 s. If the credentials cannot be checked at the moment, throw `Denied` with 0x88 or
    * 0x89: this does not count as a failed attempt, nor does a missing answer.
    */
-  authenticate?(client: ClientInfo, password: Uint8Array | undefined): MaybePromise<void | boolean | AuthenticatedUser>
-  authorizePublish?(client: ClientInfo, request: PublishRequest): MaybePromise<void | boolean>
-  authorizeSubscribe?(client: ClientInfo, request: SubscribeRequest): MaybePromise<void | boolean>
+  authenticate?(client: ClientInfo, password: Uint8Array | undefined): MaybePromise<Verdict | AuthenticatedUser>
+  authorizePublish?(client: ClientInfo, request: PublishRequest): MaybePromise<Verdict>
+  /** Also called for each subscription of a session that a client resumes. */
+  authorizeSubscribe?(client: ClientInfo, request: SubscribeRequest): MaybePromise<Verdict>
   /**
    * Handles enhanced authentication. Without it, every authentication method is refused with 0x8C. Clients without an
-   * authentication method are checked by `authenticate`, or accepted if there is none.
+   * authentication method are checked by `authenticate`, or rejected if there is none.
    */
   exchange?(client: ClientInfo, step: ExchangeStep): MaybePromise<ExchangeAnswer>
 }
 
 export const hookNames = ['authenticate', 'authorizePublish', 'authorizeSubscribe', 'exchange'] as const
+export type HookName = (typeof hookNames)[number]
 
-/** A hook of Aedes has more parameters. It returns undefined before it calls back, which would allow each request. */
+/** A hook of Aedes has more parameters. It returns undefined before it calls back, which would deny each request. */
 export function isHook(value: unknown): boolean {
   return typeof value === 'function' && value.length <= 2
 }
@@ -100,69 +106,4 @@ export class Denied extends MqttError {
   constructor(reason: Reason = Reason.notAuthorized, message = 'denied') {
     super(reason, 'MQTT-3.1.4-2', message, { remedy: remedies.hook })
   }
-}
-
-/** The hook did not answer in time. The request is denied, but does not count as a failed attempt. */
-export class HookTimeoutError extends Denied {
-  constructor() {
-    super(Reason.notAuthorized, 'the hook timed out')
-  }
-}
-
-/** The result of a hook: its value, or why it denies. */
-export type HookResult<T> = { readonly value: T } | { readonly denied: MqttError }
-
-/**
- * Calls a hook. If it answers at once, `then` runs before this function returns, so synchronous hooks cause no delay.
- * @param delay calls back after the time limit; returns a function that cancels it
- * @returns true when the answer is still to come
- */
-export function ask<T>(
-  hook: () => MaybePromise<T>,
-  delay: (run: () => void) => () => void,
-  then: (result: HookResult<T>) => void,
-): boolean {
-  let answer: MaybePromise<T>
-  try {
-    answer = hook()
-  } catch (error) {
-    then({ denied: denial(error) })
-    return false
-  }
-  if (!isThenable(answer)) {
-    then(resultOf(answer))
-    return false
-  }
-  let open = true
-  const settle = (result: HookResult<T>) => {
-    if (!open) return
-    open = false
-    cancelTimeout()
-    then(result)
-  }
-  const cancelTimeout = delay(() => settle({ denied: new HookTimeoutError() }))
-  Promise.resolve(answer).then(
-    (value) => settle(resultOf(value)),
-    (error: unknown) => settle({ denied: denial(error) }),
-  )
-  return true
-}
-
-// Accept any promise implementation: a promise that is taken for a value would allow the request.
-function isThenable<T>(answer: T | PromiseLike<T>): answer is PromiseLike<T> {
-  return typeof (answer as Partial<PromiseLike<T>> | null | undefined)?.then === 'function'
-}
-
-function resultOf<T>(value: T): HookResult<T> {
-  if (value instanceof Error) return { denied: denial(value) }
-  // `user && user.isActive` can give null, 0 or ''. A hook that only throws gives undefined.
-  return value !== undefined && !value ? { denied: new Denied() } : { value }
-}
-
-function denial(error: unknown): MqttError {
-  if (error instanceof MqttError) return error
-  // A module of hooks may have another copy of this package, or none.
-  const { reason } = (error ?? {}) as { reason?: unknown }
-  const code = Object.values(Reason).find((known) => known === reason && known >= Reason.unspecifiedError)
-  return new Denied(code, error instanceof Error ? error.message : String(error))
 }

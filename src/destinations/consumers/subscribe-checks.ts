@@ -66,7 +66,7 @@ export function authorizeFilters(
 ): void {
   checkPermissions(subject, requests)
   if (!hooks.authorizeSubscribe || from.listener.isProgram) return then()
-  const info = clientInfo(subject)
+  const hookSubject = { info: clientInfo(subject), waiting: from }
   const questions = requests.flatMap((request) => hookFilters(request, subject).map((asked) => ({ request, ...asked })))
   let at = 0
   const proceed = (): void => {
@@ -74,16 +74,12 @@ export function authorizeFilters(
       const { request, filter, group, isForCreation } = questions[at++]!
       if (request.denied || (isForCreation && !request.mayCreate)) continue
       let state: 'asking' | 'answered' | 'later' = 'asking'
-      hookRunner.run(
-        from,
-        () => hooks.authorizeSubscribe!(info, { filter, group, qos: request.entry.qos }),
-        (result) => {
-          if ('denied' in result && isForCreation) request.mayCreate = false
-          else if ('denied' in result) request.denied = result.denied
-          if (state === 'later') proceed()
-          else state = 'answered'
-        },
-      )
+      hookRunner.authorizeSubscribe(hookSubject, { filter, group, qos: request.entry.qos }, (result) => {
+        if ('denied' in result && isForCreation) request.mayCreate = false
+        else if ('denied' in result) request.denied = result.denied
+        if (state === 'later') proceed()
+        else state = 'answered'
+      })
       if (state === 'asking') return void (state = 'later')
     }
     // A reload may have changed the permissions meanwhile.

@@ -1,4 +1,5 @@
-import type { Hooks } from '../../clients/connections/hooks.ts'
+import { refuseAssignedHooks } from '../../clients/connections/hook-arguments.ts'
+import { hookNames, type Hooks } from '../../clients/connections/hooks.ts'
 import { silentLog } from '../../admin/api/log-level.ts'
 import { givenLimits, type LimitOptions } from '../../node/config/options.ts'
 import type { Observer } from '../../clients/monitoring/observer.ts'
@@ -60,7 +61,7 @@ export class TestBroker {
   static async start(options: TestBrokerOptions): Promise<TestBroker> {
     const broker = new TestBroker(options)
     await broker.start()
-    return broker
+    return refuseAssignedHooks(broker, hookNames)
   }
 
   /** `mqtt://127.0.0.1:PORT` */

@@ -2,6 +2,7 @@ import { parseAmount, plainAmounts, unitOfKey } from '../../admin/api/units.ts'
 import { attempt } from '../../base/util/attempt.ts'
 import { definedOnly } from '../../base/util/defined-only.ts'
 import { closest } from '../../base/platform/text/spelling.ts'
+import { aedesHooks } from '../../clients/connections/hook-arguments.ts'
 import { hookShape, isHook } from '../../clients/connections/hooks.ts'
 import { defaultLimits, type Limits } from '../../clients/limits/limits.ts'
 import { isNetwork, networkShape } from './networks.ts'
@@ -65,7 +66,8 @@ export function checkOptions<T extends object>(options: T, known: Record<keyof T
   for (const name of unknownIn(options, names)) {
     const other = otherNames.get(name)
     const hint = other === undefined ? didYouMean(name, names) : `, did you mean "${other}"?`
-    problems.push({ source: optionPrefix + name, message: `unknown option${hint}` })
+    const replacement = aedesHooks.get(name)
+    problems.push({ source: optionPrefix + name, message: `unknown option${replacement ? `; ${replacement}` : hint}` })
   }
   for (const [name, kind] of Object.entries<OptionType>(known)) {
     const value = options[name as keyof T]
@@ -90,7 +92,7 @@ function checkLimits(option: string, limits: LimitOptions | null, problems: Prob
   }
 }
 
-/** Class instances may have other members; for them, only names similar to an option are mistakes. */
+/** Class instances may have other members; for them, only hooks of Aedes and names similar to an option are mistakes. */
 function unknownIn(options: object, known: readonly string[]): readonly string[] {
   const prototype: unknown = Object.getPrototypeOf(options)
   const own = Object.keys(options).filter((name) => !known.includes(name))
@@ -98,7 +100,7 @@ function unknownIn(options: object, known: readonly string[]): readonly string[]
   const inherited: string[] = []
   for (let from = prototype as object; from !== Object.prototype; from = Object.getPrototypeOf(from) as object)
     inherited.push(...Object.getOwnPropertyNames(from).filter((name) => !known.includes(name)))
-  return [...own, ...inherited].filter((name) => closest(name, known) !== undefined)
+  return [...own, ...inherited].filter((name) => aedesHooks.has(name) || closest(name, known) !== undefined)
 }
 
 function isListOf(value: unknown, fits: (text: string) => boolean): boolean {

@@ -9,6 +9,8 @@ import {
   publisherFactsIn,
 } from '../../base/message/origin.ts'
 import { assert } from '../../base/message/reason.ts'
+import { attempt } from '../../base/util/attempt.ts'
+import type { WillSource } from '../../mqtt/packets.ts'
 import { CorruptRecordError, RecordReader, RecordWriter } from './codec.ts'
 
 // The encoding of an `Origin`, on disk and between nodes:
@@ -37,6 +39,7 @@ const fields: Fields<Omit<Origin, keyof OriginParts>> = {
   isUnretained: flag(13),
   refusedBy: texts(21),
   fingerprint: text(27),
+  willVerdict: text(28),
 }
 
 /** The encoding is flat: a decoded origin has a part if one of the part's tags is present. */
@@ -75,15 +78,32 @@ export function readOrigin(reader: RecordReader, readOlder: (text: string, reade
 }
 
 /** Writes the facts about the client of a will as an origin, so that they have the same tags. */
-export function writePublisherFacts(writer: RecordWriter, facts: PublisherFacts, fingerprint?: string): void {
-  writeOrigin(writer, { ...noOrigin, ...facts, fingerprint })
+export function writePublisherFacts(writer: RecordWriter, facts: PublisherFacts, source: WillFacts): void {
+  const { fingerprint, grant, wasDenied } = source
+  const willVerdict = grant || wasDenied ? JSON.stringify({ grant, wasDenied }) : undefined
+  writeOrigin(writer, { ...noOrigin, ...facts, fingerprint, willVerdict })
 }
 
+type WillFacts = Pick<WillSource, 'fingerprint' | 'grant' | 'wasDenied'>
+
 /** @throws CorruptRecordError */
-export function readPublisherFacts(reader: RecordReader): { facts: PublisherFacts; fingerprint?: string } {
+export function readPublisherFacts(reader: RecordReader): { facts: PublisherFacts } & WillFacts {
   const origin = readOrigin(reader, refuseText)
-  const { fingerprint } = origin
-  return { facts: publisherFactsIn(origin), ...(fingerprint !== undefined && { fingerprint }) }
+  const { fingerprint, willVerdict } = origin
+  return {
+    facts: publisherFactsIn(origin),
+    ...(fingerprint !== undefined && { fingerprint }),
+    ...(willVerdict !== undefined && parseWillVerdict(willVerdict)),
+  }
+}
+
+function parseWillVerdict(json: string): WillFacts {
+  const { grant, wasDenied } = attempt(() => JSON.parse(json) as WillFacts | null) ?? {}
+  if (wasDenied === true) return { wasDenied }
+  const { groups = [], granted = 0 } = grant ?? {}
+  if (grant && Array.isArray(groups) && groups.every((group) => typeof group === 'string') && Number.isInteger(granted))
+    return { grant: { groups: grant.groups, granted: grant.granted } }
+  throw new CorruptRecordError('the verdict of a will is not valid')
 }
 
 function refuseText(): never {

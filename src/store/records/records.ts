@@ -108,7 +108,7 @@ export function writeWill(writer: RecordWriter, will: WillPacket, left: WillSour
   if (!left) return
   writer.text(left.remote)
   writer.f64(left.atMs)
-  if (left.facts) writePublisherFacts(writer, left.facts, left.fingerprint)
+  if (left.facts) writePublisherFacts(writer, left.facts, left)
 }
 
 export function readWill(reader: RecordReader): WillPacket {

@@ -34,6 +34,7 @@ test('GET /v1/refusals: counts refused connections and authentications by reason
     hooks: {
       authenticate({ username }) {
         if (username === 'bert') throw new Denied(undefined, 'bert is on leave')
+        return true
       },
     },
     config: { auth, audit, admin: { host: '127.0.0.1', port: 0, chosen: true, tokenFile: undefined } },

@@ -131,7 +131,7 @@ describe('a delayed message', () => {
   test('needs the permission to publish to its own topic', async () => {
     const seen: string[] = []
     const hooks = {
-      authorizePublish: (_: unknown, { topic }: { topic: string }) => void seen.push(topic),
+      authorizePublish: (_: unknown, { topic }: { topic: string }) => seen.push(topic) > 0,
     }
     const hand = new InProcessBroker({ hooks })
     hand.client('publisher').publish('$delayed/5/a/b', 'x')

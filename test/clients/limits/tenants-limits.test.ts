@@ -298,8 +298,8 @@ test('host hooks see topics with the tenant prefix; rules and the audit log see 
     {
       hooks: {
         authorizePublish: ({ id, tenant }: ClientInfo, { topic }: PublishRequest) =>
-          void asked.push([id, tenant, topic]),
-        authorizeSubscribe: ({ tenant }: ClientInfo, { filter }: SubscribeRequest) => void asked.push([tenant, filter]),
+          asked.push([id, tenant, topic]) > 0,
+        authorizeSubscribe: ({ tenant }: ClientInfo, { filter }: SubscribeRequest) => asked.push([tenant, filter]) > 0,
       },
       observer: {
         connected: ({ id, tenant }) => told.push([id, tenant]),

@@ -103,6 +103,7 @@ describe('the client', () => {
     let connects = 0
     const authenticate = () => {
       if (++connects === 3) throw new Denied(Reason.serverUnavailable)
+      return true
     }
     const { own, client } = await start({ reconnectOnConnackError }, { authenticate })
     const { worker, job } = await manualWorker(client)
@@ -121,6 +122,7 @@ describe('the client', () => {
     const authenticate = () => {
       const code = waiting.shift()
       if (code !== undefined) throw new Denied(code)
+      return true
     }
     const { own, client, publish, count } = await start({ reconnectOnConnackError }, { authenticate })
     const { worker, job } = await manualWorker(client)
@@ -346,6 +348,7 @@ describe('consume', () => {
     const authorizeSubscribe = () => {
       const reason = answers.shift()
       if (reason !== undefined) throw new Denied(reason)
+      return true
     }
     const { own, client } = await start({}, { authorizeSubscribe })
     const { worker } = await manualWorker(client)

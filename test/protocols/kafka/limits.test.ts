@@ -238,7 +238,9 @@ test('a fetch with a full partition does not wait for the disk of another one', 
 test.each(['answer', 'close'])('batches that wait for a hook use the share of their user until the %s', async (end) => {
   const { cluster, broker, connect } = start()
   const answers: (() => void)[] = []
-  Object.assign(broker.parts.hooks, { authorizePublish: () => new Promise<void>((answer) => answers.push(answer)) })
+  Object.assign(broker.parts.hooks, {
+    authorizePublish: () => new Promise<boolean>((answer) => answers.push(() => answer(true))),
+  })
   broker.parts.memory.setLimit(8_000_000)
   const clients = ['eve', 'eve', 'eve', 'ann'].map((user) => connect(user))
   for (const [at, client] of clients.entries())

@@ -243,6 +243,7 @@ describe('Produce', () => {
     const authorizePublish = async (_: unknown, { payload }: { payload: Uint8Array }) => {
       await Promise.resolve()
       if (Buffer.from(payload).toString() === '3') throw new Denied()
+      return true
     }
     const { client, server } = start({}, { hooks: { authorizePublish } })
     const calls = [3, 4, 1].map((count) => client.send(produce, produceRequest(encodeBatch(values(count)))))

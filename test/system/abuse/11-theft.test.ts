@@ -74,7 +74,7 @@ describe.each([4, 5] as const)('abuse 11: another user with the same client id, 
 test('abuse 11: when two users connect with one client id at once, the first accepted one gets the session', async () => {
   const hooks = new Map<string | undefined, () => void>()
   const authenticate = ({ username }: { username: string | undefined }) =>
-    new Promise<void>((resolve) => void hooks.set(username, resolve))
+    new Promise<boolean>((resolve) => void hooks.set(username, () => resolve(true)))
   const broker = await startBroker({ hooks: { authenticate } })
   const open = async (name: 'anna' | 'eve') => {
     const client = await RawClient.open(broker)

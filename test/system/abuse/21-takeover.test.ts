@@ -31,7 +31,7 @@ describe('abuse 21: concurrent takeovers', () => {
         const answer = () => unanswered.splice(random.below(unanswered.length), 1)[0]?.()
         let holdsLogIns = true
         const authenticate = () =>
-          holdsLogIns ? new Promise<void>((resolve) => void unanswered.push(resolve)) : undefined
+          holdsLogIns ? new Promise<boolean>((resolve) => void unanswered.push(() => resolve(true))) : true
         const hooks: Hooks = later ? { authenticate } : {}
         const broker = await startBroker({ hooks })
         const { broker: core } = broker.node

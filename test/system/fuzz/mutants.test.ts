@@ -64,11 +64,11 @@ const mutants: readonly (readonly [what: string, kind: RegExp, inject: () => () 
     () =>
       patch(
         HookRunner.prototype,
-        'run',
+        'authenticate',
         (run) =>
-          function (this: HookRunner, client, hook, then) {
-            run.bind(this)(undefined, hook, (result) => {
-              if (client?.state !== 'closed') then(result)
+          function (this: HookRunner, { info, waiting }, password, then) {
+            run.bind(this)({ info }, password, (result) => {
+              if (waiting?.state !== 'closed') then(result)
             })
           },
       ),

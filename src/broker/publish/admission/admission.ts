@@ -1,4 +1,4 @@
-import { HookTimeoutError } from '../../../clients/connections/hooks.ts'
+import { HookFault, isDefinite, isPassing } from '../../../clients/connections/hook-results.ts'
 import { addressOfTopic, hasInvalidName, invalidNameText } from '../../../destinations/address.ts'
 import type { FurtherCopies } from '../../../destinations/bindings/further-copies.ts'
 import { routeOf, topicOfRoute } from '../../../base/message/amqp/names.ts'
@@ -134,12 +134,13 @@ export class Admission {
     if (missing !== undefined || isDecision || !hooks.authorizePublish) return then(missing)
     const stored = ingress === 'publish' || will ? undefined : ({ stored: true } as const)
     const request = { topic: address.topic.name, payload: message.payload(), qos, retain, will, ...stored }
-    hookRunner.run(
-      publisher.client,
-      () => hooks.authorizePublish!(publisher.info(), request),
+    const subject = publisher.hookSubject()
+    hookRunner.authorizePublish(subject, request, (result) => {
+      const denied = 'denied' in result ? result.denied : undefined
+      const counts = denied && !(publisher.wasAllowed && keepsFirstVerdict(denied, will, subject.isRebuilt === true))
       // A reload may have changed the permissions meanwhile.
-      (result) => then('denied' in result ? result.denied : denial()),
-    )
+      then(counts ? denied : denial())
+    })
   }
 
   /** `authorize` for a message whose client may be gone. A refusal is counted and logged, but that of a delayed message by the caller. */
@@ -155,7 +156,12 @@ export class Admission {
     if (this.#parts.hooks.authorizePublish) message.keep()
     this.authorize(ingress, this.publishers.stored(stored), address, message, (answer) => {
       const denied = this.rules.withdrawal(stored) ?? answer
-      if (denied instanceof HookTimeoutError) return then('unknown')
+      if (denied && !isDefinite(denied)) {
+        this.#parts.hookRunner.reportUndecided('authorizePublish', denied)
+        // A commit has a client that can be told. After a restart, the hook's database may still be starting.
+        const mayBeOutage = ingress === 'delayed' && denied instanceof HookFault && !denied.mayLackState
+        if (isPassing(denied) || mayBeOutage) return then('unknown')
+      }
       if (denied && this.#parts.permissions.areOfOtherNode) return then('unknown')
       if (denied && ingress === 'delayed' && this.#lacksUser(stored)) return then('unknown')
       if (denied && ingress !== 'delayed') this.#receipts.refuseLater(ingress, stored, message, denied)
@@ -170,8 +176,18 @@ export class Admission {
   }
 }
 
+/**
+ * Whether a will or a stored message is published although the hook has not allowed it a second time. A will cannot wait for a better
+ * answer, because its client may return meanwhile.
+ * @param isRebuilt the hook's `client` lacks what `authenticate` has stored on it
+ */
+function keepsFirstVerdict(denied: MqttError, isWill: boolean, isRebuilt: boolean): boolean {
+  if (isWill) return isRebuilt ? !isDefinite(denied) : isPassing(denied)
+  return isRebuilt && denied instanceof HookFault && denied.mayLackState
+}
+
 function ofFurtherKey(error: MqttError, { shown }: Topic): MqttError {
-  if (error instanceof HookTimeoutError) return error
+  if (!isDefinite(error)) return error
   return new MqttError(error.reason, error.clause, `CC or BCC adds the topic ${shown}: ${error.message}`, error.facts)
 }
 

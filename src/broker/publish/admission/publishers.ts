@@ -1,8 +1,9 @@
 import { isExternalSource } from '../../../clients/access/identity.ts'
 import { certificateOf } from '../../../clients/connections/certificate-facts.ts'
-import type { ClientInfo } from '../../../clients/connections/hooks.ts'
+import { HookClient } from '../../../clients/connections/hook-arguments.ts'
+import type { HookSubject } from '../../../clients/connections/hook-runner.ts'
 import { ClientPermissions, type Holder } from '../../../clients/access/rules/permissions.ts'
-import type { WillPacket } from '../../../mqtt/packets.ts'
+import type { WillGrant, WillPacket } from '../../../mqtt/packets.ts'
 import type { Topic } from '../../../base/message/topic.ts'
 import type { LeftBy, StoredPublisher } from '../../../clients/access/authorization/stored-publisher.ts'
 import { clientIdOf, tenantOf } from '../../../sessions/client-key.ts'
@@ -20,10 +21,9 @@ export type PublisherParts = Pick<
 export interface MessagePublisher {
   /** Its current permissions. */
   permitted(): Permitted
-  /** What hooks learn about it. */
-  info(): ClientInfo
-  /** It waits for the answer of a hook. Undefined: the message was left earlier. */
-  readonly client?: Client
+  hookSubject(): HookSubject
+  /** The message was left earlier, and has passed its check then. */
+  readonly wasAllowed?: boolean
 }
 
 /** Finds the permissions of a publisher, whether it is connected, offline, or known only from a stored message. */
@@ -40,19 +40,35 @@ export class Publishers {
     const hasTenant = client.topicPrefix !== undefined
     return {
       permitted: () => ({ hasTenant, rights: client.session ? client.session.rights : permissions.of(client) }),
-      info: () => clientInfo(client),
-      client: client,
+      hookSubject: () => ({ info: clientInfo(client), waiting: client }),
     }
   }
 
-  /** The session of a will. */
-  offline(session: Session, { left }: WillPacket): MessagePublisher {
-    const { clientId: client, username } = session
-    return this.#detached({ client, username, remote: '', willRemote: left?.remote, version: 5 }, () => session.rights)
+  /** The session of a will. @param info of the connection that has left it, unless that was in another process */
+  offline(session: Session, { left }: WillPacket, info?: HookClient): MessagePublisher {
+    const { clientId: client, username, authName } = session
+    const publisher = { client, username, authName, remote: '', willRemote: left?.remote, version: 5 } as const
+    const rights = (): Rights | undefined => {
+      const grant = grantInUse(session, left?.grant)
+      return grant ? this.#parts.permissions.ofStored({ ...publisher, verifiedBy: 'other', ...grant }) : session.rights
+    }
+    return this.#detached(publisher, rights, () => info, left?.wasDenied !== true)
   }
 
   stored(publisher: StoredPublisher): MessagePublisher {
-    return this.#detached(publisher, () => this.#rightsOf(publisher))
+    const info = (): HookClient | undefined => {
+      const connection = this.#parts.sessions.get(publisher.client)?.connection
+      const isSame = connection?.remote === publisher.remote && connection.username === publisher.username
+      return isSame ? clientInfo(connection) : undefined
+    }
+    return this.#detached(publisher, () => this.#rightsOf(publisher), info, true)
+  }
+
+  /** What to store with an allowed will for `topic`. Undefined: the files decide, also after a restart. */
+  grantOf(client: Client, topic: Topic): WillGrant | undefined {
+    const holder = this.#parts.identities.holderOf(client)
+    const { verifiedBy, groups, granted } = this.#identityOf(client.session!, holder, topic)
+    return verifiedBy === 'other' ? { groups, granted } : undefined
   }
 
   /** What to store with a message for `topic`, so that it can be checked when its client is gone. */
@@ -77,8 +93,10 @@ export class Publishers {
   }
 
   /** As `remember`, for the will of a session. */
-  rememberOffline(session: Session, by: LeftBy, topic: Topic): StoredPublisher {
+  rememberOffline(session: Session, { left }: WillPacket, by: LeftBy, topic: Topic): StoredPublisher {
     const { username, rights, authName } = session
+    const grant = grantInUse(session, left?.grant)
+    if (grant) return { ...by, version: 5, authName, verifiedBy: 'other', ...grant }
     const isVerified = username !== undefined && this.#parts.sessions.quotas.verifiesUsers()
     const groups = rights instanceof ClientPermissions ? rights.basis.subject.groups : []
     const holder = isVerified ? { user: username, groups } : undefined
@@ -117,6 +135,8 @@ export class Publishers {
   #detached(
     { client, username, remote, willRemote = remote, version }: StoredPublisher,
     rights: () => Rights | undefined,
+    originalInfo: () => HookClient | undefined,
+    wasAllowed: boolean,
   ): MessagePublisher {
     const tenant = tenantOf(client)
     return {
@@ -124,7 +144,19 @@ export class Publishers {
         const current = rights()
         return { hasTenant: tenant !== undefined, rights: current?.from?.(willRemote) ?? current }
       },
-      info: () => ({ id: clientIdOf(client), username, tenant, remote, version }),
+      hookSubject() {
+        const info = originalInfo()
+        if (info) return { info }
+        return { info: new HookClient({ id: clientIdOf(client), username, tenant, remote, version }), isRebuilt: true }
+      },
+      wasAllowed,
     }
   }
+}
+
+/** A session has the rules of its log-in until the broker restarts or the session moves. */
+function grantInUse({ rights }: Session, grant: WillGrant | undefined): WillGrant | undefined {
+  if (!(rights instanceof ClientPermissions)) return grant
+  // If the log-in has proven only a name, the current files know more about it.
+  return rights.hasExternalRules || (grant?.groups ?? grant?.granted) === undefined ? undefined : grant
 }

@@ -118,9 +118,7 @@ export function publishDenial(
   if (client.session!.rights?.publishesAll(shown) === false) return then(notAllowed.publish)
   if (!hooks.authorizePublish) return then(undefined)
   const writing = { topic, payload: Buffer.alloc(0), qos: 1, retain: false, will: false } as const
-  hookRunner.run(
-    client,
-    () => hooks.authorizePublish!(clientInfo(client), writing),
-    (result) => then('denied' in result ? result.denied : undefined),
+  hookRunner.authorizePublish({ info: clientInfo(client), waiting: client }, writing, (result) =>
+    then('denied' in result ? result.denied : undefined),
   )
 }

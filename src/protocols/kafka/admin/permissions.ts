@@ -41,9 +41,7 @@ export function authorizeChange(
   client.allowance?.charge([filter])
   if (!hooks.authorizePublish) return checkRest()
   const writing = { topic, payload: Buffer.alloc(0), qos: 1, retain: false, will: false } as const
-  hookRunner.run(
-    client,
-    () => hooks.authorizePublish!(clientInfo(client), writing),
-    (result) => ('denied' in result ? deny('publish', result.denied) : checkRest()),
+  hookRunner.authorizePublish({ info: clientInfo(client), waiting: client }, writing, (result) =>
+    'denied' in result ? deny('publish', result.denied) : checkRest(),
   )
 }

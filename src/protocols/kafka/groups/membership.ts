@@ -1,4 +1,4 @@
-import { addressOf, type Client } from '../../../clients/connections/client.ts'
+import { addressOf, type Client, clientInfo } from '../../../clients/connections/client.ts'
 import { type Api, type Call, type Handler, handler, type RequestOf, type ResponseOf } from '../api.ts'
 import type { KafkaConnection } from '../connection.ts'
 import { ErrorCode } from '../wire/errors.ts'
@@ -243,7 +243,7 @@ function parseJoin(
     ...claimOf(client, sent),
     group: sent.group,
     // A copy, so that a member does not keep its closed connection.
-    client: { clientId, username, topicPrefix, remote, version, session, transport },
+    client: { clientId, username, topicPrefix, remote, version, session, transport, info: clientInfo(client) },
     clientId: client.sentClientId,
     host: addressOf(client),
     sessionMs,

@@ -95,8 +95,8 @@ describe('after the timeout', () => {
 })
 
 test('mqtt.js: permissions, a restart, a retained message and a duplicate', async () => {
-  const authorizePublish = (_: unknown, { topic }: { topic: string }): Promise<void> =>
-    topic === 'secret' ? Promise.reject(new Error('no')) : Promise.resolve()
+  const authorizePublish = (_: unknown, { topic }: { topic: string }): Promise<boolean> =>
+    topic === 'secret' ? Promise.reject(new Error('no')) : Promise.resolve(true)
   const options = { data: temporaryFolder(), limits: { deduplicationSeconds: 600 }, hooks: { authorizePublish } }
   const start = async () => {
     const { node, port } = await startBroker(options)

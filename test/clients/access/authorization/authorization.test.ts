@@ -40,7 +40,7 @@ test('after a reload, applies the new rules to requests that waited for a hook',
     named: (user: string) => ({ user }),
   })
   const server = new InProcessBroker({
-    hooks: { authorizePublish: later, authorizeSubscribe: later },
+    hooks: { authorizePublish: () => later().then(() => true), authorizeSubscribe: () => later().then(() => true) },
     policySet: policies([all]),
   })
   const client = server.client('c')
@@ -355,8 +355,6 @@ test('rules for a user apply only to authenticated users', async () => {
   for (const [hooks, topic] of [
     [{ authenticate: () => true }, 'ann/x'],
     [{}, 'open'],
-    // The client uses no authentication method, so no hook was called.
-    [{ exchange: () => ({ done: true, username: 'ann' }) }, 'open'],
   ] as const) {
     const broker = await start(rules, { hooks })
     const client = await join(broker, 'c', 5, { username: 'ann' })
