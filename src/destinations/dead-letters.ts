@@ -31,7 +31,7 @@ import { anonymous, ownerOf, type Quota, userOfOwner, fitQuotas } from '../base/
 import { dropSeconds } from '../store/store-time.ts'
 import { baseAddress, isDestinationKey } from './address.ts'
 import { LetterCounts } from './letter-counts.ts'
-import { OwnedNumbers } from './owned-numbers.ts'
+import { LetterPool, type PoolCharge } from './letter-pool.ts'
 import { type StoredContext, StoredMessages } from '../sessions/stored/stored-messages.ts'
 import { internalQueues } from '../sessions/stored/stored-sessions.ts'
 import { boolean, checkedJson, object, optional, string } from '../coordination/port/wire/shapes.ts'
@@ -39,9 +39,9 @@ import { quantity, storedField } from './shapes.ts'
 
 /** Which lost deliveries are kept, and for how long. */
 export interface DeadLetterPolicy {
-  /** Topic filters; the topic of the message must match one. */
+  /** Topic filters; the topic of the message must match one. Queues and outputs keep their failures without a match. */
   readonly filters: readonly string[]
-  /** An owner without space for a new one loses its oldest. */
+  /** `LetterPool` decides which letter a new one replaces. */
   readonly messages: number
   readonly seconds: number
 }
@@ -124,7 +124,7 @@ export interface DeadLetterContext extends StoredContext {
   readonly log: Log
 }
 
-/** Also applies to the dead letters of queues when no policy is configured. */
+/** The default of the configuration. Its limits also apply to a broker without a policy. */
 export const defaultDeadLetterPolicy: DeadLetterPolicy = { filters: ['#'], messages: 100_000, seconds: 30 * 86_400 }
 
 const minBytesPerTurn = 2 ** 24
@@ -154,8 +154,10 @@ const keptReasons: ReadonlySet<string> = new Set(keptLosses)
  *   published  $dlq/queue-full/a/b   user properties dlq-reason, dlq-topic, dlq-client, dlq-time, dlq-count
  */
 export class DeadLetters extends StoredMessages {
-  /** Called for each new dead letter. @param key a session key, the address of a queue, or `$share/GROUP/ADDRESS` */
+  /** Called for each new dead letter, unless its message has only expired. @param key a session key, the address of a queue, or `$share/GROUP/ADDRESS` */
   onLetter: ((loss: string, key: string, isOfSource: boolean) => void) | undefined = undefined
+  /** Called for a letter that nobody has replayed or removed in its time, unless its message had expired too. */
+  onExpired: (() => void) | undefined = undefined
   /** Whose share the dead letters of a queue or of `$share/GROUP/ADDRESS` use. */
   ownerOfDestination = (destination: string): string => destination
   /** `Definition.key` of a queue or stream. Undefined: this node does not know it. */
@@ -164,12 +166,10 @@ export class DeadLetters extends StoredMessages {
   rulesMismatch = (): string | undefined => undefined
   readonly exchanges: LetterExchanges
   #policy: DeadLetterPolicy | undefined = undefined
-  /** By holder, which is the source of a letter, a line feed, and its owner. */
-  readonly #owned = new OwnedNumbers()
+  readonly #pool: LetterPool
   readonly #counts = new LetterCounts()
   readonly countQuota: Quota
   readonly bytesQuota: Quota
-  #largest = { owner: anonymous, calls: 0 }
   readonly #context: DeadLetterContext
   /** Sessions have lost messages since the last `recordNew`. A field, because each PUBLISH reads it. */
   hasNew = false
@@ -193,23 +193,22 @@ export class DeadLetters extends StoredMessages {
     const { quotas, limits } = context.queues
     this.countQuota = quotas.unlisted('deadLetters.messages', () => (this.#policy ?? defaultDeadLetterPolicy).messages)
     this.bytesQuota = quotas.unlisted('limits.deadLetterBytes', () => limits.deadLetterBytes)
+    this.#pool = new LetterPool(this, (seq) => this.#replace(seq))
   }
 
   override restore(session: RecoveredSession): void {
     super.restore(session)
     for (const seq of super.numbers()) {
       const copy = this.copyOf(seq, true)
-      this.#charge(seq, copy === undefined ? anonymous : letterDetailsOf(copy).owner, copy?.message)
+      if (copy === undefined) this.#pool.add(seq, { ...damagedCharge, bytes: this.bytesOf(seq) })
+      else this.#charge(seq, factsOf(copy.message, letterDetailsOf(copy).owner))
     }
   }
 
   override remove(seq: number): boolean {
     if (!this.has(seq)) return false
-    const holder = this.#owned.delete(seq)
-    const owner = holder.slice(holder.lastIndexOf('\n') + 1)
     this.#counts.delete(seq)
-    this.countQuota.release(owner, 1, holder)
-    this.bytesQuota.release(owner, this.bytesOf(seq), holder)
+    this.#pool.delete(seq, this.bytesOf(seq))
     return super.remove(seq)
   }
 
@@ -225,29 +224,44 @@ export class DeadLetters extends StoredMessages {
     return this.#counts
   }
 
+  /** The time until the first letter expires, apart from those of expired messages. Undefined: there is none. */
+  secondsToExpiry(): number | undefined {
+    this.#removeExpired()
+    const seq = this.#pool.oldest
+    return seq === undefined ? undefined : this.#secondsLeft(seq)
+  }
+
+  get lifetimeSeconds(): number {
+    return (this.#policy ?? defaultDeadLetterPolicy).seconds
+  }
+
   /** Undefined: lost deliveries are only counted. */
   set policy(policy: DeadLetterPolicy | undefined) {
     this.#policy = policy
-    this.context.readsLost = policy !== undefined
+    this.context.readsLost = this.#hasFilters
+  }
+
+  get #hasFilters(): boolean {
+    return (this.#policy?.filters.length ?? 0) > 0
   }
 
   /** A delivery has failed. @param key the session key of the client @returns whether it has become a dead letter */
   lost(loss: string, key: string, message: Message | undefined): boolean {
     if (message === undefined || !keptReasons.has(loss) || !canBeLetter(message)) return false
     const detail = loss === 'not-allowed' ? this.rulesMismatch() : undefined
-    const isWanted = this.wants(message)
+    const isWanted = this.#wants(message)
     if ((!isWanted && detail === undefined) || isDestinationKey(key)) return false
     if (message.bytes >= smallBytes && this.#isTurnFull()) return false
     const owner = this.#context.queues.ownerOf(key) ?? anonymous
     // ACL rules that narrow a wide subscription deny messages all the time. Those must not replace other letters.
-    if (!isWanted && !this.#hasRoomFor(owner, message)) return false
+    if ((!isWanted || isExpendable(loss, detail)) && !this.#hasRoomFor(owner, message)) return false
     const letter = this.#letter(loss, clientIdOf(key), message, undefined, { detail })
-    this.onLetter?.(loss, key, false)
+    if (!isExpendable(loss, detail)) this.onLetter?.(loss, key, false)
     this.hasNew = true
     // The letter is recorded before the removal of the message, so a crash cannot lose both.
     if (this.context.store.isRecording === true) this.#unrecorded.push([letter, owner, message.origin])
     else this.#keep([letter, owner, message.origin])
-    // Without a policy, nobody has decided that subscribers of `$dlq/#` may see a denied message.
+    // The filters of the policy decide which messages the subscribers of `$dlq/#` may see.
     if (isWanted) this.#unpublished.push(publishedLetter(letter, owner, message))
     if (++this.#lettersInTurn === 1) this.#context.clock.endOfTurn(() => this.#publishNew())
     this.#unpublishedBytes += letter.bytes
@@ -256,7 +270,7 @@ export class DeadLetters extends StoredMessages {
   }
 
   #hasRoomFor(owner: string, { bytes }: Message): boolean {
-    return this.countQuota.refusal(owner, 1) === undefined && this.bytesQuota.refusal(owner, bytes) === undefined
+    return this.#pool.hasRoomFor(owner, bytes)
   }
 
   /** A queue on disk, or the copies of one message, can exceed the memory, where letters are until they are written. */
@@ -276,12 +290,17 @@ export class DeadLetters extends StoredMessages {
   #publishNew(): void {
     this.recordNew()
     this.#lettersInTurn = this.#unpublishedBytes = 0
-    this.context.readsLost = this.#policy !== undefined
+    this.context.readsLost = this.#hasFilters
     for (const letter of this.#unpublished.splice(0)) this.#context.publish(letter)
   }
 
+  /** Whether a message that has expired in this queue becomes a dead letter. */
+  keepsExpired(address: string, message: Message): boolean {
+    return this.#wants(message) && this.#hasRoomFor(this.ownerOfDestination(address), message)
+  }
+
   /** Whether the configuration asks for a dead letter when this message is lost. */
-  wants(message: Message): boolean {
+  #wants(message: Message): boolean {
     if (this.#policy === undefined || !canBeLetter(message)) return false
     const { topic } = message
     return this.#policy.filters.some((filter) => filter === '#' || topicMatches(filter, topic.shown))
@@ -329,7 +348,7 @@ export class DeadLetters extends StoredMessages {
   ): void {
     // The partition is not named: a replay selects it again by the key.
     const source = destination.replace(/\$(?:queue|stream)\/[^/]+$/, baseAddress)
-    this.onLetter?.(loss, source, true)
+    if (!isExpendable(loss, cause.detail)) this.onLetter?.(loss, source, true)
     const letter = this.#letter(loss, source, message, failures, cause)
     const owner = isRejected ? this.#ownerOfRejected(destination, message) : this.ownerOfDestination(destination)
     if (isRejected) letter.origin = message.origin
@@ -338,11 +357,11 @@ export class DeadLetters extends StoredMessages {
     if (!isDeadLetter(message.topic)) this.#context.publish(publishedLetter(letter, owner, message))
   }
 
-  /** Whether the letters of an output would be stored on disk without replacing others. */
+  /** Whether the letters of an output would be stored on disk, and replace only those of expired messages. */
   hasSpace(destination: string, letters: readonly (readonly [message: Message, bytes: number])[]): boolean {
     this.#removeExpired()
     const demands = letters.map(([message, bytes]) => ({ owner: this.#ownerOfRejected(destination, message), bytes }))
-    return fitQuotas(this, demands) && !this.context.store.full
+    return !this.context.store.full && this.#pool.clearRoomFor(demands)
   }
 
   /** A message that an output has rejected uses the share of its publisher, so that it replaces no letter of another user. */
@@ -352,11 +371,20 @@ export class DeadLetters extends StoredMessages {
     return ownerOf(tenantPrefix === '' ? undefined : TenantTopicPrefix.tenantOf(tenantPrefix), user)
   }
 
+  /** Whether these letters of another node would replace only those of expired messages. */
+  canAdopt(letters: readonly (LetterDetails & { readonly message: Message })[]): boolean {
+    const all = letters.map(({ message, owner }) => factsOf(message, owner))
+    return this.#pool.clearRoomFor(all.filter((facts) => !facts.isExpendable))
+  }
+
   /** Stores a dead letter of another node, without making space for it or publishing it. */
   adopt(letter: Message, { origin, ...details }: LetterDetails): void {
     letter.origin = origin
     letter.persistent = this.context.store.hasDisk
-    this.#append(letter, details)
+    const facts = factsOf(letter, details.owner)
+    // The letter of an expired message does not hold up a drain.
+    if (facts.isExpendable && !fitQuotas(this, [facts])) this.context.ledger.loseUncounted('expired', this)
+    else this.#append(letter, details, facts)
   }
 
   /** All dead letters that have not expired, the oldest first. */
@@ -364,7 +392,7 @@ export class DeadLetters extends StoredMessages {
     this.#removeExpired()
     // Letters that a drain has moved here may expire before earlier ones.
     for (const seq of super.numbers())
-      if (this.#isExpired(seq)) this.#drop(seq, 'expired')
+      if (this.#secondsLeft(seq) <= 0) this.#expire(seq)
       else yield seq
   }
 
@@ -417,7 +445,7 @@ export class DeadLetters extends StoredMessages {
   /** @param failures undefined for the loss of a session */
   #letter(loss: string, client: string, message: Message, failures: number | undefined, cause: LetterCause): Message {
     const { detail, worker } = cause
-    const { seconds } = this.#policy ?? defaultDeadLetterPolicy
+    const seconds = this.lifetimeSeconds
     const { userProperties = [], ...others } = decodeMessageProperties(message.properties) ?? {}
     const { shown, tenantPrefix } = message.topic
     const before = Number(userProperties.find(([known]) => known === names.count)?.[1] ?? 0)
@@ -447,77 +475,52 @@ export class DeadLetters extends StoredMessages {
 
   #keep([letter, owner, lost, delayed]: OwnedLetter): void {
     const { store } = this.context
-    const { seconds } = this.#policy ?? defaultDeadLetterPolicy
+    const seconds = this.lifetimeSeconds
+    const facts = factsOf(letter, owner)
     this.#removeExpired()
-    this.#makeSpace(this.countQuota, owner, 1)
-    this.#makeSpace(this.bytesQuota, owner, letter.bytes)
-    // The limit was lowered.
-    while (this.size >= this.countQuota.limit) this.#drop(this.head)
+    this.#pool.makeSpace(facts)
     // An output removes the original. It may use the reserve, because it frees space when it goes on.
     // An outage of the replica leaves the disk usable.
     letter.persistent = store.hasDisk && (!(skipsWaiting(store) || store.stalled) || isOfOutput(letter.origin))
     const hasPublisher = !isOfOutput(letter.origin) && isSearchablePublisher(lost.client, lost.user)
-    this.#append(letter, { owner, seconds, publisher: hasPublisher ? publisherFactsIn(lost) : undefined, delayed })
+    const publisher = hasPublisher ? publisherFactsIn(lost) : undefined
+    this.#append(letter, { owner, seconds, publisher, delayed }, facts)
   }
 
-  #append(letter: Message, { owner, seconds, publisher, delayed }: Omit<LetterDetails, 'origin'>): void {
+  #append(
+    letter: Message,
+    { owner, seconds, publisher, delayed }: Omit<LetterDetails, 'origin'>,
+    facts: LetterFacts,
+  ): void {
     const { store } = this.context
     const seq = this.next
     const details = JSON.stringify({ owner, seconds, publisher, delayed })
     if (this.addMessage(letter, dropSeconds(letter.expiresAtMs + store.offsetMs), details))
       this.#lastLsn = store.endMessage(letter)
-    this.#charge(seq, owner, letter)
+    this.#charge(seq, facts)
   }
 
-  /** @returns its queue, group or output; empty for the letter of a session */
-  #count(seq: number, { properties, topic }: Message): string {
-    const values = new Map(decodeMessageProperties(properties)?.userProperties)
-    this.#counts.add(seq, values.get(names.client) ?? '', values.has(names.source), topic.tenantPrefix)
-    return values.get(names.source) ?? ''
-  }
-
-  /**
-   * Removes the oldest letters of an owner that has no space, but no more than the new one needs. Only if it has none and the
-   * total is reached, those of the largest owner are removed.
-   */
-  #makeSpace(quota: Quota, owner: string, amount: number): void {
-    const target = quota.used - amount
-    while (quota.used > target && quota.refusal(owner, amount) !== undefined) {
-      if (quota.of(owner) > 0) this.#drop(this.#oldestOf(quota, owner))
-      else if (this.size > 0 && quota.used + amount > quota.limit) this.#drop(this.#oldestOfLargest(quota))
-      else return
-    }
+  #charge(seq: number, facts: LetterFacts): void {
+    this.#counts.add(seq, facts.client, facts.isOfSource, facts.tenantPrefix)
+    this.#pool.add(seq, { ...facts, bytes: this.bytesOf(seq) })
   }
 
   /** Only now is the message lost. */
-  #drop(seq: number, loss: MessageLoss = 'dead-letters-full'): void {
-    if (!this.remove(seq)) return
+  #replace(seq: number): void {
+    const loss = this.#pool.isExpendable(seq) ? 'expired' : 'dead-letters-full'
+    this.remove(seq)
     this.context.ledger.loseUncounted(loss, this)
-    if (loss === 'expired') this.#unreported++
   }
 
-  /** The search visits all owners, so its result is used for as many calls as there are owners. */
-  #oldestOfLargest(quota: Quota): number {
-    if (--this.#largest.calls < 0) this.#largest = { owner: quota.largest()!.owner, calls: quota.owners }
-    const { owner } = this.#largest
-    return quota.of(owner) > quota.used / quota.owners ? this.#oldestOf(quota, owner) : this.head
-  }
-
-  /** It is a letter of the owner's largest source, so a worker that rejects everything replaces only its own letters. */
-  #oldestOf(quota: Quota, owner: string): number {
-    return this.#owned.oldestOf(quota.holders.largestOf(owner))
-  }
-
-  /** @param letter undefined: it is damaged */
-  #charge(seq: number, owner: string, letter: Message | undefined): void {
-    const holder = `${letter === undefined ? '' : this.#count(seq, letter)}\n${owner}`
-    this.countQuota.take(owner, 1, holder)
-    this.bytesQuota.take(owner, this.bytesOf(seq), holder)
-    this.#owned.add(seq, holder)
+  #expire(seq: number): void {
+    if (!this.#pool.isExpendable(seq)) this.onExpired?.()
+    this.remove(seq)
+    this.context.ledger.loseUncounted('expired', this)
+    this.#unreported++
   }
 
   #removeExpired(): void {
-    while (this.size > 0 && this.#isExpired(this.head)) this.#drop(this.head, 'expired')
+    while (this.size > 0 && this.#secondsLeft(this.head) <= 0) this.#expire(this.head)
     if (this.#unreported === 0) return
     this.#throttle.log('expired', () => {
       const why = 'dead letters were deleted because they expired; to keep new ones longer, raise deadLetters.days'
@@ -526,9 +529,31 @@ export class DeadLetters extends StoredMessages {
     })
   }
 
-  #isExpired(seq: number): boolean {
-    return (this.expiryOf(seq) || Infinity) <= (this.#context.clock.now() + this.context.store.offsetMs) / 1000
+  #secondsLeft(seq: number): number {
+    return (this.expiryOf(seq) || Infinity) - (this.#context.clock.now() + this.context.store.offsetMs) / 1000
   }
+}
+
+/** What the limits and the counts need to know about a letter. */
+interface LetterFacts extends PoolCharge, Pick<DeadLetter, 'client' | 'isOfSource'> {
+  readonly tenantPrefix: string
+}
+
+const damagedCharge = { owner: anonymous, holder: '', isExpendable: false }
+
+function factsOf({ properties, topic: { tenantPrefix }, bytes }: Message, owner: string): LetterFacts {
+  const values = new Map(decodeMessageProperties(properties)?.userProperties)
+  const client = values.get(names.client) ?? ''
+  const isOfSource = values.has(names.source)
+  // A client id can look like the address of a queue, but has no null character.
+  const holder = isOfSource ? `\0${client}` : client
+  const expendable = isExpendable(values.get(names.reason), values.get(names.detail))
+  return { owner, holder, bytes, isExpendable: expendable, client, isOfSource, tenantPrefix }
+}
+
+/** See `PoolCharge.isExpendable`. A detail tells of a further failure, such as a missing dead-letter exchange. */
+function isExpendable(reason: string | undefined, detail: string | undefined): boolean {
+  return reason === 'expired' && detail === undefined
 }
 
 const letterAnnotation = object<Omit<LetterDetails, 'origin'>>({

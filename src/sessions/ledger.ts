@@ -39,6 +39,11 @@ export interface LosingSubscriber {
   deadLetters?: number
 }
 
+/** A client without a persistent session has asked that its messages end with its connection. */
+export function endsCleanSession(loss: string, { persistent }: LosingSubscriber): boolean {
+  return loss === 'session-ended' && persistent === false
+}
+
 /**
  * Counts every message from its acceptance to its end. These sums always hold:
  *
@@ -99,22 +104,22 @@ export class Ledger {
    * @param share names the share that is used up, if a destination is full although it is below its own limits
    */
   lose(loss: MessageLoss, subscriber: LosingSubscriber, message: Message | undefined, share?: string): void {
-    if (this.keepLetter?.(loss, subscriber.clientId, message) === true)
+    if (!endsCleanSession(loss, subscriber) && this.keepLetter?.(loss, subscriber.clientId, message) === true)
       return this.countLetter(loss, subscriber, message!)
-    this.#countLoss(loss, subscriber, message, share)
+    this.onLoss?.(loss, subscriber, message, share)
+    this.#countLoss(loss, subscriber, message)
   }
 
-  /** Counts a new copy that the ACL rules deny. That is their purpose, so it is no dead letter unless they are in doubt. */
+  /** Counts a new copy that the ACL rules deny. That is their purpose, so it is no dead letter and no alarm, unless they are in doubt. */
   withhold(subscriber: LosingSubscriber, message: Message): void {
     if (this.doubtsRules()) this.lose('not-allowed', subscriber, message)
     else this.#countLoss('not-allowed', subscriber, message)
   }
 
-  #countLoss(loss: MessageLoss, subscriber: LosingSubscriber, message: Message | undefined, share?: string): void {
+  #countLoss(loss: MessageLoss, subscriber: LosingSubscriber, message: Message | undefined): void {
     this.lost[loss]++
     ;(subscriber.losses ??= lossCounts())[loss]++
     if (message !== undefined) this.topics.of(message.topic).lost[loss]++
-    this.onLoss?.(loss, subscriber, message, share)
     this.listener?.(loss, subscriber.clientId, message)
   }
 

@@ -154,11 +154,11 @@ outputs: { o: { filter: [ok/+, 'a/+/x, b/+'], to: topic, topic: "'c,d'" } }
 queues: { q: { filter: 'a;b' }, fine: { filter: 'a b/#' } }
 streams: { s: { filter: 'a,b' } }
 durabilityByTopic: [{ filter: 'a, b', durability: os }]
+deadLetters: { filters: ['a, b'] }
 `
   const keys = ['outputs.o.filter.1', 'queues.q.filter', 'streams.s.filter']
   keys.push('deadLetters.filters.0', 'durabilityByTopic.0.filter')
   const warned = (text: string) => [...text.matchAll(/([\w.]+): this is one topic filter/g)].map(([, key]) => key)
-  edit('godwit.yaml', 'deadLetters: {}', "deadLetters: { filters: ['a, b'] }")
   edit('godwit.yaml', /\n$/, added)
   const { broker } = await start()
   await broker.err.until('durabilityByTopic.0.filter')
@@ -204,7 +204,7 @@ test('changes of users and rules take effect at once, and other edits do not', {
   expect((await run('users add early')).err).toContain('not applied yet: no broker')
   const { pub } = await start()
   edit('users.yaml', 'admins', 'unfinished')
-  edit('godwit.yaml', 'deadLetters: {}', 'limits: { packetBytes: 3000 }\ntracing: { endpoint: http://127.0.0.1:1 }')
+  edit('godwit.yaml', /\n$/, '\nlimits: { packetBytes: 3000 }\ntracing: { endpoint: http://127.0.0.1:1 }\n')
   expect((await run('users add lamp')).err).toBe(`${using}lamp was added\n${applied}\n`)
   expect((await pub('lamp', 'devices/lamp/a')).code).toBe(0)
   expect(await pub('lamp', 'hall')).toMatchObject({ code: 5, err: expect.stringContaining('not authorized') as string })

@@ -1,5 +1,7 @@
 import type { IPublishPacket } from 'mqtt-packet'
 import { describe, expect, test } from 'vitest'
+import type { WatchedNode } from '../../src/admin/alarms/alarms.ts'
+import { LossAlarms } from '../../src/admin/alarms/losses.ts'
 import type { DeadLetterPolicy } from '../../src/destinations/dead-letters.ts'
 import { InProcessBroker } from '../support/in-process-broker.ts'
 
@@ -15,7 +17,9 @@ function brokerWith(deadLetters: DeadLetterPolicy | undefined, limits = {}) {
     const { deadLetters } = hand.broker.parts
     return [...deadLetters.numbers()].map((id) => deadLetters.letter(id)!)
   }
-  return { hand, lamp, publisher: hand.client('publisher'), letters }
+  const watcher = new LossAlarms({} as WatchedNode, hand.broker.parts)
+  const alarms = () => [...watcher.problems(hand.broker.parts.clock.now())]
+  return { hand, lamp, publisher: hand.client('publisher'), letters, alarms }
 }
 
 describe('a QoS 1 message becomes a dead letter', () => {
@@ -66,6 +70,7 @@ describe('a QoS 1 message becomes a dead letter', () => {
 test.each([
   ['the feature is off', undefined, 'order/1', 1],
   ['no filter matches', { ...policy, filters: ['invoice/#'] }, 'order/1', 1],
+  ['there are no filters', { ...policy, filters: [] }, 'order/1', 1],
   ['it has QoS 0', policy, 'order/1', 0],
 ] as const)('no dead letter: %s', (_name, deadLetters, topic, qos) => {
   const { lamp, publisher, letters } = brokerWith(deadLetters, { queueMessages: 0 })
@@ -96,4 +101,89 @@ test('the log counts the letters that are deleted because of their age, in one l
   hand.broker.parts.deadLetters.policy = undefined
   hand.advance(60_000)
   expect([letters(), counts()]).toEqual([[], [2, 1]])
+})
+
+test('the queue of a clean session ends without dead letters or an alarm', () => {
+  const { hand, lamp, publisher, letters, alarms } = brokerWith(policy)
+  lamp.send({ cmd: 'unsubscribe', messageId: 9, unsubscriptions: ['#'] })
+  const backend = hand.client('backend', { properties: { receiveMaximum: 1 } }).subscribe('a', 1)
+  for (const text of 'abc') publisher.publish('a', text, { qos: 1, messageId: 1 })
+  backend.close()
+  expect([hand.broker.parts.ledger.lost['session-ended'], letters(), alarms()]).toEqual([3, [], []])
+})
+
+describe('at the limit', () => {
+  /** Each message for one of the offline clients becomes a dead letter. */
+  function site(messages: number, limits = {}) {
+    const { hand, lamp, publisher, letters, alarms } = brokerWith(
+      { ...policy, messages },
+      { queueMessages: 0, ...limits },
+    )
+    lamp.send({ cmd: 'unsubscribe', messageId: 9, unsubscriptions: ['#'] })
+    const lose = (client: string, count: number): void => {
+      hand.client(client, persistent).subscribe(client, 1).close()
+      for (let at = 0; at < count; at++) publisher.publish(client, 'x'.repeat(500), { qos: 1, messageId: 1 })
+    }
+    return { lose, alarms, of: (id: string) => letters().filter(({ client }) => client === id).length }
+  }
+
+  test.for([
+    ['number', 40, {}],
+    ['size', 1000, { deadLetterBytes: 30_000 }],
+  ] as const)('of their %s, a client with many letters replaces only its own', ([, messages, limits]) => {
+    const { lose, of } = site(messages, limits)
+    lose('early', 10)
+    lose('flood', 200)
+    lose('late', 8)
+    lose('flood', 200)
+    expect([of('early'), of('late')]).toEqual([10, 8])
+    expect(of('flood')).toBeLessThan(40)
+  })
+})
+
+test('the letters of expired messages raise no alarm, and only use space that others do not need', () => {
+  const { hand, lamp, publisher, letters, alarms } = brokerWith({ ...policy, messages: 3 })
+  const texts = () => letters().map(({ message }) => Buffer.from(message.payload()).toString())
+  hand
+    .client('meter', { clean: false, properties: { sessionExpiryInterval: 9999 } })
+    .subscribe('m', 1)
+    .close()
+  lamp.send({ cmd: 'unsubscribe', messageId: 9, unsubscriptions: ['#'] })
+  lamp.subscribe('l', 1)
+  const expire = (payloads: string): void => {
+    for (const text of payloads)
+      publisher.publish('m', text, { qos: 1, messageId: 1, properties: { messageExpiryInterval: 1 } })
+    hand.advance(20_000)
+  }
+  const refuse = (payloads: string): void => {
+    for (const text of payloads) {
+      publisher.publish('l', text, { qos: 1, messageId: 1 })
+      const { messageId } = lamp.takePackets().at(-1) as IPublishPacket
+      lamp.send({ cmd: 'puback', messageId: messageId!, reasonCode: 0x80 })
+    }
+  }
+  expire('abcd')
+  expect([texts(), alarms()]).toEqual([['b', 'c', 'd'], []])
+  refuse('XY')
+  expire('ef')
+  expect(texts()).toEqual(['X', 'Y', 'f'])
+  refuse('Z')
+  expire('g')
+  expect(texts()).toEqual(['X', 'Y', 'Z'])
+  expect(alarms()).toMatchObject([{ alarm: 'dead-letters', reason: 'refused-by-client' }])
+})
+
+test('an alarm announces the expiry of dead letters, and another one reports it', () => {
+  const { hand, lamp, publisher, alarms } = brokerWith(policy, { queueMessages: 0 })
+  lamp.close()
+  for (const text of 'ab') publisher.publish('a', text, { qos: 1, messageId: 1 })
+  expect(alarms()).toMatchObject([{ alarm: 'dead-letters', reason: 'queue-full' }])
+  hand.advance(2_000_000)
+  expect(alarms()).toEqual([])
+  hand.advance(800_000)
+  expect(alarms()).toMatchObject([
+    { alarm: 'dead-letters', text: 'the oldest dead letter will be deleted within 1 hour, 2 waiting in total' },
+  ])
+  hand.advance(801_000)
+  expect(alarms()).toMatchObject([{ alarm: 'dropped', text: '2 dead letters expired without being replayed' }])
 })

@@ -163,16 +163,15 @@ test('denied messages replace no dead letter, and their loss raises an alarm', (
   )
 })
 
-test.for([[['a', 'b', 'c']], [['a']]])('a revocation on all of %j discards the backlog without an alarm', ([names]) => {
+test.for([[['a', 'b', 'c']], [['a']]])('a revocation on all of %j keeps the backlog by default', ([names]) => {
   const s = scene('a', names)
   const alarms = s.watch('a')
   s.publish()
   for (const node of names!) s.use(node, stale.rules)
-  expect([s.connect('a').texts, s.letters('a'), alarms()]).toEqual([[], [], []])
-  expect(s.partsOf('a').ledger.lost['not-allowed']).toBe(texts.length)
+  expect(s.connect('a').texts).toEqual([])
+  expect(s.letters('a')).toMatchObject(texts.map(() => ({ reason: 'not-allowed', client: 'backend' })))
+  expect(alarms()).toMatchObject([{ alarm: 'dead-letters', reason: 'not-allowed', names: { client: 'backend' } }])
 })
-
-const withPolicy = (topic: string): Config => configWith({ topic, more: { deadLetters: {} } })
 
 test.for([
   ['an offline client', () => {}],
@@ -190,7 +189,7 @@ test.for([
     const s = scene('a', ['a'])
     const alarms = s.watch('a')
     prepare(s)
-    s.use('a', withPolicy('readings/2'))
+    s.use('a', configWith({ topic: 'readings/2' }))
     s.publish()
     expect([s.letters('a'), alarms()]).toEqual([[], []])
     expect(s.partsOf('a').ledger.lost['not-allowed']).toBe(texts.length * (name === 'a shared subscription' ? 2 : 1))
@@ -198,10 +197,12 @@ test.for([
   },
 )
 
-test('with deadLetters, a backlog that a rule change discards is kept', () => {
+test('a denied backlog that does not become dead letters raises an alarm', () => {
   const s = scene('a', ['a'])
+  const alarms = s.watch('a')
   s.publish()
-  s.use('a', withPolicy('status/#'))
-  expect(s.connect('a').texts).toEqual([])
-  expect(s.letters('a')).toMatchObject(texts.map(() => ({ reason: 'not-allowed', client: 'backend' })))
+  s.use('a', configWith({ topic: 'status/#', more: { deadLetters: { filters: [] } } }))
+  expect([s.connect('a').texts, s.letters('a')]).toEqual([[], []])
+  expect(s.partsOf('a').ledger.lost['not-allowed']).toBe(texts.length)
+  expect(alarms()).toMatchObject([{ alarm: 'dropped', reason: 'not-allowed', names: { client: 'backend' } }])
 })

@@ -1,10 +1,11 @@
 import type { AlarmNames } from '../api/status.ts'
 import { internalQueues, internalSessionText } from '../../sessions/stored/stored-sessions.ts'
+import { isAboutDeadLetters } from '../../base/message/dead-letter-topic.ts'
 import type { Message } from '../../base/message/message.ts'
 import { isDestinationKey, outputOfAddress } from '../../destinations/address.ts'
 import { TenantTopicPrefix } from '../../mqtt/tenant-topic-prefix.ts'
 import { clientIdOf, tenantOf } from '../../sessions/client-key.ts'
-import type { LosingSubscriber, MessageLoss } from '../../sessions/ledger.ts'
+import { endsCleanSession, type LosingSubscriber, type MessageLoss } from '../../sessions/ledger.ts'
 import type { LossOfKind } from '../../sessions/losses.ts'
 import type { AdminServices } from '../services.ts'
 import { type AlarmCause, clientNames, counted, namesText, shortened } from './alarm.ts'
@@ -23,7 +24,9 @@ const remedies: Readonly<Record<Loss, string | undefined> & Record<LossOfKind<'l
   congested: undefined,
   expired: undefined,
   purged: undefined,
-  'not-allowed': undefined,
+  'not-allowed':
+    'they were queued before an ACL rule denied them, and were not kept as dead letters: if the rule is a mistake, correct it ' +
+    'and publish them again',
   'queue-full':
     'reconnect or speed up the client, raise the limit shown by godwit events --type limit, or delete its session ' +
     '(godwit sessions rm ID)',
@@ -51,6 +54,9 @@ const rewindRemedy =
   'list them with godwit dlq ls --output NAME, fix the cause, resend the messages with godwit outputs rewind NAME, ' +
   'and then use godwit dlq rm'
 
+/** The last part of a dead letter's time, in which it raises an alarm again. */
+const expiringPart = 1 / 4
+
 /** Alarms for dropped messages and dead letters. A message that is not lost costs nothing here. */
 export class LossAlarms {
   readonly #node: WatchedNode
@@ -73,6 +79,7 @@ export class LossAlarms {
     this.#deadLetters = deadLetters
     ledger.onLoss = (loss, subscriber, message, share) => this.#lost(loss, subscriber, message, share)
     deadLetters.onLetter = (loss, key, isOfSource) => this.#deadLetter(loss, key, isOfSource)
+    deadLetters.onExpired = () => this.#dropped.add('expired letters', 1, expiredLetters)
     if (node.cluster) node.cluster.forwarding.ledger.onLoss = (loss, { clientId }) => this.#notForwarded(loss, clientId)
     // The ledger counts only the damage that is found after the start.
     const damaged = node.store?.().lostCopies ?? 0
@@ -86,23 +93,32 @@ export class LossAlarms {
       const describe = dropped('unserved', {}, remedy, 'shared subscriptions without a member')
       this.#dropped.add('unserved', this.#increases.of(forwarding, forwarding.unserved), describe)
     }
+    // First, because it also removes the letters that have expired.
+    yield* this.#expiringLetters()
     yield* this.#dropped.problems(nowMs)
     yield* this.#letters.problems(nowMs)
   }
 
-  #lost(
-    loss: Loss,
-    { clientId: key, persistent }: LosingSubscriber,
-    message: Message | undefined,
-    share?: string,
-  ): void {
+  *#expiringLetters(): Generator<AlarmCause> {
+    const seconds = this.#deadLetters.secondsToExpiry()
+    if (seconds === undefined || seconds > this.#deadLetters.lifetimeSeconds * expiringPart) return
+    const hours = Math.max(1, Math.ceil(seconds / 3600))
+    const time = hours > 48 ? counted(Math.ceil(hours / 24), 'day') : counted(hours, 'hour')
+    const text = `the oldest dead letter will be deleted within ${time}, ${this.#deadLetters.waiting()} waiting in total`
+    yield { alarm: 'dead-letters', reason: 'expiring', text, remedy: replayRemedy }
+  }
+
+  #lost(loss: Loss, subscriber: LosingSubscriber, message: Message | undefined, share?: string): void {
+    const key = subscriber.clientId
     if (message?.qos === 0) return
     const mismatch = this.#mismatchOf(loss)
+    // A reader has skipped the message, which stays in its stream.
+    if (loss === 'not-allowed' && message === undefined && mismatch === undefined) return
+    // Only a notification is withheld, and its dead letter is stored.
+    if (loss === 'not-allowed' && message !== undefined && isAboutDeadLetters(message.topic.shown)) return
     const usual = (isDestinationKey(key) ? destinationRemedy(loss, message, share) : undefined) ?? remedies[loss]
     const remedy = mismatch === undefined ? usual : mismatchRemedy
-    if (remedy === undefined) return
-    // A client without a persistent session has asked that its messages end with its connection.
-    if (loss === 'session-ended' && persistent === false) return
+    if (remedy === undefined || endsCleanSession(loss, subscriber)) return
     // This has the alarm `overtaken`, with the name of the output.
     const isOfOutput = isDestinationKey(key) && outputOfAddress(clientIdOf(key)) !== undefined
     if (isOfOutput && loss === 'queue-full') return
@@ -182,6 +198,15 @@ function destinationRemedy(loss: Loss, message: Message | undefined, share: stri
   if (loss === 'queue-full') return share === undefined ? fullQueueRemedy : shareRemedy
   // The queue has expired, not the message.
   return loss === 'expired' && message === undefined ? abandonedRemedy : undefined
+}
+
+function expiredLetters(count: number): AlarmCause {
+  return {
+    alarm: 'dropped',
+    reason: 'expired',
+    remedy: 'replay or remove dead letters in time (godwit dlq ls), or raise deadLetters.days',
+    text: `${counted(count, 'dead letter')} expired without being replayed`,
+  }
 }
 
 /** @param key of the publisher; empty if it is not known */

@@ -34,7 +34,7 @@ export const alarmKinds = {
   'output-impaired': { severity: 'warning', summary: 'an output or bridge is only partly working' },
   'output-filling': { severity: 'warning', summary: "an output's buffer is nearly full" },
   'output-removed': { severity: 'warning', summary: 'an output that is no longer configured has unsent messages' },
-  'dead-letters': { severity: 'warning', summary: 'there are new dead letters' },
+  'dead-letters': { severity: 'warning', summary: 'there are new dead letters, or old ones will expire soon' },
   'sessions-lost': { severity: 'warning', summary: 'messages are waiting for sessions that a node has lost' },
   stalled: { severity: 'warning', summary: 'a consumer does not acknowledge its messages' },
   'transaction-open': { severity: 'warning', summary: "a Kafka transaction is blocking a stream's readers" },

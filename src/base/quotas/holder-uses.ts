@@ -43,11 +43,4 @@ export class HolderUses {
         if (++count % itemsPerStep === 0) yield
       }
   }
-
-  /** Visits all holders of the owner. Empty: it has none. */
-  largestOf(owner: string): string {
-    let [largest, most] = ['', 0]
-    for (const [holder, amount] of this.#byOwner.get(owner) ?? []) if (amount > most) [largest, most] = [holder, amount]
-    return largest
-  }
 }

@@ -108,12 +108,12 @@ export class MovableDeadLetters implements MovableState {
     const { deadLetters, store, topics } = this.#parts
     const items = readToEnd(reader, () => {
       const copy = readAnnotated(reader, topics, store.offsetMs - shiftMs)
-      return { message: copy.message, ...letterDetailsOf(copy), bytes: copy.message.bytes }
+      return { message: copy.message, ...letterDetailsOf(copy) }
     })
     const add = (): void => {
       for (const item of items) deadLetters.adopt(item.message, item)
     }
-    return { fit: () => fitQuotas(deadLetters, items), add }
+    return { fit: () => deadLetters.canAdopt(items), add }
   }
 }
 

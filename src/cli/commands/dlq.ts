@@ -53,8 +53,6 @@ const detail: Column<DeadLetterItem> = { head: 'DETAIL', plain: (letter) => lett
 const worker = shortened<DeadLetterItem>('WORKER', (letter) => letter.worker)
 
 const listHelp = `
-Dead letters from sessions are kept only if the configuration has a deadLetters section. Queues, streams and delayed
-messages do not need that section.
 WORKER and DETAIL show the worker and the error from the last attempt.`
 
 const replayHelp = `

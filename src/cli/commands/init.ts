@@ -44,9 +44,6 @@ auth:
 admin:
   groups: { admins: admin }
 
-# Dead-letter queue for undeliverable QoS 1 and 2 messages. See "godwit dlq ls".
-deadLetters: {}
-
 # ACL rules: anything not allowed is denied. '#' does not match topics that begin with $.
 permissions:
   - effect: allow

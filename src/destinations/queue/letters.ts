@@ -137,7 +137,8 @@ export class QueueLetters {
     // On a full disk, a letter is only in memory. Limits and expiries accept that, because they are what frees the disk.
     const makesSpace = target === undefined && (loss === 'expired' || loss === 'queue-full')
     if (!makesSpace && context.queues.store.full) return false
-    const isKept = !makesSpace || (loss === 'expired' ? deadLetters.wants(message) : overflow === 'dead-letter')
+    const isKept =
+      !makesSpace || (loss === 'expired' ? deadLetters.keepsExpired(address, message) : overflow === 'dead-letter')
     queue.lose(loss, message, isKept)
     if (isKept) deadLetters.addJob(loss, address, message, failures, cause)
     return true

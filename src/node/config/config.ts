@@ -39,7 +39,7 @@ import { type ReplicaConfig, replicaOf } from './replica.ts'
 import { checkProxyCertificates } from './proxy-certificates.ts'
 import { pskSettingsOf } from './psk.ts'
 import { checkReload, type Running } from './reload.ts'
-import type { DeadLetterPolicy } from '../../destinations/dead-letters.ts'
+import { type DeadLetterPolicy, defaultDeadLetterPolicy } from '../../destinations/dead-letters.ts'
 import type { Definitions } from '../../destinations/definition.ts'
 import { type TracingConfig, tracingOf } from './tracing.ts'
 import { cacheWithin, defaultStore, failoverStore, type StoreConfig } from './store.ts'
@@ -269,7 +269,7 @@ export function* readConfig(sources: ConfigSources): Steps<Config> {
     tenants: values?.tenants ?? noTenants,
     tracing,
     formats,
-    deadLetters: file?.values.deadLetters,
+    deadLetters: file?.values.deadLetters ?? defaultDeadLetterPolicy,
     presence: file?.values.presence,
     devices,
     reconnectLoops: file?.values.reconnectLoops,

@@ -6,12 +6,13 @@ import { object } from './schema-parts.ts'
 const shape = {
   filters: z
     .array<z.ZodType<string>>(plainFilter, 'must be a list of topic filters')
-    .min(1, 'must list a topic filter, or be omitted')
     .default([...defaults.filters])
-    .describe('Topic filters that select which undelivered messages are kept.'),
+    .describe(
+      'Topic filters that select which undelivered messages are kept. Default: `#`. With `[]`, only the failures of queues and outputs are kept.',
+    ),
   messages: wholeNumber(1, 1_000_000_000)
     .default(defaults.messages)
-    .describe('Maximum number of dead letters. Beyond it, the oldest are removed.'),
+    .describe('Maximum number of dead letters. Beyond it, a new one replaces the oldest of a recipient that has many.'),
   days: duration(1, 36_500, 'days')
     .default(defaults.seconds / 86_400)
     .describe('How long a dead letter is kept.'),

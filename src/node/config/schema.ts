@@ -488,7 +488,7 @@ export const fileSchema = object(
       .describe('Addresses and credentials by name, for outputs that are created at run time.'),
     deadLetters: deadLettersSchema
       .optional()
-      .describe('Keeps QoS 1 and 2 messages that did not reach a client. Without this section they are only counted.'),
+      .describe('Limits of the dead-letter queue, which keeps QoS 1 and 2 messages that were not delivered.'),
     presence: z
       .boolean('must be true or false')
       .optional()

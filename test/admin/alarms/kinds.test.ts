@@ -281,12 +281,8 @@ const causes: Record<AlarmKind, Cause> = {
   },
   async 'dead-letters'(pass) {
     const node = await adminNode({ config: { deadLetters: { filters: ['#'], messages: 10, seconds: 3600 } } })
-    await offline(node.broker, 'lamp-7', 'a')
-    const publisher = await RawClient.connect(node.broker, 5, { clientId: 'switch' })
-    await publisher
-      .publish('a', '', { qos: 1, messageId: 1, properties: { messageExpiryInterval: 5 } })
-      .expect('puback')
-    pass(10)
+    await subscribed(node.broker, 'lamp-7', 'a', { properties: { maximumPacketSize: 200 } })
+    await publish(node.broker, 'a', 'x'.repeat(300))
     return { node, names: { client: 'lamp-7' }, end: () => pass(300) }
   },
   async stalled(pass) {

@@ -113,8 +113,9 @@ test('a connection that leaks queues leaves room for others with its name, and f
   other.bind(temporary(other), 'amq.topic', 'a').publish('amq.topic', 'a')
   for (const { channel } of [culprit, other]) channel.client.close()
   server.advance(1000)
-  const left = server.broker.sessions.quotas.all.filter(({ holders }) => holders.largestOf(anonymous) !== '')
-  expect(left.map(({ key }) => key)).toEqual([])
+  const left: string[] = []
+  for (const { key, holders } of server.broker.sessions.quotas.all) Array.from(holders.visit(() => left.push(key)))
+  expect(left).toEqual([])
 })
 
 test('unread temporary queues leave memory for the messages of other clients', () => {

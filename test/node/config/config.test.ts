@@ -131,6 +131,7 @@ admin: { listen: '0.0.0.0:80', tokenFile: token, tokens: [{ file: grafana, scope
       },
     ],
     data: 'etc/data',
+    deadLetters: { filters: ['#'], messages: 100_000, seconds: 30 * 86_400 },
     store: { ...defaultStore, segmentBytes: 1_048_576 },
     durability: 'os',
     durabilityByTopic: [

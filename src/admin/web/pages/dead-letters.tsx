@@ -66,14 +66,9 @@ export function DeadLetters({ query }: PageProps): VNode {
         columns={letterColumns}
         rowKey={({ id, node }) => `${id} ${node}`}
       >
-        {selection(filters).all ? (
-          <>
-            No dead letters. Queues, streams and outputs keep undelivered messages here, and sessions do if{' '}
-            <code>deadLetters</code> is configured.
-          </>
-        ) : (
-          'No dead letter matches.'
-        )}
+        {selection(filters).all
+          ? 'No dead letters. Messages that could not be delivered are kept here.'
+          : 'No dead letter matches.'}
       </PagedTable>
     </Card>
   )
