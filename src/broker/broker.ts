@@ -1,4 +1,5 @@
 import type { IdentityReview } from '../clients/access/identity.ts'
+import { defaultTemporaryRefusals } from '../mqtt/refused-connect.ts'
 import { defaultReconnectLoops } from '../clients/access/bans/reconnect-loops.ts'
 import type { ByteStream } from '../base/host.ts'
 import type { ListenerRules } from '../mqtt/listener-rules.ts'
@@ -133,7 +134,7 @@ export class Broker implements BrokerSide {
     const clients = (this.clients = new ConnectedClients(parts, bans, revocation, consuming.port))
     const mqttParts = { ...parts, clients, wills, presence, consuming, publishing }
     this.mqtt = options.createMqttHandler?.(mqttParts) ?? new MqttHandler(mqttParts)
-    this.mqtt.context.temporaryRefusals = options.temporaryRefusals ?? 'auto'
+    this.mqtt.context.temporaryRefusals = options.temporaryRefusals ?? defaultTemporaryRefusals
     this.#features = this.#listFeatures()
     this.#startedMs = this.#lastTickMs = clock.now()
     this.#sysDueMs = limits.sysSeconds > 0 ? this.#startedMs + 1000 : Infinity
@@ -365,7 +366,7 @@ export class Broker implements BrokerSide {
       growsWindow: settings.growsWindow === true,
     })
     this.mqtt.context.limits = limits
-    this.mqtt.context.temporaryRefusals = settings.temporaryRefusals ?? 'auto'
+    this.mqtt.context.temporaryRefusals = settings.temporaryRefusals ?? defaultTemporaryRefusals
     parts.deadLetters.policy = settings.deadLetters
     parts.formats.rules = settings.formats ?? []
     this.bans.loops.settings = settings.reconnectLoops ?? defaultReconnectLoops

@@ -1,4 +1,5 @@
 import type { ByteStream } from '../base/host.ts'
+import { defaultTemporaryRefusals } from '../mqtt/refused-connect.ts'
 import { defaultListenerRules, type ListenerRules } from '../mqtt/listener-rules.ts'
 import { Connection, type ConnectionContext } from '../mqtt/connection.ts'
 import type { ConnectionEvents } from '../mqtt/connection-events.ts'
@@ -77,7 +78,7 @@ export class MqttHandler implements ConnectionEvents<Session> {
       createSender,
       decoder: new PacketDecoder(limits),
       limits: { ...limits },
-      temporaryRefusals: 'auto',
+      temporaryRefusals: defaultTemporaryRefusals,
       topics,
       turn,
       pace,

@@ -4,9 +4,11 @@ import type { ProtocolVersion } from './packets.ts'
 
 /**
  * How a CONNECT is refused that can succeed later. mqtt.js stops reconnecting after any CONNACK with an error, but not after a
- * closed connection. Applications read the codes of MQTT 5, so `auto` omits them only if a restart can be the cause.
+ * closed connection. `auto` is for applications that read the codes of MQTT 5, and omits them only if a restart can be the cause.
  */
 export type TemporaryRefusals = 'auto' | 'code' | 'close'
+
+export const defaultTemporaryRefusals: TemporaryRefusals = 'close'
 
 interface RefusedClient {
   readonly version: ProtocolVersion

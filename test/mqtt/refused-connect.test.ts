@@ -66,7 +66,7 @@ const causes: readonly Cause[] = [
     name: 'a silent hook',
     reason: Reason.serverUnavailable,
     returnCode: 3,
-    isTemporary: false,
+    isTemporary: true,
     options: { hooks: silent },
   },
 ]
@@ -119,16 +119,16 @@ test.each<[string, 4 | 5, Partial<IConnectPacket> & { bridgeMode?: true }]>([
   expect(client.takePackets()).toMatchObject([version === 5 ? { reasonCode: Reason.serverBusy } : { returnCode: 3 }])
 })
 
-test('a reload chooses closing, the list of devices has the reason, and mqtt.js returns by itself', async () => {
-  const { write, run, port } = await started('logLevel: info')
-  write('logLevel: info\ntemporaryRefusals: close\nlimits: { sessionBytes: 0 }')
-  expect((await run('config', 'reload')).out).toContain('temporaryRefusals\tauto\tclose\tat a reload')
+test('by default, the connection is closed, the list of devices has the reason, and mqtt.js returns by itself', async () => {
+  const { write, run, port } = await started('logLevel: info\ntemporaryRefusals: code')
+  write('logLevel: info\nlimits: { sessionBytes: 0 }')
+  expect((await run('config', 'reload')).out).toContain('temporaryRefusals\tcode\tclose\tat a reload')
   const client = mqtt.connect(`mqtt://127.0.0.1:${port}`, { protocolVersion: 5, clientId: 'lamp' })
   onTestFinished(() => client.endAsync(true))
   await new Promise<void>((resolve, reject) => client.once('close', resolve).once('error', reject))
   await expect.poll(async () => (await run('devices', 'show', 'lamp')).out).toContain('limits.sessionBytes')
   const connected = new Promise((resolve) => client.once('connect', resolve))
-  write('logLevel: info\ntemporaryRefusals: close')
+  write('logLevel: info')
   await run('config', 'reload')
   expect(await connected).toMatchObject({ reasonCode: 0 })
 })

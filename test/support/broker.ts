@@ -125,6 +125,8 @@ export async function startBroker(options: TestBrokerOptions = {}): Promise<Test
     allowPublic: false,
     cluster: undefined,
     admin: undefined,
+    // Tests read the reason codes of MQTT 5.
+    temporaryRefusals: 'auto',
     ...options.config,
     ...parts,
   })

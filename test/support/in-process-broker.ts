@@ -39,6 +39,8 @@ export class InProcessBroker {
       version: 'test',
       heapBytes: () => 0,
       growsWindow: limits?.inflightMessages === undefined,
+      // Tests read the reason codes of MQTT 5.
+      temporaryRefusals: 'auto',
       ...options,
       limits: { ...defaultLimits, sysSeconds: 0, ...limits },
     })

@@ -5,10 +5,6 @@ listeners:
 auth:
   users: /secrets/users.yaml
 
-# During a temporary problem, new connections are closed without an error code,
-# because some clients, such as mqtt.js, stop reconnecting when they receive one.
-temporaryRefusals: close
-
 cluster:
   directory: /secrets/cluster
   listen: 0.0.0.0:7001

@@ -34,8 +34,6 @@ config:
   limits:
     # Load balancers may drop a connection that is idle for four minutes. TCP keepalive probes prevent that.
     probeSeconds: 120
-  # Recommended: mqtt.js with MQTT 5 then keeps reconnecting during any temporary fault. Images up to 0.7.0 reject this key.
-  # temporaryRefusals: close
   # replica: { url: 'postgres://godwit@db.example.com/mqtt', passwordFile: /secrets/replica-password }
   # admin:
   #   tokens: [{ file: /secrets/metrics-token, scope: metrics }]

@@ -23,7 +23,7 @@ import { tokenIn } from '../../clients/access/login/jwt.ts'
 import { type ScramExchange, scramMethod } from '../../clients/access/login/scram.ts'
 import type { ListenerRules } from '../../mqtt/listener-rules.ts'
 import type { AuthPacket, ConnectPacket } from '../../mqtt/packets.ts'
-import { assert, MqttError, Reason } from '../../base/message/reason.ts'
+import { assert, MqttError, Reason, temporary } from '../../base/message/reason.ts'
 import {
   addressOf,
   type Client,
@@ -399,7 +399,9 @@ export class ClientAuthentication {
   /** A hook that is busy or does not answer in time says nothing about the client: that is no failed attempt. */
   #deniedByHost(client: Client, denied: MqttError): void {
     const isLate = denied instanceof HookTimeoutError
-    const error = isLate ? new MqttError(Reason.serverUnavailable, denied.clause, denied.message, denied.facts) : denied
+    const error = isLate
+      ? temporary(new MqttError(Reason.serverUnavailable, denied.clause, denied.message, denied.facts))
+      : denied
     const busy = error.reason === Reason.serverBusy || error.reason === Reason.serverUnavailable
     this.#recordDenial(client, client.username, { denied: error.message, busy, by: 'host-program' })
     this.#refuse(client, error, busy)

@@ -32,10 +32,6 @@ data: ${data}
 # With a replica (high availability), they must also reach PostgreSQL first.
 # replica: postgres://godwit@db.example.com/mqtt
 
-# During a temporary problem, new connections are closed without an error code,
-# because some clients, such as mqtt.js, stop reconnecting after an error code.
-temporaryRefusals: close
-
 # Authentication is required. Add users with "godwit users add".
 auth:
   users: users.yaml

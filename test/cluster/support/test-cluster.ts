@@ -29,7 +29,7 @@ export interface TestClusterOptions {
   /** For a store that a real broker has written. */
   readonly storeId?: number
   readonly settings?: Partial<ClusterSettings>
-  /** Default: `auto`. */
+  /** Default: `auto`, because tests read the reason codes of MQTT 5. */
   readonly temporaryRefusals?: Config['temporaryRefusals']
   readonly limits?: Partial<Limits>
   readonly keeping?: Partial<Pick<Config, 'durability' | 'durabilityByTopic' | 'overflow'>>

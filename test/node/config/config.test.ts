@@ -139,7 +139,7 @@ admin: { listen: '0.0.0.0:80', tokenFile: token, tokens: [{ file: grafana, scope
       { filter: '#', durability: 'memory' },
     ],
     overflow: 'reject',
-    temporaryRefusals: 'auto',
+    temporaryRefusals: 'close',
     threads: 'auto',
     logLevel: 'debug',
     limits: { ...defaultLimits, packetBytes: 1000, sysSeconds: 0 },
