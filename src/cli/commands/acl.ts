@@ -93,7 +93,7 @@ A subscriber needs both subscribe and receive. Comments outside a replaced rule 
 change immediately, unless the file has other rule changes that the broker has not loaded.
 
 Imported deny rules can have a negative priority. An allow rule in the file gets a priority that keeps them in effect,
-but overrides a catch-all that denies #. The command lists the deny rules concerned.
+but overrides one that denies # to everybody. The command lists the deny rules concerned.
 
 On a terminal, the command asks before it adds the first rule to a file, because everything else is denied from then
 on. With --stored, it asks before a rule is replaced or clients lose subscriptions, and needs --yes without a terminal.`

@@ -1,6 +1,7 @@
 import { readFileSync } from 'node:fs'
 import { expect, test } from 'vitest'
-import { openRule, denyingRules } from '../../../src/cli/commands/defs/rabbitmq/rules.ts'
+import { openRule } from '../../../src/cli/commands/defs/rabbitmq/open-rule.ts'
+import { denyingRules } from '../../../src/cli/commands/defs/rabbitmq/rules.ts'
 import { importAcl } from '../../../src/cli/commands/defs/emqx/acl.ts'
 import { AuthFiles } from '../../support/auth.ts'
 import { godwit } from '../godwit.ts'
@@ -22,6 +23,8 @@ const denial = (user: string, topic: string, priority: number) => ({
   topics: [topic],
   priority,
 })
+
+const catchAll = (priority: number) => ({ ...denial('', '#', priority), who: 'everybody' })
 
 function installation(permissions: readonly object[]) {
   const config = new AuthFiles().write('godwit.yaml', `permissions: ${JSON.stringify(permissions)}\n`)
@@ -96,16 +99,17 @@ test.each<[string, readonly object[], string, RegExp, allowed: string[], denied:
     ['ann pub b'],
   ],
   [
-    'so is the denial for users from RabbitMQ',
+    'so is the denial for a user from RabbitMQ, by a rule that names the user',
     rabbitmq,
-    'allow publish a $queue/a --everybody',
+    'allow publish a $queue/a --user ann',
     overridden(2),
     ['ann pub a', 'ann pub $queue/a'],
     ['ann pub b'],
   ],
+  ['but not by a rule for everybody', rabbitmq, 'allow publish a --everybody', kept(2), ['bob pub a'], ['ann pub a']],
   [
     'a grant goes between a specific denial and a catch-all',
-    [denial('ann', 'secret/#', -1), denial('ann', '#', -2)],
+    [denial('ann', 'secret/#', -1), catchAll(-2)],
     'allow publish # --user ann',
     overridden(2),
     ['ann pub a'],
@@ -113,7 +117,7 @@ test.each<[string, readonly object[], string, RegExp, allowed: string[], denied:
   ],
   [
     'if there is no such priority, both denials apply',
-    [denial('ann', 'secret/#', -1), denial('ann', '#', -1)],
+    [denial('ann', 'secret/#', -1), catchAll(-1)],
     'allow publish # --user ann',
     /never allowed by this rule/,
     [],
@@ -121,7 +125,7 @@ test.each<[string, readonly object[], string, RegExp, allowed: string[], denied:
   ],
   [
     "another user's denial does not put a grant below a catch-all",
-    [denial('bob', 'secret/#', -1), denial('ann', '#', -1)],
+    [denial('bob', 'secret/#', -1), catchAll(-1)],
     'allow publish # --user ann',
     overridden(2),
     ['ann pub secret/a'],
@@ -143,6 +147,21 @@ test.each<[string, readonly object[], string, RegExp, allowed: string[], denied:
   for (const question of allowed) expect((await acl(`test ${question}`)).code, question).toBe(0)
   for (const question of denied) expect((await acl(`test ${question}`)).code, question).toBe(5)
 })
+
+const blocked = [{ users: ['eve'] }, { groups: ['stolen'] }, { clientIds: ['e1'] }, { userPattern: '^eve' }]
+const grantees = ['--everybody', '--user eve', '--group stolen', '--client e1']
+
+test.each(blocked.flatMap((who) => grantees.map((grantee) => [who, grantee] as const)))(
+  'a denial of everything for %j outlasts a grant for %s',
+  async (who, grantee) => {
+    const open = { ...catchAll(-1), effect: 'allow' }
+    const { acl, text } = installation([{ ...denial('', '#', -1), who }, open])
+    const before = text()
+    expect((await acl(`set allow publish a ${grantee}`)).code).toBe(0)
+    expect(text()).not.toBe(before)
+    expect((await acl('test eve pub a --group stolen --client e1')).code).toBe(5)
+  },
+)
 
 test('a rule that got a priority is not added twice', async () => {
   const { acl, text } = installation(secrets)

@@ -1,11 +1,13 @@
+import { isDeepStrictEqual } from 'node:util'
 import { hasConditions } from '../../../clients/access/rules/conditions.ts'
 import { hasPlaceholder, levelsOf } from '../../../clients/access/rules/placeholders.ts'
-import { type Rule, ruleText } from '../../../clients/access/rules/rules.ts'
+import { type Rule, ruleText, type Who } from '../../../clients/access/rules/rules.ts'
 import { covers, overlaps } from '../../../node/config/rule-review/pattern-index.ts'
 import type { RuleReview } from '../../../node/config/rule-review/review.ts'
+import { openRule } from '../defs/rabbitmq/open-rule.ts'
 
 // Imports write priorities of 0 and below, so that a deny rule that is added later wins. An allow rule at the default
-// priority would override the imported deny rules too. It is meant to do so only for a catch-all, which denies "#" by default.
+// priority would override the imported deny rules too. It is meant to do so only for a catch-all, which denies "#" to everybody.
 
 export interface Ranking {
   readonly priority: number
@@ -29,7 +31,10 @@ const maxListed = 5
 /** The priority for a new rule of a file. @param at the index in `rules` that it replaces or is appended at */
 export function rankingOf(rule: Rule, rules: readonly Rule[], at: number, review: RuleReview): Ranking {
   if (rule.effect === 'deny') return { priority: 0, applying: [], overridden: [] }
-  const denials = rules.flatMap((other, index) => (index === at ? [] : denialOf(other, index, rule, review)))
+  const hasOpenRule = rules.some((other) => isDeepStrictEqual(other, openRule))
+  const denials = rules.flatMap((other, index) =>
+    index === at ? [] : denialOf(other, index, rule, review, hasOpenRule),
+  )
   const specific = denials.filter(({ isCatchAll }) => !isCatchAll)
   const shared = denials.filter(({ sharesClients }) => sharesClients)
   const aboveCatchAlls = shared.reduce(
@@ -55,7 +60,7 @@ export function notesOf({ priority, applying, overridden }: Ranking): string[] {
   ]
 }
 
-function denialOf(other: Rule, index: number, rule: Rule, review: RuleReview): Denial[] {
+function denialOf(other: Rule, index: number, rule: Rule, review: RuleReview, hasOpenRule: boolean): Denial[] {
   const { effect, who, actions, topics, filters, priority = 0 } = other
   if (effect === 'allow' || priority >= 0 || !actions.some((action) => rule.actions.includes(action))) return []
   const sharesClients = review.mayShareClients(rule.who, who)
@@ -65,8 +70,12 @@ function denialOf(other: Rule, index: number, rule: Rule, review: RuleReview): D
   const meets = filters === 'exact' ? covers : overlaps
   const opened = topics.filter((topic) => allowed.some((levels) => meets(levels, levelsOf(topic))))
   if (opened.length === 0) return []
-  // A rule for certain addresses, patterns or client IDs blocks those clients, and is not a default.
-  const isDefault = topics.includes('#') && filters === undefined && !hasConditions(who) && !who.clientIds
+  // A rule that names clients blocks them, and is not a default. The users of a RabbitMQ import have a denial that only takes
+  // `openRule` away from them, so a rule that names such a user can still grant more.
+  const cancelsOpenRule =
+    hasOpenRule && priority === openRule.priority && namesOnlyUsers(who) && namesOnlyUsers(rule.who)
+  const isForAll = who.everybody === true && !hasConditions(who)
+  const isDefault = topics.includes('#') && filters === undefined && (isForAll || cancelsOpenRule)
   return [
     {
       text: `rule ${index + 1} (${ruleText(other)})`,
@@ -75,6 +84,10 @@ function denialOf(other: Rule, index: number, rule: Rule, review: RuleReview): D
       sharesClients,
     },
   ]
+}
+
+function namesOnlyUsers(who: Who): boolean {
+  return Object.keys(who).join() === 'users'
 }
 
 function lowestOf(denials: readonly Denial[]): number {

@@ -4,26 +4,13 @@ import { RuleReview } from '../../../../node/config/rule-review/review.ts'
 import { levelsOf } from '../../../../clients/access/rules/placeholders.ts'
 import {
   type Action,
-  actions,
   namesEverybody,
   refinementsOf,
   type Rule,
   ruleText,
 } from '../../../../clients/access/rules/rules.ts'
 import { rankingOf } from '../../acl/priority.ts'
-import { allTopics, type Grants } from './grants.ts'
-
-/**
- * Keeps the rights of the clients of a broker without rules. Imported users get a denial of the same priority, which each rule with the
- * default priority overrides.
- */
-export const openRule: Rule = {
-  effect: 'allow',
-  who: { everybody: true },
-  actions,
-  topics: [...allTopics, '$SYS/#', '$dlq/#', '$events/#', '$sparkplug/#', '$command/#'],
-  priority: -1,
-}
+import type { Grants } from './grants.ts'
 
 /** @param receive a queue can get messages from any exchange, and `subscribe` decides which queues the user can read */
 export function allowingRules(user: string, { publish, subscribe }: Grants, receive: readonly string[]): Rule[] {

@@ -12,7 +12,8 @@ import type { DefinitionChange } from '../definitions.ts'
 import { takesCertificateUsers } from '../certificate-users.ts'
 import type { RabbitmqFile, Warn } from './file.ts'
 import { allowCommand, allowsNothing, allTopics, grantsOf, type Resources } from './grants.ts'
-import { allowingRules, denyingRules, joinedRules, openRule, rankedRules } from './rules.ts'
+import { openRule } from './open-rule.ts'
+import { allowingRules, denyingRules, joinedRules, rankedRules } from './rules.ts'
 import type { Target } from './target.ts'
 
 /** A virtual host in the broker. */
