@@ -19,6 +19,7 @@ import { SettingsComparison } from './settings-comparison.ts'
 import { recordedSettings } from './recorded-settings.ts'
 import { StandInSettings } from './stand-in-settings.ts'
 import type { PolicySet } from '../clients/access/authorization/authorization.ts'
+import { watchSqlClients } from './sql-clients.ts'
 import { NodeStoredAccess } from './stored-access.ts'
 import { userDirectoryOf } from './user-directory.ts'
 import { Outputs } from '../outputs/outputs.ts'
@@ -122,6 +123,7 @@ export class NodeAssembly<L extends Listeners = Listeners> {
   accessInUse: AccessInUse
   readonly #config: Config
   readonly #host: NodeHost<L>
+  #stopSqlClients: (() => void) | undefined
 
   /** @throws AuditError, ClusterIdentityError */
   constructor(given: Config, host: NodeHost<L>) {
@@ -190,10 +192,24 @@ export class NodeAssembly<L extends Listeners = Listeners> {
       this.broker.parts.host.log.warn({ key: path.join('.') }, message)
   }
 
+  /** Needs no timer until `auth.sql` is configured. */
+  #followSql(): void {
+    const { access } = this
+    const { clock, identities, watchdogs } = this.broker.parts
+    if (access.sql)
+      this.#stopSqlClients ??= watchSqlClients({
+        clock,
+        identities,
+        clients: () => watchdogs.keys(),
+        sql: () => access.sql,
+      })
+  }
+
   #followLogIns(): void {
     const { access, broker, fileUsers } = this
     const { remoteKeys } = access
     this.stored.oldPasswords.onReview = (judge) => broker.reviewLogIns(judge)()
+    this.#followSql()
     fileUsers.database = () => access.logIns?.chain.directories.find(({ source }) => source === 'sql')
     fileUsers.onRemoved = (user) => access.rememberListed(user)
     fileUsers.listedUsers = access.listedUsers
@@ -270,6 +286,7 @@ export class NodeAssembly<L extends Listeners = Listeners> {
       const disconnect = broker.reviewLogIns((...logIn) => oldPasswords.watch(judge(...logIn)))
       this.stored.configure(next)
       this.fileUsers.configure(next)
+      this.#followSql()
       broker.devices.useUsers(userDirectoryOf(next, broker.parts, oldPasswords))
       broker.replacePermissions(policySet)
       this.accessInUse = accessInUse(next, policySet.policies, this.stored)
@@ -336,6 +353,7 @@ export class NodeAssembly<L extends Listeners = Listeners> {
     broker.commands.stop()
     this.fileUsers.stop()
     this.stored.oldPasswords.stop()
+    this.#stopSqlClients?.()
     broker.revocation.stop()
     replication?.requireCopy()
     yield cluster?.close()

@@ -71,7 +71,7 @@ export function openLogIns(
   const factories: Record<AuthStep, () => Authenticator> = {
     users: () => usersOf(auth.users!, host),
     mosquitto: () => new PasswordAuthenticator('mosquitto', new PasswordTable(auth.mosquitto), host.check),
-    jwt: () => new JwtAuthenticator(auth.jwt!, () => dateOf(clock.wall()), undefined, host.remoteKeys, host.log),
+    jwt: () => new JwtAuthenticator(auth.jwt!, () => dateOf(clock.wall()), undefined, host.remoteKeys),
     certificate: () => asListed(new CertificateAuthenticator(auth.certificate!, () => clock.wall())),
     psk: () => asListed(pskAuthenticator),
     sql: () => sql!,

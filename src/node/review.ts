@@ -47,6 +47,11 @@ export function reviewOf(
       }
       case 'jwt':
         return stays.jwt && (after.jwt?.source || keys.has(JSON.stringify(identity.signedWith))) ? identity : undefined
+      case 'http': {
+        // The response may have lacked the tenant that is needed now.
+        const mayLackTenant = identity.tenant === undefined && after.http?.needsTenant && !before.http?.needsTenant
+        return stays.http && !mayLackTenant ? identity : undefined
+      }
       default:
         return stays[source] ? identity : undefined
     }

@@ -132,16 +132,27 @@ test('is_superuser decides on one group, and leaves the others', async () => {
   expect(err).toContain('is_superuser becomes the group superusers for 1 user (a)')
 })
 
+test.for([
+  ...['1', 'TRUE', 'True', 't'].map((flag) => `user_id,password,is_superuser\na,${password},${flag}`),
+  JSON.stringify([{ user_id: 'a', password, is_superuser: 1 }]),
+])('%j makes no superuser, and says so', async (text) => {
+  const { err, users } = await imported(text, ['--hash', 'plain'])
+  expect([...users.values()].map(({ groups = [] }) => groups)).toEqual([[]])
+  expect(err).toContain('only true makes a superuser')
+})
+
 test('a database gives superusers their group, and says what its query lacks', () => {
   const scheme: EmqxScheme = { algorithm: 'sha256', saltPosition: 'suffix' }
   const columns = ['password_hash', 'salt', 'is_superuser']
-  const users = [true, 1, '1', false, 0, null, 'maybe'].map((flag) =>
+  const users = [true, 1, '1', false, 0, null, 't', 'TRUE', 'maybe'].map((flag) =>
     userOf({ columns, rows: [[good, salt, flag]] }, 'a', scheme)!,
   )
   expect(users.map((user) => (typeof user === 'string' ? 'denied' : user.groups?.join()))).toEqual([
     'superusers',
     'superusers',
     'superusers',
+    undefined,
+    undefined,
     undefined,
     undefined,
     undefined,

@@ -137,6 +137,7 @@ interface Settings {
   readonly tls?: object
   readonly listener?: object
   readonly auth?: object | undefined
+  readonly tenants?: object
 }
 /** `after` is merged into `before`. */
 type Row = [keys: string, change: string, before: Settings, after: Settings, stay: Name[], go: Name[]]
@@ -213,6 +214,7 @@ const authRows: Row[] = [
   ['auth.jwt.audience', 'changed', jwt(), jwt({ audience: 'b' }), ['ann'], ['token']],
   ['auth.jwt.claims auth.jwt.claims.user', 'changed', jwt(), jwt({ claims: { user: 'name' } }), ['ann'], ['token']],
   ...['tenant', 'groups', 'permissions'].map((claim): Row => [`auth.jwt.claims.required auth.jwt.claims.${claim}`, 'required', jwt(), jwt({ claims: { [claim]: 'c', required: [claim] } }), ['ann'], ['token']]),
+  ['auth.jwt.claims.optional', 'removed', jwt({ claims: { groups: 'c', optional: ['groups'] } }), jwt({ claims: { groups: 'c' } }), ['ann'], ['token']],
   ['auth.jwt.leewaySeconds auth.jwt.refreshSeconds', 'changed', jwt(), jwt({ leewaySeconds: 0, refreshSeconds: 10 }), ['token'], []],
   ['auth.certificate', 'removed', optional, { auth: { certificate: undefined } }, ['directAnn'], ['direct']],
   ['auth.certificate', 'added', { ...passwords, tls: optional.tls }, optional, ['ann', 'directAnn'], []],
@@ -220,6 +222,7 @@ const authRows: Row[] = [
   ['auth.psk', 'off', keyed, { auth: { psk: false } }, ['ann'], ['meter']],
   ['auth.scram', 'off', { auth: { ...byPassword, scram: true } }, { auth: { scram: false } }, ['ann', 'stored'], []],
   ['auth.http auth.http.url', 'changed', { auth: { users: 'only-bob', http: http('allow') } }, { auth: { http: http('deny') } }, ['bob'], ['ann']],
+  ['auth.http.tenantOptional', 'removed', { auth: { users: 'only-bob', http: http('allow', { tenantOptional: true }) }, tenants: { north: {} } }, { auth: { http: http('allow') } }, ['bob'], ['ann']],
   ['auth.http.body', 'changed', { auth: { users: 'only-bob', http: http('allow') } }, { auth: { http: http('allow', { body: { name: '${username}' } }) } }, ['bob'], ['ann']],
   ['auth.http.allowPlaintext auth.http.timeoutMs auth.http.concurrency auth.http.waiting auth.http.cacheSeconds auth.http.cacheEntries auth.http.tokenFile', 'changed', { auth: { http: http('allow') } },
     { auth: { http: http('allow', { allowPlaintext: true, timeoutMs: 9000, concurrency: 2, waiting: 9, cacheSeconds: 0, cacheEntries: 0, tokenFile: 'secret' }) } }, ['ann'], []],
@@ -279,7 +282,7 @@ async function start(scheme: string, threads: number, before: Settings) {
     const tls = { cert: 'server.pem', key: 'server.key', ...before.tls, ...after.tls }
     const listeners = [{ url: `${scheme}://127.0.0.1:0`, tls, ...before.listener, ...after.listener }]
     const auth = (before.auth ?? after.auth) && `auth: ${JSON.stringify({ ...before.auth, ...after.auth })}`
-    return `threads: ${threads}\nlisteners: ${JSON.stringify(listeners)}\n${auth ?? ''}`
+    return `threads: ${threads}\nlisteners: ${JSON.stringify(listeners)}\n${auth ?? ''}${before.tenants ? `\ntenants: ${JSON.stringify(before.tenants)}` : ''}`
   }
   const { node, ports, reload } = await nodeOf(files, textOf({}))
   return {

@@ -4,7 +4,7 @@ import { AuthFiles, quickHash, token, tokenKey } from '../support/auth.ts'
 import { as, nodeOf } from './kit.ts'
 
 const url = "url: 'tcp://127.0.0.1:0'"
-const jwt = 'jwt: { key: key.pem, issuer: i, audience: a, claims: { tenant: tenant } }'
+const jwt = 'jwt: { key: key.pem, issuer: i, audience: a, claims: { tenant: tenant, optional: [tenant] } }'
 const text = `listeners: [{ ${url} }]\nauth: { users: users.yaml, ${jwt} }\ntenants: { north: {} }`
 
 test('disabled and clientId in the users file also hold for a token with that name', async () => {
@@ -28,6 +28,17 @@ test('disabled and clientId in the users file also hold for a token with that na
   await bound.expectDisconnect(0x87)
   expect(await codeOf(0, await byToken('panel'))).toBe(0x86)
   expect(await codeOf(0, await byToken('panel', { tenant: 'north' }))).toBe(0)
+})
+
+test('a token without a tenant does not take a listed user out of its tenant', async () => {
+  const files = new AuthFiles()
+  files.write('key.pem', tokenKey)
+  await files.users({ ann: { password: 'x', tenant: 'north' } })
+  const { codeOf } = await nodeOf(files, text)
+  const codeWith = async (claims: object) => codeOf(0, as('token', await token({ exp: 4_000_000_000, ...claims })))
+  expect(await codeWith({ sub: 'ann' })).toBe(0x86)
+  expect(await codeWith({ sub: 'ann', tenant: 'north' })).toBe(0)
+  expect(await codeWith({ sub: 'bob' })).toBe(0)
 })
 
 test('nothing is published for a disabled user', async () => {

@@ -17,6 +17,10 @@ export type SameClientId = (typeof sameClientIds)[number]
 
 const claim = z.string('must be a claim name').refine(isName, 'must be a claim name')
 
+const claimKeys = z
+  .array(z.enum(['tenant', 'groups', 'permissions'], 'must be tenant, groups, permissions'), 'must be a list')
+  .optional()
+
 const mosquitto = object(
   {
     password_file: fileName.optional().describe('Mosquitto `password_file`. The broker never writes to it.'),
@@ -36,10 +40,12 @@ const claims = object(
         'Claim that contains ACL rules in the format of `permissions`, but without `who`. If set, every ' +
           'client needs an allow rule for each action.',
       ),
-    required: z
-      .array(z.enum(['tenant', 'groups', 'permissions'], 'must be tenant, groups, permissions'), 'must be a list')
-      .optional()
-      .describe('Which of `tenant`, `groups` and `permissions` every token must contain. Other tokens are rejected.'),
+    optional: claimKeys.describe(
+      'Which of `tenant`, `groups` and `permissions` a token may lack. By default, a token without a claim that is named here is rejected.',
+    ),
+    required: claimKeys.describe(
+      'Claims that must not be listed in `optional`. Named claims are required without this key too.',
+    ),
   },
   'a map with claim names',
 )
@@ -95,8 +101,11 @@ const http = object(
       .describe(
         'JSON fields that replace the default request body. Strings may contain `${username}`, ' +
           '`${password}`, `${clientid}`, `${peerhost}`, `${peerport}`, `${cert_subject}` and ' +
-          '`${cert_common_name}`.',
+          '`${cert_common_name}`. Without `${username}`, the response must contain `user`.',
       ),
+    tenantOptional: flag
+      .default(false)
+      .describe('Accepts a response without `tenant` although `tenants` are configured. Its client has no tenant.'),
     allowPlaintext: flag
       .default(false)
       .describe('Allows an `http://` URL on another host. Passwords are then sent unencrypted.'),

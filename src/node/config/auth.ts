@@ -198,9 +198,12 @@ function orderOf(auth: FileAuth, reader: SecretReader): readonly AuthStep[] {
 
 function jwtOf(jwt: NonNullable<FileAuth['jwt']>, reader: SecretReader): JwtSettings {
   const { issuer, audience, claims, leewaySeconds } = jwt
-  const names = { user: claims.user, ...definedOnly(claims) }
-  for (const key of claims.required ?? [])
-    if (!claims[key]) reader.wrong(['jwt', 'claims', 'required'], `needs a claim name in ${key}`)
+  const { required, ...named } = claims
+  const names = { user: claims.user, ...definedOnly(named) }
+  for (const [list, keys = []] of Object.entries({ required, optional: claims.optional }))
+    for (const key of keys) if (!claims[key]) reader.wrong(['jwt', 'claims', list], `needs a claim name in ${key}`)
+  for (const key of required ?? [])
+    if (claims.optional?.includes(key)) reader.wrong(['jwt', 'claims', 'optional'], `${key} is also listed in required`)
   const source = jwksSourceOf(jwt, reader)
   return { keys: keysOf(jwt, reader), ...(source && { source }), issuer, audience, claims: names, leewaySeconds }
 }
@@ -234,21 +237,17 @@ function keysOf({ key, jwks, secretFile }: NonNullable<FileAuth['jwt']>, reader:
 }
 
 function httpOf(http: NonNullable<FileAuth['http']>, reader: SecretReader): HttpAuth {
-  const { url, allowPlaintext, tokenFile, ca, body, ...numbers } = http
+  const { url, allowPlaintext, tenantOptional, tokenFile, ca, body, ...numbers } = http
   const error = urlFault(url, allowPlaintext)
   if (error !== undefined) reader.wrong(['http', 'url'], error)
   const faults = body ? bodyFaults(body) : []
   for (const [path, message] of faults) reader.wrong(['http', 'body', ...path], message)
   const template = body && faults.length === 0 ? JSON.stringify(body) : undefined
-  if (template?.includes('${username}') === false)
-    reader.warn(
-      ['http', 'body'],
-      'has no ${username}, so a client can claim any user name, unless the service responds with "user"',
-    )
   return {
     url,
     ...numbers,
     body: template,
+    ...(reader.hasTenants && !tenantOptional && { needsTenant: true }),
     token: tokenFile === undefined ? undefined : reader.token(tokenFile),
     ca: ca === undefined ? undefined : reader.authority(['http', 'ca'], ca),
   }
@@ -282,8 +281,8 @@ class SecretReader {
     this.#problems.push({ ...this.#file.where([...this.#section, ...path]), message })
   }
 
-  warn(path: KeyPath, message: string): void {
-    this.warnings.push({ ...this.#file.where([...this.#section, ...path]), message })
+  get hasTenants(): boolean {
+    return Object.keys(this.#file.values.tenants ?? {}).length > 0
   }
 
   *users(name: string): Steps<AuthConfig['users']> {

@@ -59,7 +59,7 @@ export function uncoveredWarnings({ permissions, auth, listenerAuth, listeners }
 
 function clientsWithoutRules(auth: AuthConfig, hasSqlRules: boolean): string[] {
   const { users, stored, mosquitto, certificate, psk, sql, jwt, http } = auth
-  const { permissions: claim, required } = jwt?.claims ?? {}
+  const { permissions: claim, optional } = jwt?.claims ?? {}
   return [
     users && 'users in auth.users',
     stored && 'stored users',
@@ -69,9 +69,7 @@ function clientsWithoutRules(auth: AuthConfig, hasSqlRules: boolean): string[] {
     psk && !hasSqlRules && 'clients with a pre-shared key',
     sql && !hasSqlRules && !sql.goAuth && 'users in auth.sql',
     jwt && claim === undefined && 'clients with a token',
-    claim !== undefined &&
-      !required?.includes('permissions') &&
-      `tokens without the claim "${claim}" (required: [permissions] rejects them)`,
+    optional?.includes('permissions') && `tokens without the claim "${claim}"`,
     http && 'clients for which auth.http returns no permissions',
   ].filter((clients) => typeof clients === 'string')
 }

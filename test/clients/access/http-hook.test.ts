@@ -96,9 +96,20 @@ describe('auth.http.body', () => {
       ['ben', 2],
     ] as const) {
       const credentials = credentialsOf(user, 'token', { remote: `192.0.2.7:${port}` })
-      expect(await service.ask(credentials, { result: 'allow' })).toMatchObject({ identity: { user } })
+      expect(await service.ask(credentials, { result: 'allow', user })).toMatchObject({ identity: { user } })
     }
     expect(service.posted).toHaveLength(3)
+  })
+
+  test.for([
+    [{ token: '${password}' }, {}, { denied: expect.stringContaining('has no ${username}') as string }],
+    [{ id: '${clientid}' }, { user: null }, { denied: expect.stringContaining('has no ${username}') as string }],
+    [{ token: '${password}' }, { user: 'meter' }, { identity: { user: 'meter' } }],
+    [{ in: ['${username}'] }, {}, { identity: { user: 'admin' } }],
+  ] as const)('a claimed name counts only if the service has seen it: %j, %j', async ([body, fields, answer]) => {
+    expect(await serviceWith(body).ask(credentialsOf('admin', 'x'), { result: 'allow', ...fields })).toMatchObject(
+      answer,
+    )
   })
 })
 
@@ -320,6 +331,16 @@ test('an answer for EMQX restricts the client, also from the cache', async () =>
   expect(await service.ask(credentialsOf('anna', 'p'), answer)).toMatchObject({ identity })
   expect(await service.ask(credentialsOf('anna', 'p'))).toMatchObject({ identity })
   expect(service.warnings).toEqual([])
+})
+
+test.for([
+  [{}, { denied: expect.stringContaining('the response has no "tenant"') as string }],
+  [{ tenant: null }, { identity: { user: 'anna', source: 'http' } }],
+  [{ tenant: 'north' }, { identity: { user: 'anna', source: 'http', tenant: 'north' } }],
+  [{ tenant: null, clientid_override: 'c2' }, { identity: { user: 'anna', source: 'http', clientId: 'c2' } }],
+] as const)('a broker with tenants gets the response %j', async ([fields, answer]) => {
+  const service = new FakeService({ needsTenant: true })
+  expect(await service.ask(credentialsOf('anna', 'p'), { result: 'allow', ...fields })).toEqual(answer)
 })
 
 test('other unknown fields are logged once', async () => {

@@ -27,8 +27,16 @@ const keyOf = (name: keyof typeof pairs, more: object = {}): JwtKey =>
 const secretOf = (): JwtKey => usable(secretKey(`${secret}\n`))
 
 const claims = { user: 'sub', tenant: 'org', groups: 'groups', permissions: 'mqtt' }
+const optional = ['tenant', 'groups', 'permissions'] as const
 const settings = (keys: readonly JwtKey[], more: Partial<JwtSettings> = {}): JwtSettings => {
-  return { keys, issuer: 'https://id.example', audience: 'mqtt', claims, leewaySeconds: 0, ...more }
+  return {
+    keys,
+    issuer: 'https://id.example',
+    audience: 'mqtt',
+    claims: { ...claims, optional },
+    leewaySeconds: 0,
+    ...more,
+  }
 }
 const good = { iss: 'https://id.example', aud: 'mqtt', sub: 'anna', exp: nowSeconds + 60 }
 
@@ -334,21 +342,37 @@ describe('configured claims', () => {
     expect(await check(await tokenWith(payload), given)).toEqual({ ...anna, tenant: 'north' })
   })
 
-  test('each one that a valid token lacks is logged once', async () => {
-    const lines: object[] = []
-    const log = { warn: (fields: object) => void lines.push(fields) }
-    const now = (): Date => new Date(nowSeconds * 1000)
-    const authenticator = new JwtAuthenticator(settings([secretOf()]), now, undefined, undefined, log)
-    for (const more of [{ exp: 1 }, { groups: [] }, { groups: [] }])
-      await authenticator.authenticate(credentialsOf(undefined, await tokenWith(more)))
-    expect(lines).toMatchObject([{ claim: 'org' }, { claim: 'mqtt' }])
+  test.for(optional)('a token without its %s is rejected, unless that is optional', async (key) => {
+    const complete = { org: 'north', groups: [], mqtt: [] }
+    const lacking = await tokenWith({ ...complete, [claims[key]]: undefined })
+    const allowing = (optional: readonly (typeof key)[]) => settings([secretOf()], { claims: { ...claims, optional } })
+    const denial = `token: the claim "${claims[key]}" is missing; to accept such tokens, add ${key} to auth.jwt.claims.optional`
+    expect(await check(await tokenWith(complete), settings([secretOf()], { claims }))).toMatchObject(anna)
+    expect(await check(lacking, settings([secretOf()], { claims }))).toBe(denial)
+    expect(await check(lacking, allowing(optional.filter((other) => other !== key)))).toBe(denial)
+    expect(await check(lacking, allowing([key]))).toMatchObject(anna)
   })
 
-  test.for(['tenant', 'groups', 'permissions'] as const)('a token without the required %s is refused', async (key) => {
-    const given = settings([secretOf()], { claims: { ...claims, required: [key] } })
-    const name = claims[key]
-    expect(await check(await tokenWith({}), given)).toBe(`token: the claim "${name}" is missing`)
-    expect(await check(await tokenWith({ [name]: key === 'tenant' ? 'north' : [] }), given)).toMatchObject(anna)
+  test.for(['a/${username}', 'eq a/#'])(
+    'a deny rule for %s, which could not work, rejects the token',
+    async (topic) => {
+      const mqtt = [{ effect: 'deny', actions: ['publish'], topics: [topic] }]
+      expect(await check(await tokenWith({ mqtt }), settings([secretOf()]))).toContain('would deny nothing')
+    },
+  )
+
+  test.for([
+    ['c1', { identity: { clientId: 'c1' } }],
+    [null, { identity: anna }],
+    ['', { identity: anna }],
+    ['c2', { denied: 'the client must connect with the client ID in clientid_override' }],
+    [7, { denied: 'token: clientid_override is not text' }],
+  ] as const)('client c1 with the clientid_override %j', async ([override, answer]) => {
+    const authenticator = new JwtAuthenticator(settings([secretOf()]), () => new Date(nowSeconds * 1000))
+    const credentials = credentialsOf(undefined, await tokenWith({ clientid_override: override }))
+    expect(await new Chain([authenticator], checkOf(new CountingHasher())).authenticate(credentials)).toMatchObject(
+      answer,
+    )
   })
 
   test('an expiry in milliseconds takes effect', async () => {

@@ -20,7 +20,10 @@ function resultOf(...rows: Record<string, unknown>[]): SqlResult {
 
 function textsOf(rules: readonly Rule[] | string): string[] | string {
   if (typeof rules === 'string') return rules
-  return rules.map(({ effect, actions, topics }) => `${effect} ${actions.join(' ')}: ${topics.join(' ')}`)
+  return rules.map(
+    ({ effect, actions, topics, filters }) =>
+      `${effect} ${actions.join(' ')}: ${topics.join(' ')}${filters ? ` ${filters}` : ''}`,
+  )
 }
 
 test.each<[string, Record<string, unknown>, object]>([
@@ -28,6 +31,8 @@ test.each<[string, Record<string, unknown>, object]>([
   ['upper case and padding', { HASH: `${hash}  `, TENANT: 'north ', USER: 'm1  ' }, { tenant: 'north' }],
   ['binary strings', { hash: Buffer.from(`${hash}\0\0`), groups: Buffer.from('a') }, { groups: ['a'] }],
   ['NULL and empty values', { hash, groups: null, tenant: '' }, {}],
+  ['the client ID of EMQX', { hash, clientid_override: 7 }, { clientId: '7' }],
+  ['no such client ID', { hash, clientid_override: null }, {}],
   ['an array from an outer join', { hash, groups: ['a ', null, 7] }, { groups: ['a', '7'] }],
   ['a JSON array', { hash, groups: '["a,b", "c"]' }, { groups: ['a,b', 'c'] }],
   ['an array of an enum', { hash, groups: '{a,NULL,b}' }, { groups: ['a', 'b'] }],
@@ -44,6 +49,7 @@ test.each<[Record<string, unknown>[], string]>([
   [[{ hash, groups: '["plain-secret"' }], 'groups are not a list'],
   [[{ hash, groups: { a: 1 } }], 'groups are not a list'],
   [[{ hash, tenant: 'a/plain-secret' }], 'tenant name is invalid'],
+  [[{ hash, tenant: null }], 'tenant is NULL'],
   [[{ hash, tenant: true }], 'tenant name is invalid'],
 ])('unusable rows %# are refused without their values', (rows, fault) => {
   expect(userOf(resultOf(...rows), 'm1')).toContain(fault)
@@ -85,6 +91,18 @@ test.each<[Record<string, unknown>[], string[] | string]>([
       'allow subscribe shared: t4',
     ],
   ],
+  [[{ topic: 'a/${username}/x-${clientid}', effect: 'deny' }], [`deny ${all}: a/%u/x-%c`]],
+  [[{ topic: 'eq a/b', effect: 'deny' }], [`deny ${all}: a/b`]],
+  [[{ topic: 'eq a/#', effect: 'deny' }], ['deny subscribe shared: a/# exact']],
+  [[{ topic: 'eq a/#' }], ['allow subscribe shared: a/# exact', 'allow receive: a/#']],
+  [[{ topic: 'a/${zone}' }], [`allow ${all}: a/\${zone}`]],
+  [[{ topic: null, effect: null }], []],
+  [[{ topic: 'a/${zone}', effect: 'deny' }], 'not replaced'],
+  [[{ topic: 'eq a/${username}', effect: 'deny' }], 'not replaced'],
+  [[{ topic: 'eq %u/#', effect: 'deny' }], 'placeholder after eq'],
+  [[{ topic: null, effect: 'deny' }], 'topic must be'],
+  [[{ topic: 'a', effect: null }], 'effect must be'],
+  [[{ topic: 'a', effect: '' }], 'effect must be'],
   [[{ topic: 'a/#/b', effect: 'deny' }], 'topic must be'],
   [[{ topic: '$share/g/a' }], 'topic must be'],
   [[{ topic: 'a', effect: 0 }], 'effect must be'],

@@ -1,6 +1,11 @@
 import { expect, test } from 'vitest'
 import { Spellings } from '../../../src/clients/access/bans/spellings.ts'
-import { type Authenticator, bannedDenial, type Credentials } from '../../../src/clients/access/identity.ts'
+import {
+  type Authenticator,
+  bannedDenial,
+  type Credentials,
+  type Identity,
+} from '../../../src/clients/access/identity.ts'
 import { Chain } from '../../../src/clients/access/login/chain.ts'
 import { SqlAuthenticator } from '../../../src/clients/access/login/sql.ts'
 import { probeMs, SqlDatabase } from '../../../src/clients/access/login/sql-database.ts'
@@ -16,6 +21,8 @@ import { poolLimits } from '../../../src/base/platform/sql/pool.ts'
 import { clock as systemClock } from '../../../src/base/platform/host.ts'
 import { Collections } from '../../../src/coordination/collections/collections.ts'
 import { ListedUsers } from '../../../src/node/listed-users.ts'
+import { sqlReview, watchSqlClients } from '../../../src/node/sql-clients.ts'
+import type { Client } from '../../../src/clients/connections/client.ts'
 import { MemoryStore } from '../../../src/store/memory-store.ts'
 import { AuthFiles, quickHash } from '../../support/auth.ts'
 import { checkOf, CountingHasher, credentialsOf } from './kit.ts'
@@ -27,6 +34,8 @@ const settled = (): Promise<void> => new Promise((resolve) => setImmediate(resol
 function setUp({ rulesParameters = 1, recentBytes = 1e6, pipelineDepth = 1 } = {}) {
   const server = {
     hashes: new Map(['m1', 'm2'].map((name) => [name, oldHash])),
+    /** The first level of the topic of each rule. */
+    root: 't',
     isDown: false,
     abortsHandshakes: false,
     aborted: 0,
@@ -53,7 +62,7 @@ function setUp({ rulesParameters = 1, recentBytes = 1e6, pipelineDepth = 1 } = {
         await server.before(server.asked.at(-1)!)
         running--
         if (server.isDown) throw new Error('lost')
-        const value = text === 'user' ? server.hashes.get(String(values[0])) : `t/${values.join('/')}`
+        const value = text === 'user' ? server.hashes.get(String(values[0])) : `${server.root}/${values.join('/')}`
         return { columns: ['only'], rows: value === undefined ? [] : [[value]] }
       },
     }
@@ -102,7 +111,22 @@ test('each log-in asks the database, and only a right password asks for the rule
     't/m1',
     'unknown user',
   ])
-  expect(server.asked).toEqual(['user m1', 'rules m1', 'user m1', 'user m1', 'rules m1'])
+  const caseTest = ['user M1', 'user m1']
+  expect(server.asked).toEqual(['user m1', ...caseTest, 'rules m1', 'user m1', 'user m1', 'rules m1'])
+})
+
+const uuid = '123e4567-e89b-12d3-a456-426655440000'
+test.each<[column: string, keyOf: (name: string) => string, accepted: string[], rejected: string[]]>([
+  ['text', (name) => name, ['m1', 'M2', '007', '1-2'], []],
+  ['case-insensitive text', (name) => name.toLowerCase(), ['7'], ['m1', 'M1', 'meter-É']],
+  ['integer', (name) => String(parseInt(name)), ['7'], ['07', '+7', ' 7', '7x']],
+  ['UUID', (name) => name.toLowerCase().replace(/[-{}]/g, ''), [uuid], [uuid.toUpperCase(), `{${uuid}}`]],
+])('a row with a %s key is found by one spelling at most', async (_, keyOf, accepted, rejected) => {
+  const { server, logIn } = setUp()
+  const keys = new Set([...accepted, ...rejected].map(keyOf))
+  server.hashes.get = (name) => (keys.has(keyOf(name)) ? oldHash : undefined)
+  for (const name of accepted) expect(await logIn(name)).toBe(`t/${name}`)
+  for (const name of rejected) expect(await logIn(name), name).toContain('return the stored name as the column user')
 })
 
 test('an unknown user and an unusable row cost the same hash as a wrong password', async () => {
@@ -285,7 +309,7 @@ test.each([Infinity, 3])(
     for (let at = 0; at < 100; at++) server.hashes.set(`d${at}`, oldHash)
     const names = Array.from({ length: 300 }, (_, at) => `d${at % 100}`)
     expect(await Promise.all(names.map((name) => logIn(name)))).toEqual(names.map((name) => `t/${name}`))
-    expect([most, server.asked.length, database.fault]).toEqual([Math.min(max, poolLimits.connections), 200, undefined])
+    expect([most, server.asked.length, database.fault]).toEqual([Math.min(max, poolLimits.connections), 202, undefined])
     await pass(poolLimits.idleMs)
     expect([server.connections, timers.size]).toEqual([0, 0])
   },
@@ -304,6 +328,56 @@ test('a log-in that finds the queue full or too slow is busy, also for a remembe
   }
   expect([await flood.at(-1), database.fault]).toEqual([expect.stringContaining('BusyError'), undefined])
   database.close()
+})
+
+/** Clients that are connected with a password or a certificate, and the names of those that were disconnected. */
+async function connected(names: readonly string[], source: 'sql' | 'certificate') {
+  const parts = setUp()
+  const { server, sql, clock } = parts
+  const [identities, closed] = [new Map<Client, { identity: Identity }>(), [] as string[]]
+  for (const user of names) {
+    server.hashes.set(user, oldHash)
+    const { identity } =
+      source === 'sql'
+        ? ((await sql.authenticate(credentialsOf(user, 'old'))) as { identity: Identity })
+        : { identity: { user, source, listedIn: 'sql', ...(await sql.traitsOf(user, 'c1')) } as const }
+    const client = { clientId: 'c1', close: () => identities.delete(client) && closed.push(user) } as unknown as Client
+    identities.set(client, { identity })
+  }
+  watchSqlClients({ clock, identities, clients: () => identities.keys(), sql: () => sql })
+  return { ...parts, closed }
+}
+
+type Server = ReturnType<typeof setUp>['server']
+test.each<[string, (server: Server) => unknown, byPassword: string[], byCertificate: string[]]>([
+  ['nothing', () => {}, [], []],
+  ['a removed user', ({ hashes }) => hashes.delete('m1'), ['m1'], ['m1']],
+  ['a new password', ({ hashes }) => hashes.set('m2', newHash), ['m2'], []],
+  ['other rules', (server) => (server.root = 'u'), ['m1', 'm2'], ['m1', 'm2']],
+  ['an invalid rule', (server) => (server.root = '#'), ['m1', 'm2'], ['m1', 'm2']],
+  ['an outage', (server) => (server.isDown = true), [], []],
+  ['a failing query', (server) => (server.before = () => Promise.reject(new QueryError('no grant'))), [], []],
+])('the connected clients after %s', async (_, change, byPassword, byCertificate) => {
+  for (const [source, expected] of [
+    ['sql', byPassword],
+    ['certificate', byCertificate],
+  ] as const) {
+    const { server, pass, closed } = await connected(['m1', 'm2'], source)
+    await pass(sqlReview.roundMs)
+    change(server)
+    await pass(sqlReview.roundMs + sqlReview.stepMs)
+    expect(closed, source).toEqual(expected)
+  }
+})
+
+test('a large fleet is checked at a limited rate, one query at a time', async () => {
+  const names = Array.from({ length: 2.5 * sqlReview.checksPerStep }, (_, at) => `d${at}`)
+  const { server, pass, closed } = await connected(names, 'certificate')
+  server.hashes.clear()
+  await pass(sqlReview.roundMs)
+  expect([closed.length, server.connections]).toEqual([sqlReview.checksPerStep, 1])
+  await pass(2 * sqlReview.stepMs)
+  expect(closed).toEqual(names)
 })
 
 test('a certificate gets the rules of its row, and in an outage only a recent answer lets it in', async () => {

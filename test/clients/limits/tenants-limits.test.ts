@@ -21,7 +21,7 @@ beforeEach(() => {
 function configOf(tenants: string, more = ''): Config {
   const audit = join(files.folder, 'audit.log')
   return files.config(`
-auth: { jwt: { key: key.pem, issuer: i, audience: a, claims: { tenant: org } } }
+auth: { jwt: { key: key.pem, issuer: i, audience: a, claims: { tenant: org, optional: [tenant] } } }
 audit: { file: ${audit} }
 tenants: ${tenants}
 ${more}`)

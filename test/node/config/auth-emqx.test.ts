@@ -23,11 +23,6 @@ test.each([
   expect(() => configOf(auth)).not.toThrow(/planted/)
 })
 
-test('a body without the user name gets a warning', () => {
-  expect(configOf(http({ token: '${password}' })).auth!.warnings).toMatchObject([{ key: 'auth.http.body' }])
-  expect(configOf(http({ name: '${username}' })).auth!.warnings).toEqual([])
-})
-
 test.each([
   [http({ a: '${username}', key: 'one' }), http({ key: 'two', a: '${username}' }), true],
   [http({ a: '${username}' }), http({ a: '${clientid}' }), false],

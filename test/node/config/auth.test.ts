@@ -207,6 +207,14 @@ describe('abuse 15: reports each error with its place, and never accepts everyon
       '1:64: auth.jwt.claims.usr: unknown key, did you mean "user"?',
     ],
     [
+      `auth: { jwt: { ${jwt}, key: key.pem, claims: { optional: [tenant] } } }`,
+      '1:74: auth.jwt.claims.optional: needs a claim name in tenant',
+    ],
+    [
+      `auth: { jwt: { ${jwt}, key: key.pem, claims: { optional: [tenant], required: [tenant], tenant: t } } }`,
+      '1:74: auth.jwt.claims.optional: tenant is also listed in required',
+    ],
+    [
       `auth: { jwt: { ${jwt}, key: key.pem, claims: { required: [tenant] } } }`,
       '1:74: auth.jwt.claims.required: needs a claim name in tenant',
     ],

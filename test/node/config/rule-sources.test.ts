@@ -7,7 +7,7 @@ import { mayPublish, nodeOf } from '../kit.ts'
 const sql = { url: 'postgres://mqtt@127.0.0.1:1/none', query: 'select hash from users where name = $1' }
 const withRules = { ...sql, rulesQuery: 'select topic from rules where name = $1' }
 const jwt = (claims: object) => ({ key: 'key.pem', issuer: 'i', audience: 'a', claims })
-const strict = jwt({ permissions: 'mqtt', required: ['permissions'] })
+const strict = jwt({ permissions: 'mqtt' })
 const permissions = [{ effect: 'allow', who: 'everybody', actions: ['publish'], topics: ['a'] }]
 const url = 'tcp://127.0.0.1:0'
 
@@ -28,7 +28,7 @@ test.each<[settings: object, clients: string | undefined]>([
   [{ auth: { sql: withRules, users: 'users.yaml' } }, 'users in auth.users, stored users'],
   [{ auth: { sql: withRules, jwt: jwt({}) } }, 'clients with a token'],
   [{ auth: { sql, jwt: strict } }, 'users in auth.sql'],
-  [{ auth: { jwt: jwt({ permissions: 'mqtt' }) } }, 'tokens without the claim "mqtt"'],
+  [{ auth: { jwt: jwt({ permissions: 'mqtt', optional: ['permissions'] }) } }, 'tokens without the claim "mqtt"'],
   [{ auth: { jwt: strict }, listeners: [{ url, allowAnonymous: true }] }, `anonymous clients of ${url}`],
 ])('the warning for %j names %s', async (settings, clients) => {
   const warnings = uncoveredWarnings((await filesOf()).config(JSON.stringify(settings)))

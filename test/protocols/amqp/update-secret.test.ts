@@ -9,7 +9,7 @@ import { amqpOf, AmqpTestClient, startAmqp, type TestChannel } from './support/c
 const settings = `
 auth:
   users: users.yaml
-  jwt: { key: key.pem, issuer: i, audience: a, claims: { tenant: org, permissions: rules } }
+  jwt: { key: key.pem, issuer: i, audience: a, claims: { tenant: org, permissions: rules, optional: [tenant, permissions] } }
 tenants: { shop: {} }
 `
 const exp = Math.floor(Date.now() / 1000) + 3600

@@ -103,12 +103,16 @@ test('users check with the types of PostgreSQL, a pooler, several hosts and mist
     insert into t values (7, 'm1', '${await quickHash('pw')}', '{a,b}')`)
   const { url, port } = postgres
   const where = 'from t where name = $1'
-  const rows: [name: string, query: string, output: RegExp, url?: string][] = [
+  type Row = [name: string, query: string, output: RegExp, url?: string]
+  const rows: Row[] = [
     ['m1', `select name as user, secret as "HASH", kinds as groups ${where}`, /^0 .*groups {2}a, b\ntenant.*\n$/s],
     ['m1', `select secret::text::bytea as hash, to_jsonb(kinds) as groups, id ${where}`, /^0 .*a, b.*ignored: id/s],
     ['m1', `select secret ${where} and $2 = $1`, /^0 /, url.replace(`${port}`, `${await startPooler(postgres)}`)],
     ['m1', `select secret ${where}`, /^0 /, url.replace('@', `@127.0.0.1:${await freePort()},`)],
-    ['7', 'select secret from t where id = $1', /^0 .*also finds "07"/s],
+    ['7', 'select secret from t where id = $1', /^0 /],
+    ...['07', '+7'].map((name): Row => [name, 'select secret from t where id = $1', /^1 .*other spellings/]),
+    ['M1', 'select secret from t where name = lower($1)', /^1 .*other spellings/],
+    ['m1', 'select name as user, secret as hash from t where name = lower($1)', /^0 /],
     ['m1', 'select secret from t where id = $1', /^4 .*did not find the user "m1"/],
     ['m1', `select secret::int ${where}`, /^1 .*query fails: invalid input syntax/],
     ['m1', `select nothing ${where}`, /^1 .*column "nothing" does not exist/],
@@ -118,6 +122,17 @@ test('users check with the types of PostgreSQL, a pooler, several hosts and mist
   ]
   for (const [name, query, output, other = url] of rows)
     expect(await check(name, { url: other, query })).toMatch(output)
+
+  for (const [row, output] of [
+    ["'deny', 'publish', 'a/${username}'", /^0 .*deny publish on a\/%u\n$/s],
+    ["'deny', 'publish', 'a/${zone}'", /^1 .*row 1 of rulesQuery: topic has a placeholder/s],
+    ["'allow', 'publish', 'a/${zone}'", /warning: .*topic a\/\$\{zone\}: .* is not replaced/],
+    ["'deny', 'publish', 'a/*'", /warning: .*topic a\/\*: \* is not an MQTT wildcard/],
+    ["'allow', 'subscribe', 'a'", /warning: .*also allow receive/],
+  ] as const) {
+    const rulesQuery = `select r.* from t, (values (${row})) r (effect, actions, topic) where name = $1`
+    expect(await check('m1', { url, query: `select secret ${where}`, rulesQuery }), row).toMatch(output)
+  }
 })
 
 async function tryGuide(product: 'MariaDB' | 'MySQL'): Promise<void> {
@@ -147,24 +162,18 @@ async function tryGuide(product: 'MariaDB' | 'MySQL'): Promise<void> {
   await expect.poll(() => alarmTexts(broker), patient).toEqual([expect.stringContaining('retrying with backoff')])
 
   await broker.reload(undefined, { auth: files.auth(yamlFor('').replace('serial as user, ', '')) })
-  const other = await RawClient.connect(broker, 5, {
-    clientId: 'c',
-    username: 'METER-2',
-    password: Buffer.from('s3cret'),
-  })
-  await localCalls(() => broker.node.api)(api.bans.add, { user: 'meter-2' })
-  expect((await other.expect('disconnect')).reasonCode).toBe(0x98)
-  expect([await logIn(broker, 'METER-2'), await logIn(broker, 'ḿeter-2')]).toEqual([0x8a, 0x8a])
+  const spellings = ['meter-2', 'METER-2', 'ḿeter-2']
+  expect(await Promise.all(spellings.map((name) => logIn(broker, name)))).toEqual([0, 0x86, 0x86])
 
   const url = `mysql://mqtt:change-me@127.0.0.1:${server.port}/plant`
   const sql = { url, query: 'select secret as hash, kind as `groups` from devices where serial = ?' }
   const { node, status } = await peopleNode(new AuthFiles(), { groups: { meters: 'read' } }, { auth: { sql } })
-  expect(await status(basic('METER-2', 's3cret'))).toBe(200)
+  expect([await status(basic('meter-2', 's3cret')), await status(basic('METER-2', 's3cret'))]).toEqual([200, 401])
   await localCalls(() => node.api)(api.bans.add, { user: 'meter-2' })
-  expect(await status(basic('METER-2', 's3cret'))).toBe(403)
+  expect(await status(basic('meter-2', 's3cret'))).toBe(403)
 }
 
-const guideCases = 'without autocommit, over a socket, with a wrong sslmode and with a ban of another spelling'
+const guideCases = 'without autocommit, over a socket, with a wrong sslmode and without the column user'
 
 test(`the guide works with MariaDB ${guideCases}`, slow, () => tryGuide('MariaDB'))
 
@@ -198,10 +207,19 @@ test('MariaDB works with other types and queries, with TLS and through an outage
     superuserQuery: 'select count(*) from devices where serial = ? and rw > 3',
     aclQuery: "select 'a/%u' from devices where serial = ? and rw >= ?",
   }
-  expect(await check('m1', { url, query, goAuth })).toMatch(
-    /^0 .*groups {2}a\n.*receive on a.*will on a\/%u\n[^\n]*finds "M1"/s,
+  expect(await check('m1', { url, query, goAuth })).toMatch(/^0 .*groups {2}a\n.*receive on a.*will on a\/%u\n/s)
+  expect(await check('m1', { url: `${url}?socket=${mariadb.socket}`, query: 'call find(?)' })).toMatch(
+    /^1 .*other spellings/,
   )
-  expect(await check('m1', { url: `${url}?socket=${mariadb.socket}`, query: 'call find(?)' })).toMatch(/^0 /)
+  expect(await check('M1', { url, query })).toMatch(/^4 /)
+  const uuid = '123e4567-e89b-12d3-a456-426655440000'
+  for (const [name, column, output] of [
+    ['3', 'rw', /^0 /],
+    ['03', 'rw', /^1 .*other spellings/],
+    ['3x', 'rw', /^1 .*other spellings/],
+    [uuid, `serial = 'm1' and cast('${uuid}' as uuid)`, /^0 /],
+  ] as const)
+    expect(await check(name, { url, query: `select secret from devices where ${column} = ?` }), name).toMatch(output)
   expect(await check('m1', { url, query: 'select * from mysql.user where user = ?' })).toMatch(
     /^1 .*query fails: .*denied/,
   )

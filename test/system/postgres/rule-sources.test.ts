@@ -82,7 +82,7 @@ const sources: Record<string, Source> = {
     covers: ofDatabase,
     sql: { goAuth: { aclQuery: 'select topic from rules where name = $1 and $2::int > 0' } },
   },
-  'a JWT claim': { covers: ['jwt'], claims: { permissions: 'mqtt' } },
+  'a JWT claim': { covers: ['jwt'], claims: { permissions: 'mqtt', optional: ['permissions'] } },
 }
 
 async function writeFiles(): Promise<AuthFiles> {

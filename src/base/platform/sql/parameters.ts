@@ -14,3 +14,9 @@ export function parametersOf(dialect: SqlDialect, query: string): number[] {
   const numbers = found.filter((token) => /^\$\d+$/.test(token)).map((token) => Number(token.slice(1)))
   return [...new Set(numbers)].sort((a, b) => a - b)
 }
+
+/** A MySQL query that compares its first parameter byte by byte. Unlike another collation, a binary string keeps the index usable. */
+export function withBinaryParameter(query: string): string {
+  const first = query.matchAll(tokens.mysql).find(([token]) => token === '?')
+  return first ? `${query.slice(0, first.index)}cast(? as binary)${query.slice(first.index + 1)}` : query
+}

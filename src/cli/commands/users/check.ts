@@ -1,6 +1,11 @@
 import { SqlDatabase, UnavailableError } from '../../../clients/access/login/sql-database.ts'
 import { ignoredColumns, userOf } from '../../../clients/access/login/sql-rows.ts'
 import { isSqlName } from '../../../clients/access/login/sql.ts'
+import type { Subject } from '../../../clients/access/rules/placeholders.ts'
+import { compileRules, refinementText, type Rule, unusable } from '../../../clients/access/rules/rules.ts'
+import { reviewContextOf } from '../../../node/config/rule-review/context.ts'
+import { RuleReview } from '../../../node/config/rule-review/review.ts'
+import { storedEntriesOf } from '../acl/review.ts'
 import { silentLog } from '../../../admin/api/log-level.ts'
 import { type Config, loadConfig } from '../../../node/config/config.ts'
 import { tenantFault } from '../../../clients/limits/tenants.ts'
@@ -56,19 +61,17 @@ async function show(name: string, clientId: string, database: SqlDatabase, confi
   print('hash', 'valid')
   print('groups', user.groups?.join(', ') || '(none)')
   print('tenant', user.tenant ?? '(none)')
+  if (user.clientId !== undefined) print('client', user.clientId)
   const rules = await database.rules(name, clientId)
   if (typeof rules === 'string') throw failure(rules)
-  for (const { effect, actions, topics } of rules ?? [])
-    print('rule', `${effect} ${actions.join(', ')} on ${topics.join(', ')}`)
+  for (const rule of rules ?? [])
+    print('rule', `${rule.effect} ${rule.actions.join(', ')} on ${rule.topics.join(', ')}${refinementText(rule)}`)
   if (rules?.length === 0) print('rules', '(none)')
 
   const ignored = ignoredColumns(result.columns, hash)
   if (ignored.length > 0) warn(`these columns are ignored: ${ignored.join(', ')}`)
-  const other = otherSpelling(name)
-  if (userOf(await database.userRows(other, clientId), other, hash) !== undefined)
-    warn(
-      `the query also finds ${JSON.stringify(other)}, which has different rules and sessions; return the stored name in the user column, so that only that spelling can authenticate`,
-    )
+  const subject = { user: name, groups: user.groups ?? [], clientId }
+  for (const mistake of await mistakesIn(rules ?? [], subject, config, io)) warn(mistake)
   const { auth, tenants } = config
   if (auth?.users?.users.has(name) || auth?.mosquitto?.has(name))
     warn('a file also defines this user; the first method in auth.order decides')
@@ -76,9 +79,33 @@ async function show(name: string, clientId: string, database: SqlDatabase, confi
   if (refusal !== undefined) throw failure(refusal)
 }
 
-/** A name that some comparisons take for the same: one in another case, or the same number. */
-function otherSpelling(name: string): string {
-  return [name.toUpperCase(), name.toLowerCase()].find((other) => other !== name) ?? `0${name}`
+/** What `config check` would say about these rules, if the configuration file had them for this user. */
+async function mistakesIn(
+  rules: readonly Rule[],
+  subject: Subject & { user: string },
+  config: Config,
+  { env }: Io,
+): Promise<string[]> {
+  const { user, groups } = subject
+  const own = compileRules(rules.map((rule) => ({ ...rule, who: { users: [user] } })))
+  const others = reviewContextOf(config, await storedEntriesOf(config, env))
+  const review = new RuleReview({
+    ...others,
+    policies: [own, ...others.policies],
+    hasOtherRules: false,
+    users: [[user, groups]],
+    userCoverage: 'all',
+    groupCoverage: 'all',
+  })
+  const mistakes = review.mistakesIn(own).flatMap(([{ patterns, place }, , [key, message]]) => {
+    const [field, at] = key.split('.')
+    if (field === 'who') return []
+    return [`${place!.source}: ${at === undefined ? '' : `topic ${patterns[Number(at)]!.text}: `}${message}`]
+  })
+  const skipped = unusable(own, subject).map(
+    ([{ place }, { text }]) => `${place!.source}: topic ${text}: this user name or client ID cannot be inserted`,
+  )
+  return [...mistakes, ...skipped]
 }
 
 function failure(message: string): CliError {

@@ -45,7 +45,7 @@ export class Chain {
   /** Never rejects: an error denies the log-in. */
   async authenticate(credentials: Credentials): Promise<LogIn> {
     const { username, password, turn } = credentials
-    const needsCertificate = username !== undefined && this.#userWithoutPassword(username) !== undefined
+    const needsCertificate = username !== undefined && this.#listedUser(username)?.password.text === noPasswordHash
     for (const authenticator of this.#authenticators) {
       const { source } = authenticator
       if (needsCertificate && source !== 'certificate' && source !== 'psk') continue
@@ -53,7 +53,8 @@ export class Chain {
       if (answer === 'not-mine') continue
       if ('denied' in answer) return { ...answer, by: source }
       if (authenticator.lookUp) this.#onListed?.(answer.identity.user)
-      return this.#lacksCertificate(answer.identity) ? { denied: onlyCertificate, by: source } : answer
+      const denied = this.#conflictOf(answer.identity, credentials)
+      return denied === undefined ? answer : { denied, by: source }
     }
     if (username === undefined) return { denied: 'no user name or other credentials', by: undefined }
     if (password === undefined) return { denied: 'no password', by: undefined }
@@ -61,18 +62,25 @@ export class Chain {
     return { ...(await this.deny(username, password, turn, why)), by: undefined }
   }
 
-  /** A token, a database or a service can give another name than the client has sent. */
-  #lacksCertificate({ source, user, tenant }: Identity): boolean {
-    const listed = isExternalSource(source) ? this.#userWithoutPassword(user) : undefined
+  /** Why an identity from a token, a database or a service is not accepted. It can have another name than the client has sent. */
+  #conflictOf({ source, listedIn, user, tenant, clientId }: Identity, sent: Credentials): string | undefined {
+    if (!isExternalSource(source) && listedIn !== 'sql') return undefined
+    if (clientId !== undefined && clientId !== sent.clientId)
+      return 'the client must connect with the client ID in clientid_override'
+    const listed = isExternalSource(source) ? this.#listedUser(user) : undefined
     // Another tenant may have a user with the same name.
-    return listed !== undefined && (tenant === undefined || tenant === listed.tenant)
+    if (listed === undefined || (tenant !== undefined && tenant !== listed.tenant)) return undefined
+    if (listed.password.text === noPasswordHash) return onlyCertificate
+    return tenant === listed.tenant
+      ? undefined
+      : `the user belongs to tenant "${listed.tenant}", but ${source} names no tenant`
   }
 
-  /** Only the users file and the store have such users, and they answer at once. */
-  #userWithoutPassword(name: string): UserRecord | undefined {
+  /** The user of the users file or the store, which answer at once. */
+  #listedUser(name: string): UserRecord | undefined {
     for (const directory of this.directories) {
       const record = directory.source === 'users' ? (directory.lookUp!(name) as UserRecord | undefined) : undefined
-      if (record) return record.password.text === noPasswordHash ? record : undefined
+      if (record) return record
     }
     return undefined
   }

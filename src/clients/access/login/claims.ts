@@ -2,7 +2,7 @@ import { isTenantName, tenantNameRule } from '../../../base/message/tenant-name.
 import { attempt } from '../../../base/util/attempt.ts'
 import { definedOnly } from '../../../base/util/defined-only.ts'
 import { type Identity, isName, type CredentialSource } from '../identity.ts'
-import { restrictionOf } from './emqx-acl.ts'
+import { hasEmqxSyntax, restrictionOf } from './emqx-acl.ts'
 import { type Action, actions, checkTopic, type Rule } from '../rules/rules.ts'
 
 // Identities from the claims of a token or the answer of an HTTP hook. Any invalid field refuses the log-in: ignoring
@@ -18,6 +18,7 @@ export interface ClaimedIdentity {
   /** The fields of EMQX. Many services write null for a field that they do not use. */
   readonly acl?: unknown
   readonly expire_at?: unknown
+  readonly clientid_override?: unknown
 }
 
 const maxGroups = 100
@@ -35,13 +36,19 @@ export function identityOf(claimed: ClaimedIdentity, source: CredentialSource, p
   if (groups !== undefined && !isList(groups, maxGroups, isName)) return 'the groups are not a list of names'
   if (expiresAt !== undefined && !isTime(expiresAt)) return 'the expiry is not a time in seconds'
   if (expireAt !== undefined && !isTime(expireAt)) return 'expire_at is not a time in seconds'
+  const clientId = claimed.clientid_override === '' ? undefined : (claimed.clientid_override ?? undefined)
+  if (clientId !== undefined && typeof clientId !== 'string') return 'clientid_override is not text'
   const rules = permissions === undefined ? undefined : rulesOf(permissions, place)
   if (typeof rules === 'string') return rules
   const restriction = acl === undefined ? undefined : restrictionOf(acl, place)
   if (typeof restriction === 'string') return restriction
   const ends = [expiresAt, expireAt].filter(isTime).map((end) => (end >= minExpiryMs ? Math.floor(end / 1000) : end))
   const seconds = ends.length === 0 ? undefined : Math.min(...ends)
-  return { user, source, ...definedOnly({ tenant, groups, expiresAt: seconds, permissions: rules, restriction }) }
+  return {
+    user,
+    source,
+    ...definedOnly({ tenant, groups, clientId, expiresAt: seconds, permissions: rules, restriction }),
+  }
 }
 
 function isTime(value: unknown): value is number {
@@ -56,6 +63,8 @@ function rulesOf(value: unknown, source: string): readonly Rule[] | string {
   for (const [at, given] of value.entries()) {
     const rule = ruleOf(given, `${source}, rule ${at + 1}`)
     if (!rule) return `rule ${at + 1} of the permissions is invalid`
+    if (rule.effect === 'deny' && rule.topics.some(hasEmqxSyntax))
+      return `rule ${at + 1} of the permissions would deny nothing: write %u or %c instead of \${…}, and no eq`
     rules.push(rule)
   }
   return rules

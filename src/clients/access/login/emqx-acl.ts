@@ -112,16 +112,25 @@ function topicsOf(value: unknown, path: string): Pick<Entry, 'topic' | 'isExact'
   return value.map((text: unknown) => {
     if (typeof text !== 'string') throw new AclError(`${path} is missing or not text`)
     if (hasPlaceholder(text)) throw new AclError(`${path} has %c or %u: write \${clientid} or \${username}`)
-    const isExact = text.startsWith('eq ')
-    const written = isExact ? text.slice(3) : text
-    if (attempt(() => checkTopic(written)) === undefined)
+    const converted = emqxTopicOf(text)
+    if (attempt(() => checkTopic(text.replace(/^eq /, ''))) === undefined)
       throw new AclError(`${path} has ${quoted(text)}, which is not a topic filter without $share`)
-    // EMQX replaces no placeholders after `eq`.
-    if (isExact) return { topic: written, isExact: /[+#]/.test(written) }
-    const topic = written.replaceAll('${clientid}', '%c').replaceAll('${username}', '%u')
-    if (topic.includes('${')) throw new AclError(`${path} has a placeholder other than \${clientid} and \${username}`)
-    return { topic, isExact }
+    if (!text.startsWith('eq ') && hasEmqxSyntax(converted.topic))
+      throw new AclError(`${path} has a placeholder other than \${clientid} and \${username}`)
+    return converted
   })
+}
+
+/** Converts `eq ` and the placeholders `${clientid}` and `${username}`. Other placeholders stay as they are. */
+export function emqxTopicOf(text: string): { readonly topic: string; readonly isExact: boolean } {
+  // EMQX replaces no placeholders after `eq`.
+  if (text.startsWith('eq ')) return { topic: text.slice(3), isExact: /[+#]/.test(text) }
+  return { topic: text.replaceAll('${clientid}', '%c').replaceAll('${username}', '%u'), isExact: false }
+}
+
+/** Whether a topic would be taken literally in a rule of the broker, unlike in EMQX. */
+export function hasEmqxSyntax(topic: string): boolean {
+  return topic.startsWith('eq ') || topic.includes('${')
 }
 
 /** "#" does not match the `$` topics of queues, streams and exchanges, but a rule that denies it is meant for everything. */

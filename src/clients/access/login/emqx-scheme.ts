@@ -35,8 +35,9 @@ export function usesSalt({ algorithm, saltPosition = 'disable' }: EmqxScheme): b
   return algorithm === 'pbkdf2' || saltPosition !== 'disable'
 }
 
-/** The value of `is_superuser`. @returns undefined if it is neither true nor false */
-export function isSuperuser(value: string): boolean | undefined {
-  if (/^(true|t|1)$/i.test(value)) return true
+/** The value of `is_superuser`. `seemingly`: it reads as true, but EMQX takes it for false. Undefined: it is no truth value. */
+export function superuserFlagOf(value: string): boolean | 'seemingly' | undefined {
+  if (value === 'true') return true
+  if (/^(true|t|1)$/i.test(value)) return 'seemingly'
   return /^(false|f|0|)$/i.test(value) ? false : undefined
 }

@@ -9,6 +9,8 @@ import type { AuthenticationResult, Authenticator, Credentials, Identity } from 
 export interface HttpHookSettings {
   /** JSON with placeholders, in place of the default request. See `renderBody`. */
   readonly body?: string | undefined
+  /** The broker has tenants, so a response must name one, or say with null that the client has none. */
+  readonly needsTenant?: boolean
   /** Simultaneous requests, and requests that may wait. */
   readonly concurrency: number
   readonly waiting: number
@@ -25,8 +27,10 @@ interface HookHost {
 
 const restrictions = ['tenant', 'groups', 'permissions', 'expiresAt']
 /** Not checked for misspellings: `acr`, for example, is a field of its own. */
-const otherFields = ['user', 'acl', 'expire_at']
+const otherFields = ['user', 'acl', 'expire_at', 'clientid_override']
 const maxReportedFields = 20
+const noTenant =
+  'http: the response has no "tenant"; for a client without one, respond with null, or set auth.http.tenantOptional: true'
 
 interface CachedLogIn {
   readonly identity: Identity
@@ -37,7 +41,7 @@ interface CachedLogIn {
  * Authenticates clients by an HTTP service of the operator:
  *
  * { clientId, user, password, remote, protocol, certificate } ─▶ { result: allow | deny | ignore, user?, tenant?,
- * groups?, permissions?, expiresAt?, acl?, expire_at? }
+ * groups?, permissions?, expiresAt?, acl?, expire_at?, clientid_override? }
  *
  * Any other answer denies the log-in, including redirections and late answers. If the service does not answer, is
  * overloaded or has an internal error, this does not count as a failed attempt.
@@ -94,7 +98,9 @@ export class HttpHook implements Authenticator {
     if (this.#running >= this.#settings.concurrency) await new Promise<void>((go) => this.#queue.push(go))
     else this.#running++
     try {
-      const answer = answerOf(await this.#service.post(json), credentials, (field) => this.#reportUnknown(field))
+      const answer = answerOf(await this.#service.post(json), credentials, this.#settings, (field) =>
+        this.#reportUnknown(field),
+      )
       if (typeof answer === 'object' && 'identity' in answer) return this.#accept(credentials, key, answer.identity)
       return answer
     } finally {
@@ -148,6 +154,7 @@ function requestBodyOf(credentials: Credentials): string | undefined {
 function answerOf(
   { status, body }: { status: number; body: Bytes },
   { username }: Credentials,
+  settings: HttpHookSettings,
   onUnknown: (field: string) => void,
 ): AuthenticationResult {
   const isBusy = status >= 500 || [408, 425, 429].includes(status)
@@ -167,6 +174,11 @@ function answerOf(
       return { denied: `http: the response has ${JSON.stringify(field)} instead of "${meant}"` }
     onUnknown(field)
   }
-  const identity = identityOf({ ...claimed, user: claimed.user ?? username }, 'http', 'HTTP hook')
+  // Otherwise the client could send any name, which the service has never seen.
+  if ((claimed.user ?? undefined) === undefined && settings.body?.includes('${username}') === false)
+    return { denied: 'http: the response has no "user", which it needs because auth.http.body has no ${username}' }
+  if (claimed.tenant === undefined && settings.needsTenant) return { denied: noTenant }
+  const [user, tenant] = [claimed.user ?? username, claimed.tenant ?? undefined]
+  const identity = identityOf({ ...claimed, user, tenant }, 'http', 'HTTP hook')
   return typeof identity === 'string' ? { denied: `http: ${identity}` } : { identity }
 }

@@ -1,14 +1,16 @@
 import type * as jose from 'jose'
 import type { JWK, JWTPayload } from 'jose'
-import type { Log } from '../../../base/host.ts'
 import { lazyModule } from '../../../base/platform/process/descriptors.ts'
-import { type ClaimedIdentity, identityOf } from './claims.ts'
+import { identityOf } from './claims.ts'
 import { resemblesEmqxAcl, restrictionOf } from './emqx-acl.ts'
 import type { AuthenticationResult, Authenticator, Credentials } from '../identity.ts'
 import type { JwtKey } from './jwt-keys.ts'
 import type { JwksSource, RemoteKeys } from './remote-keys.ts'
 
 const loadJose = lazyModule(() => import('jose'))
+
+/** The claims without which a client could get more access than with them. */
+const restrictingClaims = ['tenant', 'groups', 'permissions'] as const
 
 export interface JwtSettings {
   /** Empty with `source`. */
@@ -23,7 +25,8 @@ export interface JwtSettings {
     readonly tenant?: string
     readonly groups?: string
     readonly permissions?: string
-    readonly required?: readonly ('tenant' | 'groups' | 'permissions')[]
+    /** A token must have each named claim that is not listed here. */
+    readonly optional?: readonly (typeof restrictingClaims)[number][]
   }
   /** Tolerance for the clock of the issuer. */
   readonly leewaySeconds: number
@@ -41,11 +44,6 @@ const maxTokenBytes = 16_384
 const noKey = 'token: no configured key matches it'
 const otherAcl =
   'token: the claim "acl" is not in EMQX format, and may be a restriction; rename it, or name it in auth.jwt.claims if it has groups or permissions'
-const effectsOfAbsence = [
-  ['tenant', 'the client shares its topics with all users without a tenant'],
-  ['groups', 'no rule for a group applies to the client, not even one that denies'],
-  ['permissions', 'the client may do only what the rules of the broker allow'],
-] as const
 
 /** Authenticates clients whose password is a signed token. The user name in CONNECT is ignored. */
 export class JwtAuthenticator implements Authenticator {
@@ -57,22 +55,12 @@ export class JwtAuthenticator implements Authenticator {
   /** Imported keys by key and algorithm. */
   readonly #imported = new WeakMap<JwtKey, Map<string, Promise<Imported>>>()
   readonly #remote: RemoteKeys | undefined
-  readonly #log: Pick<Log, 'warn'> | undefined
-  /** The keys of `claims` whose absence was logged. */
-  readonly #reported = new Set<string>()
 
   /**
    * @param now returns the current time
    * @param remote has the keys of `settings.source`
    */
-  constructor(
-    settings: JwtSettings,
-    now: () => Date,
-    load: () => Promise<Jose> = loadJose,
-    remote?: RemoteKeys,
-    log?: Pick<Log, 'warn'>,
-  ) {
-    this.#log = log
+  constructor(settings: JwtSettings, now: () => Date, load: () => Promise<Jose> = loadJose, remote?: RemoteKeys) {
     this.#remote = settings.source && remote
     this.#settings = settings
     this.#now = now
@@ -148,7 +136,7 @@ export class JwtAuthenticator implements Authenticator {
   }
 
   #identity(payload: JWTPayload, signedWith: JwtKey): AuthenticationResult {
-    const { user, tenant, groups, permissions, required } = this.#settings.claims
+    const { user, tenant, groups, permissions, optional } = this.#settings.claims
     const claim = (name: string | undefined): unknown => (name === undefined ? undefined : claimIn(payload, name))
     // A claim that the configuration names has the meaning that it has there.
     const isAclNamed = [user, tenant, groups, permissions].some((name) => name?.split('.')[0] === 'acl')
@@ -163,9 +151,16 @@ export class JwtAuthenticator implements Authenticator {
       expiresAt: payload.exp,
       acl,
       expire_at: payload['expire_at'],
+      clientid_override: payload['clientid_override'],
     }
-    const absent = required?.find((key) => claimed[key] === undefined)
-    if (absent) return { denied: `token: the claim "${this.#settings.claims[absent]}" is missing` }
+    const names = { tenant, groups, permissions }
+    const absent = restrictingClaims.find(
+      (key) => names[key] !== undefined && claimed[key] === undefined && !optional?.includes(key),
+    )
+    if (absent)
+      return {
+        denied: `token: the claim "${names[absent]}" is missing; to accept such tokens, add ${absent} to auth.jwt.claims.optional`,
+      }
     const identity = identityOf(claimed, 'jwt', 'token')
     if (typeof identity === 'string') return { denied: `token: ${identity}` }
     // The library takes an expiry in milliseconds for a distant one.
@@ -173,21 +168,7 @@ export class JwtAuthenticator implements Authenticator {
       return {
         denied: `token: ${identity.expiresAt === claimed.expire_at ? 'expire_at is in the past' : 'it has expired'}`,
       }
-    this.#reportAbsent(claimed)
     return { identity: { ...identity, signedWith } }
-  }
-
-  /** A token may leave a claim out on purpose, but a misspelt name looks the same. */
-  #reportAbsent(claimed: ClaimedIdentity): void {
-    for (const [key, effect] of effectsOfAbsence) {
-      const claim = this.#settings.claims[key]
-      if (claim === undefined || claimed[key] !== undefined || this.#reported.has(key)) continue
-      this.#reported.add(key)
-      this.#log?.warn(
-        { key: `auth.jwt.claims.${key}`, claim, user: claimed.user, effect },
-        'a token lacks a configured claim; auth.jwt.claims.required rejects such tokens',
-      )
-    }
   }
 }
 

@@ -1,3 +1,4 @@
+import { isDeepStrictEqual } from 'node:util'
 import { BusyError, type Clock } from '../../../base/host.ts'
 import {
   ParameterError,
@@ -7,11 +8,12 @@ import {
   type SqlResult,
   type SqlValue,
 } from '../../../base/platform/sql/connection.ts'
+import { withBinaryParameter } from '../../../base/platform/sql/parameters.ts'
 import { SqlPool } from '../../../base/platform/sql/pool.ts'
 import type { Rule } from '../rules/rules.ts'
 import type { EmqxScheme } from './emqx-scheme.ts'
 import { goAuthRules, oneColumnFault } from './sql-go-auth.ts'
-import { ruleColumnsFault, rulesOf, userColumnsFault } from './sql-rows.ts'
+import { hasUserColumn, ruleColumnsFault, rulesOf, userColumnsFault, type UserRows } from './sql-rows.ts'
 
 export interface SqlQuery {
   readonly text: string
@@ -62,6 +64,8 @@ interface Statement extends SqlQuery {
 
 export const probeMs = 2000
 const maxMessageChars = 500
+/** The spelling in which databases write an integer or a UUID. A column of such a type finds many others too. */
+const canonicalName = /^(0|[1-9]\d*|[\da-f]{8}(-[\da-f]{4}){3}-[\da-f]{12})$/
 
 /**
  * Runs the queries of `auth.sql`, and knows whether they work.
@@ -78,10 +82,15 @@ export class SqlDatabase {
   settings: SqlSettings
   readonly #clock: Pick<Clock, 'every'>
   readonly #pool: SqlPool
-  readonly #statements: Readonly<Record<'user' | 'rules' | 'acl' | 'superuser', Statement | undefined>>
+  readonly #statements: Record<'user' | 'rules' | 'acl' | 'superuser', Statement | undefined>
+  /** Replaces the statement `user` in MySQL, which ignores case and accents, if that does not return the stored name. */
+  readonly #binaryUser: Statement | undefined
+  /** The statement `user` is known to tell upper from lower case. */
+  #isCaseSensitive = false
+  #firstTest: Promise<unknown> | undefined
   /** Queries in progress, so that equal log-ins share one. */
   readonly #running = new Map<string, Promise<SqlResult>>()
-  readonly #refusals = new Map<Statement, SqlFault>()
+  readonly #refusals = new Map<string, SqlFault>()
   #outage: SqlFault | undefined
   #isProbing = false
   #sinceProbeMs = 0
@@ -101,6 +110,8 @@ export class SqlDatabase {
       acl: statement('goAuth.aclQuery', goAuth?.aclQuery, oneColumnFault, 1),
       superuser: statement('goAuth.superuserQuery', goAuth?.superuserQuery),
     }
+    this.#binaryUser =
+      settings.dialect === 'mysql' ? { ...this.#statements.user!, text: withBinaryParameter(query.text) } : undefined
   }
 
   get fault(): SqlFault | undefined {
@@ -124,10 +135,39 @@ export class SqlDatabase {
     this.#pool.close()
   }
 
-  /** The result of `query`. Rejects with UnavailableError or BusyError. */
-  async userRows(user: string, clientId: string): Promise<SqlResult> {
+  /**
+   * The result of `query`. Rules, sessions and bans belong to the exact name, so a row must be found by one spelling only.
+   * Rejects with UnavailableError or BusyError.
+   */
+  async userRows(user: string, clientId: string): Promise<UserRows> {
+    const result = await this.#rowsOf(user, clientId)
+    if (result.rows.length === 0 || hasUserColumn(result.columns)) return result
+    if (this.#isCaseSensitive || canonicalName.test(user)) return result
+    // The first test usually settles it for a whole storm of log-ins.
+    if (this.#firstTest) await this.#firstTest
+    if (this.#isCaseSensitive) return result
+    const test = this.#findsOtherSpelling(user, clientId, result)
+    this.#firstTest ??= test.catch(() => {})
+    return (await test) ? { ...result, isAmbiguous: true } : result
+  }
+
+  /** Such as a query with `lower($1)`, a stored procedure, or a numeric column, which ignores a leading space. */
+  async #findsOtherSpelling(user: string, clientId: string, { rows }: SqlResult): Promise<boolean> {
+    const otherCase = user.replace(/[a-z]/gi, (one) => (one < 'a' ? one.toLowerCase() : one.toUpperCase()))
+    const other = await this.#rowsOf(otherCase === user ? ` ${user}` : otherCase, clientId)
+    // A row that was deleted between the two queries proves nothing.
+    if (otherCase !== user && other.rows.length === 0 && (await this.#rowsOf(user, clientId)).rows.length > 0)
+      this.#isCaseSensitive = true
+    return isDeepStrictEqual(other.rows, rows)
+  }
+
+  async #rowsOf(user: string, clientId: string): Promise<SqlResult> {
     try {
-      return await this.#ask(this.#statements.user!, user, clientId)
+      const statement = this.#statements.user!
+      const result = await this.#ask(statement, user, clientId)
+      if (!this.#binaryUser || statement === this.#binaryUser || hasUserColumn(result.columns)) return result
+      this.#statements.user = this.#binaryUser
+      return await this.#ask(this.#binaryUser, user, clientId)
     } catch (error) {
       if (error instanceof ParameterError) return { columns: [], rows: [] }
       throw error
@@ -154,7 +194,7 @@ export class SqlDatabase {
     if (this.#outage) return Promise.reject(new UnavailableError(this.#outage))
     const values = [user, second].slice(0, statement.parameters)
     // Names do not contain NUL.
-    const key = [statement.key, ...values].join('\0')
+    const key = [statement.key, statement === this.#binaryUser, ...values].join('\0')
     let result = this.#running.get(key)
     if (result === undefined) {
       result = this.#run(statement, values).finally(() => this.#running.delete(key))
@@ -167,19 +207,19 @@ export class SqlDatabase {
     if (this.#isClosed) throw new BusyError('the database settings have changed')
     try {
       // A log-in that needs its rules has waited once already.
-      const result = await this.#pool.query(statement.text, values, statement !== this.#statements.user)
+      const result = await this.#pool.query(statement.text, values, statement.key !== 'auth.sql.query')
       const fault = statement.columnsFault(result.columns)
       if (fault !== undefined) throw new QueryError(fault)
       this.#outage = undefined
-      this.#refusals.delete(statement)
+      this.#refusals.delete(statement.key)
       return result
     } catch (error) {
       if (error instanceof QueryError) this.#outage = undefined
-      if (error instanceof ParameterError) this.#refusals.delete(statement)
+      if (error instanceof ParameterError) this.#refusals.delete(statement.key)
       if (error instanceof BusyError || error instanceof ParameterError) throw error
       const message = (error as Error).message.slice(0, maxMessageChars)
       const fault = { key: error instanceof QueryError ? statement.key : undefined, message }
-      if (error instanceof QueryError) this.#refusals.set(statement, fault)
+      if (error instanceof QueryError) this.#refusals.set(statement.key, fault)
       else this.#outage = fault
       throw new UnavailableError(fault)
     }

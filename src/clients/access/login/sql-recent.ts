@@ -1,14 +1,13 @@
 import type { Clock } from '../../../base/host.ts'
-import type { Affiliation } from '../identity.ts'
 import type { Rule } from '../rules/rules.ts'
-import type { SqlUser } from './sql-rows.ts'
+import type { SqlAffiliation, SqlUser } from './sql-rows.ts'
 
 /** What the database has answered for a log-in that has succeeded. */
 export interface RecentLogIn {
   /** Only for a log-in with a password. */
   readonly user?: SqlUser
   /** Only for a log-in without a password, whose name has a row. */
-  readonly affiliation?: Affiliation
+  readonly affiliation?: SqlAffiliation
   readonly rules?: readonly Rule[] | undefined
 }
 

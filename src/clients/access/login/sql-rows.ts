@@ -5,18 +5,28 @@ import { parseFilter } from '../../../base/message/topic.ts'
 import type { SqlResult } from '../../../base/platform/sql/connection.ts'
 import { attempt } from '../../../base/util/attempt.ts'
 import { definedOnly } from '../../../base/util/defined-only.ts'
-import type { Affiliation } from '../identity.ts'
+import type { Affiliation, LogInLimits } from '../identity.ts'
+import { hasPlaceholder } from '../rules/placeholders.ts'
 import { Act, actions, actionsOf, everyAction, type Rule } from '../rules/rules.ts'
 import { identityOf } from './claims.ts'
+import { emqxTopicOf, hasEmqxSyntax } from './emqx-acl.ts'
 import { emqxHash } from './emqx-hashes.ts'
-import { type EmqxScheme, isSuperuser, superusersGroup, usesSalt } from './emqx-scheme.ts'
+import { type EmqxScheme, superuserFlagOf, superusersGroup, usesSalt } from './emqx-scheme.ts'
 import { parseHash, type PasswordHash } from './password-hash.ts'
 
-export interface SqlUser extends Affiliation {
+/** `clientId` is the column `clientid_override` of EMQX. */
+export type SqlAffiliation = Affiliation & Pick<LogInLimits, 'clientId'>
+
+export interface SqlUser extends SqlAffiliation {
   readonly password: PasswordHash
 }
 
-const userColumns = ['hash', 'user', 'groups', 'tenant']
+export interface UserRows extends SqlResult {
+  /** The query finds the same rows for another spelling of the name, and does not say which one is stored. */
+  readonly isAmbiguous?: true
+}
+
+const userColumns = ['hash', 'user', 'groups', 'tenant', 'clientid_override']
 /** With `auth.sql.hash`. */
 const emqxColumns = [...userColumns, 'salt', 'is_superuser']
 const ruleColumns = ['topic', 'actions', 'rw', 'effect']
@@ -44,6 +54,10 @@ export function ignoredColumns(columns: readonly string[], scheme?: EmqxScheme):
   return columns.filter((_, at) => !(scheme ? emqxColumns : userColumns).includes(names[at]!))
 }
 
+export function hasUserColumn(columns: readonly string[]): boolean {
+  return namesOf(columns, 'hash').includes('user')
+}
+
 function userNamesOf(columns: readonly string[], scheme: EmqxScheme | undefined): readonly string[] {
   return namesOf(columns, 'hash').map((name) => (scheme && name === 'password_hash' ? 'hash' : name))
 }
@@ -59,7 +73,7 @@ export function ruleColumnsFault(columns: readonly string[]): string | undefined
 }
 
 /** @returns undefined if there is no such user, and a text if the row cannot be used */
-export function userOf(result: SqlResult, name: string, scheme?: EmqxScheme): SqlUser | string | undefined {
+export function userOf(result: UserRows, name: string, scheme?: EmqxScheme): SqlUser | string | undefined {
   const row = rowOf(result, name, scheme)
   if (typeof row !== 'object') return row
   const text = textOf(row.hash)?.trim()
@@ -79,35 +93,52 @@ function saltedHashIn({ hash, salt }: UserRow, text: string, scheme: EmqxScheme)
 }
 
 /** As `userOf`, for a log-in that needs no password. */
-export function affiliationOf(result: SqlResult, name: string, scheme?: EmqxScheme): Affiliation | string | undefined {
+export function affiliationOf(
+  result: UserRows,
+  name: string,
+  scheme?: EmqxScheme,
+): SqlAffiliation | string | undefined {
   const row = rowOf(result, name, scheme)
   return typeof row === 'object' ? affiliationIn(row, name) : row
 }
 
-type UserRow = Record<'hash' | 'groups' | 'tenant' | 'salt' | 'superuser', unknown>
+type UserRow = Record<'hash' | 'groups' | 'tenant' | 'clientId' | 'salt' | 'superuser', unknown>
 
-function rowOf({ columns, rows }: SqlResult, name: string, scheme?: EmqxScheme): UserRow | string | undefined {
+function rowOf(
+  { columns, rows, isAmbiguous }: UserRows,
+  name: string,
+  scheme?: EmqxScheme,
+): UserRow | string | undefined {
+  if (isAmbiguous)
+    return 'the query also finds this row for other spellings of the name: return the stored name as the column user'
   const names = userNamesOf(columns, scheme)
   // The database may have compared the name without case or accents, and rules and sessions belong to the exact name.
   const own = names.includes('user') ? rows.filter((row) => textOf(row[names.indexOf('user')]) === name) : rows
   if (own.length !== 1) return own.length === 0 ? undefined : `the query returns ${own.length} rows instead of one`
-  const [hash, , groups, tenant, salt, superuser] = emqxColumns.map((column) => own[0]![names.indexOf(column)])
-  return { hash, groups, tenant, salt, superuser: scheme && superuser }
+  const [hash, , groups, tenant, clientId, salt, superuser] = emqxColumns.map(
+    (column) => own[0]![names.indexOf(column)],
+  )
+  return { hash, groups, tenant, clientId, salt, superuser: scheme && superuser }
 }
 
-function affiliationIn({ groups, tenant, superuser }: UserRow, name: string): Affiliation | string {
-  const isMember =
-    typeof superuser === 'boolean' ? superuser : isSuperuser(isEmpty(superuser) ? '' : (textOf(superuser) ?? '?'))
+function affiliationIn({ groups, tenant, clientId, superuser }: UserRow, name: string): SqlAffiliation | string {
+  const flag = typeof superuser === 'boolean' ? String(superuser) : isEmpty(superuser) ? '' : (textOf(superuser) ?? '?')
+  // MySQL's TRUE is 1, which EMQX accepts from a database.
+  const isMember = flag === '1' || superuserFlagOf(flag)
   if (isMember === undefined) return 'the column is_superuser must be true, false, 1 or 0'
+  // An outer join that finds nothing must not move a user out of its tenant.
+  if (tenant === null)
+    return "the column tenant is NULL: for a user without a tenant, return '', as in coalesce(tenant, '')"
   const claimed = {
     user: name,
     groups: listOf(groups),
     tenant: isEmpty(tenant) ? undefined : (textOf(tenant) ?? tenant),
+    clientid_override: textOf(clientId) ?? clientId,
   }
   const identity = identityOf(claimed, 'sql', 'auth.sql.query')
   if (typeof identity === 'string') return identity
-  const all = isMember ? [...new Set([...(identity.groups ?? []), superusersGroup])] : identity.groups
-  return definedOnly({ groups: all, tenant: identity.tenant })
+  const all = isMember === true ? [...new Set([...(identity.groups ?? []), superusersGroup])] : identity.groups
+  return definedOnly({ groups: all, tenant: identity.tenant, clientId: identity.clientId })
 }
 
 /** @returns a text if a row cannot be used */
@@ -124,15 +155,21 @@ export function rulesOf({ columns, rows }: SqlResult): readonly Rule[] | string 
 
 /** @param valueOf gives undefined for a column that the query lacks @returns the fault */
 function addRule(rules: RuleList, valueOf: (column: string) => unknown): string | undefined {
+  const effect = valueOf('effect') === undefined ? 'allow' : textOf(valueOf('effect'))?.toLowerCase()
   // An outer join gives a row without a topic to a user without rules.
-  if (isEmpty(valueOf('topic'))) return undefined
-  const topic = textOf(valueOf('topic'))
-  if (topic === undefined || !isRuleTopic(topic)) return 'topic must be a topic filter without $share/'
-  const effect = isEmpty(valueOf('effect')) ? 'allow' : textOf(valueOf('effect'))?.toLowerCase()
+  if (isEmpty(valueOf('topic')) && effect !== 'deny') return undefined
   if (effect !== 'allow' && effect !== 'deny') return 'effect must be allow or deny'
+  const { topic, isExact } = emqxTopicOf(textOf(valueOf('topic')) ?? '')
+  if (!isRuleTopic(topic)) return 'topic must be a topic filter without $share/'
+  // A row that allows then grants nothing, and `users check` reports it.
+  if (effect === 'deny' && hasEmqxSyntax(topic))
+    return 'topic has a placeholder that is not replaced: use %u, %c, ${username} or ${clientid}, and none after eq'
+  if (isExact && hasPlaceholder(topic)) return 'topic cannot have a placeholder after eq'
   const bits = valueOf('rw') === undefined ? bitsOfActions(valueOf('actions')) : bitsOfRw(valueOf('rw'))
   if (typeof bits === 'string') return bits
-  rules.add(effect, bits, topic)
+  // Only a subscription can have wildcards. If it is denied, other filters may still deliver its messages.
+  if (isExact) rules.add(effect, bits & (Act.subscribe | Act.shared), topic, 'exact')
+  if (!isExact || effect === 'allow') rules.add(effect, isExact ? bits & Act.receive : bits, topic)
   return undefined
 }
 
@@ -174,15 +211,16 @@ export class RuleList {
     this.#source = source
   }
 
-  add(effect: Rule['effect'], bits: number, topic: string): void {
+  add(effect: Rule['effect'], bits: number, topic: string, filters?: 'exact'): void {
     if (bits === 0) return
-    const key = `${effect} ${bits}`
+    const key = `${effect} ${bits} ${filters}`
     const place = { source: this.#source }
     const rule: OpenRule = this.#rules.get(key) ?? {
       effect,
       who: { everybody: true },
       actions: actionsOf(bits),
       topics: [],
+      ...(filters && { filters }),
       place,
     }
     rule.topics.push(topic)

@@ -1,4 +1,4 @@
-import { type Bytes, type Clock } from '../../../base/host.ts'
+import { BusyError, type Bytes, type Clock } from '../../../base/host.ts'
 import {
   type AuthenticationResult,
   type Authenticator,
@@ -10,11 +10,11 @@ import {
   isName,
   userIdentity,
 } from '../identity.ts'
-import type { Rule } from '../rules/rules.ts'
+import { type Rule, ruleText } from '../rules/rules.ts'
 import { PasswordAuthenticator, type PasswordCheck } from './passwords.ts'
 import { type SqlDatabase, UnavailableError } from './sql-database.ts'
 import { type RecentLogIn, RecentLogIns } from './sql-recent.ts'
-import { affiliationOf, type SqlUser, userOf } from './sql-rows.ts'
+import { affiliationOf, type SqlAffiliation, type SqlUser, userOf } from './sql-rows.ts'
 
 const maxSamples = 16
 
@@ -25,7 +25,7 @@ interface Found {
   readonly outage?: UnavailableError
 }
 
-type SqlTraits = Pick<Identity, 'groups' | 'tenant' | 'permissions'>
+type SqlTraits = Pick<Identity, 'groups' | 'tenant' | 'clientId' | 'permissions'>
 
 /** Whether the database is asked for a name. Databases ignore spaces at the end, so `m1 ` would find the row of `m1`. */
 export function isSqlName(name: string): boolean {
@@ -48,6 +48,8 @@ export class SqlAuthenticator implements Authenticator {
   readonly #samples: SqlUser[] = []
   /** The last answer for each row with log-ins in progress. A log-in can wait long for its hash, while the row changes. */
   readonly #inUse = new Map<string, { logIns: number; latest: Found['user'] }>()
+  /** The row that has accepted each identity with a password. */
+  readonly #accepted = new WeakMap<Identity, SqlUser>()
 
   constructor(database: SqlDatabase, passwords: PasswordCheck, clock: Pick<Clock, 'now'>, recentBytes: number) {
     this.database = database
@@ -105,6 +107,28 @@ export class SqlAuthenticator implements Authenticator {
     }
   }
 
+  /** Whether the database would no longer give a connected client this identity. False if it does not answer. */
+  async hasChanged(identity: Identity, clientId: string): Promise<boolean> {
+    const { user: name, source } = identity
+    try {
+      if (source !== 'sql') {
+        const traits = await this.traitsOf(name, clientId)
+        if (traits === undefined || 'denied' in traits) return !traits?.busy
+        return !isSameAffiliation(identity, traits) || !areSameRules(identity.permissions, traits.permissions)
+      }
+      const { user, outage } = await this.#find(name, clientId)
+      if (outage) return false
+      if (!isSameUser(this.#accepted.get(identity), user)) return true
+      const rules = await this.database.rules(name, clientId)
+      if (typeof rules !== 'string' && areSameRules(identity.permissions, rules)) return false
+      this.recent.delete(this.#keysOf(name, clientId).rules)
+      return true
+    } catch (error) {
+      if (error instanceof UnavailableError || error instanceof BusyError) return false
+      throw error
+    }
+  }
+
   /** A row has no id, but its hash has a salt of its own. */
   async sameUsers(name: string, clientId: string, others: readonly string[]): Promise<readonly string[]> {
     if (others.length === 0) return []
@@ -130,7 +154,9 @@ export class SqlAuthenticator implements Authenticator {
     if (typeof rules === 'string') return { denied: rules }
     const banned = await this.sameUsers(name, clientId, bannedSpellings?.(name) ?? [])
     if (banned.some((other) => refuses?.(user.tenant, other))) return bannedDenial
-    return { identity: { ...userIdentity(name, user, 'sql'), ...(rules && { permissions: rules }) } }
+    const identity = { ...userIdentity(name, user, 'sql'), ...(rules && { permissions: rules }) }
+    this.#accepted.set(identity, user)
+    return { identity }
   }
 
   async #find(name: string, clientId: string): Promise<Found> {
@@ -182,12 +208,22 @@ export class SqlAuthenticator implements Authenticator {
 }
 
 function isSameUser(known: SqlUser | undefined, now: Found['user']): boolean {
-  return (
-    typeof now === 'object' &&
-    known?.password.text === now.password.text &&
-    known.tenant === now.tenant &&
-    known.groups?.join('\0') === now.groups?.join('\0')
-  )
+  return typeof now === 'object' && known?.password.text === now.password.text && isSameAffiliation(known, now)
+}
+
+/** A query without `order by` may change the order of groups and rules. */
+function isSameAffiliation(one: SqlAffiliation, other: SqlAffiliation): boolean {
+  const groupsOf = ({ groups = [] }: SqlAffiliation): string => groups.toSorted().join('\0')
+  return one.tenant === other.tenant && one.clientId === other.clientId && groupsOf(one) === groupsOf(other)
+}
+
+function areSameRules(one: readonly Rule[] = [], other: readonly Rule[] = []): boolean {
+  const textOf = (rules: readonly Rule[]): string =>
+    rules
+      .map((rule) => ruleText({ ...rule, topics: rule.topics.toSorted() }))
+      .sort()
+      .join('\0')
+  return textOf(one) === textOf(other)
 }
 
 function denialOf(error: unknown): Denial {

@@ -1,7 +1,7 @@
 import { attempt } from '../../../base/util/attempt.ts'
 import { isName } from '../../../clients/access/identity.ts'
 import { emqxHash } from '../../../clients/access/login/emqx-hashes.ts'
-import { type EmqxScheme, isSuperuser, usesSalt } from '../../../clients/access/login/emqx-scheme.ts'
+import { type EmqxScheme, superuserFlagOf, usesSalt } from '../../../clients/access/login/emqx-scheme.ts'
 import type { LineError } from '../../../clients/access/login/mosquitto-passwords.ts'
 import { parseHash } from '../../../clients/access/login/password-hash.ts'
 import { type CsvRow, damageOf, withoutTextFormula } from './cells.ts'
@@ -35,6 +35,11 @@ export function parseEmqxUsers(
   for (const entry of entries) {
     const { line } = entry
     const user = userOf(entry, scheme)
+    if (superuserFlagOf(entry.is_superuser ?? '') === 'seemingly')
+      warnings.push({
+        line,
+        message: `is_superuser is ${entry.is_superuser}, but only true makes a superuser, as in EMQX`,
+      })
     if (typeof user === 'string') faults.push({ line, message: user })
     else if (!users.has(user.name)) users.set(user.name, user)
     else faults.push({ line, message: `"${user.name}" is also on line ${users.get(user.name)!.line}` })
@@ -49,11 +54,11 @@ function userOf(entry: Entry, scheme: EmqxScheme): EmqxUser | string {
   if (!isName(name)) return 'user_id must have 1 to 256 characters, and no control characters'
   if (entry.namespace)
     return `"${name}" has a namespace, which is not supported: empty the field, and assign a tenant after the import`
-  const superuser = flag === undefined ? undefined : isSuperuser(flag)
+  const superuser = flag === undefined ? undefined : superuserFlagOf(flag)
   if (flag !== undefined && superuser === undefined) return `is_superuser of "${name}" must be true or false`
   const secret = secretOf(entry, scheme)
   if (typeof secret === 'string') return `"${name}": ${secret}`
-  return { line, name, password: secret.text, isSuperuser: superuser }
+  return { line, name, password: secret.text, isSuperuser: superuser === 'seemingly' ? false : superuser }
 }
 
 function secretOf({ password, password_hash: stored, salt }: Entry, scheme: EmqxScheme): { text: string } | string {
