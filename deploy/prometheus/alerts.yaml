@@ -321,6 +321,16 @@ groups:
             A node was evicted or has returned without its data. Clients receive the messages when they reconnect and
             subscribe again. godwit status shows when the remaining messages become dead letters.
 
+      - alert: GodwitOwnerOffline
+        expr: godwit_alarms{kind="owner-offline"} > 0
+        for: 1m
+        labels: { severity: warning }
+        annotations:
+          summary: '{{ $labels.instance }} is keeping messages for an offline member of a hashed group'
+          description: >-
+            With a hash strategy, no other member receives these messages. Start the worker with the same client ID, or
+            delete its session. godwit status names it.
+
       - alert: GodwitStandInRunning
         expr: godwit_alarms{kind="stand-in"} > 0
         for: 1m

@@ -30,6 +30,7 @@ import { LossAlarms } from './losses.ts'
 import { lostSessionAlarms } from './lost-sessions.ts'
 import { type MissingUsers, missingUsersAlarms } from './missing-users.ts'
 import { NodeAlarms } from './node.ts'
+import { offlineOwnerAlarms } from './offline-owners.ts'
 import { OutputAlarms } from './outputs.ts'
 import { type ComparedNodes, kafkaAddressAlarms, type KafkaNodes, settingsAlarms } from './settings.ts'
 import { SlowReplicaAlarm } from './slow-replica.ts'
@@ -102,6 +103,7 @@ export class Alarms {
       { problems: () => node.replica?.displacements().map(displacementAlarm) ?? [] },
       { problems: () => failedDrainAlarms(node.cluster?.failedDrain) },
       { problems: () => lostSessionAlarms(node.cluster?.lostSubscribers.waits() ?? []) },
+      { problems: () => offlineOwnerAlarms(services.publishing.sharedBacklogs.offlineOwners()) },
       { problems: () => transactionAlarms(destinations, clock.wall()) },
       { problems: () => deviceAlarms(this.census.outages) },
       { problems: () => gatewayAlarms(this.census.lostGateways) },

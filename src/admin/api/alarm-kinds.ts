@@ -37,6 +37,7 @@ export const alarmKinds = {
   'dead-letters': { severity: 'warning', summary: 'there are new dead letters, or old ones will expire soon' },
   'sessions-lost': { severity: 'warning', summary: 'messages are waiting for sessions that a node has lost' },
   stalled: { severity: 'warning', summary: 'a consumer does not acknowledge its messages' },
+  'owner-offline': { severity: 'warning', summary: 'messages are waiting for an offline member of a hashed group' },
   'transaction-open': { severity: 'warning', summary: "a Kafka transaction is blocking a stream's readers" },
   'disk-filling': { severity: 'warning', summary: 'queues and streams are filling the disk' },
   limit: { severity: 'warning', summary: 'a shared limit is nearly reached, or is rejecting requests' },

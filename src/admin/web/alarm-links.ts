@@ -73,6 +73,7 @@ const linksOfKinds: Readonly<Record<AlarmKind, LinksOf>> = {
   'output-removed': (alarm) => [source(alarm, { output: 'Delete' }) ?? outputs],
   'dead-letters': (alarm) => [letters(alarm), ...objects(alarm)],
   stalled: (alarm) => [client(alarm, 'Disconnect') ?? diagnostics, source(alarm)],
+  'owner-offline': (alarm) => [client(alarm) ?? sessions],
   'transaction-open': (alarm) => [source(alarm) ?? queues],
   'disk-filling': (alarm) => [source(alarm, { queue: 'Purge', stream: 'Trim' }), queues],
   limit: (alarm) => [

@@ -285,6 +285,15 @@ const causes: Record<AlarmKind, Cause> = {
     await publish(node.broker, 'a', 'x'.repeat(300))
     return { node, names: { client: 'lamp-7' }, end: () => pass(300) }
   },
+  async 'owner-offline'(pass) {
+    const node = await adminNode({ config: { sharedSubscriptions: { strategy: 'hash-topic', groups: new Map() } } })
+    await offline(node.broker, 'worker-1', '$share/ingest/readings')
+    await offline(node.broker, 'idle', '$share/ingest/other')
+    await publish(node.broker, 'readings', '1')
+    pass(62)
+    const end = () => subscribed(node.broker, 'worker-1', '$share/ingest/readings')
+    return { node, names: { client: 'worker-1', group: 'ingest' }, end }
+  },
   async stalled(pass) {
     const node = await adminNode({ config: destinations({ '$queue/jobs': { retrySeconds: 60 } }) })
     const worker = await subscribed(node.broker, 'worker-1', '$queue/jobs')

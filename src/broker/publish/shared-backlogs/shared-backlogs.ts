@@ -40,6 +40,13 @@ interface Group {
   remote: RemoteRoom | 'asked' | undefined
 }
 
+/** The members of a shared subscription with a hash strategy that are away, and whose messages wait for them. */
+export interface OfflineOwners {
+  /** `$share/group/filter`. */
+  readonly group: string
+  readonly sessions: readonly Session[]
+}
+
 /** Events wait for the next tick, which handles many of them together. A move that is under way continues at the end of the turn. */
 type Start = 'tick' | 'turn'
 
@@ -84,6 +91,22 @@ export class SharedBacklogs {
 
   stop(): void {
     this.#state = 'stopped'
+  }
+
+  *offlineOwners(): Generator<OfflineOwners> {
+    const nowMs = this.#parts.clock.now()
+    for (const { name, sources, deferred } of this.#groups.values()) {
+      if (!this.#members.isHashed(name)) continue
+      const sessions = [...sources.union(deferred)]
+        .map(({ backlog }) => backlog.session)
+        .filter((session) => session.subscriptions.has(name) && session.pending > 0 && nowMs >= this.#awayAtMs(session))
+      if (sessions.length > 0) yield { group: name, sessions }
+    }
+  }
+
+  /** After a restart, the member needs time to return, however long it has been away. `sinceSeconds` is rounded down. */
+  #awayAtMs({ sinceSeconds }: Session): number {
+    return Math.max((sinceSeconds + 1) * 1000, this.#startedMs) + awayMs
   }
 
   // ── events ─────────────────────────────────────────────────────────────────────────────────────────────────────
@@ -302,8 +325,7 @@ export class SharedBacklogs {
   ): StepEnd {
     const { backlog } = source
     const nowMs = this.#parts.clock.now()
-    // After a restart, the member needs time to return, however long it has been away. `sinceSeconds` is rounded down.
-    const awayAtMs = Math.max((backlog.session.sinceSeconds + 1) * 1000, this.#startedMs) + awayMs
+    const awayAtMs = this.#awayAtMs(backlog.session)
     const next = backlog.nextOf(group.name)
     const deferred: number[] = []
     const defer = (seq: number, untilMs: number): void => {
