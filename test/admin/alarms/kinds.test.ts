@@ -291,7 +291,7 @@ const causes: Record<AlarmKind, Cause> = {
     await offline(node.broker, 'idle', '$share/ingest/other')
     await publish(node.broker, 'readings', '1')
     pass(62)
-    const end = () => subscribed(node.broker, 'worker-1', '$share/ingest/readings')
+    const end = () => RawClient.connect(node.broker, 5, { clientId: 'worker-1', clean: false })
     return { node, names: { client: 'worker-1', group: 'ingest' }, end }
   },
   async stalled(pass) {
