@@ -20,9 +20,10 @@ export class ProxyHeaders {
   }
 
   personOf(head: HttpRequest): { readonly user: string; readonly groups: readonly string[] } | undefined {
-    if (!this.#isTrusted(head)) return undefined
-    const user = textOf(head, this.#settings.userHeader)
-    const groups = textOf(head, this.#settings.groupsHeader).split(this.#settings.groupsSeparator)
+    const { userHeader, groupsHeader, groupsSeparator } = this.#settings
+    if (userHeader === undefined || !this.#isTrusted(head)) return undefined
+    const user = textOf(head, userHeader)
+    const groups = textOf(head, groupsHeader).split(groupsSeparator)
     return isName(user) ? { user, groups: groups.map((group) => group.trim()).filter(isName) } : undefined
   }
 

@@ -32,12 +32,16 @@ export const peopleKeys = {
     ),
   proxy: object(
     {
-      addresses: proxyAddresses.describe(
-        'Addresses and networks of the proxies. Anyone who connects from them can act as any user, so the ' +
-          'proxy must set or remove both headers in every request.',
-      ),
-      userHeader: header.default('X-Forwarded-User').describe('Header that contains the user name.'),
-      groupsHeader: header.default('X-Forwarded-Groups').describe("Header that contains the user's groups."),
+      addresses: proxyAddresses.describe('Addresses and networks of the proxies whose `X-Forwarded-For` is trusted.'),
+      userHeader: header
+        .optional()
+        .describe(
+          'Header that contains the user name, such as `X-Forwarded-User`. It turns on single sign-on: anyone who connects from ' +
+            '`addresses` can act as any user, so the proxy must set or remove this header and `groupsHeader` in every request.',
+        ),
+      groupsHeader: header
+        .optional()
+        .describe("Header that contains the user's groups. Default: `X-Forwarded-Groups`."),
       groupsSeparator: z
         .enum([',', '|'], 'must be "," or "|", in quotes')
         .optional()
@@ -46,20 +50,27 @@ export const peopleKeys = {
         ),
     },
     'a map with addresses',
-  ).describe('Reverse proxy that authenticates users and passes their addresses in `X-Forwarded-For`.'),
+  )
+    .refine(({ userHeader, groupsHeader, groupsSeparator }) => userHeader ?? !(groupsHeader ?? groupsSeparator), {
+      path: ['userHeader'],
+      error: 'groups are read only with single sign-on. To turn that on, add: userHeader: X-Forwarded-User',
+      when: ({ issues }) => issues.length === 0,
+    })
+    .describe("Reverse proxy that forwards each browser's address and, with `userHeader`, authenticates people."),
 }
 
 /** Undefined: the file has neither key. */
 export function peopleOf(file: ParsedFile | undefined): PeopleConfig | undefined {
   const { groups, proxy } = file?.values.admin ?? {}
   if (!groups && !proxy) return undefined
+  const groupsHeader = (proxy?.groupsHeader ?? 'X-Forwarded-Groups').toLowerCase()
   return {
     groups: new Map(Object.entries(groups ?? {})),
     proxy: proxy && {
       addresses: proxy.addresses,
-      userHeader: proxy.userHeader.toLowerCase(),
-      groupsHeader: proxy.groupsHeader.toLowerCase(),
-      groupsSeparator: proxy.groupsSeparator ?? (proxy.groupsHeader.toLowerCase() === 'x-authentik-groups' ? '|' : ','),
+      userHeader: proxy.userHeader?.toLowerCase(),
+      groupsHeader,
+      groupsSeparator: proxy.groupsSeparator ?? (groupsHeader === 'x-authentik-groups' ? '|' : ','),
     },
   }
 }

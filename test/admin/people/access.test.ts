@@ -8,7 +8,7 @@ import { AuthFiles, quickHash, token, tokenKey } from '../../support/auth.ts'
 import { logIn } from '../dashboard/kit.ts'
 import { basic, groups, type Headers, peopleNode, writeUsers } from './kit.ts'
 
-const proxy = { addresses: ['127.0.0.0/8'] }
+const proxy = { addresses: ['127.0.0.0/8'], userHeader: 'X-Forwarded-User' }
 const named = (user: string, all: string): Headers => ({ 'x-forwarded-user': user, 'x-forwarded-groups': all })
 
 function staff(more: Record<string, object> = {}): AuthFiles {
@@ -125,6 +125,16 @@ test.each([
   expect(await answerTo(ofStranger)).toMatch(/403.*admin\.groups/)
 })
 
+test('a proxy without userHeader names an address, but no person', async () => {
+  const { url, status, auditLines } = await peopleNode(staff(), { groups, proxy: { addresses: proxy.addresses } })
+  const forwarded = { ...named('eve', 'admins'), 'x-forwarded-for': '192.0.2.9', origin: url }
+  expect(await status(forwarded, 'GET', '/v1/users')).toBe(401)
+  expect(await status({ ...forwarded, ...basic('bea') }, 'DELETE', '/v1/sessions/x')).toBe(403)
+  expect(await auditLines()).toContainEqual(
+    expect.objectContaining({ user: 'bea', remote: expect.stringContaining('192.0.2.9') as string }),
+  )
+})
+
 test('only a trusted proxy can name a person and an address', async () => {
   const { url, ask, status, reload, read, auditLines } = await peopleNode(staff(), { groups, proxy })
   const from = { 'x-forwarded-for': '198.51.100.1, 192.0.2.9', origin: url }
@@ -139,7 +149,7 @@ test('only a trusted proxy can name a person and an address', async () => {
   const authentik = { 'x-authentik-username': 'zoe', 'x-authentik-groups': 'authentik Users|admins' }
   expect(await (await ask(authentik)).json()).toMatchObject({ user: 'zoe', scope: 'admin' })
   expect(await status(zoe)).toBe(401)
-  await reload({ groups, proxy: { addresses: ['192.0.2.1'] } })
+  await reload({ groups, proxy: { ...proxy, addresses: ['192.0.2.1'] } })
   expect(await status(zoe)).toBe(401)
   await status({ ...bearer, ...from }, 'DELETE', '/v1/sessions/y')
   const lines = await auditLines()
@@ -182,6 +192,8 @@ test.each([
   ['groups: [admins]', 'must be a map from groups to scopes'],
   ['groups: { admins: root }', 'admin.groups.admins: must be metrics, read'],
   ['proxy: { userHeader: X-User }', 'addresses'],
+  ["proxy: { addresses: ['::1'], groupsHeader: X-Groups }", 'add: userHeader: X-Forwarded-User'],
+  ["proxy: { addresses: ['::1'], groupsSeparator: '|' }", 'add: userHeader: X-Forwarded-User'],
   ['proxy: { addresses: [proxy.example] }', 'admin.proxy.addresses'],
   [
     "proxy: { addresses: ['::1'], groupsHeader: 'X: Y' }",

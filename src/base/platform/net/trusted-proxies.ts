@@ -92,8 +92,8 @@ export function proxyHeaderReader(
 
 export interface AdminProxy {
   readonly addresses: readonly string[]
-  /** In lower case. */
-  readonly userHeader: string
+  /** In lower case. Undefined: the proxy authenticates nobody. */
+  readonly userHeader: string | undefined
   readonly groupsHeader: string
   readonly groupsSeparator: string
 }
