@@ -91,7 +91,7 @@ async function init(directory: string, flags: InitFlags, io: Io): Promise<void> 
   mkdirSync(directory, { recursive: true })
   writeFileSync(users, `users:\n${entry}`, { flag: 'wx', mode: 0o600 })
   try {
-    writeFileSync(config, configurationWith(data), { flag: 'wx', mode: 0o644 })
+    writeFileSync(config, configurationWith(data), { flag: 'wx', mode: 0o640 })
   } catch (error) {
     rmSync(users)
     throw error

@@ -26,6 +26,7 @@ import { escapeControls } from '../../support/terminal.ts'
 import { storedEntriesOf } from '../acl/review.ts'
 import { brokerUserOf, isDenialCertain } from './broker-user.ts'
 import { loadWithPaths } from './load.ts'
+import { readableSecrets } from './readable-secrets.ts'
 import { auditObstacles, type Obstacle, startObstacles } from './start-obstacles.ts'
 import { unreadableFiles } from './unreadable-files.ts'
 import { valueAt } from '../../../node/config/readings.ts'
@@ -87,6 +88,7 @@ export async function checkNamedFiles(
     ...uncoveredWarnings(config),
     ...reviewRules(config, await storedEntriesOf(config, env)),
     ...tenantWarnings(config),
+    ...readableSecrets(config),
   ]
   const file = config.file && (config.file.converted ?? parseFile(config.file.name, config.file.text, []))
   /** Flags and variables can also name most of these files. */

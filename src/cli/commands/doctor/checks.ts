@@ -67,11 +67,6 @@ export async function configurationFindings(config: Config): Promise<readonly Fi
       level: 'warning',
       advice: 'fix these warnings; they do not prevent the broker from starting',
     })
-  const file = config.cluster?.joinToken === undefined ? undefined : config.file?.name
-  if (file !== undefined && isReadableByOthers(statSync(file)))
-    findings.push(
-      warning('permissions', `other users can read ${file}, which may contain a join token`, `chmod 600 ${file}`),
-    )
   for (const { url, tls } of config.listeners) {
     const contexts = tls && (await TlsContexts.open(tls, Date.now()).catch(() => undefined))
     if (contexts?.settings.cert) findings.push(expiry(url, contexts.expiresMs))

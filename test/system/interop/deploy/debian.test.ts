@@ -65,7 +65,7 @@ test('the package installs, runs within the limits of its unit, upgrades and is 
 
   await sh(`${install}; test -L ${enabled}; dpkg --verify godwit; godwit config check ${config}`)
   expect(await sh(`stat -c '%U:%G %a' ${config} ${users} ${data}`)).toBe(
-    'root:root 644\nroot:godwit 640\ngodwit:godwit 700',
+    'root:godwit 640\nroot:godwit 640\ngodwit:godwit 700',
   )
   expect(await sh('systemd-analyze verify godwit.service 2>&1')).toBe('')
   await sh('systemd-analyze security --offline=true --threshold=20 godwit.service')
