@@ -199,6 +199,7 @@ export async function createBroker(options: BrokerOptions = {}): Promise<GodwitB
     readFile: readText,
     memory: availableMemory(),
     adminByDefault: false,
+    hooks: options,
   })
   const events = new BrokerEmitter(log)
   const given = givenLimits(limits)

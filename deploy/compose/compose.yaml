@@ -1,7 +1,7 @@
 # A single broker. Put GODWIT_FIRST_USER=ann and GODWIT_FIRST_PASSWORD='…' in a .env file in this directory, and run:
 #
 #   docker compose up -d
-#   docker compose exec godwit godwit users add bob   # more users
+#   docker compose exec godwit godwit users add bob   # may use the topics under devices/bob
 #
 # The first user is added once, so you can delete .env afterwards.
 name: godwit

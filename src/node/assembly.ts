@@ -17,6 +17,8 @@ import { policySetOf, type StoredView } from './policy-set.ts'
 import { warnOfSessionsWithoutTenant } from './sessions-without-tenant.ts'
 import { SettingsComparison } from './settings-comparison.ts'
 import { recordedSettings } from './recorded-settings.ts'
+import { RestrictedListeners } from './restricted-listeners.ts'
+import { addStarterRules } from './starter-rules.ts'
 import { StandInSettings } from './stand-in-settings.ts'
 import type { PolicySet } from '../clients/access/authorization/authorization.ts'
 import { watchSqlClients } from './sql-clients.ts'
@@ -123,6 +125,8 @@ export class NodeAssembly<L extends Listeners = Listeners> {
   accessInUse: AccessInUse
   readonly #config: Config
   readonly #host: NodeHost<L>
+  /** Undefined for a stand-in, which has the configuration of another node. */
+  readonly #restricted: RestrictedListeners | undefined
   #stopSqlClients: (() => void) | undefined
 
   /** @throws AuditError, ClusterIdentityError */
@@ -135,6 +139,7 @@ export class NodeAssembly<L extends Listeners = Listeners> {
     const standInSettings = (this.standInSettings = recorded && new StandInSettings(recorded, given))
     const config = (this.#config = standInSettings?.configure(given) ?? given)
     this.#host = host
+    this.#restricted = standIn ? undefined : new RestrictedListeners(store)
     const oldPasswords = new OldPasswords(collections, store, clock)
     const access = (this.access = new NodeAccess(config, accessHost, hasher, host.data, collections, oldPasswords))
     const stored = (this.stored = new NodeStoredAccess(this, { collections, hasher, oldPasswords }, config, accessHost))
@@ -224,17 +229,18 @@ export class NodeAssembly<L extends Listeners = Listeners> {
 
   /** Joins the cluster and opens the listeners. @throws ConfigError, ListenError; call `stop` then */
   *start(): Sequence {
-    const { cluster, standIn, replication, store, collections } = this.#host
+    const { cluster, standIn, replication, store, collections, hooks } = this.#host
     const { clock, log } = this.broker.parts.host
     if (standIn)
       replication!.answerRecall({ clock, store, settleOutputs: (done) => this.outputs.settle(done), end: standIn.end })
     else this.fileUsers.check(this.#config)
+    this.#restricted?.check(this.#config, hooks, this.stored.view)
     if (cluster) {
       cluster.node.start()
       yield (done) => cluster.node.whenReady(done)
       if (standIn) return standIn.started(cluster.node)
     }
-    yield* this.#catchUp()
+    yield* this.#catchUp((isComplete) => addStarterRules(this.#config, hooks, this.broker, isComplete))
     yield addFirstUser(this.#config, this.stored, collections, log)
     yield this.listeners.open(this.#config.listeners)
   }
@@ -244,21 +250,25 @@ export class NodeAssembly<L extends Listeners = Listeners> {
     // A stand-in accepts no clients, so its start has not waited for this.
     if (this.#host.standIn) yield* this.#catchUp()
     this.fileUsers.start()
+    this.#restricted?.record(this.#config)
     this.broker.revocation.start()
     if (!this.#host.standIn) void warnOfSessionsWithoutTenant(this.#config, this.broker.parts, this.access.sql)
   }
 
   /** Clients, wills and stored messages must not be judged by the users, rules and bans that this node had before its start. */
-  *#catchUp(): Sequence {
+  *#catchUp(caughtUp?: (isComplete: boolean) => void): Sequence {
     const { sync, broker } = this
     const { log } = broker.parts.host
+    let hasAll = true
     if (sync)
       yield (done) =>
         sync.whenCaughtUp((isComplete) => {
+          hasAll = isComplete
           if (!isComplete)
             log.warn({}, 'a node is not sending its users, ACL rules and bans; accepting clients without them')
           done()
         })
+    caughtUp?.(hasAll)
     this.stored.configure(this.#config)
     this.stored.settle()
     this.#host.collections.isCurrent = true
@@ -288,6 +298,7 @@ export class NodeAssembly<L extends Listeners = Listeners> {
       this.fileUsers.configure(next)
       this.#followSql()
       broker.devices.useUsers(userDirectoryOf(next, broker.parts, oldPasswords))
+      this.#restricted?.record(next)
       broker.replacePermissions(policySet)
       this.accessInUse = accessInUse(next, policySet.policies, this.stored)
       disconnect()

@@ -8,6 +8,7 @@ import { type ComparedSetting, SettingEffect } from '../cluster/settings-exchang
 import { type AuthConfig, logInMethodsOf } from './config/auth.ts'
 import type { Config } from './config/config.ts'
 import type { Listener } from './config/listener.ts'
+import { authorizes } from './config/open-access.ts'
 import { protocolNamesOf, protocols } from './config/protocols.ts'
 import { defaultDeviceSettings } from '../fleet/devices/settings.ts'
 import { comparableTarget, type OutputDefinition } from '../outputs/definition.ts'
@@ -176,16 +177,13 @@ function* logInRows({ tenants }: Config, entrances: readonly Entrance[], hooks: 
   ]
 }
 
-function* permissionRows(
-  { permissions, hooks: module }: Config,
-  entrances: readonly Entrance[],
-  hooks: Hooks,
-): Steps<SettingRow[]> {
+function* permissionRows(config: Config, entrances: readonly Entrance[], hooks: Hooks): Steps<SettingRow[]> {
   const sums = new Map<Policy, number>()
   for (const { auth } of entrances)
     if (auth?.acl && !sums.has(auth.acl)) sums.set(auth.acl, yield* sumOf(linesOf(auth.acl), (line) => line))
-  const hasHooks = (hooks.authorizePublish ?? hooks.authorizeSubscribe) !== undefined
-  const isUnrestricted = !permissions && !hasHooks && entrances.some(({ auth }) => !auth?.acl)
+  // `permissions: stored` equals a node of 0.9.0 that has only stored rules.
+  const permissions = config.permissions?.length ? config.permissions : undefined
+  const isUnrestricted = !permissions && !authorizes(hooks) && entrances.some(({ auth }) => !auth?.acl)
   return [
     ['lets clients use all topics', opens, isUnrestricted],
     ['permissions', access, permissions && (yield* sumOf(permissions, meaningOf))],
@@ -193,7 +191,7 @@ function* permissionRows(
     ['the hook authorizePublish', access, hooks.authorizePublish !== undefined],
     ['the hook authorizeSubscribe', access, hooks.authorizeSubscribe !== undefined],
     // Another text can have the same rules, so it raises only the alarm.
-    ['the module in hooks', other, module?.digest],
+    ['the module in hooks', other, config.hooks?.digest],
   ]
 }
 

@@ -2,6 +2,7 @@ import { asError } from '../base/message/reason.ts'
 import { importFile } from '../base/platform/process/import-file.ts'
 import { hookNames, type Hooks, hookShape, isHook } from '../clients/connections/hooks.ts'
 import type { Config } from './config/config.ts'
+import { authorizes } from './config/open-access.ts'
 import { ConfigError } from './config/problem.ts'
 import { didYouMean } from './config/suggest.ts'
 
@@ -37,7 +38,12 @@ function exportFault(name: string, value: unknown, given: Hooks): string | undef
   return given[hook] && `exports "${name}", which is also an option of createBroker`
 }
 
-/** @throws ConfigError if a listener relies on the hook `authenticate`, and there is none */
+/** @throws ConfigError if a listener relies on a hook for authentication or authorization, and there is none */
 export function checkLogInHook({ hooks: module }: Config, hooks: Hooks): void {
-  if (module && module.withoutLogIn.length > 0 && !hooks.authenticate) throw new ConfigError(module.withoutLogIn)
+  if (!module) return
+  const problems = [
+    ...(hooks.authenticate ? [] : module.withoutLogIn),
+    ...(authorizes(hooks) ? [] : module.withoutRules),
+  ]
+  if (problems.length > 0) throw new ConfigError(problems)
 }

@@ -1,5 +1,5 @@
 import type { Hooks } from '../clients/connections/hooks.ts'
-import type { Policy } from '../clients/access/rules/rules.ts'
+import { everyAction, type Policy } from '../clients/access/rules/rules.ts'
 import type { PolicySet } from '../clients/access/authorization/authorization.ts'
 import type { Config } from './config/config.ts'
 import { policiesOf } from './config/permissions.ts'
@@ -11,20 +11,27 @@ import type { UserLookup } from './stored-users.ts'
 export interface StoredView {
   readonly users: UserLookup
   readonly policies: readonly Policy[]
-  /** The store has had a rule since the start, so deleting the last one does not open a running broker to all clients. */
+  /** The store has or had a rule, so deleting the last one does not open the broker to all clients. */
   readonly hasHadRules?: boolean
+}
+
+const allowsEverything: Policy = { stages: [], always: everyAction }
+
+/** Whether clients may do only what a stored rule allows, although the configuration has no rules. */
+export function hasOnlyStoredRules(config: Config, stored: StoredView | undefined): boolean {
+  return stored?.hasHadRules === true && !config.allowsAll && !configuresRules(config)
 }
 
 /** The permissions of a configuration, and its users. */
 export function policySetOf(config: Config, hooks: Hooks, stored?: StoredView): PolicySet {
   const { listenerAuth, listeners } = config
-  const hasOnlyStoredRules = stored?.hasHadRules === true && !configuresRules(config)
+  // A listener without a source of rules still obeys stored deny rules.
+  const unconfigured = hasOnlyStoredRules(config, stored) ? [] : [allowsEverything]
   const setFor = (authName?: string): PolicySet => {
     const scope = scopeOf(config, authName)
     const configured = policiesOf(config, scope.own)
-    // A listener with its own auth and no source of rules stays open beside the others, as in Mosquitto.
-    const policies = configured.length > 0 || hasOnlyStoredRules ? [...configured, ...(stored?.policies ?? [])] : []
-    return setOf(policies, scope, hooks, stored)
+    if (configured.length > 0) return setOf([...configured, ...(stored?.policies ?? [])], scope, hooks, stored)
+    return setOf(stored?.hasHadRules ? [...unconfigured, ...stored.policies] : [], scope, hooks, stored)
   }
   const general = setFor()
   if (!listenerAuth) return general

@@ -27,7 +27,7 @@ import type { Collection, Collections } from '../coordination/collections/collec
 import { whyFull } from '../store/port.ts'
 import { BucketMap } from '../base/util/bucket-map.ts'
 import { type ListedUsers, reviewListed, scopeOf } from './listed-users.ts'
-import type { StoredView } from './policy-set.ts'
+import { hasOnlyStoredRules, type StoredView } from './policy-set.ts'
 import { isInFile, reviewStored } from './stored-users.ts'
 import { untilStored } from '../admin/full-disk.ts'
 
@@ -76,7 +76,7 @@ export class NodeStoredAccess implements StoredAccess {
     this.users = collections.of('stored-users')
     this.rules = collections.of('stored-rules')
     this.#index = new StoredRuleIndex(this.rules)
-    this.view = { users: this.users, policies: [this.#index.policy], hasHadRules: this.rules.size > 0 }
+    this.view = { users: this.users, policies: [this.#index.policy], hasHadRules: this.rules.rows.size > 0 }
     // Only a certificate can have logged in with the name of a user that is new.
     this.users.onChange((name, _user, before) => {
       if (before || node.access.listedUsers.hasAcceptedOthers) this.#applyLater().add(name)
@@ -94,8 +94,9 @@ export class NodeStoredAccess implements StoredAccess {
     const why = this.users.size > 0 ? this.unused('users') : undefined
     if (why !== undefined)
       log.warn({ users: this.users.size, why }, 'users in the built-in database have no effect on this node')
-    if (this.rules.size > 0 && !configuresRules(config))
-      log.warn(
+    if (hasOnlyStoredRules(config, this.view))
+      // A container with a first user has no configuration file, and keeps all its rules here.
+      log[config.firstUser && this.rules.size > 0 ? 'info' : 'warn'](
         { rules: this.rules.size },
         'the configuration has no permissions, so clients may do only what a stored rule allows; godwit acl ls lists the rules',
       )
@@ -240,7 +241,7 @@ export class NodeStoredAccess implements StoredAccess {
       return this.oldPasswords.watch(reviewStored(auth, this.users, identity))
     }
     const disconnect = changed.size > 0 ? broker.reviewLogIns(judge) : undefined
-    if (!this.view.hasHadRules && this.rules.size > 0) {
+    if (!this.view.hasHadRules && this.rules.rows.size > 0) {
       this.view.hasHadRules = true
       this.#node.renewPolicies(this.#config)
     }

@@ -84,10 +84,12 @@ test('commands find the mistakes of ./godwit.yaml, or warn that it is not used',
     const { code, out, err } = await run(line)
     expect([code === 0, err.startsWith(using), (out + err).includes('limts')], line).toEqual([false, true, true])
   }
+  for (const line of ['start', 'config check']) {
+    expect((await run(`${line} --data elsewhere`)).err, line).toContain('limts')
+    expect((await run(line, { GODWIT_DATA: 'elsewhere' })).err, line).toContain('limts')
+  }
   writeFileSync('other.yaml', 'logLevel: warn\n')
   for (const [line, variables, cause] of [
-    ['config check --data elsewhere', {}, '--data'],
-    ['config check --log-level warn', { GODWIT_DATA: 'elsewhere' }, 'GODWIT_DATA'],
     ['config check --log-level warn', { GODWIT_CONFIG: 'other.yaml' }, 'GODWIT_CONFIG'],
     ['config check -c other.yaml', {}, '--config'],
     ['users ls --file more.yaml', {}, '--file'],
@@ -109,7 +111,7 @@ test.for(['godwit.yml', 'Godwit.YAML'])('%s counts as godwit.yaml', async (name)
   expect((await run('init')).err).toContain(`${name} already exists`)
   appendFileSync(name, 'limts: {}\n')
   for (const line of ['start', 'config check']) expect((await run(line)).err).toContain('limts')
-  expect((await run('config check --data elsewhere')).err).toContain(`to use it, add --config ${name}`)
+  expect((await run('users ls --file more.yaml')).err).toContain(`to use it, add --config ${name}`)
 })
 
 test('of two local files, commands say which is used', async () => {

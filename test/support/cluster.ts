@@ -3,6 +3,7 @@ import { join } from 'node:path'
 import type { ClusterStatus, Verified } from '../../src/admin/api/cluster.ts'
 import { readToken, tokenFileOf } from '../../src/base/platform/files/admin-files.ts'
 import { initCluster } from '../../src/base/platform/identity/cluster-directory.ts'
+import { isLoopback } from '../../src/node/config/listener.ts'
 import { freePort, main, Program, readListeners, temporary } from './program.ts'
 import { pollTimeoutMs } from './timeouts.ts'
 
@@ -215,6 +216,7 @@ export class Node {
 
   #run(words: readonly string[]): Program {
     const [program, ...args] = [...this.place.commandPrefix, process.execPath, this.main, ...words]
-    return new Program(program!, args, { env: this.env })
+    const isPublic = !isLoopback(this.place.host)
+    return new Program(program!, args, { env: { ...(isPublic && { GODWIT_ADMIN_ALLOW_PUBLIC: 'true' }), ...this.env } })
   }
 }

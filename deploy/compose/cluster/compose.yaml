@@ -1,7 +1,7 @@
 # Three nodes with a PostgreSQL replica, plus Prometheus and Grafana. The "setup" service creates all secrets.
 #
 #   docker compose up -d
-#   docker compose exec a godwit users add ann
+#   docker compose exec a godwit users add ann --group admins
 #   for node in a b c; do docker compose exec $node godwit config reload; done
 #   docker compose exec a cat /secrets/grafana-password   # for the user admin
 #

@@ -1,9 +1,13 @@
 listeners:
   - url: tcp://0.0.0.0:1883
 
-# Every client must authenticate. Without "permissions", every user can access all topics.
+# Every client must authenticate.
 auth:
   users: /secrets/users.yaml
+
+# The ACL rules are in the built-in database: see "godwit acl ls". In a new installation, the group
+# admins may use all topics, and other users those under devices/NAME.
+permissions: stored
 
 cluster:
   directory: /secrets/cluster
@@ -17,6 +21,6 @@ replica:
 # Prometheus connects from another container.
 admin:
   listen: 0.0.0.0:18083
+  allowPublic: true
   tokens:
     - { file: /secrets/metrics-token, scope: metrics }
-allowPublic: true

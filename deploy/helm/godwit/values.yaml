@@ -31,6 +31,9 @@ config:
     #   tls: { cert: /secrets/tls.crt, key: /secrets/tls.key }
   auth:
     users: /secrets/users.yaml
+  # By default the ACL rules are in the built-in database. In a new installation, the first user and the group admins
+  # may use all topics, and other users those under devices/NAME. List your own rules here, or allow everything:
+  # permissions: allow-all
   limits:
     # Load balancers may drop a connection that is idle for four minutes. TCP keepalive probes prevent that.
     probeSeconds: 120

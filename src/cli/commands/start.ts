@@ -42,14 +42,14 @@ export function startCommand(io: Io): Command {
 }
 
 const startHelp = `
-It uses ./godwit.yaml if that exists, unless you specify another file or another data directory.
+It uses ./godwit.yaml if that exists, unless you specify another file.
 
 Options override environment variables, and variables override the configuration file. The variables are GODWIT_LISTEN
 (separate addresses with commas), GODWIT_DATA, GODWIT_CONFIG, GODWIT_LOG_LEVEL, GODWIT_ALLOW_PUBLIC, GODWIT_DURABILITY,
-GODWIT_OVERFLOW, GODWIT_REPLICA, and for keys like limits.packetBytes GODWIT_LIMITS_PACKET_BYTES.
+GODWIT_OVERFLOW, GODWIT_PERMISSIONS, GODWIT_REPLICA, and for keys like limits.packetBytes GODWIT_LIMITS_PACKET_BYTES.
 
 GODWIT_FIRST_USER enables authentication, and adds this user once, with the password from GODWIT_FIRST_PASSWORD_FILE or
-GODWIT_FIRST_PASSWORD.
+GODWIT_FIRST_PASSWORD. A new broker without ACL rules also gets those of godwit init, with full rights for this user.
 
 SIGTERM or SIGINT disconnects the clients and stops the broker; a second signal stops it immediately. SIGHUP reads the
 configuration again.`

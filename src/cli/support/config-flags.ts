@@ -1,8 +1,7 @@
 import type { Command } from 'commander'
 import { logLevels } from '../../admin/api/log-level.ts'
-import { anyOf, ConfigOption, localFiles } from './config-option.ts'
+import { ConfigOption } from './config-option.ts'
 import { repeated } from './flags.ts'
-import type { Io } from './io.ts'
 
 /** The flags that override the configuration. `start` uses them, and commands that show what it would do. */
 export function configFlags(command: Command): Command {
@@ -17,7 +16,7 @@ export function configFlags(command: Command): Command {
       '--durability <class>',
       'default durability class (what an acknowledgement waits for): replicated, fsync, os, memory',
     )
-    .addOption(new ConfigOption('configuration file: YAML, or a mosquitto.conf', otherData))
+    .addOption(new ConfigOption('configuration file: YAML, or a mosquitto.conf'))
     .option('--cluster <directory>', 'cluster directory, created by godwit cluster init')
     .option('--node <name>', "this node's name in the cluster; must be unique and stay the same across restarts")
     .option('--cluster-listen <host:port>', 'address to listen on for connections from other nodes')
@@ -30,13 +29,4 @@ export function configFlags(command: Command): Command {
     .option('--admin <host:port>', 'REST API address, lan for the local network, or off')
     .option('--log-level <level>', `minimum severity to log: ${logLevels.join(', ')}`)
     .option('--allow-public', 'allow connections from other machines even though authentication is off')
-}
-
-/** Only another data directory leaves out the local file, so that its data is never served without its log-ins and rules. */
-async function otherData(flags: Readonly<Record<string, unknown>>, env: Io['env']): Promise<string | undefined> {
-  const [local] = localFiles()
-  const data = (flags['data'] as string | undefined) ?? (env['GODWIT_DATA'] || undefined)
-  if (local === undefined || data === undefined || env['GODWIT_CONFIG']) return undefined
-  const { mayUseData } = await import('../commands/config/location.ts')
-  return mayUseData(local, data, env) ? undefined : anyOf('--data', 'GODWIT_DATA')(flags, env)
 }

@@ -18,12 +18,15 @@ export interface AdminConfig extends AdminAddress {
   readonly tokens?: readonly { readonly file: string; readonly scope: Scope }[]
 }
 
+export const adminAllowPublic = 'admin: { allowPublic: true } or GODWIT_ADMIN_ALLOW_PUBLIC=true'
+
 const defaultAddress: HostPort = { host: '127.0.0.1', port: defaultAdminPort }
 
 interface AdminInput {
   readonly flags: Overrides['admin']
   readonly env: Overrides['admin']
   readonly file: ParsedFile | undefined
+  /** The top-level setting. */
   readonly allowPublic: boolean
   /** There is a data directory for the token. */
   readonly onDisk: boolean
@@ -56,12 +59,19 @@ export function adminListener(given: AdminInput, problems: Problem[]): AdminConf
         'the REST API keeps its API token in the data directory, but there is none with durability memory. ' +
         'Set a token file with GODWIT_ADMIN_TOKEN_FILE or admin.tokenFile, or choose durability os or fsync',
     })
-  if (!allowPublic && !address.lan && !isLoopback(address.host))
+  if (!allowPublic && needsAllowPublic(given))
     problems.push({
       ...place,
-      message: `${hostPortText(address)} is open to other machines, and the API token would cross the network unencrypted. To open it only to your local network, use ${lanText(address)} instead. To open it to everyone: --allow-public, GODWIT_ALLOW_PUBLIC=true or allowPublic: true`,
+      message: `${hostPortText(address)} is open to other machines, and the API token would cross the network unencrypted. To open it only to your local network, use ${lanText(address)} instead. To open it to everyone: ${adminAllowPublic}`,
     })
   return { ...address, chosen: true, tokenFile, ...more }
+}
+
+/** Whether the REST API is open to all machines, and `admin.allowPublic` does not allow that. */
+export function needsAllowPublic({ flags, env, file }: Pick<AdminInput, 'flags' | 'env' | 'file'>): boolean {
+  const inFile = file?.values.admin
+  const address = flags.listen ?? env.listen ?? inFile?.listen ?? 'off'
+  return address !== 'off' && !address.lan && !isLoopback(address.host) && !(env.allowPublic ?? inFile?.allowPublic)
 }
 
 function lanText({ port }: HostPort): string {

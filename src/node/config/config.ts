@@ -10,11 +10,12 @@ import { type ConfiguredTenants, noTenants } from '../../clients/limits/tenants.
 import type { TemporaryRefusals } from '../../mqtt/refused-connect.ts'
 import type { Overflow } from '../../sessions/outbox-context.ts'
 import type { Durability } from '../../store/port.ts'
-import { type AdminConfig, adminListener } from './admin.ts'
+import type { Hooks } from '../../clients/connections/hooks.ts'
+import { type AdminConfig, adminListener, needsAllowPublic } from './admin.ts'
 import { type AuthConfig, authOf, listenerAuthOf } from './auth.ts'
 import { type ClusterConfig, clusterOf } from './cluster.ts'
 import { type Connectors, connectorsOf } from './connectors.ts'
-import { dataOf, dataWarningOf } from './data-directory.ts'
+import { checkData, dataOf } from './data-directory.ts'
 import { type DevicesConfig, devicesOf } from './devices.ts'
 import { durabilitiesOf } from './durability.ts'
 import { type ParsedFile, parseFile, withoutPastedSecret } from './file.ts'
@@ -32,7 +33,8 @@ import { outputsOf } from './outputs.ts'
 import { givenConnectors, givenDevices, withGivenOutputs } from './outputs/given.ts'
 import type { OutputSections } from './outputs/sections.ts'
 import { type PeopleConfig, peopleOf } from './people.ts'
-import { permissionsOf } from './permissions.ts'
+import { authorizes, listenersWithoutRules } from './open-access.ts'
+import { authorizationOf } from './permissions.ts'
 import { ConfigError, type Problem } from './problem.ts'
 import { connectionRatesOf } from './rates.ts'
 import { type ReplicaConfig, replicaOf } from './replica.ts'
@@ -53,7 +55,7 @@ export interface Config {
   readonly listeners: readonly Listener[]
   /** Data directory; not used when `store` is undefined. */
   readonly data: string
-  /** Why `data` is not the directory that the file sets, if no flag or variable overrides that. */
+  /** Why `data` may not be the intended directory, if no flag or variable sets it. */
   readonly dataWarning?: string | undefined
   /** A database of Mosquitto, which a start imports into an empty data directory. */
   readonly mosquittoDb?: string | undefined
@@ -97,8 +99,10 @@ export interface Config {
   readonly hooks?: HooksConfig | undefined
   /** Audit log of log-ins, refusals and administrative changes; undefined: none. */
   readonly audit: AuditConfig | undefined
-  /** The ACL rules in the configuration file. */
+  /** The ACL rules in the configuration file. Empty: `permissions: stored`. */
   readonly permissions: readonly Rule[] | undefined
+  /** `permissions: allow-all`. */
+  readonly allowsAll?: boolean | undefined
   /** Send rates of clients and users; undefined: unlimited. */
   readonly rates: Rates | undefined
   /** Tenants and their limits. */
@@ -155,6 +159,8 @@ export interface ConfigSources {
   readonly adminByDefault?: boolean
   /** Options of `createBroker`. */
   readonly sections?: OutputSections
+  /** The hooks that were passed to `createBroker`. */
+  readonly hooks?: Hooks
   /** At a reload: the current configuration, for `checkReload`. */
   readonly running?: Running
 }
@@ -179,7 +185,13 @@ export function* readConfig(sources: ConfigSources): Steps<Config> {
 
   const configured = configuredListeners(file)
   const publicByOverride = fromFlags.allowPublic ?? fromEnv.allowPublic
-  const replaced = { listeners: configured, isComplete: !file?.omitsListeners, allowPublic: publicByOverride === true }
+  const publicAsGiven = publicByOverride ?? values?.allowPublic ?? false
+  const adminKeys = { flags: fromFlags.admin, env: fromEnv.admin, file }
+  // A setting that is needed to open the REST API does not show that clients are meant to connect without authentication.
+  const isOnlyForAdmin = publicAsGiven && needsAllowPublic(adminKeys) && !sources.hooks?.authenticate
+  const allowPublic = publicAsGiven && !isOnlyForAdmin
+  const isComplete = !file?.omitsListeners
+  const replaced = { listeners: configured, isComplete, allowPublic: allowPublic && publicByOverride === true }
   const addresses = fromFlags.listeners ?? fromEnv.listeners
   const wanted = addresses?.map((address) => listenerAt(address, replaced, problems)) ?? configured
   const replicaUrl = replicaUrlOf(sources)
@@ -196,24 +208,29 @@ export function* readConfig(sources: ConfigSources): Steps<Config> {
   const listeners = wanted.map((listener, at) =>
     openListener(withNodeHost(listener, cluster?.advertise), byListener[at]!, psks.get(listener), readFile, problems),
   )
-  const allowPublic = publicByOverride ?? values?.allowPublic ?? false
   const hasFirstUser = Boolean(env[firstUserVariables.name])
   const firstUser = running ? undefined : firstUserOf(env, readFile, problems)
   const withoutLogIn = checkTogether(
     wanted,
-    { allowPublic, auth: hasFirstUser || values?.auth !== undefined },
+    { allowPublic, isOnlyForAdmin, auth: hasFirstUser || values?.auth !== undefined },
     problems,
   )
-  const hooks = hooksOf(file, readFile, withoutLogIn, problems)
+  const hooksModule = hooksOf(file, readFile, withoutLogIn, problems)
   checkProxyCertificates(wanted, values?.auth, problems)
   const replica = replicaOf({ override: replicaUrl, file, node: cluster?.node, onDisk, readFile }, problems)
-  const asked = { flags: fromFlags.admin, env: fromEnv.admin, file, allowPublic, onDisk, byDefault: adminByDefault }
+  const asked = { ...adminKeys, allowPublic: publicAsGiven, onDisk, byDefault: adminByDefault }
   const admin = adminListener(asked, problems)
   const asksForCertificates = configured.some(hasCertificates)
   const auth = yield* authOf({ file, readFile, readPieces, asksForCertificates, hasFirstUser }, problems)
   // Also of listeners that are not opened: their rules still apply to their stored sessions.
   const listenerAuth = yield* listenerAuthOf(configured, { file, readFile, readPieces }, problems)
-  const permissions = permissionsOf(file)
+  const access = {
+    ...authorizationOf(file, fromEnv.permissions, { auth, listenerAuth }),
+    auth,
+    listenerAuth,
+    listeners,
+  }
+  const { permissions, allowsAll } = access
   const formats = formatsOf(file, readFile, problems)
   const devicesInFile = devicesOf(file, formats, problems)
   const devices = givenDevices(sources.sections, formats, readFile, problems) ?? devicesInFile
@@ -223,17 +240,26 @@ export function* readConfig(sources: ConfigSources): Steps<Config> {
     ...connectorsOf(file, readFile, problems),
     ...givenConnectors(sources.sections, readFile, problems),
   ]
-  if (running && problems.length === 0)
-    checkReload(running, { file, auth, permissions, listeners, listenerAuth }, problems)
+  if (running && problems.length === 0) checkReload(running, { ...access, file, isOnlyForAdmin }, problems)
+  // A file that cannot be read may have the rules.
+  const withoutRules =
+    problems.some((one) => !withoutLogIn.includes(one)) || authorizes(sources.hooks)
+      ? []
+      : listenersWithoutRules(access, file)
+  const hooks = hooksModule && { ...hooksModule, withoutRules }
+  if (!hooks) problems.push(...withoutRules)
   const limitBytes = values?.memory?.limitBytes ?? (memory && defaultMemoryLimit(memory))
   const limits = { ...defaultLimits, ...(limitBytes && limitsWithin(limitBytes, defaultLimits, memory?.heapBytes)) }
   const destinationEntries = [...(values?.queues ?? []), ...(values?.streams ?? [])]
+  const choosesData = onDisk && (fromFlags.data ?? fromEnv.data) === undefined
+  // A reload keeps the directory of the start.
+  const dataWarning = running ? running.config.dataWarning : choosesData ? checkData(file, env, problems) : undefined
   if (problems.length > 0) throw configError(problems, file)
 
   return {
     listeners,
     data: expandHome(fromFlags.data ?? fromEnv.data ?? dataOf(file, env)),
-    dataWarning: onDisk && (fromFlags.data ?? fromEnv.data) === undefined ? dataWarningOf(file, env) : undefined,
+    dataWarning,
     mosquittoDb: file && values?.mosquittoDb && besideFile(file.source, values.mosquittoDb),
     store: onDisk
       ? {
@@ -265,6 +291,7 @@ export function* readConfig(sources: ConfigSources): Steps<Config> {
     hooks,
     audit: file && values?.audit && auditOf(file.source, values.audit.file),
     permissions,
+    allowsAll,
     rates: values?.rates,
     tenants: values?.tenants ?? noTenants,
     tracing,

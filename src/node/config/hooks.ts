@@ -11,6 +11,8 @@ export interface HooksConfig {
   readonly place: ProblemPlace
   /** The listeners that are open to other machines, unless the module exports `authenticate`. */
   readonly withoutLogIn: readonly Problem[]
+  /** The listeners that are open to other machines and have no rules, unless the module exports a hook that authorizes. */
+  readonly withoutRules: readonly Problem[]
 }
 
 /** @param withoutLogIn added to `problems` if there is no module */
@@ -19,7 +21,7 @@ export function hooksOf(
   readFile: ReadFile,
   withoutLogIn: readonly Problem[],
   problems: Problem[],
-): HooksConfig | undefined {
+): Omit<HooksConfig, 'withoutRules'> | undefined {
   if (file?.values.hooks === undefined) return void problems.push(...withoutLogIn)
   const place = file.where(['hooks'])
   const path = besideFile(file.source, file.values.hooks)

@@ -1,6 +1,7 @@
 import { parseHostPort } from '../../base/util/host-port.ts'
 import { definedOnly } from '../../base/util/defined-only.ts'
 import type { Durability } from '../../store/port.ts'
+import { adminAllowPublic } from './admin.ts'
 import type { ParsedFile, ProblemPlace } from './file.ts'
 import { besideFile, type ReadFile, tryRead } from './files.ts'
 import {
@@ -202,7 +203,11 @@ function checkHosts(
 /** Checks that need all listeners: ports used twice, and public access without log-in. @returns the problems of the second kind */
 export function checkTogether(
   listeners: readonly RequestedListener[],
-  { allowPublic, auth: hasGeneralAuth }: { readonly allowPublic: boolean; readonly auth: boolean },
+  {
+    allowPublic,
+    isOnlyForAdmin,
+    auth: hasGeneralAuth,
+  }: Readonly<Record<'allowPublic' | 'isOnlyForAdmin' | 'auth', boolean>>,
   problems: Problem[],
 ): Problem[] {
   const withoutLogIn: Problem[] = []
@@ -226,7 +231,10 @@ export function checkTogether(
     const why = auth
       ? 'accepts anonymous clients (allowAnonymous)'
       : `clients do not have to authenticate (${settings})`
-    withoutLogIn.push({ ...place, message: `${url} is open to other machines, and ${why}. ${howToOpen(place)}` })
+    const how = isOnlyForAdmin
+      ? `allowPublic opens only the REST API here. To open both, also set ${adminAllowPublic}`
+      : howToOpen(place)
+    withoutLogIn.push({ ...place, message: `${url} is open to other machines, and ${why}. ${how}` })
   }
   return withoutLogIn
 }

@@ -9,6 +9,7 @@ import type { Durability } from '../../store/port.ts'
 import { issueText } from './file.ts'
 import { firstUserVariables } from './first-user.ts'
 import type { ListenAddress } from './listener.ts'
+import type { PermissionsMode } from './permissions.ts'
 import type { Problem } from './problem.ts'
 import { fields, type FileAdmin, type FileCluster } from './schema.ts'
 import { isSecretName } from './secrets.ts'
@@ -40,6 +41,7 @@ export interface Overrides {
   readonly data: string | undefined
   readonly logLevel: LogLevel | undefined
   readonly allowPublic: boolean | undefined
+  readonly permissions: PermissionsMode | undefined
   readonly durability: Durability | undefined
   readonly overflow: Overflow | undefined
   readonly temporaryRefusals: TemporaryRefusals | undefined
@@ -64,6 +66,7 @@ export const variables: ReadonlySet<string> = new Set([
   'GODWIT_CONFIG',
   'GODWIT_LOG_LEVEL',
   'GODWIT_ALLOW_PUBLIC',
+  'GODWIT_PERMISSIONS',
   'GODWIT_DURABILITY',
   'GODWIT_OVERFLOW',
   'GODWIT_REPLICA',
@@ -154,6 +157,7 @@ function readOverrides(problems: Problem[], given: (key: string, field: z.ZodTyp
     data: read('data', fields.data),
     logLevel: read('logLevel', fields.logLevel),
     allowPublic: read('allowPublic', fields.allowPublic),
+    permissions: read('permissions', fields.permissions),
     durability: read('durability', fields.durability),
     overflow: read('overflow', fields.overflow),
     temporaryRefusals: read('temporaryRefusals', fields.temporaryRefusals),

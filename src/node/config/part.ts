@@ -5,7 +5,7 @@ import { type AuthConfig, authOf } from './auth.ts'
 import type { Config, ConfigSources } from './config.ts'
 import { type ParsedFile, parseFile } from './file.ts'
 import { tryRead } from './files.ts'
-import { permissionsOf } from './permissions.ts'
+import { authorizationOf } from './permissions.ts'
 import { ConfigError, type Problem } from './problem.ts'
 import { checkReload, type Running } from './reload.ts'
 
@@ -79,7 +79,7 @@ function withDefinitions(
   const changed = sections.map((section) => [section, (file.written as Record<string, unknown>)[section]] as const)
   const entries = Object.entries({ ...(config.file!.written as object), ...Object.fromEntries(changed) })
   const written = Object.fromEntries(entries.filter(([, value]) => value !== undefined))
-  const next = sections.reduce((sum, section): Config => ({ ...sum, ...valuesOf(section, file) }), {
+  const next = sections.reduce((sum, section): Config => ({ ...sum, ...valuesOf(section, file, config) }), {
     ...config,
     file: { ...config.file!, text, written },
   } as Config)
@@ -87,9 +87,9 @@ function withDefinitions(
   return next
 }
 
-function valuesOf(section: string, file: ParsedFile): Partial<Config> {
+function valuesOf(section: string, file: ParsedFile, config: Config): Partial<Config> {
   const { tenants = noTenants, queues = [], streams = [] } = file.values
-  if (section === 'permissions') return { permissions: permissionsOf(file) }
+  if (section === 'permissions') return authorizationOf(file, undefined, config)
   if (section === 'tenants') return { tenants }
   const destinations = new Map([...queues, ...streams])
   return { destinations: destinations.size > 0 ? destinations : undefined }

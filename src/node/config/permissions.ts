@@ -18,7 +18,7 @@ import type { Config } from './config.ts'
 import type { ParsedFile } from './file.ts'
 import type { Problem } from './problem.ts'
 import { spellingMistakes } from './rule-review/spelling.ts'
-import { externalRuleSourcesAt, uncoveredWarnings } from './rule-sources.ts'
+import { aclAt, configuresRules, externalRuleSourcesAt, uncoveredWarnings } from './rule-sources.ts'
 import { nonEmptyText, object } from './schema-parts.ts'
 import { didYouMean } from './suggest.ts'
 
@@ -125,7 +125,38 @@ const rule = object(
 /**
  * Permission rules. An empty list is refused, because it is ambiguous: everything or nothing could be allowed.
  */
-export const permissionsSchema = z.array(rule, 'must be a list of rules').min(1, 'must list a rule, or be omitted')
+export const permissionsSchema = z
+  .array(rule, 'must be a list of rules, allow-all or stored')
+  .min(1, 'must list a rule, or be omitted')
+
+const modes = ['allow-all', 'stored'] as const
+export type PermissionsMode = (typeof modes)[number]
+export const permissionsMode = z.enum(modes, 'must be allow-all or stored')
+
+/** The key `permissions`. A union would hide which rule has a mistake, so a mode counts as no list, and `permissionsModeOf` reads it. */
+export const permissionsSection = z.preprocess(
+  (given) => (permissionsMode.safeParse(given).success ? undefined : given),
+  permissionsSchema.optional(),
+)
+
+/** `permissions` and `allowsAll` of a configuration. The variable never replaces rules. */
+export function authorizationOf(
+  file: ParsedFile | undefined,
+  variable: PermissionsMode | undefined,
+  auths: Pick<Config, 'auth' | 'listenerAuth'>,
+): Pick<Config, 'permissions' | 'allowsAll'> {
+  const permissions = permissionsOf(file)
+  if (permissions) return { permissions, allowsAll: false }
+  // A mosquitto.conf without any rules does not say that stored rules should stop restricting its clients.
+  const isImplied = file?.notes !== undefined && !configuresRules({ ...auths, permissions })
+  const mode = variable ?? (isImplied ? undefined : permissionsModeOf(file))
+  return { permissions: mode === 'stored' ? [] : undefined, allowsAll: mode === 'allow-all' }
+}
+
+/** Undefined: the file lists rules, or lacks the key. */
+export function permissionsModeOf(file: Pick<ParsedFile, 'written'> | undefined): PermissionsMode | undefined {
+  return permissionsMode.safeParse((file?.written as { permissions?: unknown } | undefined)?.permissions).data
+}
 
 /** The rules of a file with their places; undefined without rules. */
 export function permissionsOf(file: ParsedFile | undefined): readonly Rule[] | undefined {
@@ -151,14 +182,20 @@ export function ruleWarnings(config: Config): Problem[] {
 
 /**
  * The policies of a configuration; empty when everything is allowed.
- * @param own the authentication settings of a listener. Only its own `acl_file` applies to it, as in Mosquitto
+ * @param own the authentication settings of a listener
  */
-export function policiesOf({ permissions, auth }: Pick<Config, 'permissions' | 'auth'>, own = auth): readonly Policy[] {
+export function policiesOf(
+  config: Pick<Config, 'permissions' | 'allowsAll' | 'auth'>,
+  own = config.auth,
+): readonly Policy[] {
+  const { permissions } = config
   // These allow nothing, so a client that gets no rules from such a source is denied.
-  const external = externalRuleSourcesAt(auth, own).map((externalSource): Policy => ({
+  const external = externalRuleSourcesAt(config, own).map((externalSource): Policy => ({
     stages: [],
     always: 0,
     externalSource,
   }))
-  return [permissions && compileRules(permissions), own?.acl, ...external].filter((policy) => policy !== undefined)
+  return [permissions && compileRules(permissions), aclAt(config, own), ...external].filter(
+    (policy) => policy !== undefined,
+  )
 }

@@ -2,8 +2,10 @@ import type { AuthConfig } from './auth.ts'
 import type { Config } from './config.ts'
 import type { ParsedFile } from './file.ts'
 import { isLoopback, type Listener } from './listener.ts'
+import { howToAllowAll } from './open-access.ts'
+import { permissionsModeOf } from './permissions.ts'
 import type { Problem } from './problem.ts'
-import { externalRuleSources, externalRuleSourcesAt } from './rule-sources.ts'
+import { externalRuleSources, externalRuleSourcesAt, hasRulesAt } from './rule-sources.ts'
 
 /** State before a reload. */
 export interface Running {
@@ -13,7 +15,9 @@ export interface Running {
   readonly open: readonly Listener[]
 }
 
-interface Next extends Pick<Config, 'listeners' | 'listenerAuth'> {
+interface Next extends Pick<Config, 'listeners' | 'listenerAuth' | 'allowsAll'> {
+  /** `allowPublic` is needed to open the REST API, so it says nothing about clients. */
+  readonly isOnlyForAdmin?: boolean
   readonly file: ParsedFile | undefined
   readonly auth: AuthConfig | undefined
   readonly permissions: Config['permissions']
@@ -31,12 +35,14 @@ export function checkReload({ config, open }: Running, { file, ...next }: Next, 
     const message = `${gone.url} is open, but has been removed or omitted; closing it requires a restart`
     return void problems.push({ ...file.where([]), message })
   }
-  const faults = open.flatMap((listener) => ownAuthFault(listener, config, next) ?? pskFault(listener, next) ?? [])
+  const faults = open.flatMap(
+    (listener) => ownAuthFault(listener, config, next, file) ?? pskFault(listener, next) ?? [],
+  )
   for (const message of faults) problems.push({ ...file.where(['listeners']), message })
   if (faults.length > 0 || open.every(({ authName }) => authName !== undefined)) return
-  const { allowPublic } = file.values
+  const allowPublic = file.values.allowPublic === true && !next.isOnlyForAdmin
   const isIntended = ({ host, port }: Listener): boolean =>
-    allowPublic === true ||
+    allowPublic ||
     (isLoopback(host) && next.listeners.some((now) => now.allowAnonymous && now.host === host && now.port === port))
   const opened =
     config.auth && !next.auth ? open.filter((listener) => listener.authName === undefined && !isIntended(listener)) : []
@@ -45,28 +51,42 @@ export function checkReload({ config, open }: Running, { file, ...next }: Next, 
       ...file.where([]),
       message:
         `auth is missing: clients could connect to ${url} without authentication. If this is intended, ` +
-        (isLoopback(host) ? 'list it with allowAnonymous: true' : 'add: allowPublic: true'),
+        (isLoopback(host)
+          ? 'list it with allowAnonymous: true'
+          : `add: ${next.isOnlyForAdmin ? 'admin: { allowPublic: true }' : 'allowPublic: true'}`),
     })
-  if (opened.length > 0 || !hasRules(config) || hasRules(next)) return
+  if (opened.length > 0 || !losesRules(config, next, file, undefined)) return
   const [external] = externalRuleSources(config.auth)
   problems.push({
     ...file.where([]),
-    message:
-      `${external ? `${external} is` : 'permissions are'} missing: every client could do everything. If this is intended, add a rule: ` +
-      "{ effect: allow, who: everybody, actions: [publish, retain, will, subscribe, shared, receive], topics: ['#'] }",
+    message: `${external ? `${external} is` : 'permissions are'} missing: every client could do everything. ${howToConfirm(file)}`,
   })
 }
 
 /** Why the new configuration does not say which log-ins and rules an open listener has. */
-function ownAuthFault({ url, authName }: Listener, config: Config, next: Omit<Next, 'file'>): string | undefined {
+function ownAuthFault(
+  { url, authName }: Listener,
+  config: Config,
+  next: Omit<Next, 'file'>,
+  file: ParsedFile,
+): string | undefined {
   if (!config.listenerAuth && !next.listenerAuth) return undefined
   if (!next.listeners.some((now) => now.url === url && now.authName === authName))
     return `${url} is open: removing or renaming it, or adding or removing its auth, requires a restart`
-  if (authName === undefined) return undefined
-  const isRestricted = (one: Omit<Next, 'file'>): boolean => hasRules(one, one.listenerAuth?.get(authName))
-  if (!isRestricted(config) || isRestricted(next)) return undefined
-  const [source = 'acl_file'] = externalRuleSourcesAt(config.auth, config.listenerAuth?.get(authName))
-  return `the ${source} of ${url} is missing: its clients could do everything. If this is intended, restart the broker`
+  if (authName === undefined || !losesRules(config, next, file, authName)) return undefined
+  const [source = 'acl_file'] = externalRuleSourcesAt(config, config.listenerAuth?.get(authName))
+  return `the ${source} of ${url} is missing: its clients could do everything. ${howToConfirm(file)}`
+}
+
+/** Only a new `permissions: allow-all` confirms it: one that was there before is meant for other listeners. */
+function losesRules(config: Config, next: Omit<Next, 'file'>, file: ParsedFile, authName: string | undefined): boolean {
+  const isConfirmed =
+    next.allowsAll === true && !config.allowsAll && permissionsModeOf(file) === 'allow-all' && !file.notes
+  return hasRulesAt(config, authName) && !hasRulesAt(next, authName) && !isConfirmed
+}
+
+function howToConfirm(file: ParsedFile): string {
+  return file.notes || permissionsModeOf(file) ? 'If this is intended, restart the broker' : howToAllowAll(file.source)
 }
 
 /** Pre-shared keys decide which engine serves a listener. */
@@ -74,8 +94,4 @@ function pskFault({ url, tls }: Listener, { listeners }: Pick<Next, 'listeners'>
   const entries = listeners.filter((now) => now.url === url)
   if (entries.length === 0 || entries.some((now) => !now.tls?.psk === !tls?.psk)) return undefined
   return `${url} is open: adding or removing its pre-shared keys (tls.psk) requires a restart`
-}
-
-function hasRules({ permissions, auth }: Pick<Next, 'permissions' | 'auth'>, own = auth): boolean {
-  return permissions !== undefined || own?.acl !== undefined || externalRuleSourcesAt(auth, own).length > 0
 }

@@ -21,32 +21,52 @@ export function externalRuleSources(auth: ExternalRules | undefined): string[] {
   ]
 }
 
+type GeneralAccess = Pick<Config, 'allowsAll' | 'auth'>
+
 /**
- * As `externalRuleSources`, for a listener. One with its own `auth` accepts no tokens, and uses the database only for certificates and
- * pre-shared keys. Otherwise it is independent of these sources, as with Mosquitto's `per_listener_settings`.
+ * Whether a listener with its own `auth` ignores the rule sources in the general one, as with Mosquitto's `per_listener_settings`.
+ * It does if it has its own `acl_file`, or with `permissions: allow-all`.
  */
-export function externalRuleSourcesAt(auth: AuthConfig | undefined, own: AuthConfig | undefined): string[] {
-  if (own === auth) return externalRuleSources(auth)
-  return (own?.certificate ?? own?.psk) ? externalRuleSources({ sql: auth?.sql }) : []
+function isIndependent({ allowsAll, auth }: GeneralAccess, own: AuthConfig | undefined): boolean {
+  return own !== auth && (allowsAll === true || own?.acl !== undefined)
 }
 
-type AccessConfig = Pick<Config, 'permissions' | 'auth' | 'listenerAuth' | 'listeners'>
+/** The `acl_file` of the listeners with this `auth`. */
+export function aclAt(config: GeneralAccess, own: AuthConfig | undefined): AuthConfig['acl'] {
+  return (isIndependent(config, own) ? own : config.auth)?.acl
+}
+
+/** As `externalRuleSources`, for a listener. An independent one still uses the database for certificates and pre-shared keys. */
+export function externalRuleSourcesAt(config: GeneralAccess, own: AuthConfig | undefined): string[] {
+  if (!isIndependent(config, own)) return externalRuleSources(config.auth)
+  return (own?.certificate ?? own?.psk) ? externalRuleSources({ sql: config.auth?.sql }) : []
+}
+
+type RuleSources = Pick<Config, 'permissions' | 'allowsAll' | 'auth' | 'listenerAuth'>
+type AccessConfig = RuleSources & Pick<Config, 'listeners'>
+
+/** Whether the configuration has a source of rules for the listeners with this `authName`. */
+export function hasRulesAt(config: RuleSources, authName: string | undefined): boolean {
+  const own = authName === undefined ? config.auth : config.listenerAuth?.get(authName)
+  return (config.permissions ?? aclAt(config, own)) !== undefined || externalRuleSourcesAt(config, own).length > 0
+}
 
 /** Whether the configuration has a source of rules for any listener. */
-export function configuresRules({ permissions, auth, listenerAuth }: AccessConfig): boolean {
+export function configuresRules({ permissions, auth, listenerAuth }: RuleSources): boolean {
   const hasAclFile = [auth, ...(listenerAuth?.values() ?? [])].some((one) => one?.acl)
   return permissions !== undefined || hasAclFile || externalRuleSources(auth).length > 0
 }
 
 /** Warns of clients that can connect, but for which the configuration has no source of rules. */
-export function uncoveredWarnings({ permissions, auth, listenerAuth, listeners }: AccessConfig): Problem[] {
+export function uncoveredWarnings(config: AccessConfig): Problem[] {
+  const { permissions, auth, listenerAuth, listeners } = config
   const [source] = externalRuleSources(auth)
   if (!auth || source === undefined || permissions) return []
   const hasSqlRules = externalRuleSources({ sql: auth.sql }).length > 0
   const uncovered = new Set(
     listeners.flatMap(({ url, authName, allowAnonymous }) => {
       const own = authName === undefined ? auth : listenerAuth?.get(authName)
-      if (!own || own.acl || externalRuleSourcesAt(auth, own).length === 0) return []
+      if (!own || aclAt(config, own) || externalRuleSourcesAt(config, own).length === 0) return []
       return [...(allowAnonymous ? [`anonymous clients of ${url}`] : []), ...clientsWithoutRules(own, hasSqlRules)]
     }),
   )

@@ -14,7 +14,7 @@ import { address, durability, listenerSchema, maxConnections } from './listener-
 import { logToSchema } from './log.ts'
 import { fileName, flag, object } from './schema-parts.ts'
 import { peopleKeys, scopeSchema } from './people.ts'
-import { permissionsSchema } from './permissions.ts'
+import { permissionsMode, permissionsSection } from './permissions.ts'
 import { memorySchema } from './memory.ts'
 import { bridgesSchema } from './bridges.ts'
 import { connectorsSchema } from './connectors.ts'
@@ -280,6 +280,7 @@ export const fields = {
   allowPublic: flag.describe(
     'Allows a listener to accept connections from other hosts without requiring authentication.',
   ),
+  permissions: permissionsMode,
   durability: durability.describe(
     'What the broker waits for before it acknowledges a message: `fsync` waits until the message is ' +
       'synced to disk, `os` waits until it is written, and `memory` does not wait. With a `replica`, the ' +
@@ -342,6 +343,9 @@ export const fields = {
   },
   admin: {
     listen: adminListen,
+    allowPublic: flag.describe(
+      'Allows `listen` to be an address that every machine can reach, although API tokens cross the network unencrypted.',
+    ),
     tokenFile: fileName.describe(
       'File that contains the API token. It is created if it does not exist. Default: `admin-token` in the ' +
         'data directory. Without a data directory, the REST API is enabled only if this is set.',
@@ -459,11 +463,12 @@ export const fileSchema = object(
           'and subscriptions. Changes require a restart.',
       ),
     audit: audit.optional().describe('Audit log of authentications, rejections and administrative changes.'),
-    permissions: permissionsSchema
+    permissions: permissionsSection
       .optional()
       .describe(
-        'Authorization (ACL) rules. Without rules, everything is allowed. With rules, anything that no rule ' +
-          'allows is denied.',
+        'Authorization (ACL) rules: anything that no rule allows is denied. Instead of a list, `stored` uses only the ' +
+          'rules in the built-in database, and `allow-all` allows everything, `$` topics included. A listener that other ' +
+          'machines can reach needs rules or one of these values.',
       ),
     rates: ratesSchema.optional().describe('Rate limits for connections and messages.'),
     queues: destinationsSchema('queue')

@@ -56,8 +56,9 @@ export function settingsWithSecrets(config: Config, given: GivenSources, withLin
     if (key.key.includes('[]') || key.key.includes('NAME')) return []
     const written = bySection.get(sectionOf(key.key)) ?? []
     const override = overrideOf(key, given)
-    if (override) return [override]
-    if (key.key === 'data' && config.dataWarning)
+    // Rules in the file take precedence over GODWIT_PERMISSIONS.
+    if (override && !(key.key === 'permissions' && config.permissions?.length)) return [override]
+    if (key.key === 'data' && config.dataWarning && given.env['GODWIT_DEFAULT_DATA'])
       return [{ key: 'data', value: config.data, source: 'GODWIT_DEFAULT_DATA' }]
     const inFile = written.filter((setting) => isWithin(setting.key, key.key))
     if (inFile.length > 0) return key.schema.properties ? [] : inFile

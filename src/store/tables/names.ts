@@ -111,6 +111,8 @@ export const tableNumbers = {
   'used-passwords': 154,
   /** The names that have logged in with a certificate while they were listed as users. */
   'listed-names': 124,
+  /** The listeners for which the configuration has had ACL rules. */
+  'restricted-listeners': 125,
   /** When each target was last banned. */
   'past-bans': 122,
   /** How far new subscriptions of persistent sessions have got their retained messages. */

@@ -1,7 +1,7 @@
-import { mkdirSync, writeFileSync } from 'node:fs'
+import { mkdirSync, realpathSync, writeFileSync } from 'node:fs'
 import { join, resolve } from 'node:path'
-import { expect, test } from 'vitest'
-import { defaultsFrom, mayUseData } from '../../../src/cli/commands/config/location.ts'
+import { expect, onTestFinished, test } from 'vitest'
+import { defaultsFrom } from '../../../src/cli/commands/config/location.ts'
 import { readTextFile } from '../../../src/cli/support/read-file.ts'
 import { loadConfig } from '../../../src/node/config/config.ts'
 import { temporary } from '../../support/program.ts'
@@ -49,7 +49,30 @@ test.for([
   expect(chosen({ data: '/flag' }, { GODWIT_DATA: '/variable' })).toEqual(['/flag', false])
 })
 
-test('--data with either directory keeps the authentication of the local file', () => {
-  const { config, image, env } = prepare('data', true)
-  expect([image, '/mounted/godwit', '/other'].map((data) => mayUseData(config, data, env))).toEqual([true, true, false])
+test.for<[stores: string[], text: string, data: string | undefined, outcome: 'starts' | 'warns' | 'stops']>([
+  [[], '', undefined, 'starts'],
+  [['beside'], '', undefined, 'starts'],
+  [['shell'], '', undefined, 'stops'],
+  [['shell', 'beside'], '', undefined, 'warns'],
+  [['shell'], 'data: godwit-data', undefined, 'starts'],
+  [['shell'], '', '/flag', 'starts'],
+  [['shell'], 'durability: memory', undefined, 'starts'],
+])('stores in %j, the file %j and --data %s: the broker %s', ([stores, text, data, outcome]) => {
+  const folder = realpathSync(temporary())
+  for (const name of ['shell', 'beside']) mkdirSync(join(folder, name, 'godwit-data'), { recursive: true })
+  for (const name of stores) writeFileSync(join(folder, name, 'godwit-data/store.json'), '{}')
+  const config = join(folder, 'beside/godwit.yaml')
+  writeFileSync(config, text)
+  const before = process.cwd()
+  process.chdir(join(folder, 'shell'))
+  onTestFinished(() => process.chdir(before))
+  const load = () => loadConfig({ flags: { config, data }, env: {}, readFile: readTextFile })
+  const line = `data: "${join(folder, 'shell/godwit-data')}"`
+  if (outcome === 'stops') return expect(load).toThrow(line)
+  const { data: used, dataWarning } = load()
+  expect([used, dataWarning?.includes(line)]).toEqual([
+    data ?? join(folder, 'beside/godwit-data'),
+    outcome === 'warns' || undefined,
+  ])
+  if (data === undefined) expect(defaultsFrom(config, {}, {}).data).toBe(used)
 })

@@ -110,5 +110,7 @@ test('with the configuration of the Compose project, a second user is added', as
   const container = await engine.start([...config, ...firstUser])
   await container.output(`godwit pub ${login} -q 1 -t a -m b`)
   await container.output('godwit users add bob', 'another-password')
-  await expect.poll(() => container.exec('godwit pub -u bob -P another-password -q 1 -t a -m b').code).toBe(0)
+  await expect
+    .poll(() => container.exec('godwit pub -u bob -P another-password -q 1 -t devices/bob/a -m b').code)
+    .toBe(0)
 })

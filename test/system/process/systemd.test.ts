@@ -54,6 +54,7 @@ test.skipIf(!canMount).for([
 ] as const)('with %s, the error for a privileged port says %s', async ([variables, advice]) => {
   // In a new network namespace, the ports below 1024 are privileged whatever the machine's setting is.
   const restricted = 'unshare --net setpriv --bounding-set -net_bind_service --inh-caps -net_bind_service'
-  const config = "durability: memory\nallowPublic: true\nlisteners: [{ url: 'tcp://0.0.0.0:883' }]"
+  const config =
+    "durability: memory\nallowPublic: true\npermissions: allow-all\nlisteners: [{ url: 'tcp://0.0.0.0:883' }]"
   expect((await start(variables, config, restricted).ended()).err).toContain(advice)
 })

@@ -83,6 +83,7 @@ values.yaml needs its default here too. A key that is absent from current values
 {{- $_ := set $config "limits" $limits -}}
 {{- end -}}
 {{- if not $config.limits }}{{ $_ := unset $config "limits" }}{{ end -}}
+{{- if not (kindIs "slice" $config.permissions) }}{{ $_ := unset $config "permissions" }}{{ end -}}
 {{- toYaml $config -}}
 {{- end }}
 

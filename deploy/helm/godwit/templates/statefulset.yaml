@@ -57,7 +57,11 @@ spec:
             {{- end }}
             # The probes connect from outside the pod.
             - { name: GODWIT_ADMIN_LISTEN, value: '0.0.0.0:18083' }
-            - { name: GODWIT_ALLOW_PUBLIC, value: 'true' }
+            - { name: GODWIT_ADMIN_ALLOW_PUBLIC, value: 'true' }
+            {{- /* Not in the ConfigMap: during an upgrade, pods with the old image read that too, and accept only a list. */}}
+            {{- if not (kindIs "slice" .Values.config.permissions) }}
+            - { name: GODWIT_PERMISSIONS, value: {{ .Values.config.permissions | default "stored" | quote }} }
+            {{- end }}
             - { name: GODWIT_CLUSTER_DIRECTORY, value: /cluster-directory }
             - { name: GODWIT_CLUSTER_NODE, valueFrom: { fieldRef: { fieldPath: metadata.name } } }
             - { name: GODWIT_CLUSTER_LISTEN, value: '0.0.0.0:7001' }

@@ -3,7 +3,8 @@ import { chmodSync, readFileSync, statSync } from 'node:fs'
 import { isDeepStrictEqual } from 'node:util'
 import { refinementsOf, type Rule, ruleText } from '../../../clients/access/rules/rules.ts'
 import { issueText, parseFile } from '../../../node/config/file.ts'
-import { permissionsSchema } from '../../../node/config/permissions.ts'
+import { allowAllLine } from '../../../node/config/open-access.ts'
+import { permissionsModeOf, permissionsSchema } from '../../../node/config/permissions.ts'
 import { RuleReview } from '../../../node/config/rule-review/review.ts'
 import { definedOnly } from '../../../base/util/defined-only.ts'
 import { changeOwned } from '../../../base/platform/files/owned-file.ts'
@@ -12,7 +13,7 @@ import { applyChanges, definitionsChange } from '../../support/admin/apply.ts'
 import { type ConfigFile, checkEditable, readConfigFile } from '../config/load.ts'
 import { canAsk, confirm } from '../../support/confirm.ts'
 import { CliError, Exit, note, usageError, type Io } from '../../support/io.ts'
-import { escapeControls, shellWord } from '../../support/terminal.ts'
+import { escapeControls } from '../../support/terminal.ts'
 import { notesOf, rankingOf } from './priority.ts'
 import { fileContextOf, warnOfRule } from './review.ts'
 import { withRule } from './rules-text.ts'
@@ -46,7 +47,8 @@ export async function setRule({ effect, ...rest }: RuleArguments, flags: AclSetF
   verify(file, text, rules)
   for (const line of notesOf(ranking)) note(io, escapeControls(line))
   warnOfRule(contextOf(rules), at, io)
-  const isFirst = file.rules.length === 0 && !hasOtherRules(file)
+  const mode = permissionsModeOf(file)
+  const isFirst = mode === undefined ? file.rules.length === 0 && !hasOtherRules(file) : mode === 'allow-all'
   if (isFirst) note(io, 'warning: this is the first ACL rule: anything that no rule allows will be denied')
   if (flags.dryRun) return void io.stdout.write(text)
   // Scripts that set up a broker add their first rule without --yes.
@@ -57,8 +59,6 @@ export async function setRule({ effect, ...rest }: RuleArguments, flags: AclSetF
   await applyChanges([definitionsChange(file, ['permissions'])], flags, io)
 }
 
-const allowAllCommand = "godwit acl set allow publish,retain,will,subscribe,shared,receive '#' --everybody --rule 1"
-
 /** `godwit acl rm`. @throws CliError, ConfigError; the file is unchanged then */
 export async function removeRule(number: number, flags: AclFlags, io: Io): Promise<void> {
   const file = readRulesFile(flags, io)
@@ -67,7 +67,7 @@ export async function removeRule(number: number, flags: AclFlags, io: Io): Promi
     throw new CliError(
       Exit.refused,
       'this is the last rule, and without rules everything is allowed: add another rule first. ' +
-        `To allow all topics that do not begin with $, replace it: ${allowAllCommand} --config ${shellWord(file.source)}`,
+        `To allow everything, replace the rules in ${file.source} with this line: ${allowAllLine}`,
     )
   const text = withRule(file.text, number - 1, undefined)
   verify(file, text, file.rules.toSpliced(number - 1, 1))

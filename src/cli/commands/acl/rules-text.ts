@@ -20,6 +20,8 @@ export function withRule(text: string, at: number, rule: object | undefined): st
     const [start] = root.items.find(({ value }) => value === list)!.key.range
     return changed.slice(0, lineStart(changed, start)) + changed.slice(lineEnd(changed, start))
   }
+  // `allow-all` or `stored`, which the first rule replaces.
+  if (typeof list === 'string') document.set('permissions', document.createNode([]))
   const canAppend =
     !document.directives.docEnd &&
     (root === null || (root.srcToken?.type === 'block-map' && root.srcToken.indent === 0))

@@ -1,4 +1,4 @@
-import { configuredDataOf, dataOf, namesData } from '../../../node/config/data-directory.ts'
+import { dataOf, namesData } from '../../../node/config/data-directory.ts'
 import { type ParsedFile, parseFile } from '../../../node/config/file.ts'
 import { besideFile } from '../../../node/config/files.ts'
 import { hostPortText } from '../../../base/util/host-port.ts'
@@ -6,11 +6,9 @@ import { ConfigError, type Problem } from '../../../node/config/problem.ts'
 import { definedOnly } from '../../../base/util/defined-only.ts'
 import { readDataPath } from '../../../base/platform/files/data-location.ts'
 import { readText } from '../../../base/platform/files/read-file.ts'
-import { isSameDirectory } from '../../../base/platform/files/same-path.ts'
 import type { AdminFlags } from '../../support/admin/client.ts'
 import { Exit, type Io } from '../../support/io.ts'
 import { readWith } from '../../support/read-file.ts'
-import { attempt } from '../../../base/util/attempt.ts'
 
 /** How commands find a node, by the names of their options. */
 type NodeLocation = AdminFlags & { readonly data: string; readonly cluster?: string }
@@ -45,18 +43,4 @@ function parseLeniently(source: string): ParsedFile {
   const part = hasData ? parseFile(source, sections.join(''), []) : undefined
   if (part) return part
   throw new ConfigError(problems)
-}
-
-/** Whether a directory is, or may be, the data directory of a configuration file. Its mistakes must then stop the start. */
-export function mayUseData(source: string, directory: string, env: Io['env']): boolean {
-  const file = attempt(() => parseLeniently(source))
-  if ([dataOf(file, env), configuredDataOf(file, env)].some((own) => isSameDirectory(own, directory))) return true
-  if (file !== undefined) return false
-  const text = attempt(() => readText(source))
-  if (text === undefined) return true
-  // The mistake may be in the key `data` itself, so each value counts.
-  const values = new Set(text.replace(/\b\w+ ?[:=]|^data /gm, '\n').split(/[\n#"',[\]{}]/))
-  return [dataOf(undefined, {}), ...values]
-    .map((value) => value.trim())
-    .some((value) => value !== '' && isSameDirectory(besideFile(source, value), directory))
 }

@@ -44,7 +44,10 @@ export function readInstallation(given: string | undefined, usersOptional: boole
   const usersFile = usersFileOf(config)
   const users = usersFile === undefined ? [] : [...readUsers(usersFile, usersOptional)]
   const entries = Object.fromEntries(users.map(([name, user]) => [name, fieldsOf(user)]))
-  return { config, usersFile, definitions: { users: entries, ...sectionsOf(config.written as DefinitionsFile) } }
+  const written = sectionsOf(config.written as DefinitionsFile)
+  // `allow-all` and `stored` are settings of this broker, and no rules to export or to add to.
+  const permissions = config.values.permissions && written.permissions
+  return { config, usersFile, definitions: { users: entries, ...written, permissions } }
 }
 
 export interface JsonFile {
@@ -78,6 +81,8 @@ export function definitionsIn(
     ...storedProblems(source, definitions),
     ...bindingProblems(source, definitions),
   ]
+  if (typeof definitions['permissions'] === 'string')
+    problems.push({ source, key: 'permissions', message: 'must be a list of rules' })
   for (const key of Object.keys(definitions))
     if (!sections.some((section) => section === key))
       problems.push({ source, key, message: `unknown key${didYouMean(key, sections)}` })
@@ -192,7 +197,7 @@ export function prepareChanges(installation: Installation, changes: readonly Def
   if (changes.some(({ section, action }) => section === 'permissions' && action === 'remove'))
     throw new CliError(
       Exit.refused,
-      `without permissions everything is allowed; if you want that, remove them from ${config.source}`,
+      `without permissions everything is allowed; if you want that, replace them in ${config.source} with "permissions: allow-all"`,
     )
   const writeUsers = async (): Promise<void> => {
     if (ofUsers.length > 0) await changeUsers(usersFile!, (users) => editUsers(users, ofUsers))

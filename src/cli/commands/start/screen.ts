@@ -3,6 +3,7 @@ import { browserUrl, dashboardUrl } from '../../../admin/dashboard/link.ts'
 import type { Config } from '../../../node/config/config.ts'
 import { hostPortText } from '../../../base/util/host-port.ts'
 import { isLoopback, parseAddress, type ListenAddress } from '../../../node/config/listener.ts'
+import { allowAllLine } from '../../../node/config/open-access.ts'
 import { protocolNameOf } from '../../../node/config/protocols.ts'
 import type { RunningNode } from '../../../node/node.ts'
 import { version } from '../../../base/version.ts'
@@ -21,6 +22,7 @@ export function startScreen(node: RunningNode, config: Config, io: Io, startWith
   const logIns = auth !== undefined || listenerAuth !== undefined
   // With permission rules, the example cannot name a topic.
   const rules = config.permissions !== undefined || [auth, ...(listenerAuth?.values() ?? [])].some((one) => one?.acl)
+  const needsRules = config.file !== undefined && !config.file.converted && !rules && !config.allowsAll
   const addresses = urls.map(parseAddress).filter((address) => typeof address !== 'string')
   // A listener for a proxy refuses clients that connect directly.
   const proxied = config.listeners.flatMap(({ proxy, port }) => (proxy ? port : []))
@@ -47,7 +49,7 @@ export function startScreen(node: RunningNode, config: Config, io: Io, startWith
       `  ${invocation} pub ${target} -t ${rules ? 'TOPIC' : 'demo/hello'} -m hi`,
     )
   if (addresses.every(({ host }) => isLoopback(host)))
-    lines.push('', ...localOnlyHint(addresses, logIns, node, startWith))
+    lines.push('', ...localOnlyHint(addresses, logIns, needsRules, node, startWith))
   if (cluster) lines.push('', ...joinHints(cluster, config.file?.name, io))
   return `${lines.join('\n')}\n\n`
 }
@@ -60,6 +62,7 @@ function isForMqtt(address: ListenAddress): boolean {
 function localOnlyHint(
   addresses: readonly ListenAddress[],
   logIns: boolean,
+  needsRules: boolean,
   node: RunningNode,
   startWith: StartWith,
 ): string[] {
@@ -68,6 +71,11 @@ function localOnlyHint(
       'Only this machine can connect. For other machines, add a tls:// listener on an address that they can reach.',
     ]
   const hint = 'Only this machine can connect. To accept clients from other machines without authentication:'
+  if (needsRules)
+    return [
+      hint,
+      `  listen on an address that they can reach, add --allow-public, and add rules or "${allowAllLine}" to the file`,
+    ]
   // --listen replaces all listeners.
   if (addresses.length > 1 || addresses.some((one) => !isForMqtt(one) || one.transport !== 'tcp'))
     return [hint, '  listen on an address that they can reach, and add --allow-public']

@@ -143,6 +143,9 @@ export class Conversion {
         this.#place(isShared && key.startsWith('auth') ? key : `listeners.${at}.${key}`, listener.get(option))
     }
     const isPublic = kept.some(({ allowsAnonymous, hosts }) => allowsAnonymous && !hosts.every(isLoopback))
+    // In Mosquitto a listener without an ACL allows everything, whatever the other listeners have.
+    const needsAllowAll = (one: ConfListener): boolean =>
+      !one.get('acl_file') && !one.goAuth?.aclQuery && Boolean(this.goAuth?.aclQuery ?? !one.hosts.every(isLoopback))
     return {
       listeners: entries.map(({ url, listener }) => ({
         url,
@@ -154,6 +157,7 @@ export class Conversion {
       ...(isPublic && { allowPublic: true }),
       ...(isShared && !isOpen && { auth: withTakeover(kept[0]!.auth) }),
       ...(this.goAuth && { auth: withTakeover(this.goAuth.auth) }),
+      ...(kept.some(needsAllowAll) && { permissions: 'allow-all' }),
       ...(importsUsers && { auth: withTakeover({ users: importedUsersFile }), permissions: [denyAll] }),
     }
   }

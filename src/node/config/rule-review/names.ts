@@ -1,4 +1,5 @@
 import type { Who } from '../../../clients/access/rules/rules.ts'
+import { firstUserGroup } from '../first-user.ts'
 import { didYouMean } from '../suggest.ts'
 import { isList, isNamePattern, type Mistake } from './spelling.ts'
 
@@ -17,8 +18,8 @@ export interface NameSources {
 /** Each suggestion compares a name with all known ones, so their number is limited. */
 const maxComparisons = 200_000
 
-/** `godwit init` writes rules for this group before it has a member. */
-const initialGroup = 'admins'
+/** A new installation has rules for these groups before they have a member. */
+const initialGroups = ['admins', firstUserGroup]
 
 /** The users and groups that rules can name. */
 export class KnownNames {
@@ -76,7 +77,7 @@ export class KnownNames {
     // The subject of a certificate is not a user that could be added.
     if (/(^|,)CN=/.test(name)) return []
     const suggestion = this.#suggestion(kind, name, known)
-    if (suggestion === '' && (coverage === 'some' || (kind === 'group' && name === initialGroup))) return []
+    if (suggestion === '' && (coverage === 'some' || (kind === 'group' && initialGroups.includes(name)))) return []
     const fault = kind === 'user' ? 'there is no user' : 'no user is in the group'
     const unless = coverage === 'some' ? ' outside the built-in database' : ''
     const fix = kind === 'user' ? 'add the user' : 'add a user to it'

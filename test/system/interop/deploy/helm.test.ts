@@ -133,6 +133,17 @@ test('scaling changes no pod, and a change of the configuration does', async (co
   ])
 })
 
+test.for([
+  ['replicaCount=3', 'stored', false],
+  ['config.permissions=allow-all', 'allow-all', false],
+  ['config.permissions[0].effect=allow', undefined, true],
+] as const)('with %s, the permissions are %s', async ([setting, mode, isInFile], context) => {
+  const { StatefulSet, ConfigMap } = await render(tool('helm', context), '--set', setting)
+  const env = new Map(StatefulSet.spec.template.spec.containers[0].env.map(({ name, value }) => [name, value]))
+  expect([env.get('GODWIT_PERMISSIONS'), env.has('GODWIT_ALLOW_PUBLIC')]).toEqual([mode, false])
+  expect(ConfigMap.data['godwit.yaml']!.includes('permissions')).toBe(isInFile)
+})
+
 test('a first user replaces the users file', async (context) => {
   const { StatefulSet } = await render(tool('helm', context), '--set', 'firstUser=ann,config.auth=null')
   const { env } = StatefulSet.spec.template.spec.containers[0]

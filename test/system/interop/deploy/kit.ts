@@ -20,6 +20,9 @@ export function tool(name: string, { skip }: Pick<TestContext, 'skip'>): string 
   return found ?? skip(`${name} is not installed: install it, or install micromamba and run scripts/install-peers.sh`)
 }
 
+/** The rules of a new installation allow it. */
+const ownTopic = `devices/${user.username}/readings`
+
 const dockerfile = readFileSync(join(deploy, 'Dockerfile'), 'utf8')
 const listAfter = (instruction: string): string[] =>
   JSON.parse(new RegExp(`^${instruction} .*?(\\[.*)`, 'm').exec(dockerfile)![1]!) as string[]
@@ -110,18 +113,18 @@ export class Container {
   /** Creates a persistent session with a subscription. */
   async subscribe(): Promise<void> {
     const client = await this.connect({ clientId: 'meter', clean: false })
-    await client.subscribeAsync('readings', { qos: 1 })
+    await client.subscribeAsync(ownTopic, { qos: 1 })
     await client.endAsync()
   }
 
   async publish(payload: string): Promise<void> {
-    await (await this.connect()).publishAsync('readings', payload, { qos: 1 })
+    await (await this.connect()).publishAsync(ownTopic, payload, { qos: 1 })
   }
 
   /** The next message of the session of `subscribe`. */
   async receive(): Promise<string> {
     const login = ['-u', user.username, '-P', user.password]
-    const session = ['-c', '-i', 'meter', '-q', '1', '-t', 'other', '-C', '1', '-W', '60', '-N']
+    const session = ['-c', '-i', 'meter', '-q', '1', '-t', `${ownTopic}/other`, '-C', '1', '-W', '60', '-N']
     return output(this.exec(['mosquitto_sub', '-p', new URL(this.url('mqtt', 1883)).port, ...login, ...session]))
   }
 }
