@@ -106,7 +106,7 @@ export class SubscribeHandler {
     const codes = filters.map((filter) => {
       if (filter === undefined) return Reason.topicFilterInvalid
       if (!session.subscriptions.has(filter)) return Reason.noSubscriptionExisted
-      lsn = this.#remove(from, filter)
+      lsn = this.#consuming.unsubscribe(from, filter)
       return Reason.success
     })
     const { packetId } = packet
@@ -172,11 +172,13 @@ export class SubscribeHandler {
       this.#sizeRefusal(session, request) ??
       (destination && this.#consuming.port.memoryRefusal(from, filter, request.conditions?.partition))
     if (denied || !parsed) {
+      if (existed && request.denied) this.#consuming.review.repeatDenied(from, filter, entry.qos, request.denied)
       answer.why ??= denied?.message
       return void answer.codes.push(this.#refuse(from, entry.filter, denied))
     }
     session.subscribe(filter, packGrant(grant), request.conditions)
     tree.subscribe(session, parsed, grant)
+    this.#consuming.review.granted(from, filter)
     // Shared subscriptions get no retained messages. With retain handling 1 only new subscriptions do [MQTT-3.3.1-9 to -11].
     const asksRetained = entry.retainHandling === 0 || (entry.retainHandling === 1 && !existed)
     const getsRetained = asksRetained && destination === undefined && parsed.group === undefined
@@ -221,7 +223,7 @@ export class SubscribeHandler {
       if (refusal) {
         answer.why ??= refusal.message.replaceAll(address, () => shownAddress(address))
         answer.codes[at] = this.#refuse(from, entry.filter, refusal)
-        this.#remove(from, filter)
+        this.#consuming.unsubscribe(from, filter)
       }
       wait.release()
     }
@@ -233,18 +235,6 @@ export class SubscribeHandler {
   #refuse(from: MqttClient, filter: string, denied: MqttError | undefined): number {
     countRefusedFilter(this.#parts, from, filter, denied)
     return from.version === 5 && denied ? allowedReason(subscribeReasons, denied.reason) : 0x80
-  }
-
-  #remove(from: MqttClient, filter: string): Lsn {
-    const { tree, sessions, observer, cluster } = this.#parts
-    const session = from.session!
-    session.unsubscribe(filter)
-    tree.unsubscribe(session, parseFilter(filter))
-    cluster.retained.unsubscribed(session, filter)
-    this.#consuming.port.unsubscribe(from, filter)
-    const lsn = sessions.recordSubscription(session, filter)
-    if (!from.listener.isProgram) observer.unsubscribed?.(clientIdOf(session.clientId), filter)
-    return lsn
   }
 
   #sizeRefusal(session: Session, { filter, conditions }: RequestedFilter): MqttError | undefined {

@@ -1,5 +1,5 @@
 import type { Message, Slab } from '../base/message/message.ts'
-import type { QoS } from '../base/message/topic.ts'
+import type { QoS, Topic } from '../base/message/topic.ts'
 import type { QueueEntryPages } from '../store/queue-entry-pages.ts'
 import type { Store } from '../store/port.ts'
 import type { Ledger, LosingSubscriber } from './ledger.ts'
@@ -73,4 +73,6 @@ export interface OutboxOwner extends LosingSubscriber {
   sentLarge?(message: Message): void
   /** Whether the next message must wait for an older command. If so, the owner pumps again later. */
   waitsForCommand?(message: Message): boolean
+  /** Whether the subscription of the next message waits to be authorized again. If so, the owner pumps again later. */
+  isSuspended?(topic: Topic): boolean
 }

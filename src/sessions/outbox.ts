@@ -1,5 +1,6 @@
 import type { Message } from '../base/message/message.ts'
 import { assert } from '../base/message/reason.ts'
+import type { Topic } from '../base/message/topic.ts'
 import { Entry, type Lsn } from '../store/port.ts'
 import { MiB } from '../base/util/units.ts'
 import { DeliveryQueue } from './delivery-queue.ts'
@@ -35,6 +36,9 @@ const maxSpan = packetIdCount - 1
 
 /** With so much of a queue in memory, its client gets no more than the normal window. */
 const maxGrownBytes = 4 * MiB
+
+/** One step of `dropDenied`. The dead letters of a turn stay in memory until it ends. */
+const dropStep = { messages: 1000, bytes: MiB }
 
 /**
  * Sends the messages of a `DeliveryQueue` to a client or another node, and handles their acknowledgements.
@@ -367,7 +371,7 @@ export class Outbox extends DeliveryQueue {
       }
       const message = copy?.message ?? this.messageIn(slot)
       assert(message !== undefined, 'a message to be sent is neither in memory nor in the store')
-      if (this.owner.waitsForCommand?.(message) === true) break
+      if (this.owner.waitsForCommand?.(message) === true || this.owner.isSuspended?.(message.topic) === true) break
       const { subscriptionIds, shared } = copy ?? this.optionsIn(slot)!
       this.cursor++
       // A message that has been sent must be completed, even if it has expired [MQTT-4.3.3-7].
@@ -396,6 +400,33 @@ export class Outbox extends DeliveryQueue {
     }
     this.trim()
     return missing
+  }
+
+  /**
+   * Drops some of the denied messages, beginning at number `from`.
+   * @param sender of the connection, whose messages in flight stay. Undefined: the client waits for CONNACK
+   * @returns where the next call continues; undefined: all messages were checked
+   */
+  dropDenied(from: number, isDenied: (topic: Topic) => boolean, sender: OutboxSender | undefined): number | undefined {
+    const { store } = this.context
+    let seq = Math.max(from, this.head + (sender ? this.cursor : 0))
+    for (let count = 0, bytes = 0; seq < this.next; seq = Math.max(seq + 1, this.head)) {
+      const entry = this.entryOf(seq)
+      if ((entry & stateBits) === gone || (entry & stateBits) === released) continue
+      if (++count > dropStep.messages || bytes > dropStep.bytes) return seq
+      const lsn = this.lsnOf(seq)
+      const message = (lsn === 0 ? this.messageAt(seq) : store.readNow(lsn, this.owner.number, seq))?.message
+      bytes += message?.bytes ?? 0
+      if (message === undefined || !isDenied(message.topic)) continue
+      if ((entry & (stateBits | qos2)) !== (sent | qos2)) this.drop(seq, 'not-allowed')
+      else {
+        // As in `#withhold`. Without a sender, `resume` sends the PUBREL.
+        ;(this.withheld ??= new Set()).add(seq)
+        this.pubrec(packetIdOf(seq), 0)
+        sender?.pubrel(packetIdOf(seq))
+      }
+    }
+    return undefined
   }
 
   /** Whether the packet id is in use for a message to the client. */

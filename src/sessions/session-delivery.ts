@@ -144,13 +144,13 @@ export abstract class SessionDelivery extends SessionRights implements LocalSubs
     const { ledger } = this.context
     ledger.copies++
     this.copies++
-    if (!this.mayReceive(message.topic)) return this.#withhold(message)
+    if (!this.mayReceiveNow(message.topic)) return this.#withhold(message, delivery, retain, isLimited, skipsFullQueues)
     // A hook may have delayed the message [MQTT-3.3.2-5].
     if (message.expiresAtMs !== Infinity && message.expiresAtMs <= this.context.now())
       return this.#drop('expired', message)
     if (this.retainedFeeds !== undefined && this.retainedFeeds.defers(message, delivery, retain)) return false
     if (message.qos > 0 && delivery.qos > 0)
-      return this.#deliverToOutbox(message, delivery, retain, isLimited, skipsFullQueues)
+      return this.#deliverToOutbox(this.#connected(), message, delivery, retain, isLimited, skipsFullQueues)
     const connection = this.#connected()
     if (connection === undefined) return this.#drop('offline', message)
     if (connection.sender.congested && !this.#fitsDespiteCongestion(connection, message))
@@ -167,7 +167,8 @@ export abstract class SessionDelivery extends SessionRights implements LocalSubs
     // `mayReceive` assumes that the subscription still exists.
     if (this.rights?.receives(message.topic) === false) return void this.#drop('not-allowed', message)
     if (message.expiresAtMs <= this.context.now()) return void this.#drop('expired', message)
-    if (message.qos > 0 && delivery.qos > 0) return void this.#deliverToOutbox(message, delivery, retain, false)
+    if (message.qos > 0 && delivery.qos > 0)
+      return void this.#deliverToOutbox(this.#connected(), message, delivery, retain, false)
     const sender = this.#connected()?.sender
     if (sender === undefined) return void this.#drop('offline', message)
     if (sender.congested) sender.addToBacklog(message, limits.unsentBytes)
@@ -189,6 +190,7 @@ export abstract class SessionDelivery extends SessionRights implements LocalSubs
 
   /** `deliver` for QoS 1 and 2. A separate method keeps `deliver` small enough for V8 to inline it. */
   #deliverToOutbox(
+    connection: Connection<Session> | undefined,
     message: Message,
     delivery: Delivery<LocalSubscriber>,
     retain: boolean,
@@ -196,7 +198,6 @@ export abstract class SessionDelivery extends SessionRights implements LocalSubs
     skipsFullQueues?: boolean,
   ): boolean {
     const qos = (message.qos < delivery.qos ? message.qos : delivery.qos) as 1 | 2
-    const connection = this.#connected()
     const outbox = this.openOutbox()
     const { group } = delivery
     if (outbox.unacked === 0) this.lastAckSeconds = this.context.seconds
@@ -259,7 +260,16 @@ export abstract class SessionDelivery extends SessionRights implements LocalSubs
     return (persistent && outbox.keepUntilAcked) || !outbox.isMemoryOverrun
   }
 
-  #withhold(message: Message): false {
+  /** A suspended subscription queues its messages as if the client were offline. */
+  #withhold(
+    message: Message,
+    delivery: Delivery<LocalSubscriber>,
+    retain: boolean,
+    isLimited: boolean,
+    skipsFullQueues?: boolean,
+  ): boolean {
+    if (message.qos > 0 && delivery.qos > 0 && this.isSuspended(message.topic))
+      return this.#deliverToOutbox(undefined, message, delivery, retain, isLimited, skipsFullQueues)
     this.context.ledger.withhold(this, message)
     return false
   }

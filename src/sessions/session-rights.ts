@@ -5,6 +5,8 @@ import type { SessionContext, SessionSubscriptions } from './session-context.ts'
 /** With more subscriptions, each message is checked instead: checking all filters would take longer. */
 const maxCheckedSubscriptions = 16
 
+type DeliveryRights = Pick<Rights, 'receives' | 'receivesAll'>
+
 /** Equals the permission key of no topic. */
 const noTopic: PermissionKey = { owner: {} }
 /** The token of sessions without restrictions. It is never set on a topic. */
@@ -20,7 +22,9 @@ export abstract class SessionRights {
   #rulesVersion = 0
   #rights: Rights | undefined = undefined
   /** Rights to check for each delivery; undefined when everything that the subscriptions match is allowed. */
-  #deliveryRights: Rights | undefined = undefined
+  #deliveryRights: DeliveryRights | undefined = undefined
+  /** Whether a topic matches only subscriptions that wait to be authorized again. */
+  #isSuspended: ((topic: Topic) => boolean) | undefined = undefined
   /** Stands for these rights in `Topic.lastReceiverToken` and `lastPublisherToken`. New rights have a new token. */
   #permissionToken: object = unrestricted
   /**
@@ -47,15 +51,31 @@ export abstract class SessionRights {
     this.#rights = rights
     this.#rulesVersion = this.context.rulesVersion
     this.#lastReceivedTopic = this.#lastPublishedTopic = noTopic
-    this.#permissionToken = rights === undefined ? unrestricted : {}
+    this.#permissionToken = rights === undefined && this.#isSuspended === undefined ? unrestricted : {}
     this.resetDeliveryRights()
+  }
+
+  /** Keeps messages in the queue while `isSuspended` holds for their topic. Call it again when it holds for more topics. */
+  suspend(isSuspended: ((topic: Topic) => boolean) | undefined): void {
+    const { rights } = this
+    this.#isSuspended = isSuspended
+    this.rights = rights
+  }
+
+  isSuspended(topic: Topic): boolean {
+    return this.#isSuspended !== undefined && this.#isSuspended(topic) && this.rights?.receives(topic) !== false
+  }
+
+  /** Whether the session may be given messages on the topic, to send or to queue them. */
+  mayReceive(topic: Topic): boolean {
+    return this.mayReceiveNow(topic) || this.isSuspended(topic)
   }
 
   /**
    * Whether the client may be sent messages on the topic. Called for each delivery, so the last results are tried
    * first.
    */
-  mayReceive(topic: Topic): boolean {
+  protected mayReceiveNow(topic: Topic): boolean {
     this.refreshRights()
     const rights = this.#deliveryRights
     if (
@@ -90,11 +110,12 @@ export abstract class SessionRights {
 
   /** Call it when the subscriptions change. */
   protected resetDeliveryRights(): void {
-    this.#deliveryRights = this.#rights
+    const isSuspended = this.#isSuspended
+    this.#deliveryRights = isSuspended ? except(this.#rights, isSuspended) : this.#rights
     this.#subscriptionsChecked = false
   }
 
-  private mayReceiveByRules(topic: Topic, rights: Rights): boolean {
+  private mayReceiveByRules(topic: Topic, rights: DeliveryRights): boolean {
     if (!this.#subscriptionsChecked) this.checkSubscriptions(rights)
     if (this.#deliveryRights === undefined) return true
     if (!rights.receives(topic)) return false
@@ -110,10 +131,14 @@ export abstract class SessionRights {
     return true
   }
 
-  private checkSubscriptions(rights: Rights): void {
+  private checkSubscriptions(rights: DeliveryRights): void {
     this.#subscriptionsChecked = true
     if (this.subscriptions.size > maxCheckedSubscriptions) return
     for (const filter of this.subscriptions.keys()) if (!rights.receivesAll(parseFilter(filter).filter)) return
     this.#deliveryRights = undefined
   }
+}
+
+function except(rights: Rights | undefined, isSuspended: (topic: Topic) => boolean): DeliveryRights {
+  return { receives: (topic) => !isSuspended(topic) && rights?.receives(topic) !== false, receivesAll: () => false }
 }

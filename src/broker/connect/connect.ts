@@ -29,6 +29,7 @@ const steps: readonly Step[] = [
   fetchSession, // can wait for other nodes
   openSession, // closes the holder
   confirmSession, // can wait for the disk and for other nodes
+  reviewSubscriptions, // can wait for a hook
   accept, // sends CONNACK
 ]
 
@@ -295,6 +296,28 @@ function confirmSession(request: ConnectRequest, next: Next): void {
   )
 }
 
+/** Devices give up after 4 s without CONNACK. */
+const longestReviewMs = 1000
+
+/** A subscription misses QoS 0 messages until it is authorized again, so CONNACK waits for that, but not for long. */
+function reviewSubscriptions(request: ConnectRequest, next: Next): void {
+  const { parts, client, opened } = request
+  if (!opened!.present || client.state === 'closed') return next(request)
+  const ask = (answer: () => void): void => {
+    let isAnswered = false
+    let timer: { discard(): void } | undefined
+    const answerOnce = (): void => {
+      if (isAnswered) return
+      isAnswered = true
+      timer?.discard()
+      answer()
+    }
+    parts.consuming.review.check(client, client.session!.subscriptions.keys(), answerOnce)
+    if (!isAnswered) timer = parts.wheel.at(parts.now() + longestReviewMs, answerOnce)
+  }
+  holdWhileConnected<void>(client, ask, () => next(request))
+}
+
 /** Sends CONNACK, and then the queued messages. */
 function accept({ parts, client, packet, opened }: ConnectRequest): void {
   const { watchdogs, host } = parts
@@ -306,7 +329,7 @@ function accept({ parts, client, packet, opened }: ConnectRequest): void {
   watchdogs.get(client)?.connectAccepted(host.clock.now())
   client.sender.stream.keepAliveAgreed?.(client.keepAliveSeconds)
   client.session!.attach(client, packet.receiveMaximum)
-  if (present) parts.consuming.resume(client)
+  if (present) parts.consuming.start(client)
   parts.commandOrdering?.ready(client)
   if (client.state === 'connected') parts.presence.connected(client)
 }

@@ -52,8 +52,7 @@ export function mergeOfferedState(session: Session, state: OfferedState, context
     session.epoch = movedEpoch(session.epoch)
     return sessions.record(session)
   })
-  // A client that waits for CONNACK starts all its subscriptions afterwards.
-  if (session.connection?.state === 'connected') parts.broker().consuming.resume(session.connection, added)
+  if (session.connection && added.length > 0) parts.broker().consuming.resume(session.connection, added)
   return lsn
 }
 

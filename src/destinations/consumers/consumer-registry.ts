@@ -1,4 +1,4 @@
-import type { QoS } from '../../base/message/topic.ts'
+import { parseFilter, type QoS } from '../../base/message/topic.ts'
 import { destinationOf, isShared } from '../address.ts'
 import type { StreamStart } from '../consumer.ts'
 import { unpackGrant } from '../../routing/delivery.ts'
@@ -8,9 +8,17 @@ import { ClientFeeds, ClientTarget, type ClientFeedParts } from './client-feeds.
 import { ConsumePort, type ConsumePortParts, type FeedOptions } from './consume-port.ts'
 import { Feed, type FeedOpened } from './feed.ts'
 import { type ReplayResult, SessionReplay, type SessionReplayParts } from './replay.ts'
+import { SubscriptionReview, type SubscriptionReviewParts } from './subscription-review.ts'
+import type { BrokerServices } from '../../clients/broker-services.ts'
+import { clientIdOf } from '../../sessions/client-key.ts'
+import type { Lsn } from '../../store/port.ts'
 import type { Destinations } from '../destinations.ts'
 
-type ConsumerParts = ClientFeedParts & SessionReplayParts & ConsumePortParts
+type ConsumerParts = ClientFeedParts &
+  SessionReplayParts &
+  ConsumePortParts &
+  SubscriptionReviewParts &
+  Pick<BrokerServices, 'cluster' | 'observer' | 'commandOrdering'>
 
 /** JSON has no Infinity. */
 const maxKeepSeconds = 0xffff_ffff
@@ -18,6 +26,7 @@ const maxKeepSeconds = 0xffff_ffff
 /** Connects the subscriptions of MQTT sessions to the port for consumers. */
 export class ConsumerRegistry {
   readonly port: ConsumePort
+  readonly review: SubscriptionReview
   readonly #parts: ConsumerParts
   readonly #destinations: Destinations
   readonly #clients = new Map<MqttClient, ClientFeeds>()
@@ -27,6 +36,14 @@ export class ConsumerRegistry {
     this.#parts = parts
     this.#destinations = destinations
     this.port = new ConsumePort(parts, destinations)
+    this.review = new SubscriptionReview(parts, {
+      unsubscribe: (client, filter) => void this.unsubscribe(client, filter),
+      release: (client, filters) => {
+        this.start(client, filters)
+        client.session!.pumpAll()
+        parts.commandOrdering?.ready(client)
+      },
+    })
   }
 
   /** Undefined: the client has not subscribed to a destination. */
@@ -71,19 +88,38 @@ export class ConsumerRegistry {
     }
   }
 
-  /**
-   * A client continues its session, or has got subscriptions in a merge. A stream that has no offset for it is newer than its
-   * subscription.
-   */
-  resume(client: MqttClient, filters: Iterable<string> = client.session!.subscriptions.keys()): void {
+  /** A merge has added these subscriptions. A client that waits for CONNACK starts all its subscriptions afterwards. */
+  resume(client: MqttClient, filters: readonly string[]): void {
+    this.review.check(client, filters)
+    const remaining = filters.filter((filter) => client.session!.subscriptions.has(filter))
+    if (client.state === 'connected') this.start(client, remaining)
+  }
+
+  /** Starts subscriptions that the session had already. A stream that has no offset for the client is newer than its subscription. */
+  start(client: MqttClient, filters: Iterable<string> = client.session!.subscriptions.keys()): void {
     for (const filter of filters) {
-      if (!filter.startsWith('$') || !destinationOf(filter)) continue
+      if (!filter.startsWith('$') || !destinationOf(filter) || this.review.isSuspended(client, filter)) continue
       const isRunning = this.port.feedsOf(client).feeds.has(filter)
       this.subscribe(client, filter, isRunning ? {} : { start: 'earliest' }, () => {})()
     }
   }
 
+  /** Ends a subscription of any kind. @returns the position of its record */
+  unsubscribe(client: MqttClient, filter: string): Lsn {
+    const { tree, sessions, observer, cluster } = this.#parts
+    const session = client.session!
+    session.unsubscribe(filter)
+    tree.unsubscribe(session, parseFilter(filter))
+    cluster.retained.unsubscribed(session, filter)
+    this.port.unsubscribe(client, filter)
+    const lsn = sessions.recordSubscription(session, filter)
+    if (!client.listener.isProgram) observer.unsubscribed?.(clientIdOf(session.clientId), filter)
+    this.review.unsubscribed(client, filter)
+    return lsn
+  }
+
   closed(client: MqttClient, error: Error | undefined): void {
+    this.review.closed(client)
     this.feedsOf(client)?.close(this.port, error)
     this.#clients.delete(client)
   }

@@ -158,18 +158,24 @@ function checkPermissions({ session, topicPrefix }: ClientFacts, requests: reado
   }
 }
 
-/** A hook is not asked about each delivery, so for dead letters it must also allow the topics of the lost messages. */
-function hookFilters(
-  { entry, parsed, denied, destination }: FilterToCheck,
-  { topicPrefix }: ClientFacts,
-): HookFilter[] {
+function hookFilters({ entry, parsed, denied, destination }: FilterToCheck, client: ClientFacts): HookFilter[] {
   if (parsed === undefined || denied) return []
-  const prefix = topicPrefix?.text ?? ''
-  const withOriginals = (filter: string): string[] =>
-    hasOriginal(filter) ? [filter, ...withOriginals(originalOf(filter))] : [filter]
-  const questions = ({ filter, group }: ParsedFilter, isForCreation: boolean): HookFilter[] =>
-    withOriginals(filter).map((one) => ({ filter: prefix + one, group, isForCreation }))
-  const asSent = topicPrefix ? parseFilter(entry.filter) : parsed
-  const needed = neededFilters(asSent).flatMap((one) => questions(one, false))
-  return destination?.routesByFilter ? [...needed, ...questions({ filter: asSent.filter }, true)] : needed
+  const asSent = client.topicPrefix ? parseFilter(entry.filter) : parsed
+  const needed = neededQuestions(asSent, client).map((one) => ({ ...one, isForCreation: false }))
+  const creating = destination?.routesByFilter ? questionsAbout({ filter: asSent.filter }, client) : []
+  return [...needed, ...creating.map((one) => ({ ...one, isForCreation: true }))]
+}
+
+/** What the hook must allow for a subscription. @param asSent without the prefix of the client's tenant */
+export function neededQuestions(asSent: ParsedFilter, client: ClientFacts): Omit<HookFilter, 'isForCreation'>[] {
+  return neededFilters(asSent).flatMap((one) => questionsAbout(one, client))
+}
+
+/** A hook is not asked about each delivery, so for dead letters it must also allow the topics of the lost messages. */
+function questionsAbout(
+  { filter, group }: ParsedFilter,
+  { topicPrefix }: ClientFacts,
+): Omit<HookFilter, 'isForCreation'>[] {
+  const withOriginals = (one: string): string[] => (hasOriginal(one) ? [one, ...withOriginals(originalOf(one))] : [one])
+  return withOriginals(filter).map((one) => ({ filter: (topicPrefix?.text ?? '') + one, group }))
 }

@@ -91,5 +91,5 @@ export function deliveryOf(
     const filter = isGateway && /^\$share\/[^$]/.test(text) ? parseFilter(text).filter : text
     if (topicMatches(filter, message.topic.name)) (delivery ??= new MergedDelivery(session)).add(grant)
   }
-  return delivery && !session.excludes(message) ? delivery : undefined
+  return delivery && !session.excludes(message) && !session.isSuspended(message.topic) ? delivery : undefined
 }
