@@ -377,6 +377,14 @@ groups:
             godwit status names the command, and says how to resume it. godwit commands show ID lists the devices that
             have received it but have not succeeded.
 
+      - alert: GodwitHookFaulty
+        expr: godwit_alarms{kind="hook-faulty"} > 0
+        labels: { severity: warning }
+        annotations:
+          summary: 'A hook on {{ $labels.instance }} has neither allowed nor denied a request'
+          description: >-
+            godwit status names the hook and its mistake. A hook must return true to allow a request, and false to deny it.
+
       - alert: GodwitUsersMissing
         expr: godwit_alarms{kind="users-missing"} > 0
         labels: { severity: warning }

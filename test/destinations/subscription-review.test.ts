@@ -8,7 +8,7 @@ import { DestinationCluster, queue } from './destination-cluster.ts'
 
 type Answer = () => ReturnType<NonNullable<Hooks['authorizeSubscribe']>>
 
-const withBroker: TestClusterOptions['withBroker'] = ({ parts }) => {
+const withBroker: NonNullable<TestClusterOptions['withBroker']> = ({ parts }) => {
   parts.deadLetters.policy = defaultDeadLetterPolicy
 }
 const persistent = { clean: false, expirySeconds: 10_000 }

@@ -25,6 +25,7 @@ import { failedDrainAlarms } from './failed-drain.ts'
 import { InheritedAlarms } from './inherited.ts'
 import { LimitAlarms } from './limits.ts'
 import { filledAlarmRemedy } from '../api/alarm-remedy.ts'
+import { HookAlarms } from './hooks.ts'
 import { logInDatabaseAlarms } from './log-in-database.ts'
 import { LossAlarms } from './losses.ts'
 import { lostSessionAlarms } from './lost-sessions.ts'
@@ -99,6 +100,7 @@ export class Alarms {
       new OutputAlarms(node.outputs),
       new ClientAlarms(services),
       new LimitAlarms(services),
+      new HookAlarms(node.broker.parts.hookRunner),
       new ClockAlarms(node.broker.parts),
       { problems: () => node.replica?.displacements().map(displacementAlarm) ?? [] },
       { problems: () => failedDrainAlarms(node.cluster?.failedDrain) },

@@ -54,6 +54,7 @@ export const alarmKinds = {
     severity: 'warning',
     summary: 'a command with a failure limit cannot proceed to more devices',
   },
+  'hook-faulty': { severity: 'warning', summary: 'a hook has neither allowed nor denied a request' },
   'users-missing': { severity: 'warning', summary: 'users have disappeared from a file, and will be deleted' },
   'settings-differ': {
     severity: 'warning',

@@ -104,6 +104,7 @@ const linksOfKinds: Readonly<Record<AlarmKind, LinksOf>> = {
       ? { text: 'All commands', page: 'commands' }
       : { text: 'The command', page: 'command', query: { id: names.command } },
   ],
+  'hook-faulty': () => [diagnostics],
   'users-missing': toReload,
   'settings-differ': toReload,
   'clocks-differ': ({ names }) => [node(names?.node)],

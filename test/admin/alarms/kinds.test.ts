@@ -168,6 +168,12 @@ const causes: Record<AlarmKind, Cause> = {
     const node = await adminNode({ config: { auth: files.auth(`auth: { sql: { url: '${url}', query: select $1 } }`) } })
     return { node, end: () => node.broker.reload(undefined, { auth: files.auth('auth: { stored: true }') }) }
   },
+  async 'hook-faulty'(pass) {
+    const node = await adminNode({ hooks: { authorizeSubscribe: () => undefined } })
+    const client = await RawClient.connect(node.broker, 5)
+    await client.send({ cmd: 'subscribe', messageId: 1, subscriptions: [{ topic: 't', qos: 0 }] }).expect('suback')
+    return { node, end: () => pass(301) }
+  },
   async 'users-missing'() {
     const files = new AuthFiles()
     const withUsers = (...names: string[]) => {
