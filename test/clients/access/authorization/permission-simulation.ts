@@ -2,6 +2,7 @@ import { defaultListenerRules } from '../../../../src/mqtt/listener-rules.ts'
 import mqttPacket, { type Packet } from 'mqtt-packet'
 import type { Identity } from '../../../../src/clients/access/identity.ts'
 import { type Action, actions, compileRules, type Rule } from '../../../../src/clients/access/rules/rules.ts'
+import { parseFilter } from '../../../../src/base/message/topic.ts'
 import { FleetBroker } from '../../../../src/fleet/fleet-broker.ts'
 import { defaultLimits } from '../../../../src/clients/limits/limits.ts'
 import { alone } from '../../../../src/cluster/alone.ts'
@@ -40,6 +41,7 @@ export function total(counts: Cases): number {
 const words = ['a', 'b', 'c', 'ann', '', '$SYS', '%c', '__proto__', 'ü']
 const users = ['ann', 'bob', '+', '#', 'a/b', '$SYS', 'a', 'constructor']
 const ids = ['pump', 'b', '+', '#', 'a/b', '%u', '$SYS', 'c']
+const sharePrefix = /^\$share\/[^/]*\//
 const groupNames = ['ops', 'ann']
 
 interface Will {
@@ -216,7 +218,7 @@ class PermissionSimulation {
           this.#counts.retained++
           if (this.#allows(client, 'receive', topic)) client.isDue(kept.key, topic, Math.min(kept.qos, qos))
         }
-    }
+    } else client.filters.delete(full)
     this.#compare('retained')
   }
 
@@ -294,10 +296,13 @@ class PermissionSimulation {
     if (!may) return client.refused()
     client.will = will
     client.online = true
+    const ended = this.#endedAtResume(client)
     let released = 0
     for (const { key, topic, qos, sent } of client.owed.splice(0)) {
       this.#counts[sent ? 'in flight' : 'queued']++
-      const may = this.#allows(client, 'receive', topic)
+      const matches = (filter: string): boolean => naiveMatches(filter.replace(sharePrefix, ''), topic)
+      const isOfEnded = ended.some(matches) && !client.filters.keys().some(matches)
+      const may = this.#allows(client, 'receive', topic) && !isOfEnded
       if (may) client.isDue(key, topic, qos)
       // Messages that may no longer be sent, and acknowledged ones, are released.
       if (qos === 2 && (may ? !client.lazy : sent)) released++
@@ -311,6 +316,20 @@ class PermissionSimulation {
 
   #allows({ who }: SimulatedClient, action: Action, topic: string): boolean {
     return oracleAllows(this.#rules, who, action, topic)
+  }
+
+  /** A resumed subscription ends only if it is denied. It must end if the rules for receiving deny none of its topics. */
+  #endedAtResume(client: SimulatedClient): string[] {
+    const { subscriptions, rights } = this.#broker.sessions.get(client.who.clientId)!
+    const ended = [...client.filters.keys()].filter((full) => {
+      const { filter, group } = parseFilter(full)
+      const isDenied = !oracleSubscribes(this.#rules, client.who, filter, group !== undefined)
+      const mustEnd = isDenied && rights!.receivesAll(filter)
+      this.#same('subscribe', `${client.name} loses ${full}`, !subscriptions.has(full), mustEnd)
+      return mustEnd
+    })
+    for (const filter of ended) client.filters.delete(filter)
+    return ended
   }
 
   #mayLeave(client: SimulatedClient, { topic, retain }: Will): boolean {
