@@ -1,3 +1,4 @@
+import { isFlatFilter } from '../base/message/amqp/dotted-levels.ts'
 import type { ParsedFilter, TopicFilter } from '../base/message/topic.ts'
 import {
   destinationKey,
@@ -6,6 +7,7 @@ import {
   partitionOfTopic,
   partitionPrefix,
 } from '../destinations/address.ts'
+import { HostedDestination } from '../destinations/hosted-destination.ts'
 import type { Grant } from '../routing/delivery.ts'
 import { SubscriptionTree } from '../routing/tree.ts'
 import type { LocalSubscriber } from '../sessions/local-subscriber.ts'
@@ -16,6 +18,10 @@ import type { LocalSubscriber } from '../sessions/local-subscriber.ts'
  */
 export class SessionTree extends SubscriptionTree<LocalSubscriber> {
   override subscribe(session: LocalSubscriber, parsed: ParsedFilter, grant: Grant): boolean {
+    if (isFlatFilter(parsed.filter)) {
+      const isOfBinding = session instanceof HostedDestination && session.bindings.filters.has(parsed.filter)
+      return isOfBinding && super.subscribe(session, parsed, grant)
+    }
     const { clientId } = session
     const partition = partitionOfTopic(parsed.filter)
     if (partition !== undefined && clientId !== destinationKey(partition)) return false

@@ -56,7 +56,7 @@ export const alone: Cluster = {
   forwarding: {
     assignSerial() {},
     refusal: () => undefined,
-    subscriptions: { hasPersistent: () => false },
+    subscriptions: { hasPersistent: () => false, spellingsOf: () => [] },
     isSubscribed: () => false,
     hasGroups: () => false,
     rankIn: () => noRank,

@@ -4,6 +4,7 @@ import { AddedProperties } from '../base/message/added-properties.ts'
 import { Packings } from './log/packing.ts'
 import { SegmentCache } from './log/segment.ts'
 import { Slots } from './log/slots.ts'
+import type { DottedTopics } from './bindings/dotted-topics.ts'
 import type { FurtherCopies } from './bindings/further-copies.ts'
 import type { DeadLetters } from './dead-letters.ts'
 import type { BrokerServices } from '../clients/broker-services.ts'
@@ -33,6 +34,7 @@ export interface DestinationParts
       | 'replicatedTables'
       | 'voters'
       | 'publisherOrigins'
+      | 'permissions'
     > {
   readonly formats: Formats
   readonly furtherCopies: FurtherCopies
@@ -59,7 +61,7 @@ export function spaceQuota({ sessions: { quotas, queueQuotas }, store, limits }:
   return quota
 }
 
-export function destinationContext(parts: DestinationParts, channel: Channel): StreamContext {
+export function destinationContext(parts: DestinationParts, channel: Channel, dotted: DottedTopics): StreamContext {
   const { sessions, stored, topics, clock, deadLetters, limits, memory } = parts
   const { ledger, slab, store, entryPages, quotas, sessionQuota } = sessions
   const tables = openDestinationTables(store)
@@ -82,6 +84,7 @@ export function destinationContext(parts: DestinationParts, channel: Channel): S
     topics,
     clock,
     deadLetters,
+    dotted,
     limits,
     quotas,
     sessionQuota,

@@ -2,6 +2,7 @@ import type { Message } from '../base/message/message.ts'
 import type { LossCounts, MessageLoss } from '../sessions/losses.ts'
 import type { RecoveredSession } from '../store/port.ts'
 import type { Attachment, AttachRequest, Consumer } from './consumer.ts'
+import type { DottedTopics } from './bindings/dotted-topics.ts'
 import type { DeadLetters } from './dead-letters.ts'
 import type { Definition } from './definition.ts'
 import type { DispatchContext, Dispatcher } from './dispatch/dispatcher.ts'
@@ -21,6 +22,7 @@ import type { Formats } from '../payloads/formats/formats.ts'
 export interface DestinationContext extends DispatchContext {
   readonly formats: Formats
   readonly deadLetters: DeadLetters
+  readonly dotted: DottedTopics
   readonly compactionKeys: Quota
   readonly backlogMemory: BacklogMemory
 }

@@ -124,7 +124,7 @@ export class Destinations {
     this.partitions = new Partitions(parts, this, () => this.creation.follow())
     this.configured = this.partitions.configured
     this.#configure(configured)
-    const destinations = destinationContext(parts, channel)
+    const destinations = destinationContext(parts, channel, this.bindings.dotted)
     this.tasks = destinations.tasks
     this.packings = destinations.packings
     this.#positions = new SessionPositions(parts, this, destinations.groupStarts)

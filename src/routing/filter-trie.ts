@@ -162,6 +162,31 @@ export class FilterTrie {
     return count
   }
 
+  /**
+   * Joins levels of a topic with dots wherever a filter has such a level. As in RabbitMQ, `+` matches one of the given levels.
+   * @param fixed so many levels at the start are the prefix of a tenant
+   * @param scratch is overwritten
+   * @returns the names that match a filter and differ from the topic. A name can repeat
+   */
+  spellings(words: readonly string[], fixed: number, scratch: TopicPath): string[] {
+    const trie = this.#trie
+    const names: string[] = []
+    const visit = (node: number, at: number, levels: readonly string[]): void => {
+      const matches = this.head(node * 2 + wildcardList) !== 0 || (at === words.length && this.head(node * 2) !== 0)
+      if (matches && levels.length < at) names.push([...levels, ...words.slice(at)].join('/'))
+      if (at === words.length) return
+      if (at >= fixed && trie.plus(node) !== 0) visit(trie.plus(node), at + 1, [...levels, words[at]!])
+      const lastEnd = at < fixed ? at + 1 : words.length
+      for (let end = at + 1; end <= lastEnd && trie.hasLiteralChild(node); end++) {
+        const level = words.slice(at, end).join('.')
+        const child = trie.find(node, trie.levels.find(scratch.readLevel(level), 0))
+        if (child !== 0) visit(child, end, [...levels, level])
+      }
+    }
+    visit(rootNode, 0, [])
+    return names
+  }
+
   /** Does a part of the work of `collect`. True: the search is complete. */
   collectStep(topic: TopicPath, search: FilterSearch): boolean {
     const levels = this.#levels.slice(0, this.#matchableLevels(topic))

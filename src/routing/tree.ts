@@ -1,3 +1,4 @@
+import { flatNameOf, hasDottedLevel, isFlatFilter } from '../base/message/amqp/dotted-levels.ts'
 import type { ParsedFilter, Topic } from '../base/message/topic.ts'
 import {
   type Delivery,
@@ -73,6 +74,10 @@ export class SubscriptionTree<S extends Subscriber, D = Delivery<S>> {
   #hasSearched = false
   #matchCount = 0
   #size = 0
+  /** It stays true, because cached matches may still have the subscribers of such filters. */
+  #hadFlatFilters = false
+  /** Subscriptions to filters with a dot. */
+  #dottedFilters = 0
 
   constructor(options: TreeOptions<S, D> = {}) {
     const key = (this.hashKey = options.hashKey ?? [0x243f6a88, 0x13198a2e])
@@ -120,10 +125,16 @@ export class SubscriptionTree<S extends Subscriber, D = Delivery<S>> {
 
   #subscribed(subscriber: S, parsed: ParsedFilter, isNew: boolean): boolean {
     if (isNew) {
-      this.#size++
+      this.#count(parsed.filter, 1)
       this.#onChange?.(subscriber, parsed, true)
     }
     return !isNew
+  }
+
+  #count(filter: string, change: 1 | -1): void {
+    this.#size += change
+    if (isFlatFilter(filter)) this.#hadFlatFilters = true
+    else if (filter.includes('.')) this.#dottedFilters += change
   }
 
   /** False when there was no such subscription. */
@@ -133,7 +144,7 @@ export class SubscriptionTree<S extends Subscriber, D = Delivery<S>> {
     if (number === 0) return false
     const removed = group === undefined ? this.#remove(number, subscriber) : this.#leaveGroup(number, group, subscriber)
     if (removed) {
-      this.#size--
+      this.#count(filter, -1)
       this.#onChange?.(subscriber, parsed, false)
     }
     return removed
@@ -190,6 +201,12 @@ export class SubscriptionTree<S extends Subscriber, D = Delivery<S>> {
     return current
   }
 
+  /** The names of the topics that have a dot for some slashes of `topic`, and match a filter that has these dots. */
+  spellingsOf(topic: Topic): string[] {
+    if (this.#dottedFilters === 0 || topic.shown.startsWith('$') || hasDottedLevel(topic)) return []
+    return this.#filters.spellings(topic.name.split('/'), topic.hiddenBytes === 0 ? 0 : 2, this.#groupPath)
+  }
+
   /** Whether `match` could take several milliseconds for this topic. */
   mayBeSlow(topic: Topic): boolean {
     return this.#filters.plusLevels > maxFastPlusLevels && !this.#isValid(this.#routeOf(topic), topic)
@@ -207,13 +224,15 @@ export class SubscriptionTree<S extends Subscriber, D = Delivery<S>> {
       const path = this.#path.read(topic.bytes)
       if (this.#changes.changedSince(version, path)) return true
       if (!this.#filters.collectStep(path, search)) return false
-      this.#mergeLists(this.#routeOf(topic), search.found, search.found.length)
+      const heads = this.#isFlattened(topic) ? [...search.found, ...this.#flatHeads(topic)] : search.found
+      this.#mergeLists(this.#routeOf(topic), heads, heads.length)
       return true
     }
   }
 
   #refresh(topic: Topic): CachedMatch<S, D> {
     const route = this.#routeOf(topic)
+    if (this.#isFlattened(topic)) return this.#refreshDotted(route, topic)
     if (route.version === outdated && this.#beginsLikeLast(topic.bytes) && this.#copyLast(route)) return route
     if (this.#isValid(route, topic)) return route
     this.#mergeLists(route, this.#listHeads, this.#filters.collect(this.#path, this.#listHeads))
@@ -221,6 +240,26 @@ export class SubscriptionTree<S extends Subscriber, D = Delivery<S>> {
     this.#lastName = topic.bytes
     this.#decidingBytes = this.#filters.decidingBytes
     return route
+  }
+
+  /** A topic with a dotted level also reaches the flat filters of AMQP bindings. */
+  #refreshDotted(route: CachedMatch<S, D>, topic: Topic): CachedMatch<S, D> {
+    if (this.#isValid(route, topic)) return route
+    const own = this.#listHeads.slice(0, this.#filters.collect(this.#path.read(topic.bytes), this.#listHeads))
+    this.#pace.steps -= this.#filters.visited >> 6
+    const heads = [...own, ...this.#flatHeads(topic)]
+    this.#mergeLists(route, heads, heads.length)
+    return route
+  }
+
+  #isFlattened(topic: Topic): boolean {
+    return this.#hadFlatFilters && hasDottedLevel(topic)
+  }
+
+  #flatHeads(topic: Topic): number[] {
+    const heads: number[] = []
+    this.#filters.collect(this.#path.readText(flatNameOf(topic)), heads)
+    return heads
   }
 
   #beginsLikeLast(name: Uint8Array): boolean {
@@ -251,10 +290,12 @@ export class SubscriptionTree<S extends Subscriber, D = Delivery<S>> {
     return (first.next = route)
   }
 
-  /** If it is not, `#path` has the topic afterwards. */
+  /** If it is not, `#path` has the topic afterwards, unless `#isFlattened`. */
   #isValid(route: CachedMatch<S, D>, topic: Topic): boolean {
     if (route.version === this.#changes.version) return true
     if (this.#changes.changedSince(route.version, this.#path.read(topic.bytes))) return false
+    if (this.#isFlattened(topic) && this.#changes.changedSince(route.version, this.#path.readText(flatNameOf(topic))))
+      return false
     route.version = this.#changes.version
     return true
   }

@@ -1,3 +1,4 @@
+import { isServedBefore } from '../../base/message/amqp/dotted-levels.ts'
 import type { Message } from '../../base/message/message.ts'
 import type { SharedGroup } from '../../routing/shared.ts'
 import { availableRank, keyOf, noRank, type SharedStrategy } from '../../routing/shared-strategy.ts'
@@ -43,8 +44,8 @@ export class GroupNodes {
     local: readonly SharedGroup<LocalSubscriber>[],
     durabilityCode: number,
   ): void {
-    for (const { name } of groups) {
-      if (isAmong(local, name)) continue
+    for (const { name, filter } of groups) {
+      if (isAmong(local, name) || isServedBefore(filter, message)) continue
       const queue = this.pickFor(message, name, durabilityCode, noNodes, false)
       if (queue === undefined) continue
       const selected = this.selected.get(queue)

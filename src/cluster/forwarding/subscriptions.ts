@@ -282,6 +282,10 @@ export class RemoteSubscriptions<P extends RemoteNode> {
     return false
   }
 
+  spellingsOf(topic: Topic): string[] {
+    return this.#tree.spellingsOf(topic)
+  }
+
   group(name: string): RemoteGroup<P> | undefined {
     return this.#groups.get(name)
   }

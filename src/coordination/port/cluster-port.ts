@@ -361,6 +361,8 @@ export interface Cluster {
     readonly subscriptions: {
       /** Whether a queue, a stream or a persistent session of another node has subscribed to the topic. */
       hasPersistent(topic: Topic): boolean
+      /** `SubscriptionTree.spellingsOf` for the filters of the other nodes. */
+      spellingsOf(topic: Topic): string[]
     }
     /** Whether another node has a subscription for the topic. @param isIgnored selects nodes of which only shared ones count */
     isSubscribed(topic: Topic, isIgnored: (node: string) => boolean): boolean

@@ -1,10 +1,11 @@
 import { decodeContentProperties } from '../../base/message/amqp/content-properties.ts'
+import { flatFilterOf, flatKeyOf, hasDottedLevel, isRespelledKey } from '../../base/message/amqp/dotted-levels.ts'
 import { decodeTable, emptyTable, type FieldTable } from '../../base/message/amqp/field-table.ts'
 import { amqpPropertiesOf } from '../../base/message/amqp/mqtt-properties.ts'
-import { routeOfTopic, topicOfRoute } from '../../base/message/amqp/names.ts'
+import { exchangePrefix, mqttExchange, routeOfTopic, topicOfRoute } from '../../base/message/amqp/names.ts'
 import type { Message } from '../../base/message/message.ts'
 import { amqpFactsOf } from '../../base/message/origin.ts'
-import type { Topic, TopicTable } from '../../base/message/topic.ts'
+import { type Topic, topicMatches, type TopicTable } from '../../base/message/topic.ts'
 import { FilterIndex } from '../../routing/filter-index.ts'
 import type { HashKey } from '../../routing/path.ts'
 import { attempt } from '../../base/util/attempt.ts'
@@ -46,6 +47,27 @@ interface HashBinding {
 
 type QueueTest = (address: string) => boolean
 
+/** What routing needs to know besides the bindings. */
+export interface RouteLookups {
+  /** Which queues a hash can select. */
+  readonly exists: QueueTest
+  /** Asked about the creator of a binding that matches only the flat key, because a hashed message gets a new topic. */
+  readonly mayRead: (owner: string, topic: Topic) => boolean
+  readonly alternateOf: (prefix: string, exchange: string) => string | undefined
+}
+
+/** Without `exists`, a message ends at a hashing exchange. */
+interface RouteOptions extends Partial<RouteLookups> {
+  readonly isEnd?: (exchange: string) => boolean
+}
+
+interface Reached {
+  readonly addresses: Set<string>
+  readonly exchanges: ReadonlySet<string>
+}
+
+const dollar = 0x24
+
 /** All bindings of the cluster: those of the queues on each node, and the links between exchanges. */
 export class BindingIndex {
   readonly #topics: TopicTable
@@ -74,7 +96,7 @@ export class BindingIndex {
     const { prefix, binding } = known
     const isHashed = binding.type === hashType
     // A queue gets a hashed message under its own topic.
-    const filters = isHashed && known.address !== undefined ? [] : [prefix + filterOf(binding)]
+    const filters = isHashed && known.address !== undefined ? [] : withFlatFilter(prefix + filterOf(binding))
     this.#byFilter.set(key, { known, test: testOf(binding) }, filters)
     if (isHashed) {
       const member = new HashMember(known.address ?? known.binding.destination, Number(binding.routingKey))
@@ -155,7 +177,7 @@ export class BindingIndex {
       if (address === undefined || binding.type === hashType) continue
       const own = filters.get(address) ?? []
       for (const filter of [filterOf(binding), ...this.filtersBefore(prefix, binding.exchange)])
-        own.push(prefix + filter)
+        own.push(...withFlatFilter(prefix + filter))
       filters.set(address, own)
     }
     return { index, filters }
@@ -179,53 +201,83 @@ export class BindingIndex {
     )
       return last.addresses
     if (this.#byFilter.matching(topic).length === 0) return noAddresses
-    const addresses = this.#route(message)
+    const { addresses } = this.#route(message)
     this.#last = { topic, properties, amqpProperties, routingKeys, addresses }
     return addresses
   }
 
-  mayBeHashed(topic: Topic): boolean {
-    if (this.#areHashFiltersOld) this.#findHashFilters()
-    return this.#hashFilters.matching(topic).length > 0
+  /** Whether a message on the topic may pass a hash or a link, and so need further copies. */
+  mayBeIndirect(topic: Topic): boolean {
+    return this.#mayBeHashed(topic) || this.#leavesExchange(topic)
   }
 
-  /** At least the addresses that a message reaches through hashing exchanges. @param exists which queues a hash can select */
-  hashedFor(message: Message, exists: QueueTest): string[] {
-    return this.mayBeHashed(message.topic) ? [...this.#route(message, exists)].filter(exists) : []
+  /** At least the addresses that a message reaches through hashing exchanges. */
+  hashedFor(message: Message, lookups: RouteLookups): string[] {
+    if (!this.#mayBeHashed(message.topic)) return []
+    return [...this.#route(message, { exists: lookups.exists, mayRead: lookups.mayRead }).addresses].filter(
+      lookups.exists,
+    )
+  }
+
+  /** Whether links take a message of another exchange into `amq.topic`, also through the alternate exchanges of linked ones. */
+  entersMqtt(message: Message, lookups: RouteLookups): boolean {
+    return this.#leavesExchange(message.topic) && this.#route(message, lookups).exchanges.has(mqttExchange)
   }
 
   /** The addresses that a message reaches, also by a hash, without entering an exchange that `isEnd` selects. */
   addressesBefore(message: Message, exists: QueueTest, isEnd: (exchange: string) => boolean): string[] {
-    return [...this.#route(message, exists, isEnd)].filter(exists)
+    return [...this.#route(message, { exists, isEnd }).addresses].filter(exists)
+  }
+
+  #mayBeHashed(topic: Topic): boolean {
+    if (this.#areHashFiltersOld) this.#findHashFilters()
+    return this.#hashFilters.matching(topic).length > 0
+  }
+
+  /** Whether the topic is of an exchange other than `amq.topic`, and matches the filter of a link. */
+  #leavesExchange(topic: Topic): boolean {
+    if (topic.wire[0] !== dollar || !topic.name.startsWith(exchangePrefix, topic.hiddenBytes)) return false
+    return this.#byFilter.matching(topic).some(({ value }) => value.known.address === undefined)
   }
 
   #findHashFilters(): void {
     const filters = [...this.#hashes.values()].flatMap((bindings) => {
       const { prefix, binding } = bindings.values().next().value!.known
-      return [filterOf(binding), ...this.filtersBefore(prefix, binding.exchange)].map((filter) => prefix + filter)
+      return [filterOf(binding), ...this.filtersBefore(prefix, binding.exchange)].flatMap((filter) =>
+        withFlatFilter(prefix + filter),
+      )
     })
     this.#hashFilters.set(true, true, filters)
     this.#areHashFiltersOld = false
   }
 
-  /**
-   * Visits each exchange once, so cycles end. In the first exchange, each routing key has a copy of its own. The later ones get all keys.
-   * @param exists undefined: the message ends at a hashing exchange
-   */
-  #route(message: Message, exists?: QueueTest, isEnd?: (exchange: string) => boolean): Set<string> {
+  /** Visits each exchange once, so cycles end. In the first exchange, each routing key has a copy of its own. The later ones get all keys. */
+  #route(message: Message, { exists, mayRead, alternateOf, isEnd }: RouteOptions = {}): Reached {
     const { topic, origin } = message
     const { exchange: first, routingKey } = routeOfTopic(topic.shown)
-    const { routingKeys } = amqpFactsOf(origin)
-    const keys = routingKeys.length > 0 ? routingKeys : [routingKey]
-    const tested = testedMessage(message)
+    const { routingKeys, properties } = amqpFactsOf(origin)
     const addresses = new Set<string>()
     const exchanges = new Set([first])
+    if (first === mqttExchange && isRespelledKey(routingKey, routingKeys)) return { addresses, exchanges }
+    // A slash in the key of an AMQP message is an ordinary character.
+    const flatKey = properties === undefined && hasDottedLevel(topic) ? flatKeyOf(routingKey) : undefined
+    const keys = routingKeys.length > 0 ? routingKeys.filter((key) => !isRespelledKey(key, routingKeys)) : [routingKey]
+    if (flatKey !== undefined) keys.push(flatKey)
+    const tested = testedMessage(message)
+    let followed = 0
     const follow = (known: KnownBinding): void => {
+      followed++
       if (known.address === undefined) exchanges.add(known.binding.destination)
       else addresses.add(known.address)
     }
+    const passes = (test: BindingTest | undefined, key: string): boolean => {
+      if (test === undefined) return true
+      tested.words = key === '' ? [] : key.split('.')
+      return test(tested)
+    }
     for (const exchange of exchanges) {
       if (isEnd?.(exchange) === true) continue
+      const followedBefore = followed
       const selected = exists && this.#selectByHash(exchangeKey(topic.tenantPrefix, exchange), keys[0]!, exists)
       if (selected) follow(selected)
       for (const key of exchange === first ? [routingKey] : keys) {
@@ -234,15 +286,21 @@ export class BindingIndex {
           exchange === first
             ? topic
             : attempt(() => this.#topics.named(topic.tenantPrefix + topicOfRoute(exchange, key)))
-        tested.words = key === '' ? [] : key.split('.')
-        for (const { value } of here ? this.#byFilter.matching(here) : []) {
+        if (here === undefined) continue
+        for (const { value } of this.#byFilter.matching(here)) {
           const { known, test } = value
-          if (known.binding.exchange === exchange && known.binding.type !== hashType && test?.(tested) !== false)
-            follow(known)
+          const { binding } = known
+          if (binding.exchange !== exchange || binding.type === hashType) continue
+          const isExact = !hasDottedLevel(here) || topicMatches(known.prefix + filterOf(binding), here.name)
+          if (isExact && passes(test, key)) follow(known)
+          else if (here !== topic || flatKey === undefined || !passes(test, flatKey)) continue
+          else if (isExact || mayRead?.(binding.owner, topic) !== false) follow(known)
         }
       }
+      const alternate = exchange !== first && followed === followedBefore && alternateOf?.(topic.tenantPrefix, exchange)
+      if (alternate) exchanges.add(alternate)
     }
-    return addresses
+    return { addresses, exchanges }
   }
 
   #selectByHash(exchange: string, routingKey: string, exists: QueueTest): KnownBinding | undefined {
@@ -262,6 +320,11 @@ interface LastRouting {
 
 const none: ReadonlyMap<string, never> = new Map<string, never>()
 const noAddresses: ReadonlySet<string> = new Set()
+
+function withFlatFilter(filter: string): string[] {
+  const flat = flatFilterOf(filter)
+  return flat === undefined ? [filter] : [filter, flat]
+}
 
 /** The headers are decoded only for a test that reads them. */
 function testedMessage(message: Message): Pick<TestedMessage, 'headers'> & { words: readonly string[] } {

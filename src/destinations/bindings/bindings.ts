@@ -14,6 +14,7 @@ import { announcedJson } from '../shapes.ts'
 import { addressOfKey } from '../tables.ts'
 import { BindingIndex } from './binding-index.ts'
 import { bindingShape, type ExchangeBinding, hashType } from './binding.ts'
+import { DottedTopics } from './dotted-topics.ts'
 import { type ExchangeLink, ExchangeTable } from './exchange-table.ts'
 import { FullTemporaryQueues, keyOfFullQueue } from './full-temporary-queues.ts'
 import { type BindingContext, isRefusable } from './queue-bindings.ts'
@@ -74,6 +75,7 @@ const announcement = tuple<[address: string, binding: ExchangeBinding]>(string, 
 export class Bindings {
   readonly exchanges: ExchangeTable
   readonly index: BindingIndex
+  readonly dotted: DottedTopics
   readonly calls: NodeCalls
   readonly context: BindingContext
   readonly #parts: DestinationParts
@@ -88,6 +90,7 @@ export class Bindings {
     this.#parts = parts
     this.#destinations = destinations
     this.index = new BindingIndex(parts.topics, parts.tree.hashKey)
+    this.dotted = new DottedTopics(parts, (address) => destinations.hosted.get(address))
     this.exchanges = new ExchangeTable(parts)
     const announced = (node: string, key: string, value: number): void => {
       const fields = announcedJson(announcement, key)
@@ -222,7 +225,7 @@ export class Bindings {
   #record(node: string, address: string, binding: ExchangeBinding, isPresent: boolean): void {
     const key = JSON.stringify([node, address, binding])
     const prefix = prefixOf(address)
-    this.#parts.furtherCopies.hasHashes ||= binding.type === hashType
+    this.#parts.furtherCopies.hasIndirectRoutes ||= binding.type === hashType
     if (isPresent && !this.#hasEnded(prefix, binding)) this.index.add(key, { prefix, binding, node, address })
     else this.index.remove(key)
   }
@@ -240,7 +243,7 @@ export class Bindings {
   #linkChanged(key: string, prefix: string, link: ExchangeLink | undefined): void {
     if (link && this.#hasLinkEnded(prefix, link)) return this.exchanges.removeEnded(key)
     const before = this.index.remove(key)
-    this.#parts.furtherCopies.hasHashes ||= link?.type === hashType
+    this.#parts.furtherCopies.hasIndirectRoutes ||= link !== undefined
     if (link) this.index.add(key, { prefix, binding: link })
     const destination = link?.destination ?? (before?.address === undefined ? before?.binding.destination : undefined)
     if (destination === undefined) return

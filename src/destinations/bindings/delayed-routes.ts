@@ -80,9 +80,11 @@ export class DelayedRoutes {
     const { bindings, directory } = this.#broker.destinations
     const { topic, origin } = message
     let meetsDelay = false
+    let meetsMqtt = false
     const isDelayed = (name: string): boolean => {
       const delays = bindings.exchanges.find(topic.tenantPrefix, name)?.isDelayed === true
       meetsDelay ||= delays
+      meetsMqtt ||= name === mqttExchange
       return delays
     }
     const first = routeOfTopic(topic.shown).exchange
@@ -95,7 +97,7 @@ export class DelayedRoutes {
     )
     if (!meetsDelay) return 'none'
     // The MQTT subscribers of `amq.topic` have no bindings.
-    return atOnce.length === 0 && first !== mqttExchange ? 'all' : 'some'
+    return atOnce.length === 0 && !meetsMqtt ? 'all' : 'some'
   }
 
   *#withAlternates(sent: Message): Generator<Message> {

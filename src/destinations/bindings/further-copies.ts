@@ -1,7 +1,9 @@
+import { isServedBefore } from '../../base/message/amqp/dotted-levels.ts'
 import { encodeName, mqttExchange, routeOf, routeOfTopic, topicOfRoute } from '../../base/message/amqp/names.ts'
 import { Message } from '../../base/message/message.ts'
-import { amqpFactsOf, hasFurtherKeys, type Origin, withAmqp } from '../../base/message/origin.ts'
+import { amqpFactsOf, type Origin, withAmqp } from '../../base/message/origin.ts'
 import type { Topic } from '../../base/message/topic.ts'
+import { attempt } from '../../base/util/attempt.ts'
 import type { BrokerServices } from '../../clients/broker-services.ts'
 import type { Match } from '../../routing/delivery.ts'
 import type { LocalSubscriber } from '../../sessions/local-subscriber.ts'
@@ -10,6 +12,7 @@ import type { Destinations } from '../destinations.ts'
 import { Fullness, type FullQueues } from '../full-queues.ts'
 import { HostedDestination } from '../hosted-destination.ts'
 import type { PartitionRoutes } from '../partitions/routes.ts'
+import type { RouteLookups } from './binding-index.ts'
 
 interface CopyParts extends Pick<BrokerServices, 'topics' | 'tree'> {
   readonly fullQueues: FullQueues
@@ -29,11 +32,13 @@ const noCopies: readonly FurtherCopy[] = []
  * an ordinary topic, so forwarding and moves need no special case.
  *
  *   a key of CC or BCC           the topic of that key. The recipients of earlier keys ignore it
+ *   a link into amq.topic        the MQTT topic of each key, because MQTT subscribers have no bindings
+ *   a filter with a dot          see `DottedTopics`
  *   a queue that a hash selects  the topic of that queue, so one queue gets it even while nodes disagree about the bindings
  */
 export class FurtherCopies {
-  /** Whether a hashing exchange has had a binding. A field, because each PUBLISH reads it. */
-  hasHashes = false
+  /** Whether there has been a link, or a binding to a hashing exchange. A field, because each PUBLISH reads it. */
+  hasIndirectRoutes = false
   readonly #parts: CopyParts
   readonly #broker: { readonly destinations: Destinations }
 
@@ -44,10 +49,28 @@ export class FurtherCopies {
 
   /** For a message that is published on this node. */
   of(message: Message): readonly FurtherCopy[] {
+    const { amqp } = message.origin
     const mayHaveCopies =
-      hasFurtherKeys(message.origin) ||
-      (this.hasHashes && this.#broker.destinations.bindings.index.mayBeHashed(message.topic))
+      (amqp !== undefined && (amqp.routingKeys.length > 1 || amqp.firstExchange !== undefined)) ||
+      (this.hasIndirectRoutes && this.#broker.destinations.bindings.index.mayBeIndirect(message.topic))
     return mayHaveCopies && !message.origin.isRetainOnly ? this.#copiesOf(message) : noCopies
+  }
+
+  /** Whether a message is for `amq.topic`, or gets there if its exchange and the alternate ones have no other recipient. */
+  mayReachMqtt(message: Message): boolean {
+    const { exchanges, index } = this.#broker.destinations.bindings
+    const { tenantPrefix, shown } = message.topic
+    if (!shown.startsWith('$')) return true
+    const { exchange: first, routingKey } = routeOfTopic(shown)
+    const chain = new Set([first])
+    for (const exchange of chain) {
+      if (exchange === mqttExchange) return true
+      const topic = exchange === first ? message.topic : this.#topicOf(tenantPrefix, exchange, routingKey)
+      const isLinked = topic !== undefined && this.hasIndirectRoutes
+      if (isLinked && index.entersMqtt(copyOf(message, topic, message.origin), this.#lookups)) return true
+      chain.add(exchanges.find(tenantPrefix, exchange)?.alternate ?? exchange)
+    }
+    return false
   }
 
   /** The other topics that the keys have in the exchange of `topic`, each once. */
@@ -102,8 +125,11 @@ export class FurtherCopies {
       }
     }
     const match = tree.match(copy.topic)
-    if (served.size === 0) return match
-    return { ...match, deliveries: match.deliveries.filter(({ subscriber }) => !served.has(subscriber)) }
+    return {
+      ...match,
+      deliveries: match.deliveries.filter(({ subscriber }) => !served.has(subscriber)),
+      groups: match.groups.filter(({ filter }) => !isServedBefore(filter, copy)),
+    }
   }
 
   #copiesOf(message: Message): FurtherCopy[] {
@@ -122,7 +148,7 @@ export class FurtherCopies {
     ])
     const copies: FurtherCopy[] = []
     const byKey = [message]
-    for (const topic of keys.length > 1 ? this.topicsOf(message.topic, keys) : []) {
+    for (const topic of this.#furtherTopics(message, origin)) {
       // The default exchange as a dead-letter exchange is permitted by the rules for queues, which do not cover streams.
       if (hasDeaths && topic.shown.startsWith('$stream/')) continue
       const copy = copyOf(message, topic, origin)
@@ -139,7 +165,7 @@ export class FurtherCopies {
       byKey.push(copy)
     }
     for (const source of byKey)
-      for (const address of this.#broker.destinations.bindings.index.hashedFor(source, this.#exists)) {
+      for (const address of this.#broker.destinations.bindings.index.hashedFor(source, this.#lookups)) {
         if (served.has(address)) continue
         served.add(address)
         const topic = topics.named(topicOfAddress(address))
@@ -151,6 +177,28 @@ export class FurtherCopies {
     return copies
   }
 
+  /** @param origin has all routing keys */
+  #furtherTopics(message: Message, origin: Origin): Topic[] {
+    const { index, dotted } = this.#broker.destinations.bindings
+    const { topic } = message
+    const { routingKeys, firstExchange } = amqpFactsOf(origin)
+    const ofKeys = routingKeys.length > 1 ? this.topicsOf(topic, routingKeys) : []
+    if (firstExchange === mqttExchange) return ofKeys
+    // The creator of a link or an alternate exchange may publish to all topics of `amq.topic`.
+    const own = [topic, ...ofKeys]
+    const isLinked = own.some((one) => index.entersMqtt(copyOf(message, one, origin), this.#lookups))
+    const linked = (isLinked ? routingKeys : []).flatMap(
+      (key) => (key.startsWith('$') ? undefined : this.#topicOf(topic.tenantPrefix, mqttExchange, key)) ?? [],
+    )
+    const spellings = [...own, ...linked].flatMap((one) => dotted.spellingsOf(one))
+    return [...new Map([...ofKeys, ...linked, ...spellings].map((one) => [one.name, one])).values()]
+  }
+
+  /** Undefined: it is too long. */
+  #topicOf(prefix: string, exchange: string, key: string): Topic | undefined {
+    return attempt(() => this.#parts.topics.named(prefix + topicOfRoute(exchange, key)))
+  }
+
   #named(topic: string): string | undefined {
     const address = addressOfTopic(topic)
     return address !== undefined && this.#exists(address) ? address : undefined
@@ -160,6 +208,12 @@ export class FurtherCopies {
   readonly #exists = (address: string): boolean => {
     const { hosted, configured, directory } = this.#broker.destinations
     return hosted.has(address) || configured.has(address) || directory.has(address)
+  }
+
+  readonly #lookups: RouteLookups = {
+    exists: this.#exists,
+    mayRead: (owner, topic) => this.#broker.destinations.bindings.dotted.mayRead(owner, topic),
+    alternateOf: (prefix, name) => this.#broker.destinations.bindings.exchanges.find(prefix, name)?.alternate,
   }
 }
 

@@ -1,4 +1,5 @@
 import type { BrokerServices } from '../../clients/broker-services.ts'
+import { flatFilterOf, hasDottedLevel } from '../../base/message/amqp/dotted-levels.ts'
 import { exchangePrefix } from '../../base/message/amqp/names.ts'
 import type { Message } from '../../base/message/message.ts'
 import { type Topic, topicMatches } from '../../base/message/topic.ts'
@@ -45,6 +46,8 @@ export class QueueBindings implements Iterable<ExchangeBinding> {
   readonly #filters = new Map<string, number>()
   /** How many of these needs have a test. */
   #tests = 0
+  /** How many of them also have a flat filter, whose messages always need a test. */
+  #flattened = 0
   /** The filters of `isOwn`, and the state that has them. */
   #own: { readonly state: object; readonly filters: readonly string[] } | undefined = undefined
 
@@ -75,8 +78,9 @@ export class QueueBindings implements Iterable<ExchangeBinding> {
     return this.#bindings.get(bindingKey(binding))?.binding.owner
   }
 
-  /** Whether a message is for the destination: by a binding, or by a filter of its own. */
+  /** Whether a message of its subscriptions is for the destination: by a binding, or by a filter of its own. */
   takes(message: Message): boolean {
+    if (this.#tests === 0 && !hasDottedLevel(message.topic)) return true
     return this.selects(message) || this.isOwn(message.topic)
   }
 
@@ -183,11 +187,18 @@ export class QueueBindings implements Iterable<ExchangeBinding> {
 
   #count(shown: string, hasTest: boolean, change: 1 | -1): void {
     const filter = this.#prefix() + shown
+    const flat = flatFilterOf(filter)
+    if (hasTest) this.#tests += change
+    if (flat !== undefined) this.#flattened += change
+    this.isTesting = this.#tests + this.#flattened > 0
+    this.#countFilter(filter, change)
+    if (flat !== undefined) this.#countFilter(flat, change)
+  }
+
+  #countFilter(filter: string, change: 1 | -1): void {
     const count = (this.#filters.get(filter) ?? 0) + change
     if (count === 0) this.#filters.delete(filter)
     else this.#filters.set(filter, count)
-    if (hasTest) this.#tests += change
-    this.isTesting = this.#tests > 0
     if (count === Math.max(0, change)) this.#hosted.followFilter(filter)
   }
 

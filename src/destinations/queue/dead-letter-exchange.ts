@@ -18,6 +18,9 @@ const reasons: Partial<Record<MessageLoss, Death['reason']>> = {
   'too-many-attempts': 'delivery_limit',
 }
 const unroutable = { message: 'no queue accepts the message' }
+const hiddenTopic = {
+  message: 'a user who has declared or bound the queue is not known to be allowed to receive the topic',
+}
 const inCycle = { message: 'the message would loop' }
 const notReady = { message: 'this node does not know the queues of the other nodes yet', isTemporary: true }
 
@@ -26,7 +29,7 @@ const notReady = { message: 'this node does not know the queues of the other nod
  * @returns why it was not published, or has reached nobody; undefined: a queue or subscriber has it
  */
 export function publishToExchange(
-  { topics, clock, queues, deadLetters }: DestinationContext,
+  { topics, clock, queues, deadLetters, dotted }: DestinationContext,
   address: string,
   { exchange, routingKey }: DeadLetterExchange,
   message: Message,
@@ -36,6 +39,7 @@ export function publishToExchange(
   if (reason === undefined) return { message: 'it gets no message that the consumers could not get' }
   const { exchanges } = deadLetters
   if (!exchanges.isReady()) return notReady
+  if (!dotted.mayPassOn(address, message.topic)) return hiddenTopic
   const shown = shownAddress(address)
   const queue = decodeName(shown.slice(shown.indexOf('/') + 1))
   const death = { queue, reason, unixSeconds: Math.floor(clock.wall() / 1000) }
@@ -60,6 +64,9 @@ export function publishToExchange(
     // With QoS 0, a full queue would drop the letter without a refusal.
     const letter = new Message(topic, 1, false, source, payloadStart, payloadEnd, message.properties)
     letter.origin = next === exchange ? origin : withAmqp(origin, { firstExchange: exchange })
+    const respelled = exchange === mqttExchange ? dotted.keysForQueue(address, topic) : []
+    if (respelled.length > 0)
+      letter.origin = withAmqp(origin, { routingKeys: [...new Set([key, ...routingKeys, ...respelled])] })
     const delayed = delayMs !== 0 && next === exchange ? exchanges.delayed(letter, delayMs) : undefined
     if (typeof delayed === 'string') return { message: delayed }
     if (delayed !== undefined) {

@@ -44,6 +44,8 @@ export class Sender implements ReceiptTaker {
   readonly #target: PublishTarget
   /** Of the messages with QoS 1 outside of transactions. */
   readonly #unconfirmed = new LinkedQueue<Receipt>()
+  /** For a message that has QoS 1 only in order to wait for MQTT sessions. Its frame is settled at once. */
+  readonly #unanswered: ReceiptTaker = { receipt() {}, refused: (refusal) => this.refused(refusal) }
   /** The queues that were compared with the headers of a SEND. */
   readonly #compared = new Set<string>()
   /** Of the latest message. Undefined: it has QoS 0. */
@@ -161,15 +163,20 @@ export class Sender implements ReceiptTaker {
     const { publishing, parts } = this.#model.broker
     const client = this.#client
     const target = this.#target
-    const sent = content.template.message(client, target.topic, qos, source, bodyStart, bodyEnd, parts.now())
+    const given = content.template.message(client, target.topic, qos, source, bodyStart, bodyEnd, parts.now())
+    target.addKeys(given, [])
+    const sent = target.keptForSessions(given)
     const isExamined = (target.lacksQueue || target.hasAlternate) && client.session!.mayPublish(sent.topic)
     const delayed = content.delaySeconds === 0 ? target.delayed(sent, content.template.delayMs) : undefined
     const routable = delayed ?? (isExamined ? target.routable(sent) : sent)
     // An ERROR ends the connection, so a full subscriber of `/topic/` drops the message, as it drops those of MQTT clients.
     const isChecked = routable !== undefined && !delayed && content.delaySeconds === 0 && !target.isMqttExchange
-    const id = this.confirms.publishing(taker, qos === 1, isChecked ? target.skipFullQueues(routable) : undefined)
-    if (routable === undefined && target.lacksQueue) publishing.discard(client, sent, id)
-    else publishing.publish(client, this.#delayed(routable ?? sent, content.delaySeconds), id)
+    const full = isChecked ? target.skipFullQueues(routable) : undefined
+    const isRaised = sent.qos !== qos
+    const message = isRaised ? target.withinCapacity(routable ?? sent) : (routable ?? sent)
+    const id = this.confirms.publishing(isRaised ? this.#unanswered : taker, message.qos === 1, full)
+    if (routable === undefined && target.lacksQueue) publishing.discard(client, message, id)
+    else publishing.publish(client, this.#delayed(message, content.delaySeconds), id)
   }
 
   #delayed(message: Message, seconds: number): Message {

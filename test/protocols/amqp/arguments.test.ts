@@ -169,9 +169,9 @@ const effects: Record<string, readonly [use: (scene: Scene) => unknown, outcome:
   delivery_mode: [
     (s) => {
       const device = s.client('a', 'device')
-      s.subscribe(device, 't')
+      s.subscribe(device, '$amqp/amq.direct/t')
       const channel = s.channel()
-      for (const deliveryMode of [1, 2]) channel.publish('amq.topic', 't', 'a', { properties: { deliveryMode } })
+      for (const deliveryMode of [1, 2]) channel.publish('amq.direct', 't', 'a', { properties: { deliveryMode } })
       s.run(100)
       return device.received.map(({ qos }) => qos)
     },

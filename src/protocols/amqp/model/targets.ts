@@ -5,7 +5,7 @@ import { type FullRecipient, skipFullQueues } from '../../../destinations/bindin
 import { mqttExchange, type Route, topicOfRoute } from '../../../base/message/amqp/names.ts'
 import { Message } from '../../../base/message/message.ts'
 import { withAmqp } from '../../../base/message/origin.ts'
-import type { Topic } from '../../../base/message/topic.ts'
+import type { QoS, Topic } from '../../../base/message/topic.ts'
 import { AmqpError } from '../wire/errors.ts'
 import type { Exchange } from './exchanges.ts'
 import type { QueueModel } from './model.ts'
@@ -67,6 +67,34 @@ export class PublishTarget {
     for (const topic of this.#context.broker.parts.furtherCopies.topicsOf(this.topic, keys))
       if (!this.#client.session!.mayPublish(topic)) return false
     return true
+  }
+
+  /** Adds the keys of CC and BCC, and those of the topics with a dotted level that the publisher may reach with any key. */
+  addKeys(sent: Message, furtherKeys: readonly string[]): void {
+    if (furtherKeys.length === 0 && !this.isMqttExchange) return
+    const { parts, destinations } = this.#context.broker
+    const keys = [this.#route!.routingKey, ...furtherKeys]
+    if (this.isMqttExchange)
+      for (const topic of [this.topic, ...parts.furtherCopies.topicsOf(this.topic, keys)])
+        keys.push(...destinations.bindings.dotted.keysFor(topic, this.#client.session!.rights))
+    if (keys.length > 1) sent.origin = withAmqp(sent.origin, { routingKeys: keys })
+  }
+
+  /** A transient message waits for a persistent MQTT session, as in RabbitMQ. That takes QoS 1. */
+  keptForSessions(sent: Message): Message {
+    return sent.qos === 0 && this.#context.broker.parts.furtherCopies.mayReachMqtt(sent) ? withQos(sent, 1) : sent
+  }
+
+  /** For a result of `keptForSessions`. Its publisher expects no answer, so a recipient without space must not stop the others. */
+  withinCapacity(message: Message): Message {
+    const { parts, publishing } = this.#context.broker
+    const { session, durability: ofListener } = this.#client
+    const durability = publishing.router.durabilityOf(message.topic, ofListener)
+    const copies = [message, ...parts.furtherCopies.of(message).map((copy) => copy.message)]
+    const isRefused =
+      publishing.capacity.refusal(message, session, durability, false) !== undefined ||
+      copies.some((one) => parts.cluster.forwarding.refusal(one, durability, parts.tree.match(one.topic)) !== undefined)
+    return isRefused ? withQos(message, 0) : message
   }
 
   /**
@@ -157,4 +185,11 @@ export class PublishTarget {
     if (exchange === undefined) return new AmqpError('notFound', `no ${named}`)
     return new AmqpError('accessRefused', `cannot publish to internal ${named}`)
   }
+}
+
+function withQos(message: Message, qos: QoS): Message {
+  const { topic, source, payloadStart, payloadEnd, properties, expiresAtMs, publisher } = message
+  const copy = new Message(topic, qos, false, source, payloadStart, payloadEnd, properties, expiresAtMs, publisher)
+  copy.origin = message.origin
+  return copy
 }

@@ -1,6 +1,5 @@
 import { mqttExchange } from '../../../base/message/amqp/names.ts'
 import { copyBytes } from '../../../base/message/bytes.ts'
-import { withAmqp } from '../../../base/message/origin.ts'
 import type { Refusal } from '../../../base/message/reason.ts'
 import type { MessageProblem } from '../../../sessions/ledger.ts'
 import type { AmqpContext } from '../api.ts'
@@ -158,20 +157,22 @@ export class ChannelPublisher implements ReceiptTaker {
     const target = this.#target
     target.select(route)
     const qos = this.#needsQos1(route, template) ? 1 : 0
-    const sent = template.message(client, target.topic, qos, source, start, end, parts.now())
+    const given = template.message(client, target.topic, qos, source, start, end, parts.now())
     const { keys } = template.routing
-    if (keys.length > 0) sent.origin = withAmqp(sent.origin, { routingKeys: [route.routingKey, ...keys] })
+    target.addKeys(given, keys)
+    const sent = target.keptForSessions(given)
     // The port denies a message that the client may not publish, before an alternate exchange or a return reveals anything.
     const isExamined = (route.mandatory || target.lacksQueue || target.hasAlternate) && target.isPermitted(keys)
     const delayed = target.delayed(sent, template.delayMs)
     const routable = delayed ?? (isExamined ? target.routable(sent) : sent)
     const full = delayed ? undefined : routable && target.skipFullQueues(routable)
-    const id = client.confirms.publishing(this, qos === 1, full)
-    this.#outstanding += qos
+    const message = sent.qos === qos ? (routable ?? sent) : target.withinCapacity(routable ?? sent)
+    const id = client.confirms.publishing(this, message.qos === 1, full)
+    this.#outstanding += message.qos
     this.#wasPersistent = template.isPersistent
     this.#isPublishing = true
-    if (routable === undefined && target.lacksQueue) publishing.discard(client, sent, id)
-    else publishing.publish(client, routable ?? sent, id)
+    if (routable === undefined && target.lacksQueue) publishing.discard(client, message, id)
+    else publishing.publish(client, message, id)
     this.#isPublishing = false
     // The other queues have got the message, so the port has not refused it.
     if (full?.noSpace && full.isRouted && this.#channel.isOpen) this.refused(full.noSpace, 'quota-exceeded')
