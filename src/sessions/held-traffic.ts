@@ -68,16 +68,21 @@ export class HeldTraffic {
   readonly #session: Session
   readonly #context: SessionContext
   readonly #timer: Timer
+  readonly #isBrokerBusy: () => boolean
   readonly #onIdle: () => void
   #entries = 0
   #bytes = 0
   #progress = 0
   #idleSeconds = 0
 
-  /** @param onIdle called when traffic is held and the client has made no progress for `maxIdleSeconds` */
-  constructor(session: Session, context: SessionContext, onIdle: () => void) {
+  /**
+   * @param isBrokerBusy whether the next retained message waits for the broker, and not for the client
+   * @param onIdle called when traffic is held and the client has made no progress for `maxIdleSeconds`
+   */
+  constructor(session: Session, context: SessionContext, isBrokerBusy: () => boolean, onIdle: () => void) {
     this.#session = session
     this.#context = context
+    this.#isBrokerBusy = isBrokerBusy
     this.#onIdle = onIdle
     this.#timer = new Timer((nowMs) => this.#checkProgress(nowMs))
   }
@@ -153,7 +158,8 @@ export class HeldTraffic {
     const progress = acks + this.qos0Sent
     // Nothing can overtake the data that the client has not read yet.
     const isReading = (connection?.output.unsentBytes ?? 0) > 0
-    this.#idleSeconds = progress === this.#progress && !isReading ? this.#idleSeconds + 1 : 0
+    const isIdle = progress === this.#progress && !isReading && !this.#isBrokerBusy()
+    this.#idleSeconds = isIdle ? this.#idleSeconds + 1 : 0
     this.#progress = progress
     this.#context.wheel.schedule(this.#timer, nowMs + 1000)
     if (this.#idleSeconds === maxIdleSeconds) this.#onIdle()

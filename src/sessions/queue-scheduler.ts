@@ -54,6 +54,10 @@ export class QueueScheduler {
     this.#awaitingStore.add(queue)
   }
 
+  awaitsStore(queue: ScheduledQueue): boolean {
+    return this.#awaitingStore.has(queue)
+  }
+
   /** Sends the messages that waited for records to become durable. */
   pumpDurable(): void {
     if (this.#awaitingStore.size === 0) return

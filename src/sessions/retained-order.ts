@@ -60,7 +60,17 @@ export class RetainedOrder extends RetainedFeeds {
   }
 
   get #traffic(): HeldTraffic {
-    return (this.#held ??= new HeldTraffic(this.session, this.context, () => this.#overtake(true)))
+    return (this.#held ??= new HeldTraffic(
+      this.session,
+      this.context,
+      () => this.#isBrokerBusy,
+      () => this.#overtake(true),
+    ))
+  }
+
+  /** A search waits for its next turn, or SUBACK or a retained message waits for the store. */
+  get #isBrokerBusy(): boolean {
+    return this.#isScheduled || this.holds > 0 || this.context.scheduler.awaitsStore(this.session)
   }
 
   override add(filter: string, grant: number, retained: RetainedSource): Lsn {

@@ -1,5 +1,6 @@
 import type { IPublishPacket } from 'mqtt-packet'
-import { expect, test } from 'vitest'
+import { expect, onTestFinished, test, vi } from 'vitest'
+import { QueueScheduler } from '../../src/sessions/queue-scheduler.ts'
 import type { SessionOptions } from '../cluster/support/client.ts'
 import { TestCluster } from '../cluster/support/test-cluster.ts'
 
@@ -114,6 +115,23 @@ test.each(Object.keys(sessions))('a client that acknowledges only after its UNSU
   expect(log).not.toContain('UNSUBACK')
   cluster.run(5000)
   expect(log.slice(-2)).toEqual(['a/marker=1', 'UNSUBACK'])
+})
+
+test.each(Object.keys(sessions))('the time of a search does not count against the client: %s', (session) => {
+  const { cluster, publisher, reader, log, expectNothingHeld } = setUp(sessions[session]!, [0], 1600, 1)
+  publisher.publish('z/1/config', 'old', 1, { retain: true })
+  cluster.run(100)
+  // Each turn takes as long as with thousands of other searches.
+  const turns = vi.spyOn(QueueScheduler.prototype, 'atEndOfTurn')
+  turns.mockImplementation((run) => void cluster.time.after(4000, run))
+  onTestFinished(() => turns.mockRestore())
+  reader.subscribe('+/+/config', 1)
+  reader.publish('a/marker/config', '1', 0)
+  cluster.run(7000)
+  expect(log).toEqual([])
+  cluster.run(20_000)
+  expect(log).toEqual(['z/1/config=old', 'a/marker/config=1'])
+  expectNothingHeld()
 })
 
 test.each(kinds)('held messages are accounted for at a disconnect: $session, QoS $live', ({ session, live }) => {
