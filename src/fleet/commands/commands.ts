@@ -4,6 +4,7 @@ import { LargeTableSync } from '../../coordination/tables/large-tables.ts'
 import { isLeader } from '../../coordination/quorum/leader.ts'
 import { BackgroundWork } from '../../base/util/background-work.ts'
 import type { Steps } from '../../base/util/steps.ts'
+import type { Lsn } from '../../store/port.ts'
 import { Admissions } from './admissions.ts'
 import { CommandCatalog } from './catalog.ts'
 import type {
@@ -454,6 +455,21 @@ export class Commands {
     chunk.answers ??= new Map()
     chunk.answers.set(offset, encodeAnswer(payload, maxBytes, clock.wall()))
     this.advance(recipient, 'answered', reason)
+  }
+
+  /**
+   * Writes the answer of a recipient in the next turn, together with the others of this one, and sends it to the other nodes.
+   * @param isUrgent it must precede the next record of the store
+   * @param then gets the record that must be durable
+   */
+  storeAnswer(recipient: Recipient, isUrgent: boolean, then: (lsn: Lsn) => void): void {
+    const [chunk] = this.#placeOf(recipient)
+    if (chunk && isUrgent) this.#writer.writeNow(chunk)
+    this.#writer.whenStored(() => {
+      this.#sync?.push()
+      then(this.#catalog.rows.lsn)
+    })
+    this.#work.wake()
   }
 
   /** A progress report proves the delivery, and restarts `answerWithinSeconds`. */

@@ -54,6 +54,8 @@ export class OutcomeWriter {
   readonly #batch = new Set<Chunk>()
   /** In the order of the count of written chunks that each waits for. */
   readonly #waiters: { readonly written: number; readonly then: () => void }[] = []
+  /** Those of `whenStored` while the store is full. */
+  readonly #waitingForSpace: (() => void)[] = []
   #written = 0
   #batchAtMs = 0
   #reasonsAtMs = 0
@@ -111,7 +113,9 @@ export class OutcomeWriter {
   /** Begins the next batch. On a full store, outcomes stay in memory. */
   tick(nowMs: number, leads: boolean): void {
     this.#endingsLeft = leads && !this.#store.full ? endingsPerTick : 0
-    if (this.#store.full || nowMs < this.#batchAtMs) return
+    if (this.#store.full) return
+    for (const then of this.#waitingForSpace.splice(0)) this.whenWritten(then)
+    if (nowMs < this.#batchAtMs) return
     this.#batchAtMs = nowMs + Math.min(this.#advanced.size * batchPause.msPerChunk, batchPause.maxMs)
     this.#addToBatch(this.#advanced)
     if (nowMs < this.#reasonsAtMs || this.#explained.size === 0) return
@@ -124,6 +128,17 @@ export class OutcomeWriter {
     if (!this.#store.full) this.#addToBatch(this.#advanced)
     if (this.#batch.size === 0) then()
     else this.#waiters.push({ written: this.#written + this.#batch.size, then })
+  }
+
+  /** As `whenWritten`, but waits for space on a full store. */
+  whenStored(then: () => void): void {
+    if (this.#store.full) this.#waitingForSpace.push(then)
+    else this.whenWritten(then)
+  }
+
+  /** Writes the outcomes of one chunk ahead of their batch, unless the store is full. */
+  writeNow(chunk: Chunk): void {
+    if (!this.#store.full) while (!this.#write(chunk));
   }
 
   /** Writes one chunk, or a part of it. @returns whether there was work */

@@ -1,6 +1,7 @@
 import type { Message } from '../../../base/message/message.ts'
 import type { OutputRecord } from '../../../payloads/expressions/record.ts'
 import type { MqttClient } from '../../../clients/connections/mqtt-client.ts'
+import { RemoteAckCounter } from '../../../coordination/port/cluster-port.ts'
 import { isCopyOf, isMarkedCopy } from '../../../routing/bridge-id.ts'
 import type { Borrower } from '../../../sessions/lent-ids.ts'
 import type { Outbox } from '../../../sessions/outbox.ts'
@@ -83,9 +84,11 @@ export class ClientSenders implements Borrower {
     if (message.payloadLength > commandLimits.testedBytes)
       for (const { example, questions } of matching) if (example.answerIf ?? example.failsIf) questions.rejected()
     matching = matching.filter(({ example }) => this.#owner.conditionsOf(example).holds('answerIf', record))
-    if (correlation) this.#answerById(matching, record, correlation)
-    else this.#answerByOrder(matching, record)
+    const answered = correlation
+      ? this.#answerById(matching, record, correlation)
+      : this.#answerByOrder(matching, record)
     for (const awaited of matching) awaited.sender.resume(awaited)
+    if (answered && message.qos > 0) this.#holdAcknowledgement(answered, message)
   }
 
   /** The broker has rejected a message of the client. */
@@ -99,19 +102,45 @@ export class ClientSenders implements Borrower {
     this.outbox.endLending(this)
   }
 
-  #answerById(matching: readonly AwaitedAnswers[], record: OutputRecord, { commandId, deviceId }: Correlation): void {
+  /**
+   * A device does not repeat an acknowledged answer, so the outcome must be durable first. The gate keeps the order of a client's
+   * acknowledgements, so an empty entry holds back the one that follows, and other messages pay nothing for it.
+   */
+  #holdAcknowledgement(recipient: Recipient, { qos }: Message): void {
+    const { gate, commands } = this.#parts
+    const wait = new RemoteAckCounter()
+    wait.hold()
+    gate.sendWhenConfirmed(this.client, 0, wait, () => {})
+    // Once the packet id of a QoS 2 message is stored, a repeat is dropped as a duplicate.
+    commands.storeAnswer(recipient, qos === 2, (lsn) => wait.including(lsn).release())
+  }
+
+  /** @returns the recipient whose final answer the message is */
+  #answerById(
+    matching: readonly AwaitedAnswers[],
+    record: OutputRecord,
+    { commandId, deviceId }: Correlation,
+  ): Recipient | undefined {
+    let answered: Recipient | undefined
     for (const { sender, questions } of matching) {
       const recipient = sender.deviceId === deviceId ? questions.withId(commandId) : undefined
       if (recipient === undefined) continue
       const answer = this.#answerTo(sender, recipient.command, record, false)
       if (answer.isReport) this.#owner.reports.add(recipient, answer)
-      else questions.answerById(recipient, answer)
+      else {
+        questions.answerById(recipient, answer)
+        answered = recipient
+      }
       this.#owner.correlating.add(this.client)
     }
+    return answered
   }
 
-  /** A command whose `answerIf` holds comes before those without one. Of several, the latest gets the answer as ambiguous. */
-  #answerByOrder(matching: readonly AwaitedAnswers[], record: OutputRecord): void {
+  /**
+   * A command whose `answerIf` holds comes before those without one. Of several, the latest gets the answer as ambiguous.
+   * @returns the recipient whose final answer the message is
+   */
+  #answerByOrder(matching: readonly AwaitedAnswers[], record: OutputRecord): Recipient | undefined {
     const claims: { readonly sender: DeviceSender; readonly taker: Recipient }[] = []
     const mayBeCopy = this.#mayBeCopy(record.message)
     for (const { sender, questions } of matching) {
@@ -122,11 +151,11 @@ export class ClientSenders implements Borrower {
     claims.sort((one, other) => (one.taker.command.id < other.taker.command.id ? 1 : -1))
     const selective = claims.filter(({ taker }) => taker.command.answerIf !== undefined)
     const [latest, ...rivals] = selective.length > 0 ? selective : claims
-    latest?.sender.answer(latest.taker, {
-      ...this.#answerTo(latest.sender, latest.taker.command, record, rivals.length > 0),
-      mayBeCopy,
-    })
+    if (latest === undefined) return undefined
+    const answer = this.#answerTo(latest.sender, latest.taker.command, record, rivals.length > 0)
+    latest.sender.answer(latest.taker, { ...answer, mayBeCopy })
     for (const { taker } of rivals) this.#parts.commands.mark(taker, 'isContested')
+    return answer.isReport ? undefined : latest.taker
   }
 
   /** Mosquitto sends its retained messages again after it has connected, without a mark, and can do so more than once. */
