@@ -96,9 +96,12 @@ export class NodeAdmin {
 
   /** Opens the listener, if one is configured. @throws ListenError, AdminTokenError */
   async open(): Promise<void> {
-    const { config, parts } = this.#node
+    const { config, parts, pending } = this.#node
     if (config.admin) this.#listener = await openAdminListener(config.admin, this.#options())
-    if (this.#listener) this.callers.start(this.#listener.api.callers)
+    if (this.#listener) {
+      this.callers.start(this.#listener.api.callers)
+      pending.adminSockets = this.#listener.extraSockets
+    }
     // The other nodes of a cluster also ask nodes that have no admin listener.
     this.#api = this.#listener?.api ?? (parts.cluster && this.#createApi())
   }
@@ -186,6 +189,8 @@ export class NodeAdmin {
       dashboard,
       ways: { ...ways, publicUrl: dashboard.publicUrl },
       waits: this.#waits,
+      memoryBytes: broker.parts.memory.limitBytes,
+      freeSockets: () => pending.freeSockets,
       // Health checks come regularly, so they must not load the other routes.
       routes: healthRoutes(control),
       loadRoutes: async () =>

@@ -1,10 +1,12 @@
 import { mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs'
-import { createServer } from 'node:net'
+import { once } from 'node:events'
+import { connect, createServer } from 'node:net'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { setImmediate } from 'node:timers/promises'
-import { afterEach, beforeEach, describe, expect, test, vi } from 'vitest'
+import { afterEach, beforeEach, describe, expect, onTestFinished, test, vi } from 'vitest'
 import { openAdmin, type AdminOptions, type OpenAdmin } from '../../src/admin/http/listener.ts'
+import type { Route } from '../../src/admin/http/route.ts'
 import { healthRoutes } from '../../src/admin/routes/health.ts'
 import { FakeControl } from './fake-control.ts'
 import { controlled, exchange, recordedLog, requestHead } from './kit.ts'
@@ -128,6 +130,70 @@ describe('HTTP', () => {
     finish!()
     expect(await answer).toContain('"moved":9')
     await closed
+  })
+})
+
+describe('overload', () => {
+  const MiB = 1024 * 1024
+
+  /** `POST /slow` is answered after `finish`. */
+  async function withSlowRoute(options: Partial<AdminOptions>) {
+    const { promise, resolve: finish } = Promise.withResolvers<object>()
+    const handle = vi.fn(() => promise)
+    const slow = { method: 'POST', path: '/slow', scope: 'operate', bodyBytes: 4 * MiB, handle } as unknown as Route
+    const admin = await opened({ routes: [...healthRoutes(control), slow], ...options })
+    const post = async (bytes = 2): Promise<string> =>
+      said(admin, head(admin, 'POST', '/slow', [json, `content-length: ${bytes}`]) + '{}'.padEnd(bytes))
+    const health = (): Promise<string[]> =>
+      Promise.all(
+        ['/ready', '/readyz?a', '/livez'].map(async (path) => statusIn(await said(admin, head(admin, 'GET', path)))),
+      )
+    return { admin, handle, post, health, finish: () => finish({}) }
+  }
+  const statusIn = (answer: string): string => answer.slice(9, 12)
+  // The second path has an unknown parameter.
+  const healthy = ['200', '400', '200']
+
+  test.each([
+    ['no limits', {}, 1000],
+    ['128 MiB of memory', { memoryBytes: 128 * MiB }, 256],
+    ['few file descriptors', { freeSockets: () => 200 }, 100],
+    ['no file descriptors', { freeSockets: () => 0 }, 64],
+  ])(
+    'with %s, serves requests up to its limit, and then only health checks',
+    { tags: ['slow'] },
+    async (_, options, limit) => {
+      const { admin, handle, post, health, finish } = await withSlowRoute(options)
+      const served = Array.from({ length: limit }, () => post())
+      await expect.poll(() => handle.mock.calls.length).toBe(limit)
+      expect(admin.extraSockets()).toBe(limit - 64)
+      for (const answer of await Promise.all([post(), post(MiB)]))
+        expect(answer).toMatch(/^HTTP\/1.1 503 .*retry-after: 1.*"error":"overloaded"/s)
+      expect(await health()).toEqual(healthy)
+      finish()
+      expect(new Set((await Promise.all(served)).map(statusIn))).toEqual(new Set(['200']))
+      expect([statusIn(await post()), handle.mock.calls.length]).toEqual(['200', limit + 1])
+    },
+  )
+
+  test('connections without a request give way, with a status', async () => {
+    const { admin, post, health, finish } = await withSlowRoute({ freeSockets: () => 0 })
+    const oldest = connect(portOf(admin), '127.0.0.1').setEncoding('utf8')
+    await once(oldest, 'connect')
+    const others = Array.from({ length: 200 }, () => connect(portOf(admin), '127.0.0.1').resume())
+    onTestFinished(() => others.forEach((socket) => socket.destroy()))
+    expect(statusIn((await oldest.toArray()).join(''))).toBe('503')
+    finish()
+    expect([await health(), statusIn(await post())]).toEqual([healthy, '200'])
+  })
+
+  test('large bodies share a sixteenth of the memory, which a single one may exceed', async () => {
+    const { handle, post, finish } = await withSlowRoute({ memoryBytes: 32 * MiB })
+    const served = [post(3 * MiB), post(1000)]
+    await expect.poll(() => handle.mock.calls.length).toBe(2)
+    expect(statusIn(await post(MiB))).toBe('503')
+    finish()
+    expect([...(await Promise.all(served)), await post(3 * MiB)].map(statusIn)).toEqual(['200', '200', '200'])
   })
 })
 

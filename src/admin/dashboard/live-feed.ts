@@ -14,7 +14,7 @@ interface FeedParts {
 /** The samples for one event by node; undefined until the node has answered. */
 type Round = Map<string, LiveSample | undefined>
 
-/** Each viewer uses one of the 64 connections of the admin listener. */
+/** Each viewer uses one of the connections of the admin listener, which may be only 64. */
 export const maxViewers = 16
 
 /** Sends the samples of all nodes to all viewers once per second. Without viewers it does nothing. */

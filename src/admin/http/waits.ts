@@ -5,7 +5,7 @@ export const maxWaits = 1000
 
 /** The requests that wait for something other than the broker, such as the answer of a device. */
 export class RequestWaits {
-  /** Gets the number of waiting requests. The listener accepts as many more connections, so that health checks get through. */
+  /** Gets the number of waiting requests. The listener serves as many more connections. */
   onChange: (count: number) => void = () => {}
   readonly #clock: Pick<Clock, 'every'>
   readonly #ends = new Set<() => void>()

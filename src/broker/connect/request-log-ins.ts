@@ -18,7 +18,7 @@ export interface RequestDenial extends Denial {
   readonly isDelayed?: true
 }
 
-/** A waiting request takes one of the 64 connections of the admin listener, which health checks need too. */
+/** A waiting request takes one of the connections of the admin listener, which may be only 64. */
 export const requestLimits = { delayMs: 5000, ofAddress: 8, total: 24 }
 
 const delayed: RequestDenial = { denied: 'throttled because of earlier attempts', busy: true, isDelayed: true }

@@ -230,7 +230,10 @@ describe('abuse 28: the admin interface', () => {
       host: '127.0.0.1',
       port: 0,
       requestSeconds: 0.05,
-      connections: 3,
+      connections: () => 3,
+      bodiesBytes: Infinity,
+      isHealthCheck: () => false,
+      overloaded: () => ({ ...answer, status: 503 }),
       log,
       open: ({ target }) => ({ bodyBytes: 100, answer: () => Promise.resolve((heard.push(target), answer)) }),
       malformed: (status) => ({ ...answer, status }),
@@ -242,10 +245,10 @@ describe('abuse 28: the admin interface', () => {
       '',
     ]
     const waiting = slow.map((text) => exchange(url, text))
-    const fourth = await exchange(url, 'GET /fourth HTTP/1.1\r\nhost: x\r\n\r\n')
+    const fourth = await exchange(url, 'GET /fourth HTTP/1.1\r\nhost: x\r\nconnection: close\r\n\r\n')
     for (const response of await Promise.all(waiting)) expect(['', 'HTTP/1.1 408']).toContain(response.slice(0, 12))
     expect(await exchange(url, 'GET /next HTTP/1.1\r\nhost: x\r\nconnection: close\r\n\r\n')).toMatch(/^HTTP\/1\.1 200/)
-    expect([fourth, heard]).toEqual(['', ['/next']])
+    expect([fourth.slice(0, 12), heard]).toEqual(['HTTP/1.1 200', ['/fourth', '/next']])
     await server.close(0)
   })
 })

@@ -1,8 +1,10 @@
 import { createHash, timingSafeEqual } from 'node:crypto'
 import { createServer, type IncomingMessage, type ServerResponse } from 'node:http'
 import type { AddressInfo } from 'node:net'
+import type { Duplex } from 'node:stream'
 import type { Bytes, Log } from '../../host.ts'
 import { listening } from '../net/sockets.ts'
+import { HttpConnections } from './connections.ts'
 import { eventStream, type EventStream } from './event-stream.ts'
 
 /** A request without its body. */
@@ -38,55 +40,77 @@ export interface HttpOptions {
   readonly port: number
   /** Time limit for receiving a request. */
   readonly requestSeconds: number
-  /** Most connections at the same time; further ones are closed. */
-  readonly connections: number
+  /** Most connections with a request in progress. Further requests get `overloaded`. */
+  readonly connections: () => number
+  /** Most memory for the large bodies of requests in progress. A single body may exceed it. */
+  readonly bodiesBytes: number
+  /** Such a request is served beyond `connections`. */
+  readonly isHealthCheck: (request: HttpRequest) => boolean
   readonly log: Log
   /** Called before the body is read. Never throws or rejects. */
   readonly open: (request: HttpRequest) => OpenHttpRequest | Promise<OpenHttpRequest>
   /** Creates the answer to an invalid request. */
-  readonly malformed: (status: number, reason: string) => HttpAnswer & { readonly body: string }
+  readonly malformed: (status: number, reason: string) => TextAnswer
+  /** Creates the answer to a request for which there is no room. */
+  readonly overloaded: () => TextAnswer
 }
+
+type TextAnswer = HttpAnswer & { readonly body: string }
 
 export interface OpenHttp {
   /** The actual port. */
   readonly port: number
-  /** Replaces `HttpOptions.connections`. */
-  limitConnections(count: number): void
+  /** The number of open connections. */
+  readonly sockets: number
   /** Stops listening. Requests in progress have up to `graceMs` to complete. */
   close(graceMs: number): Promise<void>
 }
 
+/** What the requests of one server share. */
+interface Shared {
+  readonly options: HttpOptions
+  readonly connections: HttpConnections<Duplex>
+  /** The memory of the bodies above `smallBodyBytes`. */
+  bodiesBytes: number
+}
+
+/** The limit of connections bounds the memory of such bodies, and any client may send them. */
+const smallBodyBytes = 65_536
+
+/** With Node's default of 511, a burst overflows the kernel's queue, and a health check must repeat its SYN after a second. */
+const backlog = 4096
+
 /** Serves HTTP/1.1. @throws the system's error, with `code`, when it cannot listen. */
 export async function openHttp(options: HttpOptions): Promise<OpenHttp> {
-  const { host, port, requestSeconds, connections, log, malformed } = options
+  const { host, port, requestSeconds, log, malformed, overloaded } = options
   const server = createServer({ maxHeaderSize: 8192, keepAliveTimeout: 5000, connectionsCheckingInterval: 1000 })
+  const connections = new HttpConnections<Duplex>(options.connections, (socket) => {
+    // A request may be on its way, and its client must learn that it had no effect.
+    if (socket.writable) socket.write(lastAnswerText(overloaded()))
+    socket.destroy()
+  })
+  const shared: Shared = { options, connections, bodiesBytes: 0 }
   server.headersTimeout = server.requestTimeout = requestSeconds * 1000
   server.maxHeadersCount = 50
-  server.maxConnections = connections
-  server.on('request', (request, response) => {
-    void openRequest(request, options).then((open) => serve(request, response, open, options))
+  server.on('connection', (socket) => {
+    connections.accepted(socket)
+    socket.once('close', () => connections.closed(socket))
   })
-  server.on('checkContinue', (request: IncomingMessage, response: ServerResponse) => {
-    // Expect: 100-continue. A body that is too large is refused before it is sent.
-    void openRequest(request, options).then((open) => {
-      if (declaredBytes(request) <= open.bodyBytes) response.writeContinue()
-      serve(request, response, open, options)
-    })
-  })
+  server.on('request', (request, response) => void admit(request, response, shared, false))
+  server.on('checkContinue', (request, response) => void admit(request, response, shared, true))
   server.on('clientError', (error: Error & { code?: string }, socket) => {
     if (!socket.writable || error.code === 'ECONNRESET') return void socket.destroy()
     const status = { HPE_HEADER_OVERFLOW: 431, ERR_HTTP_REQUEST_TIMEOUT: 408 }[error.code ?? ''] ?? 400
-    const { headers, body } = malformed(status, status === 400 ? 'this is not an HTTP request' : error.message)
-    const lines = Object.entries({ ...headers, 'content-length': Buffer.byteLength(body), connection: 'close' })
-    const head = lines.map(([name, value]) => `${name}: ${value}\r\n`).join('')
     socket.once('finish', () => socket.destroy())
-    socket.end(`HTTP/1.1 ${status} Refused\r\n${head}\r\n${body}`)
+    socket.end(lastAnswerText(malformed(status, status === 400 ? 'this is not an HTTP request' : error.message)))
   })
-  await listening(server, { host, port })
+  await listening(server, { host, port, backlog })
   server.on('error', (err) => log.error({ err }, 'the REST API listener could not accept a connection'))
   return {
     port: (server.address() as AddressInfo).port,
-    limitConnections: (count) => void (server.maxConnections = count),
+    get sockets(): number {
+      return connections.size
+    },
     close: (graceMs) =>
       new Promise((resolve) => {
         const cut = setTimeout(() => server.closeAllConnections(), graceMs)
@@ -99,50 +123,101 @@ export async function openHttp(options: HttpOptions): Promise<OpenHttp> {
   }
 }
 
-async function openRequest(request: IncomingMessage, { open }: HttpOptions): Promise<OpenHttpRequest> {
+/** An answer that is written directly to a socket, which then closes. */
+function lastAnswerText({ status, headers, body }: TextAnswer): string {
+  const lines = Object.entries({ ...headers, 'content-length': Buffer.byteLength(body), connection: 'close' })
+  const head = lines.map(([name, value]) => `${name}: ${value}\r\n`).join('')
+  return `HTTP/1.1 ${status} Refused\r\n${head}\r\n${body}`
+}
+
+/** @param awaitsContinue the request has `Expect: 100-continue`, so it can be refused before its body is sent */
+async function admit(
+  request: IncomingMessage,
+  response: ServerResponse,
+  shared: Shared,
+  awaitsContinue: boolean,
+): Promise<void> {
+  const { options, connections } = shared
+  const { socket } = request
+  const head = headOf(request)
+  request.on('error', () => {})
+  response.on('error', () => {})
+  connections.requested(socket)
+  if (connections.serve(socket)) response.once('close', () => connections.finished(socket))
+  else {
+    response.setHeader('connection', 'close')
+    if (!options.isHealthCheck(head)) {
+      const reject = (): void => sendAnswer(response, options.overloaded())
+      // Closing a socket with an unread body resets it, and the client would miss the answer.
+      return awaitsContinue ? reject() : void request.once('end', reject).resume()
+    }
+  }
+  const opened = await options.open(head)
+  if (awaitsContinue && declaredBytes(request) <= opened.bodyBytes) response.writeContinue()
+  serve(request, response, opened, shared)
+}
+
+function headOf(request: IncomingMessage): HttpRequest {
   const { method = '', url = '', headers } = request
   const { remoteAddress = 'unknown', remotePort = 0 } = request.socket
   const header = (name: string): string | undefined => {
     const value = headers[name]
     return typeof value === 'string' ? value : value?.join(', ')
   }
-  return open({ method, target: url, header, remote: `${remoteAddress}:${remotePort}` })
+  return { method, target: url, header, remote: `${remoteAddress}:${remotePort}` }
 }
 
-function serve(
-  request: IncomingMessage,
-  response: ServerResponse,
-  opened: OpenHttpRequest,
-  { malformed }: HttpOptions,
-): void {
+function serve(request: IncomingMessage, response: ServerResponse, opened: OpenHttpRequest, shared: Shared): void {
+  const { options, connections } = shared
   const { bodyBytes } = opened
   // Copies chunks, because a slice would keep its whole buffer in memory: many tiny chunks could use much more than `bodyBytes`.
   let body: Buffer = Buffer.alloc(0)
   let bytes = 0
-  let refused = false
-  const send = (answer: HttpAnswer) => sendAnswer(response, answer)
+  let countedBytes = 0
+  let state: 'reading' | 'refused' | 'overloaded' | 'answering' = 'reading'
+  const count = (heldBytes: number): void => {
+    shared.bodiesBytes += heldBytes - countedBytes
+    countedBytes = heldBytes
+  }
+  const send = (answer: HttpAnswer): void => {
+    count(0)
+    if (connections.isCrowded) response.setHeader('connection', 'close')
+    sendAnswer(response, answer)
+  }
   const tooLarge = `the request body must not exceed ${bodyBytes} bytes`
   const refuse = (status: number, reason: string) => {
-    refused = true
+    state = 'refused'
     response.setHeader('connection', 'close')
     // Discards the rest of the body.
     response.once('finish', () => request.destroy())
-    send(malformed(status, reason))
+    send(options.malformed(status, reason))
   }
-  request.on('error', () => {})
-  response.on('error', () => {})
   if (declaredBytes(request) > bodyBytes) return refuse(413, tooLarge)
   // Node uses the first one, but a proxy may have used the last.
   if (hosts(request) > 1) return refuse(400, 'a request must have one Host header')
+  if (request.destroyed) return
   request.on('data', (chunk: Buffer) => {
-    if (refused) return
-    if (bytes + chunk.length > bodyBytes) return refuse(413, tooLarge)
-    if (bytes + chunk.length > body.length) body = grown(body, bytes + chunk.length, bodyBytes)
-    bytes += chunk.copy(body, bytes)
+    if (state === 'refused') return
+    const at = bytes
+    bytes += chunk.length
+    if (bytes > bodyBytes) return refuse(413, tooLarge)
+    if (state === 'overloaded') return
+    if (bytes > body.length) body = grown(body, bytes, declaredBytes(request) || bodyBytes)
+    chunk.copy(body, at)
+    if (body.length <= smallBodyBytes) return
+    count(body.length)
+    if (shared.bodiesBytes <= Math.max(options.bodiesBytes, countedBytes)) return
+    state = 'overloaded'
+    body = Buffer.alloc(0)
+    count(0)
   })
   request.on('end', () => {
-    if (!refused) void opened.answer(body.subarray(0, bytes)).then(send)
+    if (state === 'overloaded') send(options.overloaded())
+    if (state !== 'reading') return
+    state = 'answering'
+    void opened.answer(body.subarray(0, bytes)).then(send)
   })
+  request.on('close', () => state === 'answering' || count(0))
 }
 
 function sendAnswer(response: ServerResponse, answer: HttpAnswer): void {

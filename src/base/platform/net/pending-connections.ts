@@ -106,6 +106,8 @@ export class PendingConnections {
   freeSocket = (): boolean => false
   /** Open files that take the place of sockets. */
   otherFiles = (): number => 0
+  /** Sockets of the REST API that take the place of those of clients. */
+  adminSockets = (): number => 0
   readonly #options: PendingConnectionOptions
   readonly #throttle: LogThrottle
   /** Each connection is in one of these two: without and with a running handshake. */
@@ -154,9 +156,14 @@ export class PendingConnections {
     return connection
   }
 
+  /** How many more sockets the limit of open files allows, if the REST API takes none. */
+  get freeSockets(): number {
+    return this.#options.maxSockets - this.otherFiles() - this.#sockets
+  }
+
   /** Counts an accepted socket, which may be refused at once. Call `closed` at its end. */
   track<S extends Closable>(socket: S, source: PeerAddress, bytes: number): PendingConnection<S> {
-    const maxSockets = this.#options.maxSockets - this.otherFiles()
+    const maxSockets = this.#options.maxSockets - this.otherFiles() - this.adminSockets()
     const connection = new PendingConnection(socket, source, bytes, this)
     if (++this.#sockets > maxSockets && !this.freeSocket()) {
       const why = `${maxSockets} connections are open, the maximum that the open file limit allows`
