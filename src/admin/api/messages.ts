@@ -78,7 +78,11 @@ export const accepted = z.object({
     .describe(
       'Invalid messages. Without `dryRun` or `skipInvalid`, they cause status 400, whose body also has this list.',
     ),
-  stopped: refused.optional().describe('The first message that did not fit. No later message was accepted.'),
+  stopped: refused
+    .optional()
+    .describe(
+      'The first message that did not fit. No later message was accepted. It causes status 503 if `accepted` is 0, and otherwise 409.',
+    ),
 })
 
 const published = accepted.extend({

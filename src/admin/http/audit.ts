@@ -81,6 +81,8 @@ export class RequestAudit {
     // Anybody can send requests to a public route, so they are combined like other refusals.
     else if (status === 403 || (this.#isChange && this.#route!.scope === 'public'))
       this.#write({ event: 'refused', ...line })
+    else if (this.#isChange && code === 'partly-accepted')
+      this.#write({ event: 'administration', ...line, outcome: 'partial' })
     else if (this.#isChange)
       this.#write({ event: 'administration', ...line, outcome: status === 504 ? 'unknown' : 'failed' })
   }

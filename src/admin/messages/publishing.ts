@@ -124,6 +124,20 @@ export async function acceptAll<T>(
   return { accepted, expired, refused, ...(stopped && { stopped }) }
 }
 
+/**
+ * The `supplement` of a route that accepts messages. It runs on the node that got the request, so it also covers a node of 0.9.0.
+ * @throws AdminProblem with the fields of the answer, if a message did not fit
+ */
+export async function unlessStopped(pending: Promise<Accepted>): Promise<Accepted> {
+  const answer = await pending
+  const { accepted, stopped } = answer
+  if (stopped === undefined) return answer
+  const { index, reason } = stopped
+  if (accepted === 0) throw new AdminProblem(503, 'not-accepted', `no message was accepted: ${reason}`, {}, answer)
+  const detail = `messages.${index}: ${reason}; the earlier messages were accepted, so repeat the request only from this one`
+  throw new AdminProblem(409, 'partly-accepted', detail, {}, answer)
+}
+
 /** The problem includes the fields of the answer, because clients of 0.8.0 read them. */
 function noneAccepted(answer: Accepted): AdminProblem {
   const { index, reason } = answer.refused[0]!

@@ -10,7 +10,7 @@ import { scrape, type ScrapedNode } from '../metrics/scrape.ts'
 import { openApiRoutes } from '../http/openapi.ts'
 import { OutputAdmin } from '../outputs/output-admin.ts'
 import type { OutputStore } from '../outputs/store.ts'
-import { publishAll } from '../messages/publishing.ts'
+import { publishAll, unlessStopped } from '../messages/publishing.ts'
 import type { BusiestSampler } from '../sessions/busiest.ts'
 import { QueueAdmin } from '../sessions/queue.ts'
 import { RetainedAdmin } from '../messages/retained.ts'
@@ -98,7 +98,9 @@ export function adminRoutes(node: AdminParts): readonly Route[] {
     ...commandRoutes(services, scans, node.waits),
     ...queueRoutes(new QueueAdmin(services, sessions)),
     ...retainedRoutes(new RetainedAdmin(services)),
-    ...bind(messageContract, { publish: ({ body }) => publishAll(services, body.messages, body) }),
+    ...bind(messageContract, {
+      publish: { handle: ({ body }) => publishAll(services, body.messages, body), supplement: unlessStopped },
+    }),
     ...banRoutes(broker, node.name),
     ...deadLetterRoutes(services, node.name),
     ...delayedRoutes(services, node.name),

@@ -4,6 +4,7 @@ import type { ClusterControl } from '../cluster/control.ts'
 import type { QueueAdmin } from '../sessions/queue.ts'
 import { bind, type Route } from '../http/route.ts'
 import { drainClients } from '../sessions/session-drain.ts'
+import { unlessStopped } from '../messages/publishing.ts'
 import type { SessionAdmin } from '../sessions/sessions.ts'
 import type { AdminServices } from '../services.ts'
 
@@ -30,10 +31,13 @@ export function sessionRoutes(
 export function queueRoutes(queue: QueueAdmin): readonly Route[] {
   return bind(sessionQueueContract, {
     showByPath: ({ path, query }) => queue.list({ ...path, ...query }, query, query.limit, query.payload),
-    addByPath: ({ path, query, body }) => queue.add({ ...path, ...query }, body.messages, body),
+    addByPath: {
+      handle: ({ path, query, body }) => queue.add({ ...path, ...query }, body.messages, body),
+      supplement: unlessStopped,
+    },
     purgeByPath: ({ path, query }) => queue.purge({ ...path, ...query }, query, query),
     show: ({ query, body }) => queue.list(body, body, body.limit, query.payload),
-    add: ({ body }) => queue.add(body, body.messages, body),
+    add: { handle: ({ body }) => queue.add(body, body.messages, body), supplement: unlessStopped },
     purge: ({ body }) => queue.purge(body, body, body),
   })
 }

@@ -17,8 +17,7 @@ export function Publish({ topic, tenant, text }: Partial<Named> & { text?: strin
   const run = async (values: Values): Promise<string | VNode> => {
     const { name = topic, qos, retain } = values
     const message = { topic: name, tenant, ...contentOf(values), qos: Number(qos), retain: retain !== undefined }
-    const { noRecipient, stopped } = await call(api.messages.publish, { messages: [message] })
-    if (stopped) throw new Error(stopped.reason)
+    const { noRecipient } = await call(api.messages.publish, { messages: [message] })
     if (!noRecipient?.length) return `Published to ${name}.`
     return <p class="notice warn">{visible(`Published to ${name}, but the message had no recipient.`)}</p>
   }

@@ -70,7 +70,6 @@ async function removeAll({ filter, client }: Values, dryRun: boolean) {
 
 async function schedule({ topic, delay, payload = '' }: Values): Promise<string> {
   const message = { topic: `$delayed/${secondsOf('Delay', delay)}/${topic}`, payload, qos: 1 }
-  const { stopped } = await call(api.messages.publish, { messages: [message] })
-  if (stopped) throw new Error(`The message was not accepted: ${stopped.reason}`)
+  await call(api.messages.publish, { messages: [message] })
   return `The message will be published to ${topic} in ${delay}.`
 }

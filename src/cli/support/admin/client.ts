@@ -49,6 +49,8 @@ export class AdminRefusal extends CliError {
     exit: Exit,
     readonly error: string,
     message: string,
+    /** The whole response. */
+    readonly body: object = {},
   ) {
     super(exit, message)
   }
@@ -117,7 +119,7 @@ export class AdminClient {
     const { error, reason } = answer
     const code = typeof error === 'string' ? error : String(status)
     const why = typeof reason === 'string' ? reason : `it responded with ${status}`
-    throw new AdminRefusal(exitOf(status), code, escapeControls(why))
+    throw new AdminRefusal(code === 'not-accepted' ? Exit.refused : exitOf(status), code, escapeControls(why), answer)
   }
 
   async #send(route: ApiRoute, input: object, limitMs: number): Promise<{ status: number; text: string }> {

@@ -1,6 +1,7 @@
 import type { Command } from 'commander'
 import type { LineError } from '../../../clients/access/login/mosquitto-passwords.ts'
 import type { AcceptOptions, Published, RefusedMessage } from '../../../admin/api/messages.ts'
+import { AdminRefusal } from '../admin/client.ts'
 import type { CommonFlags } from '../flags.ts'
 import { CliError, Exit, type Io, note } from '../io.ts'
 import { countText, plural } from '../text.ts'
@@ -94,7 +95,7 @@ async function send(
     stopped: undefined,
   }
   for (const { messages, lines, faults, skipped } of batches(file, target)) {
-    const answer = messages.length === 0 ? emptyAnswer : await target.send(messages, options)
+    const answer = messages.length === 0 ? emptyAnswer : await target.send(messages, options).catch(stoppedAnswer)
     const { accepted, expired, refused, stopped } = answer
     const faultOf = ({ index, reason }: RefusedMessage): LineError => ({ line: lines[index]!, message: reason })
     const all = [...faults, ...refused.map(faultOf)].sort((a, b) => a.line - b.line)
@@ -108,6 +109,12 @@ async function send(
     if (stopped !== undefined) return { ...totals, stopped: faultOf(stopped) }
   }
   return totals
+}
+
+/** A request that a full queue has stopped fails, and its response says how far it got. @throws any other error */
+function stoppedAnswer(error: unknown): Published {
+  if (error instanceof AdminRefusal && 'stopped' in error.body) return error.body as Published
+  throw error
 }
 
 const emptyAnswer: Published = { accepted: 0, expired: 0, refused: [] }
