@@ -101,11 +101,13 @@ test('names the other user with which a gateway has returned', async () => {
   }
 })
 
-test('--where says how it reads a bound that is both a version and a decimal number', async () => {
+test('--where rejects a bound that is both a version and a decimal number', async () => {
   const { run } = await fleet()
-  for (const command of ['ls', 'summary'])
-    expect((await run([command, '--where', 'a=1,volts<3.25'])).err).toMatch(/compares versions.* volts<\+3.25 /)
-  expect((await run(['ls', '--where', 'a<+3.25,a<v1.10,a<1.2.3,a<20,a<2.0,a=3.25'])).err).not.toContain('versions')
+  for (const command of ['ls', 'summary']) {
+    const { code, err } = await run([command, '--where', 'a=1,volts<3.25'])
+    expect([code, err]).toEqual([2, expect.stringMatching(/ambiguous: write volts<\+3.25 .* volts<v3.25 /)])
+  }
+  expect((await run(['ls', '--where', 'a<+3.25,a<v1.10,a<1.2.3,a<20,a=3.25'])).code).toBe(0)
 })
 
 test('--where finds names and values that contain < or >', async () => {

@@ -1,6 +1,6 @@
 // The syntax of `where` for devices, which the broker, the commands and the dashboard read.
 
-/** Such as `site=north` or `firmware<1.10`. */
+/** Such as `site=north` or `firmware<v1.10`. */
 export interface AttributeCondition {
   readonly name: string
   readonly operator: '=' | '!=' | '<' | '<=' | '>' | '>='
@@ -26,15 +26,9 @@ export function parseCondition(text: string): AttributeCondition | undefined {
   return { name, operator, value: value.trim() }
 }
 
-/** Says how the bounds are read that have another order as a version than as a decimal number. */
-export function boundWarnings(where = ''): string[] {
-  return conditionTexts(where).flatMap((text) => {
-    const { name, operator = '=', value = '' } = parseCondition(text) ?? {}
-    if (!/[<>]/.test(operator) || !/^\d+\.0*[1-9]\d*$/.test(value)) return []
-    const withPrefix = (prefix: string): string => `${name}${operator}${prefix}${value}`
-    return (
-      `${withPrefix('')} compares versions, in which 1.9 is below 1.10; ` +
-      `write ${withPrefix('+')} for decimal numbers, or ${withPrefix('v')} for versions without this warning`
-    )
-  })
+/** Why a bound cannot be used: 3.12 is above 3.5 as a version, and below it as a number. Undefined: it has only one meaning. */
+export function ambiguityOf({ name, operator, value }: AttributeCondition): string | undefined {
+  if (!/[<>]/.test(operator) || !/^\d+\.\d+(e[+-]?\d+)?$/i.test(value)) return undefined
+  const withPrefix = (prefix: string): string => `${name}${operator}${prefix}${value}`
+  return `${withPrefix('')} is ambiguous: write ${withPrefix('+')} to compare decimal numbers, or ${withPrefix('v')} to compare versions`
 }

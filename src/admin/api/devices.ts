@@ -41,8 +41,9 @@ const filterFields = {
     .optional()
     .describe(
       'Attributes that must all match, such as `firmware=1.2,site!=north`. `*` in a value matches any characters, ' +
-        'an empty value for a missing attribute, and `\\,` for a comma. `<`, `<=`, `>` and `>=` compare whole numbers ' +
-        'and versions, or decimal numbers if the bound has a sign. A value may have a decimal comma.',
+        'an empty value for a missing attribute, and `\\,` for a comma. `<`, `<=`, `>` and `>=` compare whole numbers, ' +
+        'versions (`v3.5`) or decimal numbers (`+3.5`, in a URL `%2B3.5`). A plain `3.5` is rejected as ambiguous. ' +
+        'A value may have a decimal comma.',
     ),
 }
 

@@ -25,7 +25,8 @@ export function isComparison(operator: string): operator is Comparison {
 
 /**
  * Compares values with a bound. 1.10 is above 1.9 as a version, and below it as a number, so the bound decides: with a sign it is a
- * decimal number, and otherwise a version. Both agree for a whole number. A value that is neither meets no comparison.
+ * decimal number, and otherwise a version. Both agree for a whole number, and `ambiguityOf` excludes a plain 1.10.
+ * A value that is neither meets no comparison.
  * No version has a comma, so a comma in the bound or the value makes both decimal numbers.
  * @param skip gets each value with a comma between digits that cannot be compared
  * @returns undefined if the bound is neither

@@ -1,4 +1,4 @@
-import { type AttributeCondition, conditionTexts, parseCondition } from '../api/attribute-conditions.ts'
+import { ambiguityOf, type AttributeCondition, conditionTexts, parseCondition } from '../api/attribute-conditions.ts'
 import type { DeviceChoice, DeviceFilter } from '../api/devices.ts'
 import { isExpiring } from '../../fleet/devices/certificates.ts'
 import type { Device } from '../../fleet/devices/device.ts'
@@ -119,6 +119,8 @@ function conditionOf(text: string): AttributeCondition {
   const condition = parseCondition(text)
   if (condition === undefined)
     throw malformed(`where: ${JSON.stringify(text)} is not NAME=VALUE, NAME!=VALUE or a comparison such as NAME<VALUE`)
+  const ambiguity = ambiguityOf(condition)
+  if (ambiguity !== undefined) throw malformed(`where: ${ambiguity}`)
   return condition
 }
 

@@ -10,7 +10,7 @@ import { CliError, Exit, note, usageError, type Io } from '../support/io.ts'
 import { isForScreen, pairColumns, printJson, rowsText, type ShowFlags, showFlags } from '../support/output.ts'
 import { escapeControls } from '../support/terminal.ts'
 import { plural } from '../support/text.ts'
-import { type FilterFlags, filterFlags, filterOf, warnOfBounds, withChoiceFlags } from './devices/filter.ts'
+import { type FilterFlags, filterFlags, filterOf, withChoiceFlags } from './devices/filter.ts'
 import { certificateColumn, countColumns, detailRows, listColumns, summarySentence } from './devices/text.ts'
 
 /** `godwit devices`: shows which devices report, which do not, and why. */
@@ -55,7 +55,6 @@ function listCommand(io: Io): Command {
 }
 
 async function list(flags: DeviceListFlags, io: Io): Promise<void> {
-  warnOfBounds(flags, io)
   const query = { ...filterOf(flags), sort: flags.sort, descending: flags.descending }
   if (!flags.csv)
     return showList(api.devices.list, query, (items, how) => listText(items, { ...flags, ...how }, io), flags, io)
@@ -90,7 +89,6 @@ function summaryCommand(io: Io): Command {
 }
 
 async function summarize(flags: SummaryFlags, io: Io): Promise<void> {
-  warnOfBounds(flags, io)
   const { by } = flags
   const filter = filterOf(flags)
   const summary = await callAdmin(flags, io, api.devices.summary, { ...filter, by })

@@ -4,7 +4,7 @@ import type { Device } from '../../../src/fleet/devices/device.ts'
 
 test.each([
   [
-    'a<1.10',
+    'a<v1.10',
     ['1.9', '1.2.3', 'v1.9.9', '1', '1.10.0-rc1', '1.9.0(tasmota)'],
     ['1.10', '1.10.0+7', '1.11', '2', 'old', undefined],
   ],
@@ -13,7 +13,7 @@ test.each([
   ['a<=20', ['9', '20.0', '-30', '1e-7', '19.9.1'], ['100', '20.01', '1e21', '']],
   ['a<+3.25', ['3.2', '3.125', '-4'], ['3.3', '3.25', '3.1.0']],
   ['a>-70,a<-9.5', ['-69.9', '-10'], ['-70', '-9.25', '0']],
-  ['a<3.25', ['3,2', '0,125', '-4,5'], ['3,3', '3,25', '1234,567']],
+  ['a<+3.25', ['3,2', '0,125', '-4,5'], ['3,3', '3,25', '1234,567']],
   ['a>=3\\,2', ['3,2', '3.25', '4'], ['3,19', '3.125', 'v4']],
   ['a=x<1', ['x<1'], ['0']],
 ])('%s', (where, matching, others) => {
@@ -42,6 +42,16 @@ test.each(['a<1\\,200', 'a<', 'a<1.*', 'a<>1', 'a<==1', '<1', 'a>1 and a<3', 'a>
     expect(() => deviceTest({ where }, 0)).toThrow(/^where: /)
   },
 )
+
+test.each([
+  ['battery>=3.5', 'battery>=+3.5', 'battery>=v3.5'],
+  ['site=a,firmware < 1.10', 'firmware<+1.10', 'firmware<v1.10'],
+  ['a>2.0', 'a>+2.0', 'a>v2.0'],
+  ['a<=1.5e3', 'a<=+1.5e3', 'a<=v1.5e3'],
+])('%s is rejected as ambiguous, and both suggestions are accepted', (where, decimal, version) => {
+  expect(() => deviceTest({ where }, 0)).toThrow(`write ${decimal} to compare decimal numbers, or ${version} to`)
+  for (const suggestion of [decimal, version]) expect(() => deviceTest({ where: suggestion }, 0)).not.toThrow()
+})
 
 test.each(['a>b', '<a', 'volts<3 V'])('an attribute may have the name %s', (name) => {
   const device = { attribute: (asked) => (asked === name ? 'yes' : undefined) } as Device

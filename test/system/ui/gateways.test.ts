@@ -162,12 +162,13 @@ test('a roll-out stops at an error in an answer, and is sent to the remaining se
   await shows(rows(ui.card('Recipients')), /^door unconfirmed .*only the gateway has acknowledged/)
 })
 
-test('a search says how it reads a bound, and a sensor behind a bridge links to that bridge', async () => {
+test('a search rejects an ambiguous bound, and a sensor behind a bridge links to that bridge', async () => {
   const url = `mqtt://127.0.0.1:${(await startBroker()).port}`
   const { ui } = await start(`bridges: { site: { url: '${url}', in: ['zigbee2mqtt/#'] } }`)
   const remote = await device(url, 'remote', 'unused')
   await submit(ui.main, 'Search', { Attributes: 'battery<2.5' })
-  await shows(ui.main, 'write battery<+2.5 for decimal numbers')
+  await shows(ui.main, 'write battery<+2.5 to compare decimal numbers')
+  await submit(ui.main, 'Search', { Attributes: 'battery<+2.5' })
   const reportAndList = async (): Promise<string> => {
     await remote.publishAsync('zigbee2mqtt/shed', '{"battery":1}', { qos: 1 })
     await press(ui.main, 'Search')

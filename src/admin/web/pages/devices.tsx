@@ -1,6 +1,5 @@
 import type { VNode } from 'preact'
 import { useState } from 'preact/hooks'
-import { boundWarnings } from '../../api/attribute-conditions.ts'
 import type { DeviceItem } from '../../api/devices.ts'
 import { refusalAfterGateway } from '../../api/gateway-refusal.ts'
 import { api } from '../../api/index.ts'
@@ -104,7 +103,7 @@ export function Devices({ query }: PageProps): VNode {
           {id !== undefined && <Field label="Device" name="id" defaultValue={id} />}
           <Field label="User" name="user" defaultValue={user ?? ''} />
           <Field label="Group" name="group" defaultValue={group ?? ''} />
-          <Field label="Attributes" name="where" defaultValue={where ?? ''} placeholder="firmware<1.10" />
+          <Field label="Attributes" name="where" defaultValue={where ?? ''} placeholder="firmware<v1.10" />
           {tenant !== undefined && <Field label="Tenant" name="tenant" defaultValue={tenant} />}
           <Field
             label="Old password"
@@ -121,9 +120,6 @@ export function Devices({ query }: PageProps): VNode {
             defaultChecked={certificateExpiring !== undefined}
           />
         </Form>
-        {boundWarnings(where).map((text) => (
-          <p class="notice">{visible(text, 500)}</p>
-        ))}
         <div class="device-table">
           <PagedTable
             route={api.devices.list}

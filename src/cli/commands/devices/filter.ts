@@ -1,5 +1,5 @@
 import { type Command, InvalidArgumentError, Option } from 'commander'
-import { boundWarnings, conditionTexts, parseCondition } from '../../../admin/api/attribute-conditions.ts'
+import { ambiguityOf, conditionTexts, parseCondition } from '../../../admin/api/attribute-conditions.ts'
 import type { DeviceFilter } from '../../../admin/api/devices.ts'
 import {
   type AuthenticationMethod,
@@ -9,7 +9,6 @@ import {
 } from '../../../fleet/devices/states.ts'
 import type { AdminFlags, AdminRefusal } from '../../support/admin/client.ts'
 import { duration, onlyOnce, repeatedly } from '../../support/flags.ts'
-import { type Io, note } from '../../support/io.ts'
 
 /** Flags that select devices. */
 export interface FilterFlags extends AdminFlags {
@@ -58,8 +57,8 @@ export function filterFlags(command: Command): Command {
     )
     .option(
       '--where <name=value>',
-      'attribute that must match, or with != must not; * stands for any characters; < <= > >= compare versions (firmware<1.10), ' +
-        'or decimals if they have a sign (volts<+3.25); can be repeated',
+      'attribute that must match, or with != must not; * stands for any characters; < <= > >= compare versions (firmware<v1.10), ' +
+        'or decimal numbers (volts<+3.25); can be repeated',
       repeatedly(condition),
     )
 }
@@ -68,11 +67,17 @@ export function filterFlags(command: Command): Command {
 function condition(text: string): string {
   if (!/^[^=]+[=<>]/.test(text))
     throw new InvalidArgumentError(
-      'Expected NAME=VALUE or NAME!=VALUE, such as firmware=1.2, or a comparison in quotes, such as "firmware<1.10".',
+      'Expected NAME=VALUE or NAME!=VALUE, such as firmware=1.2, or a comparison in quotes, such as "firmware<v1.10".',
     )
-  return text.replace(/\\[\\,]?|,(?![^,]*=|\s*[^,<>\s][^,<>]*[<>]\s*([vV+-]?\d|,|$))/g, (found) =>
+  const where = text.replace(/\\[\\,]?|,(?![^,]*=|\s*[^,<>\s][^,<>]*[<>]\s*([vV+-]?\d|,|$))/g, (found) =>
     found.length === 2 ? found : `\\${found}`,
   )
+  // A broker of 0.9.0 would compare versions.
+  for (const parsed of conditionTexts(where).map(parseCondition)) {
+    const ambiguity = parsed && ambiguityOf(parsed)
+    if (ambiguity) throw new InvalidArgumentError(`${ambiguity}.`)
+  }
+  return where
 }
 
 export function filterOf(flags: FilterFlags): DeviceFilter {
@@ -82,10 +87,6 @@ export function filterOf(flags: FilterFlags): DeviceFilter {
   const { authentication, certificateExpiring, certificateExpiresWithin: certificateExpiresSeconds } = flags
   const ofCredentials = { authentication, oldPassword, certificateExpiring, certificateExpiresSeconds }
   return { state, id, user, group, tenant, connected, silentSeconds, reportedSeconds, ...ofCredentials, where }
-}
-
-export function warnOfBounds(flags: FilterFlags, io: Io): void {
-  for (const text of boundWarnings(filterOf(flags).where)) note(io, `warning: ${text}`)
 }
 
 /** What the conditions with an empty value select. A variable of the shell that is not set gives such a value. */
