@@ -143,6 +143,7 @@ async function takePictures(page) {
     topic: 'pumps/%u/update',
     payload: '2.1',
     answerTopic: 'pumps/%u/result',
+    anyAnswer: true,
     succeedsIf: 'has(payload.ok)',
     failsIf: 'has(payload.error)',
     answerWithin: '10m',

@@ -97,7 +97,10 @@ test('--wait prints the outcome or the answer, and exits with 0 only if all have
   expect(two.err).not.toContain('[')
 
   const ask = async (more: readonly string[], given?: Given) => {
-    const command = start(['send', 'pump', ...off, '--answer-topic', 'd/%c/state', '--wait', ...more], given)
+    const command = start(
+      ['send', 'pump', ...off, '--answer-topic', 'd/%c/state', '--any-answer', '--wait', ...more],
+      given,
+    )
     await acknowledge()
     pump.publish('d/pump/state', 'is\u001boff')
     expect(await command.code).toBe(0)
@@ -206,6 +209,9 @@ test('a refusal names the flag', async () => {
     [['--failed-in', 'x', ...off], 4, 'error: --failed-in: there is no command'],
     [['pump', '-t', 'd/#', '-n'], 5, 'error: --topic: '],
     [['pump', ...off, '--answer-topic', 'a+'], 5, 'error: --answer-topic: '],
+    [['pump', ...off, '--answer-topic', 'a'], 5, 'error: --answer-topic: a periodic report'],
+    [['pump', ...off, '--any-answer'], 5, 'error: --any-answer: '],
+    [['pump', ...off, '--stop-after-failures', '1'], 5, 'error: --stop-after-failures: a failure limit needs'],
   ] as const)
     expect(await run('send', ...args)).toMatchObject({ code, out: '', err: containing(text) })
 })
@@ -253,7 +259,9 @@ test('pause, send, --dry-run and show say that devices wait for a paused command
 test('a restore also warns of a stopped rollout, and a resume then names the restore', { tags: ['slow'] }, async () => {
   const broker = await startAdministered()
   for (const clientId of ['pump', 'lamp']) await RawClient.connect(broker, 5, { clientId })
-  const id = (await broker.run(['commands', 'send', '--all', ...off, '--stop-after-failures', '1'])).out.trim()
+  const id = (
+    await broker.run(['commands', 'send', '--all', ...off, '--answer', '--stop-after-failures', '1'])
+  ).out.trim()
   const { commands } = broker.node.broker
   commands.advance({ command: commands.get(id)!, index: 0 }, 'refused', 'refused-by-device')
   await new Promise<void>((resolve) => commands.whenConfirmed(resolve))
@@ -318,14 +326,21 @@ test('warns if the rules forbid a device to receive the topic', async () => {
 test('a roll-out stops itself, and sending to the remaining devices ends its alarm', async () => {
   const { run, start, pump, acknowledge, setSite, stopped } = await fleet()
   for (const [id, site] of Object.entries({ pump: '1.9', deaf: '1.2', lamp: '1.10' })) await setSite(id, site)
-  const conditions = ['--answer-topic', 'r', '--succeeds-if', 'payload.ok', '--stop-after-failures', '50%']
-  const command = start(['send', '--where', 'site>1,site<1.10', ...off, ...conditions, '--wait', '--json'])
+  const conditions = [
+    '--answer-topic',
+    'r',
+    '--any-answer',
+    '--succeeds-if',
+    'payload.ok',
+    '--stop-after-failures',
+    '50%',
+  ]
+  const command = start(['send', '--where', 'site>1,site<v1.10', ...off, ...conditions, '--wait', '--json'])
   await acknowledge()
   pump.publish('r', '{"ok":false}')
   expect(await command.code).toBe(1)
   const sent = JSON.parse(command.out.text) as CommandItem
   expect([sent, stopped()]).toMatchObject([{ total: 2, stopped: true, reasons: { 'error-answer': 1 } }, 1])
-  expect(command.err.text).toContain('warning: site<1.10 compares versions')
   const failed = async (...flags: string[]) =>
     (await run('show', sent.id, '--result', 'failed', ...flags)).out.match(/^(deaf|pump)/gm)
   expect([await failed(), await failed('--without-remaining')]).toEqual([['deaf', 'pump'], ['pump']])
@@ -348,15 +363,14 @@ test('a roll-out stops itself, and sending to the remaining devices ends its ala
   expect(stopped()).toBe(0)
 })
 
-test('--answer-within fails a silent device, and a limit without --answer-if gets a warning', async () => {
+test('--answer-within fails a silent device', async () => {
   const { run, start, acknowledge } = await fleet()
-  const flags = ['--answer-topic', 'r', '--answer-within', '1s', '--stop-after-failures', '1']
+  const flags = ['--answer-topic', 'r', '--any-answer', '--answer-within', '1s', '--stop-after-failures', '1']
   const command = start(['send', 'pump', ...off, ...flags, '--wait', '--json'])
   await acknowledge()
   expect(await command.code).toBe(1)
   const sent = JSON.parse(command.out.text) as CommandItem
   expect(sent).toMatchObject({ answerWithin: 1, reasons: { 'no-answer': 1 } })
-  expect(command.err.text).toMatch(/warning: .*--answer-if/)
   expect((await run('show', sent.id)).out).toMatch(/answer within\s+1s/)
   expect((await run('send', 'pump', ...off, '--answer-within', '1s')).err).toContain('--answer-within: ')
 })
@@ -381,7 +395,15 @@ test('a command and its device show the remedy if the device never acknowledges'
 
 test('a named rollout shows its stages and progress reports, and can be paused and resumed', async () => {
   const { run, pump, acknowledge } = await fleet()
-  const conditions = ['--answer-topic', 'r/%c', '--succeeds-if', 'payload.ok', '--fails-if', 'has(payload.error)']
+  const conditions = [
+    '--answer-topic',
+    'r/%c',
+    '--any-answer',
+    '--succeeds-if',
+    'payload.ok',
+    '--fails-if',
+    'has(payload.error)',
+  ]
   const send = ['send', 'pump', 'deaf', ...off, '--name', 'fw', ...conditions, '--stop-after-failures', '1']
   expect(await run(...send, '--max-in-progress', '5')).toMatchObject({ code: 0 })
   expect(await run(...send, '--dry-run')).toMatchObject({ code: 5, err: containing('--name: command ') })
@@ -413,7 +435,16 @@ test.each([
   ['--failed-in', ['pump'], true],
 ])('after a stop, %s %j leaves the rollout resumable: %s', async (flag, ids, isResumable) => {
   const { run, pump, acknowledge, stopped } = await fleet()
-  const rollout = [...off, '--answer-topic', 'r', '--succeeds-if', 'payload.ok', '--stop-after-failures', '1']
+  const rollout = [
+    ...off,
+    '--answer-topic',
+    'r',
+    '--any-answer',
+    '--succeeds-if',
+    'payload.ok',
+    '--stop-after-failures',
+    '1',
+  ]
   await run('send', 'pump', 'deaf', '--name', 'fw', ...rollout)
   await acknowledge()
   pump.publish('r', '{"ok":false}')
@@ -425,7 +456,16 @@ test.each([
 
 test('a stopped rollout is reported as stopped, and a retry warns of the devices that it leaves out', async () => {
   const { run, pump, acknowledge, stopped } = await fleet()
-  const rollout = [...off, '--answer-topic', 'r', '--succeeds-if', 'payload.ok', '--stop-after-failures', '1']
+  const rollout = [
+    ...off,
+    '--answer-topic',
+    'r',
+    '--any-answer',
+    '--succeeds-if',
+    'payload.ok',
+    '--stop-after-failures',
+    '1',
+  ]
   const id = (await run('send', 'pump', 'deaf', 'lamp', '--name', 'fw', ...rollout)).out.trim()
   await acknowledge()
   pump.publish('r', '{"ok":false}')

@@ -35,13 +35,13 @@ const recipients = z
       .string()
       .optional()
       .describe(
-        'The ID or name of a command: its recipients with the result `failed` or the reason `restored`, unless a retry has succeeded or is still open.',
+        'The ID or name of a command: its recipients with the result `failed` or the reason `restored`, unless a retry has succeeded or is still open. A retry on the same topic inherits the settings that it omits.',
       ),
     remainingIn: z
       .string()
       .optional()
       .describe(
-        'The ID or name of a command: the recipients to which it was not sent before it stopped, expired, or was cancelled or superseded, unless a continuation has reached them or is still open for them. After a restore, the backup decides which those are.',
+        'The ID or name of a command: the recipients to which it was not sent before it stopped, expired, or was cancelled or superseded, unless a continuation has reached them or is still open for them. After a restore, the backup decides which those are. A continuation inherits the settings that it omits.',
       ),
     all: z.literal(true).optional().describe('Required to select all devices without a condition.'),
     ...deviceSearch,
@@ -71,15 +71,19 @@ const request = z.strictObject({
   payload: z.string(),
   encoding: encoding.default('utf8').describe('Payload encoding.'),
   expires: duration(1, commandLimits.expiresSeconds)
-    .default(86_400)
-    .describe('How long the command waits for a device.'),
+    .optional()
+    .describe('How long the command waits for a device. Default: one day.'),
   answer: z.boolean().default(false).describe('Expect an answer, which MQTT 5 identifies by its correlation data.'),
   answerTopic: z
     .string()
     .optional()
     .describe(
-      'Expect an answer on this topic, which also works for MQTT 3.1.1 devices. It may contain placeholders and wildcards.',
+      'Expect an answer on this topic, which also works for MQTT 3.1.1 devices. It may contain placeholders and wildcards, and requires `answerIf` or `anyAnswer`.',
     ),
+  anyAnswer: z
+    .boolean()
+    .optional()
+    .describe('Any message on `answerTopic` is the answer. Only for devices that never publish there unasked.'),
   answerIf: z.string().optional().describe('A CEL condition. Only a message that meets it is the answer.'),
   succeedsIf: z
     .string()
@@ -99,7 +103,7 @@ const request = z.strictObject({
   stopAfterFailures: failures
     .optional()
     .describe(
-      'The failure limit: a number of failed recipients, or a percentage such as `5%`. If an answer is expected, the command runs in stages: the first has this many devices, and each later stage twice as many.',
+      'The failure limit: a number of failed recipients, or a percentage such as `5%`. It requires an expected answer. The command runs in stages: the first has this many devices, and each later stage twice as many.',
     ),
   maxInProgress: wholeNumber(1, 10_000_000)
     .optional()
@@ -202,7 +206,7 @@ const sent = command.extend({
   warnings: z
     .array(z.string())
     .describe(
-      'Explains why devices cannot receive the command or must wait for an earlier one, or why its rate limit or failure limit may not protect them.',
+      'Explains why devices cannot receive the command or must wait for an earlier one, and lists the settings that a continuation has inherited.',
     ),
   devices: z
     .array(recipient)

@@ -95,15 +95,8 @@ export class Continuation {
     ]
   }
 
-  warnings({ stopAfter }: CommandDraft): string[] {
-    const limited = stopAfter ? undefined : this.#sources.find((source) => source.stopAfter)
-    const warnings = [...this.skipped, ...this.#leftBehind()]
-    if (limited === undefined) return warnings
-    const limit = `${limited.stopAfter!.amount}${limited.stopAfter!.isPercent ? '%' : ''}`
-    return [
-      ...warnings,
-      `Command ${labelOf(limited)} has a failure limit of ${limit}, but this command has none, so failures will not stop it. To keep the limit, add --stop-after-failures ${limit} (stopAfterFailures).`,
-    ]
+  get warnings(): string[] {
+    return [...this.skipped, ...this.#leftBehind()]
   }
 
   /** `takeOver` clears the alarm of a stopped command, so nothing else reports the devices that still lack it. */

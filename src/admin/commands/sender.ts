@@ -17,6 +17,7 @@ import { Continuation, isContinuation } from './continuation.ts'
 import { ForbiddenTopics, type RuleServices } from './forbidden-topics.ts'
 import { checkName } from './names.ts'
 import { selectDevices, type SelectionParts, selectionText } from './selection.ts'
+import { checkSettings, type SettledRequest, withInheritedSettings } from './settings.ts'
 import { holdWarnings, warningsOf } from './warnings.ts'
 
 interface SenderParts extends CommandServices, SelectionParts, RuleServices {
@@ -30,6 +31,10 @@ interface Acceptance {
   readonly warnings: readonly string[]
 }
 
+interface Drafted extends SettledRequest {
+  readonly draft: CommandDraft
+}
+
 interface Selected {
   /** With what the selection has found out. */
   readonly draft: CommandDraft
@@ -37,6 +42,8 @@ interface Selected {
   readonly continuation: Continuation
   readonly warnings: readonly string[]
 }
+
+const defaultExpiresSeconds = 86_400
 
 /** The recipients in the answer to a request with `wait`. */
 const firstRecipients = { limit: 100, cursor: undefined }
@@ -60,9 +67,11 @@ export class CommandSender {
   async send(request: CommandRequest, sender?: RequestSender): Promise<SentCommand> {
     const { commands, admin, waits } = this.#parts
     const { wait } = request
-    const draft = { ...draftOf(request), sender: senderText(sender) }
     if (wait) waits.checkRoom()
-    const accepted = this.#repeatOf(draft) ?? (await this.#inOrder(request, () => this.#create(draft, request)))
+    const accepted = await this.#inOrder(request, async () => {
+      const drafted = this.#draft(request, sender)
+      return this.#repeatOf(drafted.draft) ?? this.#create(drafted)
+    })
     const { command, repeated } = accepted
     await this.#untilConfirmed(command)
     const warnings = [...accepted.warnings, ...warningsOf(command, commands.admissions)]
@@ -78,9 +87,20 @@ export class CommandSender {
   }
 
   /** @throws AdminProblem as `send` does, but not for an empty selection */
-  async preview(request: CommandRequest, sender?: RequestSender): Promise<CommandPreview> {
+  preview(request: CommandRequest, sender?: RequestSender): Promise<CommandPreview> {
+    return this.#inOrder(request, async () => this.#preview(this.#draft(request, sender)))
+  }
+
+  /** @throws AdminProblem */
+  #draft(given: CommandRequest, sender: RequestSender | undefined): Drafted {
+    const settled = withInheritedSettings(given, this.#parts.commands)
+    const draft = { ...draftOf(settled.request), sender: senderText(sender), idempotency: idempotencyOf(given) }
+    return { ...settled, draft }
+  }
+
+  async #preview(drafted: Drafted): Promise<CommandPreview> {
     const { commands, clock } = this.#parts
-    const draft = { ...draftOf(request), sender: senderText(sender) }
+    const { draft } = drafted
     const earlier = this.#repeatOf(draft)?.command
     if (earlier) {
       const doubts = { incomplete: [...earlier.incomplete], isMissingDevices: earlier.isMissingDevices }
@@ -96,7 +116,7 @@ export class CommandSender {
       const resulting = topicFor(draft.topic, user, client ?? '%c', id)
       if (resulting !== undefined) example = { id, topic: resulting }
     }
-    const selected = await this.#inOrder(request, () => this.#select(draft, request, visit))
+    const selected = await this.#select(drafted, visit)
     const { recipients, draft: complete } = selected
     const total = recipients.size
     const obstacle =
@@ -131,8 +151,10 @@ export class CommandSender {
     if (store.full) throw storeFull(store)
   }
 
-  async #select(draft: CommandDraft, request: CommandRequest, visit?: (device: Device) => void): Promise<Selected> {
+  async #select(drafted: Drafted, visit?: (device: Device) => void): Promise<Selected> {
     const { commands, clock } = this.#parts
+    const { draft, request } = drafted
+    checkSettings(request)
     const continuation = await inSlices(Continuation.of(commands, request), clock)
     const recipients = commands.submissions.newRecipients()
     const forbidden = new ForbiddenTopics(this.#parts, draft.topic)
@@ -142,17 +164,17 @@ export class CommandSender {
       visit?.(device)
     }
     const doubts = await selectDevices(this.#parts, request.to, add, continuation)
-    const warnings = [...forbidden.warnings, ...continuation.warnings(draft)]
+    const warnings = [...forbidden.warnings, ...continuation.warnings, ...drafted.warnings]
     return { draft: { ...draft, ...doubts, ...continuation.links }, recipients, continuation, warnings }
   }
 
-  async #create(draft: CommandDraft, request: CommandRequest): Promise<Acceptance> {
+  async #create(drafted: Drafted): Promise<Acceptance> {
     // Checked before the scan, because the list of devices lacks those that have connected since.
     this.#checkNode()
-    const scan = this.#select(draft, request)
+    const scan = this.#select(drafted)
     // A fault of the selection does not count if an overlapping request with the same key has been accepted.
     await scan.catch(() => {})
-    return this.#inTurn(async () => this.#repeatOf(draft) ?? scan.then((selected) => this.#accept(selected)))
+    return this.#inTurn(async () => this.#repeatOf(drafted.draft) ?? scan.then((selected) => this.#accept(selected)))
   }
 
   async #accept({ draft, recipients, continuation, warnings }: Selected): Promise<Acceptance> {
@@ -186,47 +208,53 @@ export class CommandSender {
 }
 
 /** @throws AdminProblem */
-function draftOf(request: CommandRequest): CommandDraft {
-  const { to, topic, expires, answerTopic, devicesPerMinute, idempotencyKey: key } = request
+function draftOf(request: CommandRequest): Omit<CommandDraft, 'idempotency'> {
+  const { to } = request
   const payload = payloadOf(request)
   if (payload.length > commandLimits.payloadBytes) {
     const detail = `payload: ${payload.length} bytes exceeds the command limit of ${commandLimits.payloadBytes}`
     throw new AdminProblem(400, 'too-large', detail)
   }
-  const expectsAnswer = request.answer || answerTopic !== undefined
-  const { answerIf, succeedsIf } = request
-  const failures = request.stopAfterFailures?.toString()
-  const stopAfter =
-    failures === undefined ? undefined : { amount: parseFloat(failures), isPercent: failures.endsWith('%') }
-  const content = {
-    name: request.name,
-    topic,
-    expiresSeconds: expires,
-    expectsAnswer,
-    answerTopic,
-    devicesPerMinute,
-    answerIf,
-    succeedsIf,
-    failsIf: request.failsIf,
-    stopAfter,
-    answerWithinSeconds: request.answerWithin,
-    maxInProgress: request.maxInProgress,
-  }
-  // The schema has put the fields of `to` into a fixed order. A repeat may have another `wait` or encoding.
-  const idempotency =
-    key === undefined
-      ? undefined
-      : { key, fingerprint: fingerprint(JSON.stringify([to, content, payload.toString('base64')])) }
   // A copy, because a short buffer is a slice of a larger one, which the command would keep in memory.
   return {
-    ...content,
+    ...contentOf(request),
     payload: new Uint8Array(payload),
     selection: selectionText(to),
     isSelection: to.devices === undefined,
     incomplete: [],
     isMissingDevices: false,
-    idempotency,
   }
+}
+
+/** Stored fingerprints depend on the order of these fields. */
+function contentOf(request: CommandRequest) {
+  const { answerTopic } = request
+  const failures = request.stopAfterFailures?.toString()
+  const stopAfter =
+    failures === undefined ? undefined : { amount: parseFloat(failures), isPercent: failures.endsWith('%') }
+  return {
+    name: request.name,
+    topic: request.topic,
+    expiresSeconds: request.expires ?? defaultExpiresSeconds,
+    expectsAnswer: request.answer || answerTopic !== undefined,
+    answerTopic,
+    devicesPerMinute: request.devicesPerMinute,
+    answerIf: request.answerIf,
+    succeedsIf: request.succeedsIf,
+    failsIf: request.failsIf,
+    stopAfter,
+    answerWithinSeconds: request.answerWithin,
+    maxInProgress: request.maxInProgress,
+  }
+}
+
+/** @param request without inherited settings, because a repeat may come when the broker has forgotten the original */
+function idempotencyOf(request: CommandRequest): CommandDraft['idempotency'] {
+  const { to, idempotencyKey: key } = request
+  if (key === undefined) return undefined
+  // The schema has put the fields of `to` into a fixed order. A repeat may have another `wait` or encoding.
+  const text = JSON.stringify([to, contentOf(request), payloadOf(request).toString('base64')])
+  return { key, fingerprint: fingerprint(text) }
 }
 
 function senderText({ user, token, scope }: RequestSender = {}): string {

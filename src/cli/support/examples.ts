@@ -59,7 +59,7 @@ godwit cluster rotate-key switch --cluster ./cluster --without lost-node
 godwit cluster rotate-key finish --cluster ./cluster
 godwit commands send --group pumps --where firmware=1.2 --topic 'devices/%u/set' -m off --expires 1d
 godwit commands send --group pumps --where 'site!=north' -t 'devices/%u/set' -m off --dry-run
-godwit commands send pump-7 -t 'devices/%u/get' -m status --answer-topic 'devices/%u/result' --expires 30s --wait
+godwit commands send pump-7 -t 'devices/%u/get' -m status --answer --expires 30s --wait
 godwit commands send --all -t 'devices/%u/update' -f update.json --rate 100 --expires 7d --name firmware-1.3
 godwit commands send --failed-in ID -t 'devices/%u/set' -m off
 godwit commands show ID

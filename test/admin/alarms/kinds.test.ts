@@ -144,7 +144,13 @@ const causes: Record<AlarmKind, Cause> = {
     const connect = (clientId: string) => RawClient.connect(node.broker, 5, { clientId })
     const [pump] = [await connect('pump'), await connect('deaf')]
     await pump.subscribe('set', 1)
-    await node.ask('POST', '/v1/commands', { to: { all: true }, topic: 'set', payload: '', stopAfterFailures: 1 })
+    await node.ask('POST', '/v1/commands', {
+      to: { all: true },
+      topic: 'set',
+      payload: '',
+      answer: true,
+      stopAfterFailures: 1,
+    })
     pump.send({ cmd: 'puback', messageId: (await pump.expect('publish')).messageId!, reasonCode: 0x80 })
     const { id } = node.broker.node.broker.commands.latest(1)[0]!
     return { node, names: { command: id }, end: () => godwit(['commands', 'cancel', id, '--data', node.data]) }

@@ -8,7 +8,7 @@ import type { CommandDraft } from '../../../src/fleet/commands/command.ts'
 import { acknowledge, Plant } from '../../fleet/commands/delivery/kit.ts'
 import { fleet, send, setOf } from '../../fleet/commands/stored/kit.ts'
 
-const stages = { maxInProgress: 1, answerTopic: 'answers/%c' }
+const stages = { maxInProgress: 1, answerTopic: 'answers/%c', anyAnswer: true }
 const rate = { devicesPerMinute: 1 }
 
 test.each<[Partial<CommandDraft>, 'pause' | 'cancel' | undefined, topic: string, held: number, why: string]>([

@@ -55,6 +55,12 @@ test('a bad request names its field, and sends nothing', async () => {
     [{ topic: '$SYS/x' }, 400, /^topic: /],
     [{ topic: 'd/%u/set' }, 400, /^topic: /],
     [{ answerTopic: 'd/#/e' }, 400, /^answerTopic: /],
+    [{ answerTopic: 'r' }, 400, /^answerTopic: .*--answer-if.*--answer .*--any-answer/],
+    [{ answerTopic: 'r', answer: true, succeedsIf: 'true' }, 400, /^answerTopic: a periodic report/],
+    [{ answer: true, anyAnswer: true }, 400, /^anyAnswer: /],
+    [{ answerTopic: 'r', answerIf: 'true', anyAnswer: true }, 400, /^anyAnswer: /],
+    [{ stopAfterFailures: 1 }, 400, /^stopAfterFailures: a failure limit needs an answer/],
+    [{ to: { where: 'battery>=3.5' } }, 400, /^to\.where: .*battery>=\+3\.5 .*battery>=v3\.5/],
     [{ succeedsIf: 'true' }, 400, /^succeedsIf: the command expects no answer/],
     [{ answerWithin: '1m' }, 400, /^answerWithin: the command expects no answer/],
     [{ answer: true, answerWithin: 0 }, 400, /^answerWithin: /],
@@ -78,13 +84,12 @@ test('a bad request names its field, and sends nothing', async () => {
   expect(await commands.list()).toEqual({ items: [], total: 0 })
 })
 
-test('a limit of failures gets a warning unless the answer identifies the command, and all nodes keep to it', async () => {
+test('a failure limit gets a warning unless all nodes keep to it', async () => {
   const { commands, parts } = await fleet()
   // On one topic, each rollout would also warn that it waits for the first.
   let sent = 0
   const send = (more: object) => commands.send({ ...off, topic: `d/%c/${sent++}`, stopAfterFailures: 1, ...more })
-  expect((await send({})).warnings).toEqual([containing('expects no answer')])
-  expect((await send({ answerTopic: 'r' })).warnings).toEqual([containing('--answer-if')])
+  expect((await send({ answerTopic: 'r', anyAnswer: true })).warnings).toEqual([])
   expect((await send({ answerTopic: 'r', answerIf: 'payload.id == 7' })).warnings).toEqual([])
   expect(await send({ answer: true, answerWithin: '2m' })).toMatchObject({ warnings: [], answerWithin: 120 })
   vi.spyOn(parts.commands.admissions, 'nodesWithoutStages', 'get').mockReturnValue(['b'])
@@ -184,7 +189,7 @@ test('a progress report shows until the answer, and the scope read sees neither 
   const { ask, askAsReader, clients } = await fleet()
   await clients.a.subscribe('d/a/set', 1)
   const conditions = { answerTopic: 'd/%c/state', succeedsIf: 'payload == 1', failsIf: 'payload == "secret"' }
-  const sent = await ask('POST', '/v1/commands', { ...off, to: { devices: ['a'] }, ...conditions })
+  const sent = await ask('POST', '/v1/commands', { ...off, to: { devices: ['a'] }, ...conditions, anyAnswer: true })
   expect(sent).toMatchObject(conditions)
   await clients.a.expect('publish')
   const path = `/v1/commands/${sent['id'] as string}`
@@ -201,7 +206,14 @@ test('a progress report shows until the answer, and the scope read sees neither 
 test('wait returns the answer, which the scope read does not see', async () => {
   const { ask, askAsReader, clients } = await fleet()
   await clients.a.subscribe('d/a/set', 1)
-  const request = { ...off, to: { devices: ['a'] }, payload: 'secret-1', answerTopic: 'd/%c/state', wait: '1m' }
+  const request = {
+    ...off,
+    to: { devices: ['a'] },
+    payload: 'secret-1',
+    answerTopic: 'd/%c/state',
+    anyAnswer: true,
+    wait: '1m',
+  }
   const waiting = ask('POST', '/v1/commands', request)
   await clients.a.expect('publish')
   clients.a.publish('d/a/state', 'secret-2')
@@ -329,17 +341,55 @@ test('a name stands for the ID of one command, and the list can be searched', as
   expect((await commands.list({ search: 'e', cursor: first.next })).items).toMatchObject([{ id }])
 })
 
-test('of simultaneous continuations only one gets the devices, and it warns that it has no failure limit', async () => {
+test('of simultaneous continuations only one gets the devices', async () => {
   const { ask, commands } = await fleet()
   await commands.cancel((await commands.send({ ...off, name: 'fw', answer: true, stopAfterFailures: '5%' })).id)
   const request = { ...off, to: { remainingIn: 'fw' } }
-  const warnings = [containing('--stop-after-failures 5%')]
+  const warnings = [containing('failure limit')]
   expect(await ask('POST', '/v1/command-previews', request)).toMatchObject({ total: 3, warnings })
   const all = await Promise.allSettled([commands.send(request), commands.send(request)])
   expect(all).toMatchObject([
     { value: { total: 3, warnings } },
     { reason: { code: 'no-recipients', message: containing('Skipped 3 devices') } },
   ])
+})
+
+const limits = { stopAfterFailures: '5%', maxInProgress: 2, devicesPerMinute: 60, answerWithin: 600 }
+const conditions = {
+  answerTopic: 'r/%c',
+  answerIf: 'payload.job == 7',
+  succeedsIf: 'payload.ok',
+  failsIf: 'payload.bad',
+}
+const rollout = { ...limits, ...conditions, answer: true }
+const without = (field: keyof typeof rollout): object =>
+  Object.fromEntries(Object.entries(rollout).filter(([name]) => name !== field))
+
+// prettier-ignore
+test.each<[string, object, object, object]>([
+  ['remainingIn', rollout, { to: { remainingIn: 'fw' } }, rollout],
+  ['remainingIn on another topic', rollout, { to: { remainingIn: 'fw' }, topic: 'other' }, rollout],
+  ['failedIn', rollout, { to: { failedIn: 'fw' } }, rollout],
+  ['failedIn on another topic', rollout, { to: { failedIn: 'fw' }, topic: 'logs', expires: '7d' }, { answer: false }],
+  ['its own settings', rollout, { stopAfterFailures: 1, succeedsIf: 'true' }, { ...rollout, stopAfterFailures: 1, succeedsIf: 'true' }],
+  ['correlation data for a topic', rollout, { answer: true }, without('answerTopic')],
+  ['any answer for a condition', rollout, { anyAnswer: true }, without('answerIf')],
+  ['an original with any answer', { ...without('answerIf'), anyAnswer: true }, {}, without('answerIf')],
+  ['an original with correlation data', without('answerTopic'), {}, without('answerTopic')],
+])('the settings of a continuation with %s', async (_, original, given, expected) => {
+  const { commands } = await fleet()
+  await commands.cancel((await commands.send({ ...off, ...original, name: 'fw', expires: '7d' })).id)
+  const request = { ...off, to: { remainingIn: 'fw' }, idempotencyKey: 'k', ...given }
+  const sent = await commands.send(request)
+  expect(Object.fromEntries(Object.entries(sent).filter(([name]) => name in rollout))).toEqual(expected)
+  expect(Date.parse(sent.expires) - Date.parse(sent.created)).toBe(7 * 86_400_000)
+  expect(await commands.send(request)).toMatchObject({ id: sent.id, repeated: true })
+})
+
+test('a continuation does not accept any answer on a new topic', async () => {
+  const { commands } = await fleet()
+  await commands.cancel((await commands.send({ ...off, name: 'fw', answerTopic: 'r', anyAnswer: true })).id)
+  await expect(commands.send({ ...off, to: { remainingIn: 'fw' }, answerTopic: 's' })).rejects.toThrow('--any-answer')
 })
 
 test('a preview rejects what sending rejects', async () => {
@@ -354,7 +404,9 @@ test('a preview rejects what sending rejects', async () => {
     { name: 'taken' },
     { idempotencyKey: 'k' },
     { answerTopic: 'd/#/e' },
-    { answerTopic: 'd/%u' },
+    { answerTopic: 'd/%u', anyAnswer: true },
+    { answerTopic: 'r' },
+    { stopAfterFailures: 1 },
     { answer: true, answerIf: 'payload.(' },
     { succeedsIf: 'true' },
     { answerWithin: '1m' },

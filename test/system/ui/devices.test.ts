@@ -246,6 +246,9 @@ test('a command is sent once, is watched until it finishes, and is sent again to
   expect(await dialog.getByRole('button', { name: 'Send' }).isDisabled()).toBe(true)
   await dialog.getByText('Expect an answer', { exact: true }).click()
   await submit(dialog, 'Preview', { Topic: '%u/set', Payload: 'off', 'On this topic (also MQTT 3.1.1)': '%u/result' })
+  await shows(dialog.getByRole('alert'), 'a periodic report on this topic')
+  await dialog.getByLabel('Any message on that topic is the answer').check()
+  await press(dialog, 'Preview')
   await ui.inspect(
     'send-command',
     /all devices with group=pumps\..*goes to 3 devices \(2 connected\)\. The topic for (p\d) is \1\/set\./,

@@ -28,6 +28,7 @@ async function startRollout() {
   await ui.follow('Commands')
   await press(ui.main, 'Send command')
   await dialog.getByText('Expect an answer', { exact: true }).click()
+  await dialog.getByLabel('Any message on that topic is the answer').check()
   await submit(dialog, 'Preview', {
     Name: 'firmware 2.1',
     Topic: 'pumps/%d/update',

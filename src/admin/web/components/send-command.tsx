@@ -36,6 +36,7 @@ export function SendCommand({ to, whom, earlier, label = 'Send command' }: SendP
       devicesPerMinute: numberOf(values.rate),
       answer: values.answer !== undefined,
       answerTopic,
+      anyAnswer: values.anyAnswer === undefined ? undefined : true,
       answerIf,
       succeedsIf,
       failsIf,
@@ -101,7 +102,7 @@ function SelectionFields(): VNode {
   return (
     <div class="pairs">
       <Field label="Group" name="group" />
-      <Field label="Attributes" name="where" placeholder="e.g. firmware<1.10" />
+      <Field label="Attributes" name="where" placeholder="e.g. firmware<v1.10" />
       <Field label="Device ID" name="id" placeholder="e.g. meter-*" />
       <Field label="All devices" name="all" type="checkbox" />
     </div>
@@ -155,7 +156,7 @@ function Fields({ earlier }: Pick<SendProps, 'earlier'>): VNode {
           name="stopAfterFailures"
           defaultValue={earlier?.stopAfterFailures?.toString()}
           placeholder="e.g. 5, or 10%"
-          hint="If you expect an answer, this is also the size of the first stage."
+          hint="Requires an answer. This is also the size of the first stage."
         />
         <Field
           label="Max in progress"
@@ -175,6 +176,12 @@ function Fields({ earlier }: Pick<SendProps, 'earlier'>): VNode {
           name="answerTopic"
           defaultValue={earlier?.answerTopic}
           placeholder="e.g. devices/%d/result/+"
+        />
+        <Field
+          label="Any message on that topic is the answer"
+          name="anyAnswer"
+          type="checkbox"
+          hint="Only if devices never publish there unasked. Otherwise enter a condition."
         />
         <div class="pairs">
           <Field

@@ -12,14 +12,7 @@ import { printJson } from '../../support/output.ts'
 import { withProgress } from '../../support/progress.ts'
 import { escapeControls, escapeControlsInLines } from '../../support/terminal.ts'
 import { bytesText, countText, plural } from '../../support/text.ts'
-import {
-  emptyValueWarnings,
-  type FilterFlags,
-  filterFlags,
-  filterOf,
-  warnOfBounds,
-  withChoiceFlags,
-} from '../devices/filter.ts'
+import { emptyValueWarnings, type FilterFlags, filterFlags, filterOf, withChoiceFlags } from '../devices/filter.ts'
 import { progressText, reasonLines, statusText } from './text.ts'
 
 interface SendFlags extends FilterFlags, PayloadFlags {
@@ -31,6 +24,7 @@ interface SendFlags extends FilterFlags, PayloadFlags {
   readonly expires?: number
   readonly answer?: true
   readonly answerTopic?: string
+  readonly anyAnswer?: true
   readonly answerIf?: string
   readonly succeedsIf?: string
   readonly failsIf?: string
@@ -50,6 +44,9 @@ const help = `
 The command targets the devices that currently match all conditions. It waits until each device is connected and has
 subscribed to the topic. The command ID is printed. On a terminal, you are asked for confirmation first, unless you
 list the devices by ID.
+
+With --remaining-in, or --failed-in on the same topic, the command inherits the original's response options, limits and
+expiry, unless you specify them.
 
 With --wait, the outcome is printed instead, or the response if there is only one device. The exit code is 0 only if all
 devices have acknowledged the command, or have responded if a response is expected. A device that subscribes with QoS 0
@@ -86,9 +83,10 @@ export function sendCommand(io: Io): Command {
     .option('--answer', 'expect a response with MQTT 5 correlation data')
     .option(
       '--answer-topic <topic>',
-      'expect a response on this topic (works with MQTT 3.1.1); may contain %u, %c, %d, + and #',
+      'expect a response on this topic (works with MQTT 3.1.1); may contain %u, %c, %d, + and #; requires --answer-if or --any-answer',
     )
     .option('--answer-if <expression>', "only a matching message counts as the response: 'payload.id == 7'")
+    .option('--any-answer', 'any message on the answer topic counts; only if devices never publish there unasked')
     .option(
       '--succeeds-if <expression>',
       "a matching response means success; without --fails-if, any other is a failure: 'payload.ok'",
@@ -104,7 +102,7 @@ export function sendCommand(io: Io): Command {
     )
     .option(
       '--stop-after-failures <devices>',
-      'failure limit, such as 3 or 5%; if a response is expected, it is also the size of the first rollout stage, and each later stage doubles',
+      'failure limit, such as 3 or 5%; requires an expected response; it is also the size of the first rollout stage, and each later stage doubles',
     )
     .addOption(
       new Option(
@@ -135,7 +133,6 @@ async function send(ids: readonly string[], flags: SendFlags, io: Io): Promise<v
   const request = await requestOf(ids, flags, io)
   const client = await AdminClient.of(flags, io.env)
   for (const text of emptyValueWarnings(flags)) note(io, `warning: ${text}`)
-  warnOfBounds(flags, io)
   const warn = warner(io)
   if (flags.dryRun || asks) {
     const preview = await previewOf(client, request)
@@ -231,6 +228,7 @@ async function requestOf(ids: readonly string[], flags: SendFlags, io: Io): Prom
     expires,
     answer,
     answerTopic,
+    anyAnswer: flags.anyAnswer,
     answerIf,
     succeedsIf,
     failsIf: flags.failsIf,
@@ -251,6 +249,7 @@ const flagsByField: ReadonlyMap<string, string> = new Map([
   ['name', '--name: '],
   ['topic', '--topic: '],
   ['answerTopic', '--answer-topic: '],
+  ['anyAnswer', '--any-answer: '],
   ['answerIf', '--answer-if: '],
   ['succeedsIf', '--succeeds-if: '],
   ['failsIf', '--fails-if: '],
