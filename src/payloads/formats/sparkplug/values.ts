@@ -123,8 +123,8 @@ function* elementsIn(type: string, bytes: Buffer): Generator<Decoded> {
 }
 
 /**
- * The specification begins at the highest bit, and Tahu's Python packer at the lowest. Tahu fills the last byte with zeros in both
- * orders, so that byte may fit only one of them. With up to four elements it always does.
+ * The specification begins at the highest bit, and old versions of Tahu's Python packer at the lowest. Both fill the last byte with
+ * zeros, so that byte may fit only one of them. With up to four elements it always does.
  * @throws FormatError for a longer array in the order of Python, so that it is noticed: other values of it would be read wrongly
  */
 function beginsAtLowestBit(bytes: Buffer, count: number): boolean {
