@@ -7,7 +7,7 @@ import type { DurabilityRule } from '../../sessions/durability.ts'
 import { defaultLimits, type Limits } from '../../clients/limits/limits.ts'
 import type { Rates } from '../../clients/limits/rates/throttle.ts'
 import { type ConfiguredTenants, noTenants } from '../../clients/limits/tenants.ts'
-import type { TemporaryRefusals } from '../../mqtt/refused-connect.ts'
+import { defaultTemporaryRefusals, type TemporaryRefusals } from '../../mqtt/refused-connect.ts'
 import type { Overflow } from '../../sessions/outbox-context.ts'
 import type { Durability } from '../../store/port.ts'
 import type { Hooks } from '../../clients/connections/hooks.ts'
@@ -272,7 +272,7 @@ export function* readConfig(sources: ConfigSources): Steps<Config> {
     durability,
     durabilityByTopic,
     overflow: fromEnv.overflow ?? values?.overflow ?? 'drop-newest',
-    temporaryRefusals: fromEnv.temporaryRefusals ?? values?.temporaryRefusals ?? 'auto',
+    temporaryRefusals: fromEnv.temporaryRefusals ?? values?.temporaryRefusals ?? defaultTemporaryRefusals,
     threads: fromEnv.threads ?? values?.threads ?? 'auto',
     logLevel: fromFlags.logLevel ?? fromEnv.logLevel ?? values?.logLevel ?? 'info',
     logTo: logDestinationsOf(file),
