@@ -130,13 +130,37 @@ export class RetainedStore {
     const packed = this.#packer.pack(message)
     const kept = this.#messages.find(name)
     if (this.#refusal(packed, kept) !== undefined) return undefined
-    // In a cluster, the message gets its stamp only when it is routed.
-    const lacksStamp = this.#watcher !== undefined && packed.stampNode === undefined
-    const demand = demandOf(packed, kept, owner, lacksStamp ? stampBytes : 0)
+    const demand = demandOf(packed, kept, owner, this.#missingStampBytes(packed))
     const refusal = shares.refusal(demand)
     if (refusal !== undefined && isCounted) shares[refusal.limit].countRefusal(owner)
     if (refusal !== undefined || this.#refusal(packed, kept, ofTenant) !== undefined) return refusal?.why
     return this.#refusalInTenant(name, demand, ofTenant)?.why
+  }
+
+  /**
+   * As `refusal`, before the message is routed. Most messages need not be packed and looked up for this.
+   * @param isCounted a refusal counts for the alarm of its limit
+   */
+  limitRefusal(message: Message, isCounted: boolean, quota?: RetainedLimits): RetainedRefusal | undefined {
+    if (message.payloadLength === 0) return undefined
+    const { name } = message.topic
+    const mostBytes = 2 * message.bytes + maxPackingBytes
+    const { messages, bytes } = quota === undefined ? noVolume : this.volume(tenantPrefixOf(name))
+    const nearLimit =
+      exceeded(this.size, this.#bytes, true, mostBytes, this.#limits) ??
+      (quota && exceeded(messages, bytes, true, mostBytes, quota))
+    if (nearLimit === undefined) return undefined
+    const packed = this.#packer.pack(message)
+    const owner = this.#limitedOwner(message)
+    const refusal = this.#refusal(packed, this.#messages.find(name), quota, owner, this.#missingStampBytes(packed))
+    if (isCounted && refusal?.isQuota === false && owner !== undefined)
+      this.#shares?.[refusal.limit].countRefusal(owner)
+    return refusal
+  }
+
+  /** In a cluster, a message gets its stamp only when it is routed. */
+  #missingStampBytes({ stampNode }: PackedRetained): number {
+    return this.#watcher !== undefined && stampNode === undefined ? stampBytes : 0
   }
 
   #refusalInTenant(name: string, demand: RetainedDemand, limits?: RetainedLimits): RetainedShareRefusal | undefined {
@@ -255,16 +279,17 @@ export class RetainedStore {
     kept: PackedRetained | undefined,
     quota?: RetainedLimits,
     owner?: string,
+    addedBytes = 0,
   ): RetainedRefusal | undefined {
     const { name } = message
     if (isSysTopic(name)) return undefined
     const isNew = kept === undefined
-    const more = growthOf(message, kept)
+    const more = growthOf(message, kept, addedBytes)
     if (!isNew && more <= 0) return undefined
     const { messages, bytes } = this.#sysVolume
     const limit = exceeded(this.size - messages, this.#bytes - bytes, isNew, more, this.#limits)
     if (limit !== undefined && !this.#fitsReserve(message, kept, owner)) return { limit, isQuota: false }
-    const demand = owner === undefined ? undefined : demandOf(message, kept, owner)
+    const demand = owner === undefined ? undefined : demandOf(message, kept, owner, addedBytes)
     const ofShare = demand && this.#shares?.refusal(demand)
     if (ofShare !== undefined) return { limit: ofShare.limit, isQuota: false }
     if (quota === undefined) return undefined

@@ -58,7 +58,7 @@ export class LimitAlarms {
     this.#refusals.add('retained', this.#increases.of(ledger, ledger.notRetained), (count) => ({
       alarm: 'limit',
       reason: 'retained-full',
-      text: `${counted(count, 'message')} not retained, because a limit was reached`,
+      text: `${counted(count, 'message')} not retained, because a limit was reached, so their topics have no value`,
       remedy: store.full
         ? remedies.diskFull
         : 'raise the limit shown by godwit events --type limit, or delete retained messages (godwit retained rm)',

@@ -35,8 +35,10 @@ interface RoutingFacts {
   readonly isRetainOnly: boolean
   /** Another node has set a newer retained message for its topic. */
   readonly isOutdated: boolean
-  /** A limit has kept it from being retained. */
+  /** A limit has kept it from being retained. If it has a stamp, it deletes the topic's outdated value on all nodes. */
   readonly isUnretained: boolean
+  /** It has moved from the queue of a persistent member of a shared subscription, so members with QoS 0 come last. */
+  readonly isBacklog: boolean
   /** Only in the record of a will: the fingerprint of the certificate of the connection that has left it. */
   readonly fingerprint: string | undefined
   /** Only in the record of a will: `grant` and `wasDenied` of its `WillSource`, as JSON. */
@@ -123,6 +125,7 @@ const notRouted: RoutingFacts & OriginParts = {
   isRetainOnly: false,
   isOutdated: false,
   isUnretained: false,
+  isBacklog: false,
   fingerprint: undefined,
   willVerdict: undefined,
   amqp: undefined,

@@ -1,5 +1,6 @@
 import type { BrokerServices } from '../../clients/broker-services.ts'
 import type { ClientSession } from '../../clients/connections/client.ts'
+import { retainedLimitKey } from '../../clients/limits/retained-limit.ts'
 import type { AbsentDestinations } from '../../destinations/absent-destinations.ts'
 import type { FurtherCopies } from '../../destinations/bindings/further-copies.ts'
 import { Fullness, type FullQueues } from '../../destinations/full-queues.ts'
@@ -7,7 +8,7 @@ import { wrap } from '../../destinations/partitions/envelope.ts'
 import type { PartitionRoutes } from '../../destinations/partitions/routes.ts'
 import type { Message } from '../../base/message/message.ts'
 import type { Refusal } from '../../base/message/reason.ts'
-import { noCapacity, remedies } from '../../base/message/remedies.ts'
+import { noCapacity, raiseLimit, remedies } from '../../base/message/remedies.ts'
 import type { Match } from '../../routing/delivery.ts'
 import type { LocalSubscriber } from '../../sessions/local-subscriber.ts'
 import type { Session } from '../../sessions/session.ts'
@@ -15,7 +16,17 @@ import { type Durability, fullStore, skipsWaiting, takesDeletions } from '../../
 
 export interface CapacityParts extends Pick<
   BrokerServices,
-  'store' | 'cluster' | 'ledger' | 'limits' | 'sessions' | 'tree' | 'retained' | 'warnings' | 'publisherOrigins'
+  | 'store'
+  | 'cluster'
+  | 'ledger'
+  | 'limits'
+  | 'sessions'
+  | 'tree'
+  | 'retained'
+  | 'warnings'
+  | 'publisherOrigins'
+  | 'memory'
+  | 'tenants'
 > {
   readonly fullQueues: FullQueues
   readonly partitionRoutes: PartitionRoutes
@@ -94,15 +105,8 @@ export class Capacity {
     }
     const absence = this.#clustered ? this.#parts.absentDestinations.refusal(message, isPublished) : undefined
     if (absence !== undefined) return this.#clusterRefusal(absence, remedies.destinationAbsent)
-    const share =
-      message.retain && message.qos > 0
-        ? retained.shareRefusal(message, publisher?.owner, isPublished, publisher?.tenant?.limits.retained)
-        : undefined
-    if (share !== undefined) return noCapacity(share)
-    if (this.#clustered && message.retain && message.qos > 0 && publisher !== undefined) {
-      const { clusterRoom } = this.#parts.sessions
-      if (clusterRoom.lacksRoomFor(message, retained)) return noCapacity(clusterRoom.refuseTopic())
-    }
+    const unretained = message.retain && message.qos > 0 && this.#retainRefusal(message, publisher, isPublished)
+    if (unretained) return unretained
     let match = tree.match(message.topic)
     if (tree.hashesClients) identifyForGroups(this.#parts, match, message)
     if (this.#clustered && match.groups.length > 0) match = withoutFullGroups(this.#parts, match, message, durability)
@@ -136,6 +140,25 @@ export class Capacity {
       if (why !== undefined) return why
     }
     return undefined
+  }
+
+  /**
+   * MQTT 3 has no negative acknowledgement, and a closed connection would stop all other messages of the device. So its message is
+   * delivered, and the router deletes the outdated value.
+   */
+  #retainRefusal(message: Message, publisher: ClientSession | undefined, isPublished: boolean): Refusal | undefined {
+    if ((publisher?.connection?.version ?? 5) < 5) return undefined
+    const { retained, sessions } = this.#parts
+    const ofTenant = publisher?.tenant?.limits.retained
+    const share = retained.shareRefusal(message, publisher?.owner, isPublished, ofTenant)
+    if (share !== undefined) return noCapacity(share)
+    if (publisher === undefined) return undefined
+    if (this.#clustered && sessions.clusterRoom.lacksRoomFor(message, retained))
+      return noCapacity(sessions.clusterRoom.refuseTopic())
+    const refusal = retained.limitRefusal(message, isPublished, ofTenant)
+    if (refusal === undefined) return undefined
+    const key = retainedLimitKey(this.#parts, refusal, publisher.tenant)
+    return noCapacity('the limit for retained messages is reached', raiseLimit(key))
   }
 
   /** Messages for other nodes wait in the store, so a full store is the first thing to repair. */

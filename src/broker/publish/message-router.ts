@@ -9,7 +9,9 @@ import type { PartitionTarget } from '../../destinations/partitions/routes.ts'
 import type { Message } from '../../base/message/message.ts'
 import { amqpFactsOf, commandPart, publisherFactsIn } from '../../base/message/origin.ts'
 import { assert } from '../../base/message/reason.ts'
+import type { Stamp } from '../../base/message/stamp.ts'
 import { parseFilter, type Topic } from '../../base/message/topic.ts'
+import { deleteOutdated } from '../../retain/outdated.ts'
 import type { Delivery, Match } from '../../routing/delivery.ts'
 import { isAvailable } from '../../routing/shared.ts'
 import { noRank } from '../../routing/shared-strategy.ts'
@@ -75,6 +77,8 @@ export class MessageRouter {
   readonly #clustered: boolean
   readonly #feedTotals: FeedTotals
   readonly #catchUpBudget = new CatchUpBudget()
+  /** The record of the last `deleteOutdated`, for which the receipt of its message waits. */
+  #outdatedLsn: Lsn = 0
 
   constructor(parts: RouterParts, delivery: LocalDelivery) {
     this.#parts = parts
@@ -182,8 +186,8 @@ export class MessageRouter {
     const retains =
       message.retain &&
       (message.qos === 0 && isPersistent && publisher !== undefined && parts.store.full
-        ? this.#retainOnFullDisk(message, publisher)
-        : this.#retain(message, publisher))
+        ? this.#retainOnFullDisk(message, publisher, durability)
+        : this.#retain(message, publisher, durability))
 
     // Deliver.
     let match = isFurther ? parts.furtherCopies.matchOf(message) : tree.match(message.topic)
@@ -224,6 +228,7 @@ export class MessageRouter {
         packetId,
         durability,
       )
+    if (message.retain && !retains) lsn = Math.max(lsn, this.#outdatedLsn)
     if (outcome & unserved) this.#serveElsewhere(message, match.groups, durability)
 
     // Account.
@@ -349,6 +354,7 @@ export class MessageRouter {
     // Record.
     if (outcome & entered) forwarded.enters()
     let lsn = this.record(message, (outcome & recorded) !== 0, isPersistent && retains, undefined, 0, durability)
+    if (message.retain && !retains) lsn = Math.max(lsn, this.#outdatedLsn)
 
     // Account.
     this.#delivery.countCopies(message, copiesBefore)
@@ -358,8 +364,8 @@ export class MessageRouter {
   }
 
   /** Of the two copies of a QoS 0 message, that for outputs and streams is not retained. */
-  #retainForwarded({ message, plain, awaited }: ForwardedMessage): boolean {
-    const retains = awaited !== true && this.#retain(message, undefined)
+  #retainForwarded({ message, plain, awaited, durability }: ForwardedMessage): boolean {
+    const retains = awaited !== true && this.#retain(message, undefined, durability)
     if (!retains) this.#checkOutdated(message)
     if (awaited !== true) this.#parts.cluster.retained.forwarded(message, retains, plain)
     return retains
@@ -416,9 +422,14 @@ export class MessageRouter {
   }
 
   /** False: not retained, because a limit is reached or another node has a newer message for the topic. */
-  #retain(message: Message, publisher: ClientSession | undefined): boolean {
+  #retain(message: Message, publisher: ClientSession | undefined, durability: Durability): boolean {
     const { retained, cluster } = this.#parts
     if (this.#clustered && !cluster.retained.retains(message)) return false
+    const isForwarded = message.firstNode !== undefined
+    if (isForwarded && message.origin.isUnretained) {
+      this.#outdatedLsn = deleteOutdated(this.#parts, message, message.stamp, durability)
+      return false
+    }
     // An empty payload removes the retained message [MQTT-3.3.1-6, -7].
     if (message.payloadLength === 0) return this.#clearRetained(message)
     // A retained message keeps its stamp, but not its origin.
@@ -430,7 +441,11 @@ export class MessageRouter {
       message.publisher !== undefined && this.#parts.sessions.clusterRoom.lacksRoomFor(message, retained)
     if (!lacksRoom && retained.set(message, tenant?.limits.retained)) return true
     if (tenant) tenant.refused++
-    this.#reportUnretained(message, publisher)
+    // With its stamp, the message deletes the outdated value on the other nodes too.
+    const isOutdating = retained.serialOf(message.topic.name) !== undefined
+    const stamp = isOutdating && this.#clustered && !isForwarded ? message.stamp : undefined
+    this.#reportUnretained(message, publisher, stamp)
+    if (isOutdating) this.#outdatedLsn = deleteOutdated(this.#parts, message, stamp, durability)
     return false
   }
 
@@ -449,20 +464,22 @@ export class MessageRouter {
    * replaced, because it would be outdated. A replacement gets no record: records would use up the reserve, and then the memory.
    * @returns true if the change needs a record, which is the case only for a deletion
    */
-  #retainOnFullDisk(message: Message, publisher: ClientSession): boolean {
+  #retainOnFullDisk(message: Message, publisher: ClientSession, durability: Durability): boolean {
     const { retained, store } = this.#parts
     const { name } = message.topic
     const isKnown = retained.peek(name) !== undefined
-    if (message.payloadLength === 0) return isKnown && this.#retain(message, publisher)
+    if (message.payloadLength === 0) return isKnown && this.#retain(message, publisher, durability)
     if (!isKnown) this.#reportUnretained(message, publisher)
-    else if (this.#retain(message, publisher)) store.retainedChanged(name)
+    else if (this.#retain(message, publisher, durability)) store.retainedChanged(name)
     return false
   }
 
-  #reportUnretained(message: Message, publisher: ClientSession | undefined): void {
-    const { ledger } = this.#parts
-    message.stamp = undefined
-    if (this.#parts.publisherOrigins.areNeeded) message.origin = { ...message.origin, isUnretained: true }
+  #reportUnretained(message: Message, publisher: ClientSession | undefined, stamp?: Stamp): void {
+    const { ledger, publisherOrigins } = this.#parts
+    message.stamp = stamp
+    // An MQTT message gets its publisher only while it has no other origin.
+    if (stamp !== undefined) publisherOrigins.setOriginForDestination(message)
+    if (stamp !== undefined || publisherOrigins.areNeeded) message.origin = { ...message.origin, isUnretained: true }
     ledger.notRetained++
     ledger.listener?.('retained-full', publisher?.clientId ?? '', message)
   }
@@ -537,6 +554,7 @@ export class MessageRouter {
     if (message.expiresAtMs <= now()) return false
     const durability = this.durabilityOf(message.topic)
     message.persistent = this.#persists(durability)
+    if (from.persistent) message.origin = { ...message.origin, isBacklog: true }
     const isElsewhere =
       group !== undefined &&
       group.strategy !== 'balanced' &&

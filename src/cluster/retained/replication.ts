@@ -1,6 +1,7 @@
 import type { Message } from '../../base/message/message.ts'
 import { MqttError } from '../../base/message/reason.ts'
 import type { Stamp } from '../../base/message/stamp.ts'
+import { deleteOutdated, deletionFor } from '../../retain/outdated.ts'
 import type { Session } from '../../sessions/session.ts'
 import { publisherOf } from '../../store/records/records.ts'
 import { type Lsn, recordDurability, takesDeletions } from '../../store/port.ts'
@@ -167,6 +168,7 @@ export class RetainedReplication implements ClusterModule {
    */
   replicate(message: Message, isServed: (node: NodeId) => boolean): void {
     if (message.stamp === undefined) return
+    if (message.origin.isUnretained) return this.#send(deletionFor(message, message.stamp), isServed)
     // The correction for a deletion has QoS 1.
     if (message.qos === 2 && message.persistent && message.payloadLength > 0) this.#sendWhenDurable(message, isServed)
     else this.#send(message, isServed)
@@ -292,6 +294,8 @@ export class RetainedReplication implements ClusterModule {
     const isVisible = message.payloadLength > 0 || retained.get(topic.name) !== undefined
     if (!retained.set(message)) {
       retained.openReserve()
+      // The reserve may have room at the next attempt. Until then, the topic has no value here.
+      deleteOutdated(this.#options, message, undefined, durabilityClass === 'fsync' ? 'os' : durabilityClass)
       this.counts.noSpace++
       if (clock.now() >= this.#warnedMs + fullMs) {
         this.#warnedMs = clock.now()

@@ -40,6 +40,7 @@ const fields: Fields<Omit<Origin, keyof OriginParts>> = {
   refusedBy: texts(21),
   fingerprint: text(27),
   willVerdict: text(28),
+  isBacklog: flag(29),
 }
 
 /** The encoding is flat: a decoded origin has a part if one of the part's tags is present. */
