@@ -118,6 +118,8 @@ export interface AttachRequest {
   readonly fixedPrefetch?: number | undefined
   /** The consumer gets the facts of each `Ticket`, and only its prefetch limits what its client has not settled. */
   readonly isAmqp?: boolean | undefined
+  /** An MQTT client shares the messages with others, and has subscribed with QoS 0. See `allowQos0`. */
+  readonly competesWithQos0?: boolean | undefined
   /** The attachment gets a message only for each `Attachment.pull`, and does not count as a consumer. */
   readonly pulls?: boolean | undefined
   /** The destination may have no other consumer. */

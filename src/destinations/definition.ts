@@ -43,6 +43,8 @@ interface CommonDefinition extends Redelivery {
   readonly maxMessages?: number | undefined
   /** The most bytes of topics, properties and payloads, before compression. */
   readonly maxBytes?: number | undefined
+  /** MQTT clients may consume the queue, or join a consumer group, with QoS 0. */
+  readonly allowQos0?: boolean | undefined
   /** Compresses closed segments. */
   readonly compress: boolean
   /** Undefined: no AMQP client has declared it. */

@@ -57,6 +57,7 @@ const common = {
   maxDeliveries: storedField(quantity),
   retrySeconds: storedField(quantity),
   maxRetrySeconds: storedField(quantity),
+  allowQos0: optional(boolean),
   partitions: optional(number),
   bindings: optional(
     array(object<Binding>({ filter: string, conditions: optional(array(tuple<[string, string]>(string, string))) })),

@@ -78,9 +78,15 @@ export class SharedGroup<S extends Subscriber> {
 
   /** Picks the member for a message by the group's strategy. @param isPersistent as `Message.persistent` */
   pickFor(message: Message, isPersistent: boolean, except?: S): Delivery<S> | undefined {
-    return this.strategy === 'balanced'
-      ? this.pick(message.topic, except)
-      : this.#ownerOf(message, isPersistent, except)
+    const member =
+      this.strategy === 'balanced' ? this.pick(message.topic, except) : this.#ownerOf(message, isPersistent, except)
+    if (member?.qos !== 0 || !message.origin.isBacklog) return member
+    // A member with QoS 0 would take a whole backlog at once, and lose it when it fails. It is only better than no member.
+    const acknowledging =
+      this.strategy === 'balanced'
+        ? this.#members[this.#bestIndex(message.topic, except, 1)]
+        : this.#ownerOf(message, isPersistent, except, 1)
+    return acknowledging ?? member
   }
 
   /** The member that `pickFor` would return. */
@@ -102,7 +108,7 @@ export class SharedGroup<S extends Subscriber> {
     return isAvailable(owner, message, isPersistent) ? top + availableRank : top
   }
 
-  #ownerOf(message: Message, isPersistent: boolean, except: S | undefined): Delivery<S> | undefined {
+  #ownerOf(message: Message, isPersistent: boolean, except: S | undefined, leastQos = 0): Delivery<S> | undefined {
     const key = keyOf(this.strategy, message)
     let owner: Delivery<S> | undefined
     let top = noRank
@@ -111,7 +117,8 @@ export class SharedGroup<S extends Subscriber> {
       if (score + availableRank <= top) continue
       const member = this.#members[i]!
       const rank = isAvailable(member, message, isPersistent) ? score + availableRank : score
-      if (rank <= top || member.subscriber === except || !member.subscriber.mayReceive(message.topic)) continue
+      if (rank <= top || member.subscriber === except || member.qos < leastQos) continue
+      if (!member.subscriber.mayReceive(message.topic)) continue
       owner = member
       top = rank
     }
@@ -150,7 +157,7 @@ export class SharedGroup<S extends Subscriber> {
    * Among the next eight members, the online one with the most free slots. Otherwise the next online member, or the offline
    * member whose queue has the most free slots. Members with equal free slots take turns. -1: there is none.
    */
-  #bestIndex(topic: Topic, except: S | undefined): number {
+  #bestIndex(topic: Topic, except: S | undefined, leastQos = 0): number {
     const members = this.#members
     const count = members.length
     let best = -1
@@ -159,9 +166,9 @@ export class SharedGroup<S extends Subscriber> {
     for (let seen = 0, at = this.#nextIndex; seen < count; seen++, at++) {
       if (at >= count) at = 0
       if (bestOnline && seen >= candidateCount) break
-      const { subscriber } = members[at]!
+      const { subscriber, qos } = members[at]!
       const { online, freeSlots } = subscriber
-      if (subscriber === except || (bestOnline && !online)) continue
+      if (subscriber === except || qos < leastQos || (bestOnline && !online)) continue
       if (best >= 0 && online === bestOnline && freeSlots <= bestFreeSlots) continue
       if (!subscriber.mayReceive(topic)) continue
       best = at

@@ -136,6 +136,11 @@ function commonShape(defaults: ClientDefinition) {
     maxRetrySeconds: duration(0, daySeconds)
       .default(defaults.maxRetrySeconds)
       .describe('Maximum delay between deliveries.'),
+    allowQos0: flag
+      .optional()
+      .describe(
+        `Lets MQTT clients ${defaults.kind === 'queue' ? 'consume' : 'join a consumer group'} with QoS 0, which loses messages when a consumer fails. Default: false.`,
+      ),
   }
 }
 

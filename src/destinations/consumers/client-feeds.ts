@@ -19,7 +19,7 @@ import { Qos0Pace } from './qos0-pace.ts'
 import type { BrokerServices } from '../../clients/broker-services.ts'
 import { largeMessageBytes } from '../../sessions/message-memory.ts'
 
-export type ClientFeedParts = Pick<BrokerServices, 'clock' | 'gate' | 'warnings'>
+export type ClientFeedParts = Pick<BrokerServices, 'clock' | 'gate'>
 
 /** How the messages of one subscription are sent. */
 export class ClientTarget implements ProtocolConsumer, DeliveryOptions {
@@ -128,7 +128,7 @@ export class ClientFeeds implements Borrower {
     if (qos === 0) {
       sender.send(message, 0, false, false, 0, subscriptionIds)
       if (message.bytes >= largeMessageBytes) session.sentLarge(message)
-      if (target.competes) this.#countUnacknowledged(link)
+      if (target.competes) this.#pace.count()
       return 'settled'
     }
     this.#unsettled.add(session.sendLent(this.#outbox, message, qos, target), ticket, link)
@@ -196,11 +196,6 @@ export class ClientFeeds implements Borrower {
       if (!this.#outbox.puback(packetId, 0) && this.#outbox.pubrec(packetId, 0) >= 0) this.#outbox.pubcomp(packetId)
     }
     this.#outbox.endLending(this)
-  }
-
-  #countUnacknowledged({ request }: FeedLink): void {
-    if (this.#pace.sent === 0) this.#parts.warnings.consumesWithQos0(this.#session, request.address)
-    this.#pace.count()
   }
 
   #holdPubrel(packetId: number): (isAccepted: boolean) => void {

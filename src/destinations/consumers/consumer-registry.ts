@@ -78,7 +78,13 @@ export class ConsumerRegistry {
     const feed = this.port.open(
       client,
       filter,
-      { ...options, partition, prefetch: session.window, keepSeconds },
+      {
+        ...options,
+        partition,
+        prefetch: session.window,
+        keepSeconds,
+        ...(target.competes && qos === 0 && { competesWithQos0: true }),
+      },
       target,
       opened,
     )

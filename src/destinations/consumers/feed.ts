@@ -12,6 +12,7 @@ import {
 } from '../consumer.ts'
 import { noSuchDestination, partitionAddress } from '../address.ts'
 import type { Destinations } from '../destinations.ts'
+import { qos0NotAllowed } from '../qos0-consumers.ts'
 import { resolvedStart } from '../stream/start.ts'
 import { PartitionTurns } from './partition-turns.ts'
 
@@ -52,6 +53,7 @@ export class Feed<Target extends FeedTarget = FeedTarget> {
   /** By index. */
   readonly #partitions = new Map<number, PartitionFeed>()
   #wasGone = false
+  #isQos0Refused = false
   #pulls = 0
   /** `FeedLink.settled` of all links at the last refresh. */
   #settled = 0
@@ -120,6 +122,14 @@ export class Feed<Target extends FeedTarget = FeedTarget> {
     const wasGone = this.#wasGone
     this.#wasGone = this.#partitions.get(this.request.partition ?? 0)?.isGone === true && !this.isAttached
     return this.#wasGone && !wasGone
+  }
+
+  /** True once when it has been refused because of its QoS. Without a SUBSCRIBE, there is no SUBACK that could tell the client. */
+  noticeQos0Refusal(): boolean {
+    const wasRefused = this.#isQos0Refused
+    if (this.request.competesWithQos0 !== true) return false
+    this.#isQos0Refused = this.links.some((link) => link.isQos0Refused || (wasRefused && link.isAttaching))
+    return this.#isQos0Refused && !wasRefused
   }
 
   prefetchChanged(): void {
@@ -246,7 +256,8 @@ class PartitionFeed {
     for (const link of this.links) link.reportBehind()
     const { directory } = this.#destinations
     const isRefused = this.#turns.isActive && this.links.every(({ refusal }) => refusal !== undefined)
-    if (this.#version === directory.version && !isRefused) return
+    // A change of `allowQos0` is not announced.
+    if (this.#version === directory.version && !isRefused && !this.links.some((link) => link.isQos0Refused)) return
     this.#version = directory.version
     for (const node of directory.nodesOf(this.request.address)) {
       const link = this.links.find((known) => known.node === node)
@@ -361,6 +372,10 @@ export class FeedLink implements Consumer {
 
   get isAttaching(): boolean {
     return this.attachment !== undefined && this.#next < 0
+  }
+
+  get isQos0Refused(): boolean {
+    return this.refusal?.reason === qos0NotAllowed.reason
   }
 
   get ready(): boolean {

@@ -6,7 +6,7 @@ const stepMs = 100
  * messages then loses only a few more.
  */
 export class Qos0Pace {
-  sent = 0
+  #sent = 0
   #limit = 0
   #nextStepMs = 0
   readonly #clock: { now(): number }
@@ -16,11 +16,11 @@ export class Qos0Pace {
   }
 
   get allowsMore(): boolean {
-    return this.sent < this.#limit || this.#clock.now() >= this.#nextStepMs
+    return this.#sent < this.#limit || this.#clock.now() >= this.#nextStepMs
   }
 
   count(): void {
-    if (this.sent++ < this.#limit) return
+    if (this.#sent++ < this.#limit) return
     this.#limit = 2 * this.#limit || 1
     this.#nextStepMs = this.#clock.now() + stepMs
   }

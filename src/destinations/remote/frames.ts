@@ -55,6 +55,7 @@ const attachRequest = object<AttachRequest>({
   prefetch: quantity,
   fixedPrefetch: optional(quantity),
   isAmqp: optional(boolean),
+  competesWithQos0: optional(boolean),
   pulls: optional(boolean),
   isExclusive: optional(boolean),
   isSingleActive: optional(boolean),

@@ -44,6 +44,7 @@ const settings: Readonly<Record<string, Setting>> = {
   maxDeliveries: { label: 'Max deliveries', isNumber: true },
   retrySeconds: { label: 'First retry after, seconds', isNumber: true },
   maxRetrySeconds: { label: 'Max retry delay, seconds', isNumber: true },
+  allowQos0: { label: 'Allow consumers with QoS 0', options: flag },
 }
 const visibleSettings = 5
 const optionLabels: Values = { '': 'default', true: 'yes', false: 'no' }

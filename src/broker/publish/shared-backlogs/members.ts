@@ -91,11 +91,11 @@ export class ConnectedMembers {
     })
   }
 
-  /** The connected members on this node. */
+  /** The connected members on this node that acknowledge messages. One with QoS 0 would lose what it has not processed when it fails. */
   of(group: string): Member[] {
     const filter = attempt(() => parseFilter(group))
     const members = (filter && this.#parts.tree.group(filter)?.deliveries) ?? []
-    return members.filter(({ subscriber }) => subscriber.online) as Member[]
+    return members.filter(({ subscriber, qos }) => subscriber.online && qos > 0) as Member[]
   }
 
   isHashed(group: string): boolean {
@@ -169,7 +169,6 @@ export class ConnectedMembers {
   }
 
   #roomOf({ connection, outbox }: Session): Readonly<Room> {
-    // A member with QoS 0 would lose the message.
     if (connection?.state !== 'connected' || connection.sender.congested) return noRoom
     const { queueMessages, queueBytes } = this.#parts.limits
     return {
