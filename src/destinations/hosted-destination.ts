@@ -19,6 +19,7 @@ import { WorkQueue } from './queue/work-queue.ts'
 import { baseAddress, destinationKey, filtersOf, partitionTopic, shownAddress, topicOfAddress } from './address.ts'
 import { declarationOf, type Definition, isTemporary } from './definition.ts'
 import { withTopicFields } from './kafka-topic.ts'
+import { convertClientQueue } from './older-formats/client-queues.ts'
 import type { Partitions } from './partitions/partitions.ts'
 import type { PartitionRoutes } from './partitions/routes.ts'
 import type { Delivery } from '../routing/delivery.ts'
@@ -154,7 +155,10 @@ export class HostedDestination extends InternalSubscriber {
     return origin === 'client' ? owner : baseAddress(this.address)
   }
 
-  /** A client has created it, and nobody has used it for `limits.unusedSeconds`, or for the time that it has declared. Call it regularly. */
+  /**
+   * A client has created it, and nobody has used it for the time that it has declared, or else for `limits.unusedSeconds`. Without such
+   * a declaration, a queue stays while it has messages. Call it regularly.
+   */
   isAbandoned(nowMs: number): boolean {
     const { destination, state } = this
     const declared = declarationOf(state.definition)
@@ -168,7 +172,7 @@ export class HostedDestination extends InternalSubscriber {
     if (destination.isRead) this.#usedMs = nowMs
     const unusedMs = storedUnusedMs(nowMs - this.#usedMs, unusedSeconds)
     if (unusedMs !== state.unusedMs) this.save({ unusedMs })
-    return unusedSeconds !== 0 && this.#hasEnded(nowMs, unusedSeconds * 1000)
+    return unusedSeconds !== 0 && !this.queue?.hasUnsent && this.#hasEnded(nowMs, unusedSeconds * 1000)
   }
 
   /** After a pause or an outage, the messages that were due before the end of a queue leave first. */
@@ -211,6 +215,7 @@ export class HostedDestination extends InternalSubscriber {
     const isNew = !states.has(address) && !this.#life.isPartial
     const given = changes.definition ?? (isNew ? this.state.definition : undefined)
     this.#row = withLife({ ...this.#row, ...changes, ...(given && this.#defined(given)) }, this.#life)
+    this.#row = convertClientQueue(this.#row, this.context.parts.limits)
     const { definition } = this.state
     partitions.follow(address, this, isNew ? 'created' : given ? 'defined' : 'other')
     if (definition.partitions !== undefined && this.state.layoutRevision === undefined)

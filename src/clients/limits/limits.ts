@@ -54,9 +54,9 @@ export interface Limits {
   readonly delayedBytes: number
   /** Queues, streams and partitions of Kafka topics on this node that clients have created; 0: they may create none. */
   readonly clientQueues: number
-  /** `maxBytes` of each that a subscription has created. */
+  /** `maxBytes` of each that a subscription has created. See `clientDefinition` for `automatic`. */
   readonly clientQueueBytes: number
-  /** Time after which a queue, stream or consumer group that a client has created is deleted if nobody reads it. 0: never. */
+  /** Time after which a queue, stream or consumer group that a client has created is deleted if nobody reads it. A queue must be empty. 0: never. */
   readonly unusedSeconds: number
   /** How much all queues and streams together may take of the disk space that other data leaves. */
   readonly sourceDiskPercent: number
@@ -123,7 +123,7 @@ export const defaultLimits: Limits = {
   delayedBytes: automatic,
   // One Kafka application can have a thousand partitions.
   clientQueues: 10_000,
-  clientQueueBytes: 64 * MiB,
+  clientQueueBytes: automatic,
   unusedSeconds: 30 * 24 * 3600,
   sourceDiskPercent: 90,
   deadLetterBytes: 1024 * MiB,

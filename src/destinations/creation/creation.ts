@@ -3,9 +3,10 @@ import { anonymous } from '../../base/quotas/quotas.ts'
 import { rankedNodes } from '../../base/util/hash.ts'
 import type { Channel } from '../../coordination/port/channel.ts'
 import { keptUntilDeleted, noSuchDestination, outputOfAddress, partitionIndex } from '../address.ts'
+import { clientDefinition } from '../client-definition.ts'
 import type { AttachRequest } from '../consumer.ts'
 import type { DestinationParts } from '../context.ts'
-import { declarationOf, type Definition, isTemporary, queueDefaults, streamDefaults } from '../definition.ts'
+import { declarationOf, type Definition, isTemporary } from '../definition.ts'
 import type { Destinations } from '../destinations.ts'
 import type { HostedDestination } from '../hosted-destination.ts'
 import { withLife } from '../life/codec.ts'
@@ -13,9 +14,6 @@ import { Life } from '../life/life.ts'
 import type { DestinationOrigin } from '../tables.ts'
 import { announceMs, MissingDestinations } from './missing-destinations.ts'
 import { StreamVotes } from './stream-votes.ts'
-
-/** With `reject`, a subscriber could stop all publishers of a topic. */
-const clientQueueDefaults = { ...queueDefaults, overflow: 'drop-oldest' } as const
 
 /** Decides when and on which node a destination is created, and applies the definitions of the configuration. */
 export class Creation {
@@ -110,8 +108,7 @@ export class Creation {
     }
     if (filter === undefined) throw noSuchDestination(address)
     this.#own.clientLimits.checkNode(request)
-    const defaults = address.startsWith('$queue/') ? clientQueueDefaults : streamDefaults
-    return [{ ...defaults, filter, maxBytes: limits.clientQueueBytes }, 'client', owner]
+    return [clientDefinition(address.startsWith('$queue/') ? 'queue' : 'stream', filter, limits), 'client', owner]
   }
 
   createConfigured(addresses: Iterable<string> = this.#missing.addresses): void {

@@ -7,6 +7,7 @@ import { losses } from '../../../src/sessions/losses.ts'
 import type { MessageStream } from '../../../src/destinations/stream/stream.ts'
 import { godwit } from '../../cli/godwit.ts'
 import { publish } from '../../cli/destinations.ts'
+import { declared } from '../../destinations/queue/declared.ts'
 import { startBroker, type TestBroker } from '../../support/broker.ts'
 import { freePort } from '../../support/program.ts'
 import { RawClient } from '../../support/raw.ts'
@@ -67,11 +68,13 @@ describe('dropped messages', () => {
     expect(alarm?.remedy).not.toContain('maxMessages')
   })
 
-  test('a queue that is deleted because nobody reads it', async () => {
+  test('a queue that is deleted by its x-expires', async () => {
     const pass = useClock()
-    const broker = await startBroker({ limits: { unusedSeconds: 60 } })
-    await (await subscribed(broker, 'once', '$queue/q/a', { properties: {} })).disconnect()
-    await publish(broker, 'a', '1')
+    const broker = await startBroker()
+    const definition = declared()
+    const expiring = { ...definition, declared: { ...definition.declared!, unusedMs: 60_000 } }
+    broker.node.broker.destinations.declare('$queue/q', expiring, 'client')
+    await publish(broker, '$queue/q', '1')
     await vi.waitFor(
       async () => {
         pass(20)

@@ -38,7 +38,7 @@ test('defaults', () => {
     delayedMessages: 2_000_000,
     delayedBytes: automatic,
     clientQueues: 10_000,
-    clientQueueBytes: 64 * 1024 * 1024,
+    clientQueueBytes: automatic,
     abandonedSeconds: 7 * 24 * 3600,
     unusedSeconds: 30 * 24 * 3600,
     sourceDiskPercent: 90,

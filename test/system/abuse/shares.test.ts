@@ -352,13 +352,13 @@ test('a stream that is full accepts messages again after it is trimmed', () => {
   expect(row.take(ann, 0)).toBe(0)
 })
 
-test('queues, streams and groups that clients have created end when nobody reads them', () => {
+test('queues, streams and groups that clients have created end when nobody reads them, except a queue with messages', () => {
   const node = new DestinationCluster('a', { limits: { unusedSeconds: 60 } }).configure('$stream/s')
   const ann = new User(node, 'ann')
   const destinations = () => node.machine('a').broker.destinations.hosted
   const stream = () => node.destination('$stream/s') as MessageStream
   stream().seekGroup('operator', 'latest')
-  for (const filter of ['$queue/left/t', '$stream/left/t', '$share/left/$stream/s'])
+  for (const filter of ['$queue/left/none', '$queue/unread/t', '$stream/left/t', '$share/left/$stream/s'])
     ann.leave('creator', filter, { clean: true, expirySeconds: 0 })
   ann.leave('reader', '$stream/offset/t')
   ann.publish('t', 'job')
@@ -367,11 +367,11 @@ test('queues, streams and groups that clients have created end when nobody reads
   node.powerCycle('a')
   for (const filter of ['$queue/read/t', '$share/read/$stream/s']) node.consume('a', filter)
   node.run(20_000)
-  expect([destinations().size, stream().readers.size]).toEqual([5, 3])
+  expect([destinations().size, stream().readers.size]).toEqual([6, 3])
   node.run(20_000)
-  expect([...destinations().keys()].sort()).toEqual(['$queue/read', '$stream/offset', '$stream/s'])
+  expect([...destinations().keys()].sort()).toEqual(['$queue/read', '$queue/unread', '$stream/offset', '$stream/s'])
   expect([...stream().readers].map(({ group }) => group)).toEqual(['operator', 'read'])
-  expect(ann.parts.ledger.lost.expired).toBe(1)
+  expect(ann.parts.ledger.lost.expired).toBe(0)
 })
 
 test('each of very many queues gets its turn in the ticks', { tags: ['slow'] }, () => {
