@@ -1,6 +1,6 @@
 import type { Clock, Log } from '../base/host.ts'
 import { LogThrottle } from '../base/util/log-throttle.ts'
-import { delayedSource } from '../base/message/delayed-source.ts'
+import { delayedSource, deniedSource, isDeniedSource } from '../base/message/publisher-source.ts'
 import { Message } from '../base/message/message.ts'
 import {
   decodeMessageProperties,
@@ -28,6 +28,7 @@ import { keptLosses, type MessageLoss } from '../sessions/losses.ts'
 import type { Sessions } from '../sessions/sessions.ts'
 import { type Lsn, type RecoveredSession, skipsWaiting } from '../store/port.ts'
 import { anonymous, ownerOf, type Quota, userOfOwner, fitQuotas } from '../base/quotas/quotas.ts'
+import { MiB } from '../base/util/units.ts'
 import { dropSeconds } from '../store/store-time.ts'
 import { baseAddress, isDestinationKey } from './address.ts'
 import { LetterCounts } from './letter-counts.ts'
@@ -78,7 +79,7 @@ export interface DeadLetter extends LetterCause {
   readonly message: Message
 }
 
-/** What the replay of a delayed message needs besides its letter. */
+/** What the replay of a delayed or denied message needs besides its letter. */
 interface DelayedFacts {
   readonly retain: boolean
   readonly isOfExchange: boolean
@@ -98,6 +99,13 @@ export interface LetterDetails {
   /** For the other letters. In their origin, it would mark them as those of an output. */
   readonly publisher?: PublisherFacts | undefined
   readonly delayed?: DelayedFacts | undefined
+}
+
+/** The publisher of a message that was never published. */
+interface UnpublishedDetails {
+  readonly owner: string
+  readonly publisher: PublisherFacts
+  readonly delayed: DelayedFacts
 }
 
 type OwnedLetter = readonly [letter: Message, owner: string, lost: PublisherFacts, delayed?: DelayedFacts]
@@ -126,6 +134,12 @@ export interface DeadLetterContext extends StoredContext {
 
 /** The default of the configuration. Its limits also apply to a broker without a policy. */
 export const defaultDeadLetterPolicy: DeadLetterPolicy = { filters: ['#'], messages: 100_000, seconds: 30 * 86_400 }
+
+/** Any client can send denied messages, so their letters have small limits of their own: a part of the others', and a most for each user. */
+const deniedPart = 1 / 4
+const deniedOfUser = { messages: 1000, bytes: 4 * MiB }
+/** A larger one would replace most letters of its user. */
+const maxDeniedBytes = MiB
 
 const minBytesPerTurn = 2 ** 24
 /** A smaller message that is in memory becomes a letter also in a full turn. */
@@ -158,6 +172,8 @@ export class DeadLetters extends StoredMessages {
   onLetter: ((loss: string, key: string, isOfSource: boolean) => void) | undefined = undefined
   /** Called for a letter that nobody has replayed or removed in its time, unless its message had expired too. */
   onExpired: (() => void) | undefined = undefined
+  /** Called for each denied message that `wants` has selected. @param key the session key of its publisher @param source undefined: it is too large to keep */
+  onDenied: ((key: string, message: Message, source: string | undefined) => void) | undefined = undefined
   /** Whose share the dead letters of a queue or of `$share/GROUP/ADDRESS` use. */
   ownerOfDestination = (destination: string): string => destination
   /** `Definition.key` of a queue or stream. Undefined: this node does not know it. */
@@ -167,6 +183,7 @@ export class DeadLetters extends StoredMessages {
   readonly exchanges: LetterExchanges
   #policy: DeadLetterPolicy | undefined = undefined
   readonly #pool: LetterPool
+  readonly #deniedPool: LetterPool
   readonly #counts = new LetterCounts()
   readonly countQuota: Quota
   readonly bytesQuota: Quota
@@ -193,7 +210,12 @@ export class DeadLetters extends StoredMessages {
     const { quotas, limits } = context.queues
     this.countQuota = quotas.unlisted('deadLetters.messages', () => (this.#policy ?? defaultDeadLetterPolicy).messages)
     this.bytesQuota = quotas.unlisted('limits.deadLetterBytes', () => limits.deadLetterBytes)
-    this.#pool = new LetterPool(this, (seq) => this.#replace(seq))
+    this.#pool = new LetterPool(this, (seq) =>
+      this.#replace(seq, this.#pool.isExpendable(seq) ? 'expired' : 'dead-letters-full'),
+    )
+    const partOf = (total: Quota): Quota => quotas.unlisted(total.key, () => Math.ceil(total.limit * deniedPart))
+    const denied = { countQuota: partOf(this.countQuota), bytesQuota: partOf(this.bytesQuota), ofOwner: deniedOfUser }
+    this.#deniedPool = new LetterPool(denied, (seq) => this.#replace(seq, 'not-allowed'))
   }
 
   override restore(session: RecoveredSession): void {
@@ -201,14 +223,14 @@ export class DeadLetters extends StoredMessages {
     for (const seq of super.numbers()) {
       const copy = this.copyOf(seq, true)
       if (copy === undefined) this.#pool.add(seq, { ...damagedCharge, bytes: this.bytesOf(seq) })
-      else this.#charge(seq, factsOf(copy.message, letterDetailsOf(copy).owner))
+      else this.#charge(seq, factsOf(copy.message, letterDetailsOf(copy)))
     }
   }
 
   override remove(seq: number): boolean {
     if (!this.has(seq)) return false
     this.#counts.delete(seq)
-    this.#pool.delete(seq, this.bytesOf(seq))
+    for (const pool of [this.#pool, this.#deniedPool]) pool.delete(seq, this.bytesOf(seq))
     return super.remove(seq)
   }
 
@@ -227,8 +249,8 @@ export class DeadLetters extends StoredMessages {
   /** The time until the first letter expires, apart from those of expired messages. Undefined: there is none. */
   secondsToExpiry(): number | undefined {
     this.#removeExpired()
-    const seq = this.#pool.oldest
-    return seq === undefined ? undefined : this.#secondsLeft(seq)
+    const oldest = [this.#pool.oldest, this.#deniedPool.oldest].filter((seq) => seq !== undefined)
+    return oldest.length === 0 ? undefined : Math.min(...oldest.map((seq) => this.#secondsLeft(seq)))
   }
 
   get lifetimeSeconds(): number {
@@ -249,7 +271,7 @@ export class DeadLetters extends StoredMessages {
   lost(loss: string, key: string, message: Message | undefined): boolean {
     if (message === undefined || !keptReasons.has(loss) || !canBeLetter(message)) return false
     const detail = loss === 'not-allowed' ? this.rulesMismatch() : undefined
-    const isWanted = this.#wants(message)
+    const isWanted = this.wants(message)
     if ((!isWanted && detail === undefined) || isDestinationKey(key)) return false
     if (message.bytes >= smallBytes && this.#isTurnFull()) return false
     const owner = this.#context.queues.ownerOf(key) ?? anonymous
@@ -257,16 +279,34 @@ export class DeadLetters extends StoredMessages {
     if ((!isWanted || isExpendable(loss, detail)) && !this.#hasRoomFor(owner, message)) return false
     const letter = this.#letter(loss, clientIdOf(key), message, undefined, { detail })
     if (!isExpendable(loss, detail)) this.onLetter?.(loss, key, false)
+    // The filters of the policy decide which messages the subscribers of `$dlq/#` may see.
+    this.#addInDelivery(letter, owner, message, isWanted)
+    return true
+  }
+
+  /**
+   * As `lost`, for a message that a full queue has not taken, and whose publisher cannot be told.
+   * @param detail the share that is used up
+   */
+  missed(address: string, message: Message, detail: string | undefined): boolean {
+    if (!this.wants(message) || (message.bytes >= smallBytes && this.#isTurnFull())) return false
+    const source = sourceOf(address)
+    this.onLetter?.('queue-full', source, true)
+    const letter = this.#letter('queue-full', source, message, 0, { detail })
+    this.#addInDelivery(letter, this.ownerOfDestination(address), message, true)
+    return true
+  }
+
+  /** The record of a message may be open, and nothing can be published. */
+  #addInDelivery(letter: Message, owner: string, message: Message, isPublished: boolean): void {
     this.hasNew = true
     // The letter is recorded before the removal of the message, so a crash cannot lose both.
     if (this.context.store.isRecording === true) this.#unrecorded.push([letter, owner, message.origin])
     else this.#keep([letter, owner, message.origin])
-    // The filters of the policy decide which messages the subscribers of `$dlq/#` may see.
-    if (isWanted) this.#unpublished.push(publishedLetter(letter, owner, message))
+    if (isPublished) this.#unpublished.push(publishedLetter(letter, owner, message))
     if (++this.#lettersInTurn === 1) this.#context.clock.endOfTurn(() => this.#publishNew())
     this.#unpublishedBytes += letter.bytes
     if (this.#isTurnFull()) this.context.readsLost = false
-    return true
   }
 
   #hasRoomFor(owner: string, { bytes }: Message): boolean {
@@ -296,11 +336,11 @@ export class DeadLetters extends StoredMessages {
 
   /** Whether a message that has expired in this queue becomes a dead letter. */
   keepsExpired(address: string, message: Message): boolean {
-    return this.#wants(message) && this.#hasRoomFor(this.ownerOfDestination(address), message)
+    return this.wants(message) && this.#hasRoomFor(this.ownerOfDestination(address), message)
   }
 
   /** Whether the configuration asks for a dead letter when this message is lost. */
-  #wants(message: Message): boolean {
+  wants(message: Message): boolean {
     if (this.#policy === undefined || !canBeLetter(message)) return false
     const { topic } = message
     return this.#policy.filters.some((filter) => filter === '#' || topicMatches(filter, topic.shown))
@@ -328,14 +368,24 @@ export class DeadLetters extends StoredMessages {
   }
 
   /** Records the letter of a delayed message that is refused. It is not published, because nobody may get the message. */
-  addDelayed(
-    message: Message,
-    detail: string,
-    { owner, publisher, delayed }: { owner: string; publisher: PublisherFacts; delayed: DelayedFacts },
-  ): void {
+  addDelayed(message: Message, detail: string, { owner, publisher, delayed }: UnpublishedDetails): void {
     const source = delayedSource(asPropertyText(publisher.user))
     this.onLetter?.('withdrawn', source, true)
     this.#keep([this.#letter('withdrawn', source, message, 1, { detail }), owner, publisher, delayed])
+  }
+
+  /**
+   * Records the letter of a denied message, without a sync. It is not published either.
+   * @param key the session key of its publisher
+   * @returns its number; undefined: it is too large
+   */
+  addDenied(key: string, message: Message, detail: string, details: UnpublishedDetails): number | undefined {
+    const { owner, publisher, delayed } = details
+    const source = message.bytes > maxDeniedBytes ? undefined : deniedSource(asPropertyText(publisher.user))
+    this.onDenied?.(key, message, source)
+    if (source === undefined) return undefined
+    this.#keep([this.#letter('publish-denied', source, message, 1, { detail }), owner, publisher, delayed])
+    return this.next - 1
   }
 
   #add(
@@ -346,8 +396,7 @@ export class DeadLetters extends StoredMessages {
     cause: LetterCause,
     isRejected: boolean,
   ): void {
-    // The partition is not named: a replay selects it again by the key.
-    const source = destination.replace(/\$(?:queue|stream)\/[^/]+$/, baseAddress)
+    const source = sourceOf(destination)
     if (!isExpendable(loss, cause.detail)) this.onLetter?.(loss, source, true)
     const letter = this.#letter(loss, source, message, failures, cause)
     const owner = isRejected ? this.#ownerOfRejected(destination, message) : this.ownerOfDestination(destination)
@@ -373,16 +422,17 @@ export class DeadLetters extends StoredMessages {
 
   /** Whether these letters of another node would replace only those of expired messages. */
   canAdopt(letters: readonly (LetterDetails & { readonly message: Message })[]): boolean {
-    const all = letters.map(({ message, owner }) => factsOf(message, owner))
-    return this.#pool.clearRoomFor(all.filter((facts) => !facts.isExpendable))
+    const all = letters.map((letter) => factsOf(letter.message, letter))
+    return this.#pool.clearRoomFor(all.filter((facts) => !facts.isExpendable && !facts.isDenied))
   }
 
-  /** Stores a dead letter of another node, without making space for it or publishing it. */
+  /** Stores a dead letter of another node, without publishing it. */
   adopt(letter: Message, { origin, ...details }: LetterDetails): void {
     letter.origin = origin
     letter.persistent = this.context.store.hasDisk
-    const facts = factsOf(letter, details.owner)
-    // The letter of an expired message does not hold up a drain.
+    const facts = factsOf(letter, details)
+    // The letters of denied and expired messages do not hold up a drain.
+    if (facts.isDenied) this.#deniedPool.makeSpace(facts)
     if (facts.isExpendable && !fitQuotas(this, [facts])) this.context.ledger.loseUncounted('expired', this)
     else this.#append(letter, details, facts)
   }
@@ -476,15 +526,15 @@ export class DeadLetters extends StoredMessages {
   #keep([letter, owner, lost, delayed]: OwnedLetter): void {
     const { store } = this.context
     const seconds = this.lifetimeSeconds
-    const facts = factsOf(letter, owner)
+    const hasPublisher = !isOfOutput(letter.origin) && isSearchablePublisher(lost.client, lost.user)
+    const details = { owner, seconds, publisher: hasPublisher ? publisherFactsIn(lost) : undefined, delayed }
+    const facts = factsOf(letter, details)
     this.#removeExpired()
-    this.#pool.makeSpace(facts)
+    this.#poolOf(facts).makeSpace(facts)
     // An output removes the original. It may use the reserve, because it frees space when it goes on.
     // An outage of the replica leaves the disk usable.
     letter.persistent = store.hasDisk && (!(skipsWaiting(store) || store.stalled) || isOfOutput(letter.origin))
-    const hasPublisher = !isOfOutput(letter.origin) && isSearchablePublisher(lost.client, lost.user)
-    const publisher = hasPublisher ? publisherFactsIn(lost) : undefined
-    this.#append(letter, { owner, seconds, publisher, delayed }, facts)
+    this.#append(letter, details, facts)
   }
 
   #append(
@@ -495,19 +545,24 @@ export class DeadLetters extends StoredMessages {
     const { store } = this.context
     const seq = this.next
     const details = JSON.stringify({ owner, seconds, publisher, delayed })
-    if (this.addMessage(letter, dropSeconds(letter.expiresAtMs + store.offsetMs), details))
-      this.#lastLsn = store.endMessage(letter)
+    if (this.addMessage(letter, dropSeconds(letter.expiresAtMs + store.offsetMs), details)) {
+      if (facts.isDenied) store.endUnsynced()
+      else this.#lastLsn = store.endMessage(letter)
+    }
     this.#charge(seq, facts)
   }
 
   #charge(seq: number, facts: LetterFacts): void {
     this.#counts.add(seq, facts.client, facts.isOfSource, facts.tenantPrefix)
-    this.#pool.add(seq, { ...facts, bytes: this.bytesOf(seq) })
+    this.#poolOf(facts).add(seq, { ...facts, bytes: this.bytesOf(seq) })
+  }
+
+  #poolOf({ isDenied }: LetterFacts): LetterPool {
+    return isDenied ? this.#deniedPool : this.#pool
   }
 
   /** Only now is the message lost. */
-  #replace(seq: number): void {
-    const loss = this.#pool.isExpendable(seq) ? 'expired' : 'dead-letters-full'
+  #replace(seq: number, loss: MessageLoss): void {
     this.remove(seq)
     this.context.ledger.loseUncounted(loss, this)
   }
@@ -537,18 +592,24 @@ export class DeadLetters extends StoredMessages {
 /** What the limits and the counts need to know about a letter. */
 interface LetterFacts extends PoolCharge, Pick<DeadLetter, 'client' | 'isOfSource'> {
   readonly tenantPrefix: string
+  readonly isDenied: boolean
 }
 
 const damagedCharge = { owner: anonymous, holder: '', isExpendable: false }
 
-function factsOf({ properties, topic: { tenantPrefix }, bytes }: Message, owner: string): LetterFacts {
+function factsOf(
+  { properties, topic: { tenantPrefix }, bytes }: Message,
+  { owner, publisher }: Pick<LetterDetails, 'owner' | 'publisher'>,
+): LetterFacts {
   const values = new Map(decodeMessageProperties(properties)?.userProperties)
   const client = values.get(names.client) ?? ''
   const isOfSource = values.has(names.source)
+  const isDenied = isOfSource && isDeniedSource(client)
   // A client id can look like the address of a queue, but has no null character.
-  const holder = isOfSource ? `\0${client}` : client
+  const recipient = isOfSource ? `\0${client}` : client
+  const holder = isDenied ? (publisher?.client ?? '') : recipient
   const expendable = isExpendable(values.get(names.reason), values.get(names.detail))
-  return { owner, holder, bytes, isExpendable: expendable, client, isOfSource, tenantPrefix }
+  return { owner, holder, bytes, isExpendable: expendable, client, isOfSource, tenantPrefix, isDenied }
 }
 
 /** See `PoolCharge.isExpendable`. A detail tells of a further failure, such as a missing dead-letter exchange. */
@@ -595,6 +656,11 @@ function publishedLetter(letter: Message, owner: string, lost: Message): Message
 function isOfOutput(origin: Origin): boolean {
   const isOfExchange = origin.amqp?.properties !== undefined || origin.amqp?.firstExchange !== undefined
   return isOfExchange ? origin.firstArrival !== undefined : origin !== noOrigin
+}
+
+/** The partition is not named: a replay selects it again by the key. */
+function sourceOf(destination: string): string {
+  return destination.replace(/\$(?:queue|stream)\/[^/]+$/, baseAddress)
 }
 
 function canBeLetter({ qos, topic }: Message): boolean {

@@ -1,4 +1,4 @@
-import { isDelayedSource } from '../base/message/delayed-source.ts'
+import { isPublisherSource } from '../base/message/publisher-source.ts'
 import { baseAddress } from './address.ts'
 
 // Dead letters by recipient, on the two levels by which operators ask for them.
@@ -37,7 +37,7 @@ export class LetterCounts {
   /** The queues, streams and outputs that have letters, by address. */
   bySource(): { source: string; waiting: number }[] {
     const all = Array.from(this.#sources.values(), ({ name, count }) => ({ source: name, waiting: count }))
-    return all.filter(({ source }) => !isDelayedSource(source))
+    return all.filter(({ source }) => !isPublisherSource(source))
   }
 
   /** @param recipient the address of a queue or output, or `$share/GROUP/ADDRESS` */

@@ -63,6 +63,8 @@ export class Ledger {
   refused = 0
   /** Refused delayed messages that have become dead letters. */
   withdrawnLetters = 0
+  /** Denied messages of MQTT 3 clients that have become dead letters. */
+  deniedLetters = 0
   /** Refused messages that exceeded their publisher's rate. */
   overRate = 0
   /** How often a publisher was paused because it exceeded its rate. */

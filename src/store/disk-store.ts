@@ -335,6 +335,15 @@ export class DiskStore implements Store {
     return this.message(message, false, 0, 0, durability)
   }
 
+  endUnsynced(): void {
+    assert(this.#openMessage !== 0 && this.#messageRows.length === 0, 'an unsynced record has only recipients')
+    this.log.hold(this.#openMessage, this.#recipients.count)
+    this.#recipients.trailer(this.#writer, false, 0, 0)
+    this.#openMessage = 0
+    this.#endChange(false)
+    this.log.commitSoon()
+  }
+
   retainedChanged(topic: string): void {
     this.dirtySessions.dirtyTopics.add(topic)
     this.dirtySessions.unloggedChangeAt = this.log.next

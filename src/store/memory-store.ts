@@ -80,6 +80,8 @@ export class MemoryStore implements Store {
     return 0
   }
 
+  endUnsynced(): void {}
+
   retainedChanged(): void {}
 
   pubrel(): Lsn {

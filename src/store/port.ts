@@ -355,6 +355,8 @@ export interface Store {
   message(message: Message, retains: boolean, publisher: number, packetId: number, durability?: Durability): Lsn
   /** Like `message`, for a record that has only recipients. There must be one. */
   endMessage(message: Message, durability?: Durability): Lsn
+  /** Like `endMessage`, for a record that nobody waits for. It is written soon and shares a later sync, also with a replica. */
+  endUnsynced(): void
   /** The retained message of the topic has changed without a record. A checkpoint writes it, at the latest when the disk has space. */
   retainedChanged(topic: string): void
   /** A publisher has sent PUBREL, so it may use the packet id again. */

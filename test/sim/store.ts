@@ -174,6 +174,10 @@ export class RecordingStore implements Store {
     return this.#noteMessage(message, this.#store.endMessage(message, durability))
   }
 
+  endUnsynced(): void {
+    this.#store.endUnsynced()
+  }
+
   retainedChanged(topic: string): void {
     this.#store.retainedChanged(topic)
   }

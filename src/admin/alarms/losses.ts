@@ -44,9 +44,12 @@ const remedies: Readonly<Record<Loss, string | undefined> & Record<LossOfKind<'l
 }
 const fullQueueRemedy = "add consumers, raise the queue's maxMessages and maxBytes, or set its overflow to reject"
 const shareRemedy = "consume or delete the queue's messages, or raise the limit named in the alarm"
-const abandonedRemedy =
-  'nobody had read the queue: raise its x-expires; if it has none, define it in the configuration, or raise limits.unusedSeconds'
+const abandonedRemedy = 'nobody had read the queue: raise its x-expires'
 const replayRemedy = 'list them with godwit dlq ls, fix the cause, and then use godwit dlq replay or godwit dlq rm'
+const deniedRemedy =
+  'MQTT 3 cannot report a denial: allow the topic and use godwit dlq replay --reason publish-denied, ' +
+  'or correct the client and use godwit dlq rm --reason publish-denied'
+const largeDeniedRemedy = 'MQTT 3 cannot report a denial: allow the topic, or correct the client'
 const mismatchRemedy = 'give all nodes the same ACL rules and users, and reload them'
 const mismatchReplayRemedy = `${mismatchRemedy}; then use godwit dlq replay --reason not-allowed, or godwit dlq rm if the denial was intended`
 /** An output that reads a stream has no buffer to which a dead letter could return. */
@@ -79,6 +82,7 @@ export class LossAlarms {
     this.#deadLetters = deadLetters
     ledger.onLoss = (loss, subscriber, message, share) => this.#lost(loss, subscriber, message, share)
     deadLetters.onLetter = (loss, key, isOfSource) => this.#deadLetter(loss, key, isOfSource)
+    deadLetters.onDenied = (key, message, source) => this.#denied(key, message, source)
     deadLetters.onExpired = () => this.#dropped.add('expired letters', 1, expiredLetters)
     if (node.cluster) node.cluster.forwarding.ledger.onLoss = (loss, { clientId }) => this.#notForwarded(loss, clientId)
     // The ledger counts only the damage that is found after the start.
@@ -171,6 +175,25 @@ export class LossAlarms {
         remedy: mismatch === undefined ? this.#letterRemedy(names) : mismatchReplayRemedy,
         text: `${counted(count, 'new dead letter')} for ${namesText(names)} (${reason}), ${waiting} waiting${mismatch === undefined ? '' : `: ${mismatch}`}`,
       }
+    })
+  }
+
+  /** @param source of its letter; undefined: it has none */
+  #denied(key: string, { topic }: Message, source: string | undefined): void {
+    const events = source === undefined ? this.#dropped : this.#letters
+    const id = `publish-denied ${key}`
+    if (events.repeat(id, 1)) return
+    const names = clientNames(key)
+    const cause = { reason: 'publish-denied', names }
+    const first = shortened(topic.shown)
+    events.begin(id, 1, (count) => {
+      const text = `${counted(count, 'acknowledged message')} from ${namesText(names)} denied (publish-denied), the first to ${first}`
+      if (source === undefined)
+        return { ...cause, alarm: 'dropped', remedy: largeDeniedRemedy, text: `${text}; too large for a dead letter` }
+      const waiting = this.#deadLetters.counts().ofSource(source)
+      if (waiting === 0) return undefined
+      const kept = `${counted(waiting, 'dead letter')} of its user waiting`
+      return { ...cause, alarm: 'dead-letters', remedy: deniedRemedy, text: `${text}; ${kept}` }
     })
   }
 

@@ -2,4 +2,10 @@
 import { keptLosses } from '../../sessions/losses.ts'
 
 /** Why a message can become a dead letter. */
-export const letterReasons = ['too-many-attempts', 'output-rejected', ...keptLosses, 'withdrawn'] as const
+export const letterReasons = [
+  'too-many-attempts',
+  'output-rejected',
+  ...keptLosses,
+  'withdrawn',
+  'publish-denied',
+] as const

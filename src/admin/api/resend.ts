@@ -1,6 +1,6 @@
 import type { DestinationKind } from './destination-settings.ts'
 import { type AnswerOf, api, type ApiCall } from './index.ts'
-import { isDelayedSource } from '../../base/message/delayed-source.ts'
+import { isDeniedSource, isPublisherSource } from '../../base/message/publisher-source.ts'
 import type { QoS } from '../../base/message/topic.ts'
 
 export type FullLetter = AnswerOf<typeof api.deadLetters.show>
@@ -20,9 +20,15 @@ export function recipientOf({ client = '', isOfSource }: FullLetter, toClient: s
   return { name: toClient ?? client, isDestination: false }
 }
 
-/** Whether this is the letter of a delayed message. Only its own node can publish that, with `api.deadLetters.publish`. */
-export function isOfDelayed({ client = '', isOfSource }: Pick<FullLetter, 'client' | 'isOfSource'>): boolean {
-  return isOfSource === true && isDelayedSource(client)
+type LetterSource = Pick<FullLetter, 'client' | 'isOfSource'>
+
+/** Whether this is the letter of a delayed or denied message. Only its own node can publish that, with `api.deadLetters.publish`. */
+export function isUnpublished({ client = '', isOfSource }: LetterSource): boolean {
+  return isOfSource === true && isPublisherSource(client)
+}
+
+export function isOfDenied({ client = '', isOfSource }: LetterSource): boolean {
+  return isOfSource === true && isDeniedSource(client)
 }
 
 /**
@@ -35,7 +41,7 @@ export async function replayOne(
   toClient?: string,
 ): Promise<{ readonly recipient: string; readonly problem?: string | undefined }> {
   const letter = await call(api.deadLetters.show, named)
-  if (isOfDelayed(letter) && toClient === undefined) {
+  if (isUnpublished(letter) && toClient === undefined) {
     await call(api.deadLetters.publish, named)
     return { recipient: letter.topic! }
   }
@@ -50,6 +56,7 @@ export async function replayOne(
  * @returns why a session has refused it
  */
 export async function resend(call: ApiCall, letter: FullLetter, to: LetterRecipient): Promise<string | undefined> {
+  if (isOfDenied(letter)) return 'a denied message can only be published, so that its publisher is authorized again'
   const { topic, qos, payload, encoding, properties, tenant } = letter
   const message = { topic: topic!, qos: qos as QoS, payload: payload!, encoding, properties }
   if (to.isDestination) {

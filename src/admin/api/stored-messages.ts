@@ -223,7 +223,8 @@ export const deadLetterContract = contractOf(paths.deadLetters, () => ({
     answer: z.object({ id: int }),
   },
   publish: {
-    summary: 'Publishes the delayed message in a dead letter (reason `withdrawn`), and removes the dead letter',
+    summary:
+      'Publishes the message in a dead letter with the reason `withdrawn` or `publish-denied`, and removes the dead letter',
     scope: 'operate',
     parameters: named,
     answer: z.object({ id: int }),

@@ -76,11 +76,14 @@ export const nodeMetrics: readonly Metric<NodeStats>[] = [
   counter(
     'godwit_dead_letters_total',
     'Messages that did not reach a subscriber and were kept as dead letters, by reason.',
-    ({ ledger }) =>
-      letterReasons.map((reason) => [
-        reason,
-        reason === 'withdrawn' ? ledger.withdrawnLetters : ledger.deadLetters[reason],
-      ]),
+    ({ ledger }) => {
+      const counts = {
+        ...ledger.deadLetters,
+        withdrawn: ledger.withdrawnLetters,
+        'publish-denied': ledger.deniedLetters,
+      }
+      return letterReasons.map((reason) => [reason, counts[reason]])
+    },
     'reason',
   ),
   gauge(

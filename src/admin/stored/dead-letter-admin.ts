@@ -17,7 +17,7 @@ import { AdminProblem, missing } from '../http/problem.ts'
 import { whyFull } from '../../store/port.ts'
 import { untilDurable } from '../messages/publishing.ts'
 import { matchesFilters, searchedLetters, searchPart } from './letter-search.ts'
-import { type FullLetter, isOfDelayed, recipientOf, resend } from '../api/resend.ts'
+import { type FullLetter, isOfDenied, isUnpublished, recipientOf, resend } from '../api/resend.ts'
 import { removeSelected, selected, type StoredSelector } from './selection.ts'
 import type { MessageFilters } from '../api/search.ts'
 import { MessageTest } from './message-test.ts'
@@ -129,21 +129,27 @@ export class DeadLetterAdmin {
     return removeSelected(this.#services, this.#letters, this.#selector(selection), selection.dryRun)
   }
 
-  /** Publishes the message in the letter of a delayed message, and removes the letter. @throws AdminProblem */
+  /** Publishes the message in the letter of a delayed or denied message, and removes the letter. @throws AdminProblem */
   async publish(id: number): Promise<{ id: number }> {
     const letter = this.#sending.has(id) ? undefined : this.#letters.letter(id)
     if (!letter) throw missing('message', String(id))
-    if (!isOfDelayed(letter)) throw new AdminProblem(409, 'not-allowed', `message ${id} was not a delayed message`)
-    const problem = this.#publish(id)
+    if (!isUnpublished(letter))
+      throw new AdminProblem(409, 'not-allowed', `message ${id} was not a delayed or denied message`)
+    const problem = await this.#publish(id, isOfDenied(letter))
     if (problem !== undefined) throw new AdminProblem(409, 'not-published', problem)
     await untilDurable(this.#services, this.#services.store.sync())
     return { id }
   }
 
   /** @returns why the letter stays */
-  #publish(id: number): string | undefined {
+  async #publish(id: number, isDenied: boolean): Promise<string | undefined> {
     const { store, publishing } = this.#services
-    const why = store.full ? whyFull(store) : publishing.delayed.replay(id)
+    this.#sending.add(id)
+    let why: string | undefined
+    if (store.full) why = whyFull(store)
+    else if (isDenied) why = await new Promise<string | undefined>((resolve) => publishing.denied.replay(id, resolve))
+    else why = publishing.delayed.replay(id)
+    this.#sending.delete(id)
     return why && `message ${id} was not published: ${why}`
   }
 
@@ -153,31 +159,27 @@ export class DeadLetterAdmin {
     if (selection.dryRun) return { ...(await this.removeAll(selection)), remaining: 0 }
     const replay = new LetterReplay(call, toClient)
     const batch: Promise<void>[] = []
-    let bytes = 0
+    let [letters, bytes] = [0, 0]
     for await (const id of selected(this.#letters, this.#selector(selection), clock)) {
       if (this.#sending.has(id) || !this.#letters.has(id)) continue
       const stored = this.#letters.letter(id)
       const letter = stored && this.#full(id, stored)
       if (letter === undefined) replay.fail(`message ${id} is damaged`)
-      else batch.push(this.#send(letter, replay, toClient === undefined && isOfDelayed(letter)))
+      else if (toClient !== undefined || !isUnpublished(letter)) batch.push(this.#send(letter, replay))
+      // A hook may answer in any order, so the next letter waits for this one.
+      else replay.count(await this.#publish(id, isOfDenied(letter)))
       bytes += textBytes(letter)
-      if (batch.length < batchLetters && bytes < batchBytes) continue
+      if (++letters < batchLetters && bytes < batchBytes) continue
       await Promise.all(batch.splice(0))
-      bytes = 0
+      if (replay.result.messages > 0) await untilDurable(this.#services, store.sync())
+      letters = bytes = 0
     }
     await Promise.all(batch)
     if (replay.result.messages > 0) await untilDurable(this.#services, store.sync())
     return replay.result
   }
 
-  async #send(letter: FullLetter, replay: LetterReplay, publishes: boolean): Promise<void> {
-    if (publishes) {
-      const problem = this.#publish(letter.id)
-      if (problem !== undefined) return replay.fail(problem)
-      replay.result.messages++
-      // The next batch waits for the disk, as it does for other letters.
-      return untilDurable(this.#services, this.#services.store.sync())
-    }
+  async #send(letter: FullLetter, replay: LetterReplay): Promise<void> {
     this.#sending.add(letter.id)
     if (await replay.send(letter)) this.#letters.remove(letter.id)
     this.#sending.delete(letter.id)
@@ -224,9 +226,14 @@ export class LetterReplay {
       if (error instanceof AdminProblem && ['no-answer', 'not-stored'].includes(error.code))
         this.result.problem = `messages for ${to.name} may have been sent, so another replay can repeat them: ${problem}`
     }
-    if (problem === undefined) this.result.messages++
-    else this.fail(`message ${letter.id} was not sent to ${to.name}: ${problem}`)
+    this.count(problem && `message ${letter.id} was not sent to ${to.name}: ${problem}`)
     return problem === undefined
+  }
+
+  /** @param problem undefined: the letter was replayed */
+  count(problem: string | undefined): void {
+    if (problem === undefined) this.result.messages++
+    else this.fail(problem)
   }
 
   fail(problem: string): void {

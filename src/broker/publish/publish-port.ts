@@ -13,6 +13,7 @@ import { TextCheck } from './admission/text-check.ts'
 import { Capacity } from './capacity.ts'
 import { PublishOnce } from './deduplication/publish-once.ts'
 import { PublishDelayed, type PublishDelayedParts } from './delayed/publish-delayed.ts'
+import { DeniedMessages } from './denied-messages.ts'
 import { isExtension, parseExtension } from './extend-topic.ts'
 import { LaggingLogs } from './lagging-logs.ts'
 import { LocalDelivery } from './local-delivery.ts'
@@ -41,7 +42,10 @@ export interface PublishRules extends AdmissionRules {
 }
 
 /** What delayed, deduplicated and transactional messages and wills use. */
-export type PublishSteps = Pick<PublishPort, 'admission' | 'capacity' | 'router' | 'receipts' | 'publish' | 'submit'>
+export type PublishSteps = Pick<
+  PublishPort,
+  'admission' | 'capacity' | 'router' | 'receipts' | 'denied' | 'publish' | 'submit'
+>
 
 interface SubmitOptions {
   /** For a message that is delayed; undefined: it is not checked again. */
@@ -64,6 +68,7 @@ export class PublishPort {
   readonly laggingLogs: LaggingLogs
   readonly receipts: Receipts
   readonly batches: PublishBatch
+  readonly denied: DeniedMessages
   readonly delayed: PublishDelayed
   readonly transactional: PublishTransactional
   readonly #parts: PublishParts
@@ -95,6 +100,7 @@ export class PublishPort {
     this.admission = new Admission(parts, rules, this.receipts)
     this.batches = new PublishBatch(parts, this.admission, this.receipts, delivery)
     this.#once = new PublishOnce(parts, this)
+    this.denied = new DeniedMessages(parts, this)
     this.delayed = new PublishDelayed(parts, this, this.#once)
     const transfer = new StateTransfer(parts)
     this.transactional = new PublishTransactional(parts, this, this.#once, transfer)
@@ -237,7 +243,7 @@ export class PublishPort {
   #authorize(from: Client, message: Message, id: number, address: Address): void {
     const { admission } = this
     admission.authorize('publish', admission.publishers.connected(from), address, message, (denied) => {
-      if (denied !== undefined) this.receipts.deny(from, message, id, denied)
+      if (denied !== undefined) this.denied.deny(from, message, id, address, denied)
       else this.#accept(from, message, id)
     })
   }

@@ -141,6 +141,11 @@ export class Receipts {
   }
 }
 
+/** Whether `Receipts.deny` acknowledges the message as if it was accepted. */
+export function hidesDenial({ version }: Client, { qos }: Message, denied: MqttError): boolean {
+  return version !== 5 && qos > 0 && !isInvalid(denied)
+}
+
 /** A hook may deny with any reason code, and its denials are acknowledged to clients of 3.x. */
 function isInvalid(error: MqttError): boolean {
   return error.reason === Reason.topicNameInvalid && !(error instanceof Denied)

@@ -58,7 +58,8 @@ WORKER and DETAIL show the worker and the error from the last attempt.`
 const replayHelp = `
 A dead letter is removed once its message has been queued for the client or sent. A dead letter from a named queue returns
 to that queue. One from a consumer group is appended to the stream, so all of the stream's readers receive it again.
-A delayed message (reason withdrawn) is published immediately, regardless of its publisher's current permissions.`
+A delayed message (reason withdrawn) is published immediately, regardless of its publisher's current permissions.
+A denied message of an MQTT 3 client (reason publish-denied) is published only if that client may publish it now.`
 
 /** `godwit dlq`: messages that did not reach a client. */
 export function dlqCommand(io: Io): Command {

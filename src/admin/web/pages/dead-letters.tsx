@@ -12,7 +12,7 @@ import { type Column, PagedTable } from '../components/table.tsx'
 import { many, number, time, visible, words } from '../format.ts'
 import { useAnswer } from '../polling.ts'
 import { goTo, linkTo, type PageProps } from '../router.ts'
-import { isOfDelayed, replayOne } from '../../api/resend.ts'
+import { isUnpublished, replayOne } from '../../api/resend.ts'
 import { TenantField } from '../components/tenant-field.tsx'
 
 const letterColumns: Column<DeadLetterItem>[] = [
@@ -21,7 +21,7 @@ const letterColumns: Column<DeadLetterItem>[] = [
   {
     head: 'Recipient',
     cell: (row) =>
-      isOfDelayed(row) ? visible(row.client!) : <ClientLink client={row.client ?? ''} tenant={row.tenant} />,
+      isUnpublished(row) ? visible(row.client!) : <ClientLink client={row.client ?? ''} tenant={row.tenant} />,
   },
   { head: 'Topic', cell: (row) => <TopicLink topic={row.topic} tenant={row.tenant} /> },
   { head: 'Payload', cell: (row) => <LetterPayload letter={row} /> },
@@ -32,7 +32,7 @@ const letterColumns: Column<DeadLetterItem>[] = [
       <>
         <Action
           label="Replay"
-          question={`Send the message to ${isOfDelayed(row) ? row.topic : row.client} again, and remove the dead letter?`}
+          question={`Send the message to ${isUnpublished(row) ? row.topic : row.client} again, and remove the dead letter?`}
           run={() => replay(row)}
         />
         <Action

@@ -64,6 +64,23 @@ export class Publishers {
     return this.#detached(publisher, () => this.#rightsOf(publisher), info, true)
   }
 
+  /**
+   * For a message that was denied. No earlier verdict speaks for it, so its client must be connected if a hook or the rules of its
+   * log-in decide.
+   * @returns undefined if it cannot be checked now
+   */
+  denied(publisher: StoredPublisher, asksHook: boolean): MessagePublisher | undefined {
+    const connection = this.#sessionOf(publisher)?.connection
+    const isSame = connection !== undefined && (!asksHook || connection.username === publisher.username)
+    if (!isSame && (asksHook || publisher.granted !== undefined)) return undefined
+    return this.#detached(
+      publisher,
+      () => this.#rightsOf(publisher),
+      () => connection && clientInfo(connection),
+      false,
+    )
+  }
+
   /** What to store with an allowed will for `topic`. Undefined: the files decide, also after a restart. */
   grantOf(client: Client, topic: Topic): WillGrant | undefined {
     const holder = this.#parts.identities.holderOf(client)
@@ -124,11 +141,17 @@ export class Publishers {
 
   /** A client that is connected may have a newer token than the one with which it has sent the message. */
   #rightsOf(publisher: StoredPublisher): Rights | undefined {
-    const { sessions, permissions, identities } = this.#parts
+    const session = this.#sessionOf(publisher)
+    return session ? session.rights : this.#parts.permissions.ofStored(publisher)
+  }
+
+  /** Undefined: the client is not connected, or not as the same user. */
+  #sessionOf(publisher: StoredPublisher): Session | undefined {
+    const { sessions, identities } = this.#parts
     const session = sessions.get(publisher.client)
     const user = publisher.verifiedBy && publisher.username
     const isConnected = session?.connection !== undefined && identities.holderOf(session.connection)?.user === user
-    return isConnected && session.authName === publisher.authName ? session.rights : permissions.ofStored(publisher)
+    return isConnected && session.authName === publisher.authName ? session : undefined
   }
 
   /** Address rules apply to the connection that has left the message, wherever its client is now. */

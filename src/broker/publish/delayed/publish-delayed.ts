@@ -41,11 +41,10 @@ export class PublishDelayed implements DueTarget {
   }
 
   add(from: Client, message: Message, id: number, address: Address): void {
-    const { admission, receipts } = this.#steps
-    const target = addressed(message, address)
+    const { admission } = this.#steps
     admission.authorize('publish', admission.publishers.connected(from), address, message, (denied) => {
-      if (denied) receipts.deny(from, target, id, denied)
-      else this.#accept(from, message, target, id)
+      if (denied) this.#steps.denied.deny(from, message, id, address, denied)
+      else this.#accept(from, message, addressed(message, address), id)
     })
   }
 
