@@ -53,6 +53,7 @@ import type { RouterParts } from './publish/message-router.ts'
 import { Formats } from '../payloads/formats/formats.ts'
 import type { ClientObserver } from '../clients/monitoring/client-observer.ts'
 import type { Feature } from './feature.ts'
+import { denialBy } from './publish/admission/needs.ts'
 import { Refusals } from '../clients/monitoring/refusals.ts'
 
 type Mutable<T> = { -readonly [Name in keyof T]: T[Name] }
@@ -241,6 +242,11 @@ export function createParts(
       hasUser: (client, user) => permissions.hasUser(client, user),
       certificateUserOf: ({ authName }) =>
         (authName === undefined ? parts.access.logIns : parts.access.byListener?.get(authName))?.certificateUser,
+      explain(who, permission, topic) {
+        const rights =
+          'key' in who ? permissions.ofAbsent(who.user, who.key) : (who.session?.rights ?? permissions.of(who))
+        return denialBy(rights, permission, topic)
+      },
       onCertificate: (refusal) => parts.clientObserver?.certificateRefused(refusal),
       onRefused: (client, report, reason) => parts.clientObserver?.refused(client, report, reason),
     }),

@@ -1,3 +1,4 @@
+import { resolve } from 'node:path'
 import { Audit } from '../clients/access/audit.ts'
 import type { OldPasswords } from '../clients/access/login/old-passwords.ts'
 import { PasswordCheck } from '../clients/access/login/passwords.ts'
@@ -248,7 +249,7 @@ function recentBytesOf({ memory }: Config): number {
 
 /** @param policies the compiled rules of the configuration */
 export function accessInUse(
-  { auth, listenerAuth, permissions, tenants, presence, formats }: Config,
+  { auth, listenerAuth, permissions, tenants, presence, formats, file }: Config,
   policies: readonly Policy[],
   stored: StoredAccess,
 ): AccessInUse {
@@ -261,6 +262,9 @@ export function accessInUse(
     mosquitto: auth?.mosquitto,
     policies,
     numbered,
+    hasListenerAuth: listenerAuth !== undefined,
+    configFile: file && { path: resolve(file.name), written: file.written },
+    usersFile: auth?.users && resolve(auth.users.file),
     stored,
     tenants,
     reservations: reservationsOf({ presence, formats }),

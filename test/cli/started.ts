@@ -23,6 +23,7 @@ export async function started(text: string, env: Record<string, string> = { GODW
   await Promise.race([command.out.until('Try it'), command.code])
   const port = /tcp:\/\/127\.0\.0\.1:(\d+)/.exec(command.out.text)![1]!
   const run = (...args: string[]) => godwit([...args, '--data', data])
+  const runWith = (input: string, ...args: string[]) => godwit([...args, '--data', data], { input })
   const subscriber = async (id: string, topic: string): Promise<Godwit> => {
     const client = new Godwit(['sub', '-p', port, '-i', id, '-t', topic, '-d'])
     onTestFinished(async () => {
@@ -32,5 +33,5 @@ export async function started(text: string, env: Record<string, string> = { GODW
     await client.err.until('received SUBACK')
     return client
   }
-  return { command, write, run, subscriber, file, port }
+  return { command, write, run, runWith, subscriber, file, port }
 }

@@ -241,7 +241,7 @@ test("a wrong password is recorded without a stranger's certificate", async () =
   await visit(strangers['self-signed and expired'], { username: 'lamp', password: 'wrong' })
   await shows({
     reason: 'authentication failed: wrong password (users file or built-in database)',
-    remedy: remedies.password.replace('USER', 'lamp'),
+    remedy: remedies.password.filled({ user: 'lamp' }),
   })
 })
 

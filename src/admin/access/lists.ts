@@ -18,6 +18,7 @@ import {
 import type { ListPage } from '../api/pages.ts'
 import type { DeepReadonly } from '../api/route.ts'
 import type { AccessInUse } from '../routes/access.ts'
+import { rulesDigest } from './rules-digest.ts'
 import { type PageEntry, PageSelection } from '../page-selection.ts'
 
 type UserItem = UserPage['items'][number]
@@ -101,6 +102,7 @@ export class AccessLists {
       methods,
       ...(nameProofs.length > 0 && { nameProofs }),
       scram,
+      file: access.usersFile,
       unused: access.stored.unused('users'),
     }
   }
@@ -136,7 +138,7 @@ export class AccessLists {
   }
 
   async rules(query: RuleListQuery): Promise<DeepReadonly<RulePage>> {
-    const { policies, numbered, stored } = this.#access()
+    const { policies, numbered, stored, configFile } = this.#access()
     const isFound = searchFor(query.search)
     // The rules of the configuration are the first stage.
     const files = (query.stored ? [] : policies.flatMap(({ stages }) => stages)).map((stage, index) => ({
@@ -157,7 +159,8 @@ export class AccessLists {
         return storedRuleItem(id, stored.rules.get(id))
       },
     })
-    return { ...page, unused: stored.unused('rules') }
+    const digest = configFile && rulesDigest(configFile.written)
+    return { ...page, file: configFile?.path, digest, unused: stored.unused('rules') }
   }
 
   #hasOldPassword(name: string, user: UserHashes): boolean {

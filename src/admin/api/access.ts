@@ -1,7 +1,7 @@
 import { z } from 'zod'
 import { parseAddress } from '../../clients/access/rules/conditions.ts'
 import { isName } from '../../clients/access/identity.ts'
-import { actions, checkTopic } from '../../clients/access/rules/rules.ts'
+import { actions, checkTopic, expandedActions } from '../../clients/access/rules/rules.ts'
 import { attributeValues } from './devices.ts'
 import { int, pageLimit, parsedText } from './fields.ts'
 import { keepOldRule, keepOldSeconds } from './keep-old.ts'
@@ -71,6 +71,7 @@ const userPage = pageSchema(
     .optional()
     .describe('The methods, on any listener, that authenticate a user by name regardless of its password.'),
   scram: z.boolean().optional().describe('SCRAM authentication is enabled.'),
+  file: z.string().optional().describe('Absolute path of the users file.'),
   unused,
 })
 export type UserPage = z.input<typeof userPage>
@@ -102,7 +103,11 @@ const rulePage = pageSchema(
     ...place,
     readOnly,
   }),
-).extend({ unused })
+).extend({
+  file: z.string().optional().describe('Absolute path of the configuration file.'),
+  digest: z.string().optional().describe('A hash of its `permissions`, as the node has loaded them.'),
+  unused,
+})
 export type RulePage = z.input<typeof rulePage>
 
 const newRule = z.strictObject({
@@ -110,7 +115,11 @@ const newRule = z.strictObject({
   who: clients
     .refine((who) => Object.keys(who).length > 0, 'must name users, groups, clientIds, anonymous or everybody')
     .describe('Clients that match at least one of these fields.'),
-  actions: z.array(z.enum(actions)).min(1, 'must list an action'),
+  actions: z
+    .array(z.enum([...actions, 'read', 'write']))
+    .min(1, 'must list an action')
+    .describe('`read` is short for subscribe and receive, and `write` for publish, retain and will.')
+    .transform(expandedActions),
   topics: z.array(parsedText('must be a topic filter', checkTopic)).min(1, 'must list a topic filter'),
 })
 
@@ -176,6 +185,7 @@ export const ruleQuestion = z.object({
     .refine((text) => parseAddress(text) !== undefined, 'must be an IP address')
     .optional()
     .describe("The client's IP address, for rules with `address`."),
+  groups: z.string().optional().describe("Groups in addition to the user's own, one per line."),
   retain: z.stringbool().default(false),
   will: z.stringbool().default(false),
 })
@@ -190,6 +200,8 @@ export const ruleVerdict = z.object({
   decisions: z.array(z.object({ action: z.string(), allowed: z.boolean(), why: z.string(), rule: rule.optional() })),
   receiving: z.object({ delivered: z.enum(['all', 'some', 'none']), why: z.string(), rules: z.array(rule) }).optional(),
   unusable: texts.describe('Rules that have no effect for this client.'),
+  remedy: z.string().optional().describe('How to allow what the rules deny.'),
+  session: z.string().optional().describe('The client whose rules were tested, with those from its authentication.'),
 })
 
 export const accessContract = contractOf(paths.access, () => ({

@@ -1,4 +1,6 @@
 import { pastedArgument } from '../../base/message/pasted-argument.ts'
+import { type Denial, explainDenial, receivingNeeds } from '../../clients/access/rules/denial.ts'
+import { denialBy } from '../../broker/publish/admission/needs.ts'
 import { explain } from '../../clients/access/rules/explain.ts'
 import { ClientPermissions, QueuingPermissions } from '../../clients/access/rules/permissions.ts'
 import { banTargetText } from '../../clients/access/bans/bans.ts'
@@ -6,14 +8,13 @@ import type { Check, RecentMessageRecord } from '../api/diagnostics.ts'
 import { queueUseText } from '../api/queue-text.ts'
 import { timeText } from '../../base/platform/host.ts'
 import { addressed } from '../../broker/publish/admission/admission.ts'
-import type { Address } from '../../broker/publish/admission/address.ts'
+import { type Address, reservedTopic } from '../../broker/publish/admission/address.ts'
+import { remedies } from '../../base/message/remedies.ts'
 import { publishActions, publishDenial } from '../../broker/publish/admission/permission-checks.ts'
 import { explainPublishing } from '../../broker/publish/admission/rule-test.ts'
 import type { Broker } from '../../broker/broker.ts'
 import type { Limits } from '../../clients/limits/limits.ts'
 import { originalOf } from '../../base/message/dead-letter-topic.ts'
-import { filledRemedy } from '../../base/message/filled-remedy.ts'
-import { remedies } from '../../base/message/remedies.ts'
 import { Message } from '../../base/message/message.ts'
 import { MqttError } from '../../base/message/reason.ts'
 import { parseFilter, type QoS, topicMatches } from '../../base/message/topic.ts'
@@ -196,9 +197,15 @@ function publishPermission(session: Session, address: Address, retain: boolean):
     return { check, result: denial ? 'no' : 'ok', found: denial?.message ?? 'no ACL rules apply to it' }
   if (!(rights instanceof ClientPermissions)) return { check, result: denial ? 'no' : 'ok', found: beforeLogIn }
   const { decisions } = explainPublishing({ ...permitted, ...rights.basis }, address, actions)
-  const { action, why } = decisions.find(({ allowed }) => !allowed) ?? decisions[0]!
+  const { action, why, allowed } = decisions.find((one) => !one.allowed) ?? decisions[0]!
   const doubt = rights instanceof QueuingPermissions ? noAddress : ''
-  return denial ? notPermitted(session, action, address.topic.shown, why + doubt) : { check, result: 'ok', found: why }
+  if (!denial) return { check, result: 'ok', found: why }
+  if (denial === reservedTopic) return notPermitted(action, why, { remedy: remedies.reservedTopic })
+  return notPermitted(
+    action,
+    (allowed ? sharedId : why) + doubt,
+    denialBy(rights, retain ? 'retain' : 'publish', address.feature ?? address.topic.shown),
+  )
 }
 
 function receivePermission(session: Session, { topic }: Message): Check {
@@ -207,29 +214,22 @@ function receivePermission(session: Session, { topic }: Message): Check {
   if (rights === undefined) return { check, result: 'ok', found: 'no ACL rules apply to it' }
   if (!(rights instanceof ClientPermissions)) return { check, result: 'ok', found: beforeLogIn }
   const isQueuing = rights instanceof QueuingPermissions
-  const { policies, subject } = (isQueuing ? rights.anywhere : rights).basis
+  const { basis } = isQueuing ? rights.anywhere : rights
+  const { policies, subject } = basis
   const { allowed, why } = explain(policies, subject, 'receive', topic.shown)
   if (rights.receives(topic)) return { check, result: 'ok', found: isQueuing ? why + noAddress : why }
-  if (!allowed || !hasOriginal(topic.shown)) return notPermitted(session, 'receive', topic.shown, why)
-  const original = originalOf(topic.shown)
-  return notPermitted(
-    session,
-    'receive',
-    original,
-    `on the original topic, ${explain(policies, subject, 'receive', original).why}`,
-  )
+  const denial = explainDenial(basis, receivingNeeds(topic.shown))
+  if (!allowed) return notPermitted('receive', why, denial)
+  if (!hasOriginal(topic.shown)) return notPermitted('receive', denial?.cause ?? sharedId, denial)
+  const original = explain(policies, subject, 'receive', originalOf(topic.shown))
+  return notPermitted('receive', `on the original topic, ${original.why}`, denial)
 }
 
-function notPermitted({ clientId, username: user }: Session, action: string, topic: string, why: string): Check {
-  const remedy = action === 'publish' || action === 'retain' || action === 'receive' ? remedies[action] : undefined
-  const change =
-    user && remedy ? filledRemedy(remedy, { topic, user }) : `allow ${action} on ${topic} for ${clientIdOf(clientId)}`
-  return {
-    check: action === 'receive' ? 'receive' : 'publish',
-    result: 'no',
-    found: `${action} is not permitted: ${why}`,
-    change,
-  }
+const sharedId = 'other users may have the same client ID, so rules for that ID allow nothing'
+
+function notPermitted(action: string, why: string, denial: Pick<Denial, 'remedy'> | undefined): Check {
+  const check = action === 'receive' ? 'receive' : 'publish'
+  return { check, result: 'no', found: `${action} is not permitted: ${why}`, change: denial?.remedy }
 }
 
 // ── the subscriber ───────────────────────────────────────────────────────────────────────────────────────────────

@@ -1,26 +1,20 @@
-import { parseAddress } from '../../clients/access/rules/conditions.ts'
-import type { z } from 'zod'
 import type { Policy } from '../../clients/access/rules/rules.ts'
-import type { StoredAccess, StoredUser } from '../../clients/access/stored-access.ts'
+import type { StoredAccess } from '../../clients/access/stored-access.ts'
 import type { ListedUser } from '../../clients/access/login/user-summary.ts'
-import { logInRefusal } from '../../clients/access/identity.ts'
 import { countDelayed, sumOfPreviews } from '../api/access-changes.ts'
-import { accessContract, type ruleQuestion, type ruleVerdict, type userSources } from '../api/access.ts'
+import { accessContract, type userSources } from '../api/access.ts'
 import type { NameProof } from '../api/name-proofs.ts'
 import type { Reservations } from '../../broker/publish/admission/permission-checks.ts'
-import { answerOf, answerRecord } from '../../broker/publish/admission/rule-test.ts'
-import type { Definitions } from '../../destinations/definition.ts'
-import { type ConfiguredTenants, tenantFault } from '../../clients/limits/tenants.ts'
+import type { ConfiguredTenants } from '../../clients/limits/tenants.ts'
 import { AccessAdmin, type PasswordTools } from '../access/changes.ts'
 import { AccessLists } from '../access/lists.ts'
-import { unlessRefused } from '../access/refused-log-in.ts'
+import { type RuleTestServices, testRules } from '../access/test.ts'
+import { userIn } from '../access/user-in.ts'
 import type { DeviceServices } from '../devices/device-admin.ts'
 import type { DeviceScans } from '../devices/scans.ts'
 import { importAttributes } from '../devices/user-attributes.ts'
 import { usersByAuthentication } from '../devices/user-authentication.ts'
-import { malformed, parseField } from '../http/problem.ts'
 import { bind, type Route } from '../http/route.ts'
-import type { AdminServices } from '../services.ts'
 
 /** The users and rules that a node has loaded. */
 export interface AccessInUse extends Record<(typeof userSources)[number], ReadonlyMap<string, ListedUser> | undefined> {
@@ -31,6 +25,11 @@ export interface AccessInUse extends Record<(typeof userSources)[number], Readon
   /** Rules of the configuration file. The rules of an acl_file follow. */
   readonly numbered: number
   readonly stored: StoredAccess
+  /** Some listeners have their own `auth`. */
+  readonly hasListenerAuth?: boolean
+  /** The configuration file, and the users file. Their paths are absolute. */
+  readonly configFile?: { readonly path: string; readonly written: unknown } | undefined
+  readonly usersFile?: string | undefined
   readonly tenants: ConfiguredTenants
   readonly reservations?: Reservations
 }
@@ -38,13 +37,13 @@ export interface AccessInUse extends Record<(typeof userSources)[number], Readon
 /** Users, groups and permission rules. */
 export function accessRoutes(
   access: () => AccessInUse,
-  services: DeviceServices & Pick<AdminServices, 'destinations'>,
+  services: DeviceServices & RuleTestServices,
   scans: DeviceScans,
-  passwords: PasswordTools,
+  node: PasswordTools & { readonly name: string },
 ): readonly Route[] {
   const { clock } = services
   const lists = new AccessLists(access, clock)
-  const admin = new AccessAdmin(access, clock, passwords)
+  const admin = new AccessAdmin(access, clock, node)
   return bind(accessContract, {
     users: ({ query }) => lists.users(query),
     addUser: (request) => admin.addUser(request),
@@ -71,30 +70,8 @@ export function accessRoutes(
     rules: ({ query }) => lists.rules(query),
     addRule: (request) => admin.addRule(request),
     deleteRule: (request) => admin.deleteRule(request),
-    test: ({ query }) => testRules(access(), services.destinations.configured, query),
+    test: (request) => testRules(access(), services, node.name, request),
     apply: (request) => admin.apply(request),
     preview: { handle: (request) => admin.preview(request), combine: sumOfPreviews },
   })
-}
-
-function userIn({ users, mosquitto, stored }: AccessInUse, name: string): ListedUser | StoredUser | undefined {
-  return users?.get(name) ?? mosquitto?.get(name) ?? stored.users.get(name)
-}
-
-function testRules(
-  access: AccessInUse,
-  destinations: Definitions,
-  query: z.output<typeof ruleQuestion>,
-): z.input<typeof ruleVerdict> {
-  const { policies, users, tenants, reservations } = access
-  const { user, action, client, retain, will } = query
-  if (action === 'sub' && (retain || will)) throw malformed('action: retain and will require pub')
-  const known = userIn(access, user)
-  const subject = { user, groups: known?.groups ?? [], clientId: client, address: parseAddress(query.address ?? '') }
-  const hasTenant = known?.tenant !== undefined
-  const answer = parseField('topic', () =>
-    answerOf(policies, subject, { ...query, hasTenant, reservations, destinations }),
-  )
-  const fault = logInRefusal(users?.get(user) ?? {}, client || undefined) ?? tenantFault(tenants, known?.tenant)
-  return answerRecord(query, subject, unlessRefused(answer, fault))
 }

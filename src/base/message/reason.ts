@@ -1,4 +1,5 @@
 import { ownText } from './own-text.ts'
+import type { Remedy } from './remedy.ts'
 
 /** Reason codes (MQTT 5.0, section 2.4). */
 export const Reason = {
@@ -118,7 +119,7 @@ export interface Refusal {
 /** What the log and `godwit events` add to a refusal. Clients are never told these facts. */
 export interface RefusalFacts {
   /** One of `remedies`. Default: the remedy for the reason code. */
-  readonly remedy?: string | undefined
+  readonly remedy?: Remedy | undefined
   /** Replaces the message, if the operator may know more than the client. */
   readonly detail?: string | undefined
   /** The topic or filter at fault, as the client has sent it. */
@@ -128,7 +129,7 @@ export interface RefusalFacts {
   /** The user of a denied log-in. It must be known to exist: an unknown name may be a mistyped password. */
   readonly user?: string | undefined
   /** What the device registry records instead, because anybody may have made the ignored certificate that the log mentions. */
-  readonly withoutCertificate?: { readonly detail: string; readonly remedy: string } | undefined
+  readonly withoutCertificate?: { readonly detail: string; readonly remedy: Remedy } | undefined
   /** An ordinary restart of a node can cause this temporary rejection of a CONNECT. See `TemporaryRefusals`. */
   readonly mayBeRestart?: boolean | undefined
 }

@@ -1,18 +1,22 @@
 import { Reason, type Refusal } from './reason.ts'
+import { type Permission, type Remedy, RemedyTemplate } from './remedy.ts'
 
 const reload = 'then run godwit config reload'
 const raise = (key: string): string => `raise ${key}, ${reload}`
-const allow = (actions: string, topic = 'TOPIC'): string =>
-  `allow it with godwit acl set allow ${actions} ${topic} --user USER (or in the Mosquitto acl_file); godwit acl test shows the deciding rule`
-const consumerRules = 'The consumer also needs receive on the message topics'
+/** For a denial whose rules are not at hand. `Refusals` replaces it if they are. */
+const denied = (permission: Permission, action: 'pub' | 'sub', flags = ''): RemedyTemplate =>
+  new RemedyTemplate(
+    ({ user, topic }) =>
+      `godwit acl test ${user} ${action} ${topic}${flags} shows the deciding rule, and how to allow it`,
+    permission,
+  )
 
-/**
- * The configuration key or the command that changes the outcome of a refusal. `filledRemedy` replaces the placeholders TOPIC,
- * ADDRESS (`$queue/NAME` or `$stream/NAME`), USER and CLIENT. A text with a placeholder must not contain quotes.
- */
+/** The configuration key or the command that changes the outcome of a refusal. */
 export const remedies = {
   // Log-in.
-  password: 'correct the password in the client, or set a new one with godwit users passwd USER',
+  password: new RemedyTemplate(
+    ({ user }) => `correct the password in the client, or set a new one with godwit users passwd ${user}`,
+  ),
   unknownUser:
     'correct the user name in the client, or create the user with godwit users add; godwit users ls lists the users',
   missingUser:
@@ -21,8 +25,10 @@ export const remedies = {
   token: 'issue a new token to the client, or correct auth.jwt',
   certificate: 'issue a new certificate to the client, or correct auth.certificate',
   httpService: 'check the service in auth.http',
-  sqlUser:
-    'correct the password in the client, or the user row in the database; godwit users check USER tests that row',
+  sqlUser: new RemedyTemplate(
+    ({ user }) =>
+      `correct the password in the client, or the user row in the database; godwit users check ${user} tests that row`,
+  ),
   sqlDatabase: 'the client can retry; godwit status shows an alarm if the auth.sql database fails',
   userSettings: 'check the user with godwit users ls, and its tenant in the tenants section',
   logInAgain: 'the user or the authentication settings have changed; check them with godwit users ls',
@@ -39,19 +45,20 @@ export const remedies = {
   clientIdBytes: raise('limits.clientIdBytes'),
   requiredClientId: 'configure a client ID in the client, or turn listeners.requireClientId off',
   userAsClientId: 'configure a user name in the client, or turn listeners.userNameAsClientId off',
-  foreignSession:
-    'give each client its own client ID (remote_clientid in a Mosquitto bridge). Only if the same client has changed its user, delete its old session and queued messages with godwit sessions rm CLIENT (or set auth.sameClientId to takeover or separate)',
+  foreignSession: new RemedyTemplate(
+    ({ client }) =>
+      `give each client its own client ID (remote_clientid in a Mosquitto bridge). Only if the same client has changed its user, delete its old session and queued messages with godwit sessions rm ${client} (or set auth.sameClientId to takeover or separate)`,
+  ),
   kicked: 'an operator closed the connection with godwit sessions kick or godwit sessions rm; the client can reconnect',
   // Permissions.
-  publish: allow('publish'),
-  retain: allow('publish,retain'),
-  will: allow('publish,retain,will'),
-  subscribe: allow('subscribe,receive'),
-  shared: `${allow('subscribe,shared,receive')}. Rules name the filter without $share/GROUP/`,
-  consume: `${allow('subscribe', 'ADDRESS')}. ${consumerRules}`,
-  consumeInGroup: `${allow('subscribe,shared', 'ADDRESS')}. ${consumerRules}`,
-  receive: `${allow('receive')}. Rules match message topics, not the queue or stream`,
-  deniedByRule: 'find the deciding rule with godwit acl test, and remove it with godwit acl rm',
+  publish: denied('publish', 'pub'),
+  retain: denied('retain', 'pub', ' --retain'),
+  will: denied('will', 'pub', ' --will'),
+  retainedWill: denied('retainedWill', 'pub', ' --will --retain'),
+  subscribe: denied('subscribe', 'sub'),
+  republish: denied('republish', 'sub'),
+  groupMember: 'allow each user in the consumer group to read the topic; godwit acl test shows how',
+  notAuthorized: 'remove the cause that the reason names; godwit acl test checks the permissions of a user',
   reservedTopic: 'use a topic that does not begin with $; godwit acl test checks a topic',
   // Limits.
   packetBytes: raise('limits.packetBytes'),
@@ -117,14 +124,14 @@ export const remedies = {
   proxy: 'configure the proxy to send a valid header with the client address, or remove the proxy from listeners.proxy',
   unlistedProxy: 'if the sender is your load balancer or proxy, add its address to listeners.proxy',
   wrongListener: 'connect with the port and protocol of a listener in listeners.url',
-  faultyClient: 'fix the client; godwit trace client CLIENT shows what it sends',
+  faultyClient: new RemedyTemplate(({ client }) => `fix the client; godwit trace client ${client} shows what it sends`),
 } as const
 
 /** The remedy for a limit whose key is only known when the broker runs. */
 export const raiseLimit = raise
 
 /** A temporary refusal. @param remedy default: to raise the limit that `why` names */
-export function noCapacity(why: string, remedy?: string): Refusal {
+export function noCapacity(why: string, remedy?: Remedy): Refusal {
   return { reason: Reason.quotaExceeded, message: why, facts: { remedy }, isTemporary: true }
 }
 
@@ -139,10 +146,10 @@ const transaction = 'restart the transaction in the client; limits.transactionSe
 const shutdown = 'the client can reconnect when godwit status shows a node as ready'
 
 /** The remedies of refusals that name none. The broker does not send the other reason codes. */
-const remediesByReason = new Map<Reason, string>([
+const remediesByReason = new Map<Reason, Remedy>([
   [Reason.unspecifiedError, 'the client can retry; godwit status shows the nodes and their alarms'],
   [Reason.implementationError, transaction],
-  [Reason.notAuthorized, remedies.deniedByRule],
+  [Reason.notAuthorized, remedies.notAuthorized],
   [Reason.badUserNameOrPassword, remedies.password],
   [Reason.serverUnavailable, remedies.nodeUnreachable],
   [Reason.serverBusy, remedies.memory],
@@ -174,6 +181,6 @@ const remediesByReason = new Map<Reason, string>([
 ])
 
 /** All other reason codes mean that a client has sent something invalid. */
-export function remedyFor(reason: Reason): string {
+export function remedyFor(reason: Reason): Remedy {
   return remediesByReason.get(reason) ?? remedies.faultyClient
 }

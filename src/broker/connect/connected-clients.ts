@@ -223,11 +223,12 @@ export class ConnectedClients {
     watchdogs.delete(client)
     // In other protocols, many connections share a client id, so their ends are no reconnect loop.
     if (session && isMqttClient(client) && !client.listener.isProgram) this.#bans.closed(client, error)
-    this.authentication.forget(client)
     client.allowance?.end()
     connectionShares.closed(client)
     if (error instanceof MqttError) ledger.refusal(error.reason)
     const report = refusals.closed(client, error)
+    // Only now, because the report of a denied will names the rules of the client's identity.
+    this.authentication.forget(client)
     if (!(session instanceof TransientSession)) return report
     this.#consumers.closed(client, error !== undefined && !(error instanceof ClosedByBroker))
     this.#parts.clientObserver?.closed(client, error)

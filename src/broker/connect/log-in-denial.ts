@@ -1,5 +1,6 @@
 import type { DenyingSource } from '../../clients/access/identity.ts'
 import { MqttError, Reason, temporary } from '../../base/message/reason.ts'
+import type { Remedy } from '../../base/message/remedy.ts'
 import { remedies } from '../../base/message/remedies.ts'
 import { handshakeRemedy } from '../../base/platform/tls/handshake-remedy.ts'
 
@@ -74,7 +75,7 @@ function remedyOf(
   { busy, unavailable, by, verifiedUser, isMissing, certificateFault }: LogInDenial,
   claimedUser: string | undefined,
   knownUser: string | undefined,
-): string {
+): Remedy {
   if (verifiedUser !== undefined) return remedies.userSettings
   if (by === 'http') return remedies.httpService
   if (unavailable) return remedies.sqlDatabase

@@ -5,7 +5,7 @@ import type { ListFlags } from '../support/admin/list.ts'
 import { anyOf, ConfigOption } from '../support/config-option.ts'
 import { type ShowFlags, showFlags } from '../support/output.ts'
 import { applyHelp, commandGroup, integer, repeated } from '../support/flags.ts'
-import { CliError, Exit, type Io } from '../support/io.ts'
+import { CliError, Exit, type Io, usageError } from '../support/io.ts'
 
 export interface AclFlags extends StoreFlags {
   readonly aclFile?: string
@@ -66,18 +66,29 @@ async function storedRules(flags: AclFlags, { env }: Io, rule?: number | string)
   return typeof rule === 'string' || (await usesStore(flags, hasFile, env)) ? import('./acl/stored.ts') : undefined
 }
 
+/** A rule with a number is in the configuration file, which a running broker knows if the command does not. */
+async function withFileOf<Flags extends AclFlags>(
+  rule: number | string | undefined,
+  flags: Flags,
+  io: Io,
+): Promise<Flags> {
+  if (typeof rule !== 'number' || namesStore(flags)) return flags
+  const config = await (await storedRules(flags, io))?.configFileOf(flags, io)
+  return config === undefined ? flags : { ...flags, config }
+}
+
 const listHelp = `
 Lines of an acl_file have no rule number, because godwit does not change that file.`
 
 function listCommand(io: Io): Command {
   return storeFlags(
-    showFlags(new Command('ls').description('list ACL rules; with --stored, all rules known to the broker')),
+    showFlags(new Command('ls').description('list the ACL rules in the files and the built-in database')),
   )
     .option('--data <directory>', storeDataHelp)
     .option('--search <text>', 'only rules that contain this text')
     .option(
       '--limit <count>',
-      'maximum number of rows (default: all, but 100 with --stored on a terminal)',
+      'maximum number of rows (default: all, but 100 stored rules on a terminal)',
       integer(1, 1e9),
     )
     .addOption(configOption())
@@ -89,7 +100,9 @@ function listCommand(io: Io): Command {
 }
 
 const setHelp = `
-A subscriber needs both subscribe and receive. Comments outside a replaced rule are kept. A running broker applies the
+read is short for subscribe,receive, which a subscriber needs both of, and write for publish,retain,will.
+
+Comments outside a replaced rule are kept. A running broker applies the
 change immediately, unless the file has other rule changes that the broker has not loaded.
 
 Imported deny rules can have a negative priority. An allow rule in the file gets a priority that keeps them in effect,
@@ -102,7 +115,7 @@ function setCommand(io: Io): Command {
   return storeFlags(new Command('set'))
     .description('add or replace an ACL rule in the configuration file or built-in database')
     .addArgument(new Argument('<effect>', 'allow or deny').choices(['allow', 'deny']))
-    .argument('<actions>', 'comma-separated list: publish, retain, will, subscribe, shared, receive')
+    .argument('<actions>', 'comma-separated list: publish, retain, will, subscribe, shared, receive; or read, write')
     .argument('<topics...>', 'topic filters; a level may be %c (client ID) or %u (user name)')
     .option('--user <name>', 'for this user; may be repeated', repeated)
     .option('--group <name>', 'for this group of users; may be repeated', repeated)
@@ -118,8 +131,10 @@ function setCommand(io: Io): Command {
     .option('--data <directory>', applyHelp)
     .option('--dry-run', dryRunHelp)
     .addHelpText('after', setHelp)
-    .action(async (effect: string, list: string, topics: string[], flags: AclSetFlags) => {
-      const actions = list.split(',').map((action) => action.trim())
+    .action(async (effect: string, list: string, topics: string[], given: AclSetFlags) => {
+      const { expandedActions } = await import('../../clients/access/rules/rules.ts')
+      const actions = expandedActions(list.split(',').map((action) => action.trim()))
+      const flags = await withFileOf(given.rule, given, io)
       const commands = (await storedRules(flags, io, flags.rule)) ?? (await import('./acl/change.ts'))
       await commands.setRule({ effect, actions, topics }, flags, io)
     })
@@ -137,7 +152,8 @@ function removeCommand(io: Io): Command {
     .option('--dry-run', dryRunHelp)
     .option('-y, --yes', 'do not ask for confirmation')
     .addHelpText('after', removeHelp)
-    .action(async (rule: number | string, flags: AclFlags) => {
+    .action(async (rule: number | string, given: AclFlags) => {
+      const flags = await withFileOf(rule, given, io)
       const stored = await storedRules(flags, io, rule)
       if (stored) return stored.removeRule(rule, flags, io)
       await (await import('./acl/change.ts')).removeRule(rule as number, flags, io)
@@ -148,8 +164,8 @@ const help = `
 The filter may be a shared subscription: $share/GROUP/FILTER. The exit code is 0 when the action is allowed, 5 when it
 is denied, and 3 when the rules contain an error.
 
-With a configuration file, the command reads only files. Add --stored to ask the running broker, which also knows the
-users, groups and rules in the built-in database.`
+A running broker answers with all its rules: those of its files and its built-in database, and those that a connected
+client of the user got when it authenticated. Without a broker, or with --acl-file, the command reads only files.`
 
 function testCommand(io: Io): Command {
   return storeFlags(new Command('test'))
@@ -160,7 +176,7 @@ function testCommand(io: Io): Command {
     .argument('<topic>', 'topic for pub, topic filter for sub')
     .option('--client <id>', 'client ID, for rules that list client IDs or contain %c')
     .option('--address <ip>', 'IP address of the client, for rules with an address', ipAddress)
-    .option('--group <name>', 'group of the user, in addition to those in the users file; may be repeated', repeated)
+    .option('--group <name>', 'group of the user, in addition to its own; may be repeated', repeated)
     .option('--retain', 'pub: check a retained message')
     .option('--will', 'pub: check a last will')
     .addOption(configOption())
@@ -168,6 +184,7 @@ function testCommand(io: Io): Command {
     .option('--json', 'print JSON')
     .addHelpText('after', help)
     .action(async (user: string, action: 'pub' | 'sub', topic: string, flags: AclTestFlags) => {
+      if (action === 'sub' && (flags.retain || flags.will)) throw usageError('--retain and --will need pub')
       const { testAccess } = (await storedRules(flags, io)) ?? (await import('./acl/inspect.ts'))
       // The result is already printed; this only sets the exit code.
       if (!(await testAccess({ user, action, topic }, flags, io))) throw new CliError(Exit.refused, '')

@@ -33,7 +33,7 @@ export interface ListUsersFlags extends FileFlags, Pick<ListFlags, keyof ShowFla
   readonly group?: string
 }
 
-export interface EditUserFlags extends Omit<StoreFlags, 'tenant'> {
+export interface EditUserFlags extends Omit<FileFlags, 'tenant'> {
   readonly tenant?: string | false
   readonly group?: readonly string[] | false
 }
@@ -98,6 +98,8 @@ async function isStored(flags: FileFlags, { env }: Io): Promise<boolean> {
 
 // argon2 and YAML are slow to load, so only the actions load them.
 const stored = () => import('./users/stored.ts')
+const place = () => import('./users/place.ts')
+const affiliation = () => import('./users/affiliation.ts')
 
 const generateOption = (): Option =>
   new Option('--generate', 'generate the password, and print it once').conflicts('passwordFile')
@@ -184,8 +186,7 @@ function confirmed(command: Command): Command {
 }
 
 function editCommand(io: Io): Command {
-  const description = "change a stored user's groups or tenant"
-  return confirmed(adminCommand('edit', description))
+  return confirmed(changingCommand('edit', "change a user's groups or tenant"))
     .argument('<name>', 'user name')
     .option(
       '--group <name>',
@@ -195,7 +196,7 @@ function editCommand(io: Io): Command {
     .option('--no-group', 'remove the user from all groups')
     .option('--tenant <name>', 'move the user to this tenant')
     .option('--no-tenant', 'remove the user from its tenant')
-    .action(async (name: string, flags: EditUserFlags) => (await stored()).edit(name, { ...flags, stored: true }, io))
+    .action(async (name: string, flags: EditUserFlags) => (await affiliation()).edit(name, flags, io))
 }
 
 const checkHelp = `
@@ -217,17 +218,17 @@ function groupsCommand(io: Io): Command {
     .option('--search <text>', 'only groups with this text in their name')
     .option('--limit <count>', 'most lines', integer(1, 1e9))
     .action(async (flags: ListFlags) => (await stored()).listGroups(flags, io))
-  const add = confirmed(adminCommand('add', 'add stored users to a group'))
+  const add = confirmed(adminCommand('add', 'add users to a group'))
     .argument('<group>', 'group name')
     .argument('<users...>', 'user names')
     .action(async (name: string, users: string[], flags: FileFlags) =>
-      (await stored()).addMembers(name, users, flags, io),
+      (await affiliation()).changeMembers('add', name, users, flags, io),
     )
-  const remove = confirmed(adminCommand('rm', 'remove stored users from a group'))
+  const remove = confirmed(adminCommand('rm', 'remove users from a group'))
     .argument('<group>', 'group name')
     .argument('[users...]', 'user names (default: all)')
     .action(async (name: string, users: string[], flags: FileFlags) =>
-      (await stored()).removeMembers(name, users, flags, io),
+      (await affiliation()).changeMembers('remove', name, users, flags, io),
     )
   return commandGroup('groups', 'manage the groups of a running broker')
     .addCommand(list)
@@ -255,39 +256,34 @@ async function removeUsers(name: string | undefined, flags: RemoveUserFlags, io:
 }
 
 function listCommand(io: Io): Command {
-  return showFlags(command('ls', 'list users; with --stored, all users known to the broker'))
+  return showFlags(command('ls', 'list the users in the users file and the built-in database'))
     .option('--data <directory>', storeDataHelp)
     .option('--search <text>', 'only users with this text in their name')
     .option('--group <name>', 'only members of this group')
     .option(
       '--limit <count>',
-      'maximum number of rows (default: all, but 100 with --stored on a terminal)',
+      'maximum number of rows (default: all, but 100 stored users on a terminal)',
       integer(1, 1e9),
     )
     .action((flags: ListUsersFlags) => listUsers(flags, io))
 }
 
 async function listUsers(flags: ListUsersFlags, io: Io): Promise<void> {
-  const { list, storedNames } = await stored()
-  if (await isStored(flags, io)) return list(flags, io)
-  await (await import('./users/actions.ts')).list(flags, io)
-  if ((await storedNames(flags, io)).length > 0) note(io, 'the broker also has stored users: --stored lists them too')
+  await (await ((await isStored(flags, io)) ? stored() : import('./users/actions.ts'))).list(flags, io)
 }
 
 async function changeUser(
   action: 'passwd' | 'dropPassword' | 'endOld' | 'remove',
   name: string,
-  flags: FileFlags,
+  given: FileFlags,
   io: Io,
 ): Promise<void> {
-  const store = await stored()
-  if (await isStored(flags, io)) return store[action](name, flags, io)
-  try {
-    await (await import('./users/actions.ts'))[action](name, flags, io)
-  } finally {
-    if ((await store.storedNames({ ...flags, search: name }, io)).includes(name))
-      note(io, `the stored user ${escapeControls(name)} is unchanged: add --stored`)
-  }
+  const { placeOf, isAlsoStored } = await place()
+  const { isStored: isInStore, flags } = await placeOf([name], given, io)
+  if (isInStore) return (await stored())[action](name, flags, io)
+  await (await import('./users/actions.ts'))[action](name, flags, io)
+  if (await isAlsoStored(name, flags, io))
+    note(io, `the built-in database has another user ${escapeControls(name)}, which is unchanged: --stored selects it`)
 }
 
 const importHelp = `
@@ -341,11 +337,14 @@ async function importUsers(path: string, flags: ImportUsersFlags, io: Io): Promi
   const file = readImport(path, io)
   if (file.format === 'csv' || flags.hash !== undefined) {
     const { fileTarget, storeTarget } = await import('./users/import-targets.ts')
-    const target = (await isStored(flags, io)) ? storeTarget : fileTarget
+    const open = async (names: ReadonlySet<string>) => {
+      const found = await (await place()).placeOf([...names], flags, io)
+      return (found.isStored ? storeTarget : fileTarget)(names, found.flags, io)
+    }
     const run = flags.hash
       ? (await import('./users/import-emqx.ts')).importEmqx
       : (await import('./users/import-csv.ts')).importCsv
-    return run(file, (names) => target(names, flags, io), flags, io)
+    return run(file, open, flags, io)
   }
   if (file.format === 'json') rejectEmqxJson(file)
   if (flags.generate !== undefined || flags.scram)
@@ -361,5 +360,7 @@ async function importUsers(path: string, flags: ImportUsersFlags, io: Io): Promi
       throw usageError(`${path} is a users file: import it with --stored, and without --keep-old`)
     return (await import('./users/import-users-file.ts')).importUsersFile(file, flags, io)
   }
-  return (await ((await isStored(flags, io)) ? stored() : import('./users/actions.ts'))).importUsers(file, flags, io)
+  const actions = await import('./users/actions.ts')
+  const found = await (await place()).placeOf(actions.namesIn(file), flags, io)
+  return (found.isStored ? await stored() : actions).importUsers(file, found.flags, io)
 }

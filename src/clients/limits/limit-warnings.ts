@@ -1,6 +1,7 @@
 import type { Clock, Log } from '../../base/host.ts'
 import type { Message } from '../../base/message/message.ts'
-import { filledRemedy } from '../../base/message/filled-remedy.ts'
+import { explainDenial, receivingNeeds } from '../access/rules/denial.ts'
+import { ClientPermissions } from '../access/rules/permissions.ts'
 import { remedies } from '../../base/message/remedies.ts'
 import { LogThrottle } from '../../base/util/log-throttle.ts'
 import type { RetainedStore } from '../../retain/retained.ts'
@@ -80,22 +81,28 @@ export class LimitWarnings {
 
   /** The client never sees the message, so only the log and the events can say why a queue or stream does not go on. */
   notConsumed(
-    session: Pick<Session, 'clientId' | 'rights'> & { readonly username?: string | undefined },
+    session: Pick<Session, 'clientId' | 'rights'>,
     { topic }: Message,
     reason: 'not-allowed' | 'too-large',
   ): void {
-    const { clientId } = session
+    const { clientId, rights } = session
     this.#consumers.log(clientId, (more) => {
       // `not-allowed` is also the reason for a message that does not match the consumer's filter, which has its own event.
-      const isDenied = session.rights?.receives(topic) === false
-      const remedy = isDenied
-        ? filledRemedy(remedies.receive, { topic: topic.shown, user: session.username, isAnonymous: !session.username })
-        : undefined
+      const isDenied = rights instanceof ClientPermissions && !rights.receives(topic)
+      const denial = isDenied ? explainDenial(rights.basis, receivingNeeds(topic.shown)) : undefined
+      const remedy = denial?.remedy
       if (remedy !== undefined) {
         const text = 'a consumer has no permission to receive the topic of a message in its queue or stream'
         this.#parts.events.subscriptionWarning(clientId, topic.shown, text, remedy)
       }
-      const fields = { client: clientIdOf(clientId), topic: topic.shown, reason, remedy, ...more }
+      const fields = {
+        client: clientIdOf(clientId),
+        topic: topic.shown,
+        reason,
+        detail: denial?.cause,
+        remedy,
+        ...more,
+      }
       this.#parts.log.warn(fields, 'a consumer cannot receive a message from its queue or stream')
     })
   }

@@ -1,6 +1,7 @@
 import type { Client } from '../connections/client.ts'
 import type { Clock, Log, PeerCertificate, RejectedCertificate } from '../../base/host.ts'
-import { filledRemedy, type RemedyValues } from '../../base/message/filled-remedy.ts'
+import { filledRemedy, type Permission, type RemedyValues } from '../../base/message/remedy.ts'
+import type { Denial } from '../access/rules/denial.ts'
 import { cutText } from '../../base/message/own-text.ts'
 import { MqttError, Reason, reasonName, type Refusal } from '../../base/message/reason.ts'
 import { remedies, remedyFor } from '../../base/message/remedies.ts'
@@ -25,14 +26,22 @@ interface RefusalParts {
   readonly certificateUserOf: (
     listener: ListenerRules,
   ) => ((certificate: PeerCertificate) => string | undefined) | undefined
+  /** Why the rules deny a request of a client, or of the session key and user that have left a message. Undefined: that is not known. */
+  readonly explain?: (who: Client | AbsentClient, permission: Permission, topic: string) => Denial | undefined
   readonly onCertificate: (refusal: CertificateRefusal) => void
+}
+
+interface AbsentClient {
+  readonly key: string
+  readonly user: string | undefined
 }
 
 /** The `reason` of the event. The ledger does not count Kafka's batches that cannot be read. */
 type PublishProblem = MessageProblem | 'invalid-records'
 
 /** Who is refused. */
-type Party = Pick<RefusalReport, 'client' | 'user' | 'tenant' | 'remote'> & Pick<RemedyValues, 'isAnonymous'>
+type Party = Pick<RefusalReport, 'client' | 'user' | 'tenant' | 'remote'> &
+  Pick<RemedyValues, 'isAnonymous'> & { readonly who?: Client | AbsentClient }
 
 /** A site of a few hundred devices can be refused at once, and each of them needs its line. */
 const linesPerMinute = { total: 1000, perGroup: 20 }
@@ -114,7 +123,7 @@ export class Refusals {
     const throttle = error instanceof MqttError && speaksMqtt(client, error) ? undefined : this.#connectionLog
     if (client.session === undefined)
       return void this.#refusedConnect(client, this.#connect(this.#partyOf(client), refusal, throttle), refusal)
-    const report = reportOf(this.#partyOf(client), refusal)
+    const report = this.#reportOf(this.#partyOf(client), refusal)
     this.#log(throttle, report, refusal)
     return report
   }
@@ -125,7 +134,7 @@ export class Refusals {
   }
 
   subscription(client: Client, filter: string, refusal: Refusal): void {
-    const report = reportOf(this.#partyOf(client), refusal, 'SUBSCRIBE', filter)
+    const report = this.#reportOf(this.#partyOf(client), refusal, 'SUBSCRIBE', filter)
     this.#parts.onRefused(client, report, refusal.reason)
     this.#parts.events.refused(report, refusal.message)
     this.#log(this.#packetLog, report, refusal)
@@ -144,11 +153,17 @@ export class Refusals {
     problem: PublishProblem,
     isKept = false,
   ): void {
-    this.#message({ client: clientIdOf(key), user, tenant: tenantOf(key) }, topic, refusal, problem, isKept)
+    this.#message(
+      { client: clientIdOf(key), user, tenant: tenantOf(key), who: { key, user } },
+      topic,
+      refusal,
+      problem,
+      isKept,
+    )
   }
 
   #message(party: Party, topic: string, refusal: Refusal, problem: PublishProblem, isKept = false): RefusalReport {
-    const report = reportOf(party, refusal, 'PUBLISH', topic)
+    const report = this.#reportOf(party, refusal, 'PUBLISH', topic)
     // A delayed message was acknowledged, so for its publisher it is lost.
     const loss = isKept ? 'dead-letter' : 'dropped'
     this.#parts.events.refused(report, problem, problem === 'withdrawn' ? loss : 'refused')
@@ -157,7 +172,7 @@ export class Refusals {
   }
 
   #connect(party: Party, refusal: Refusal, throttle: LogThrottle | undefined): RefusalReport {
-    const report = reportOf(party, refusal, 'CONNECT')
+    const report = this.#reportOf(party, refusal, 'CONNECT')
     const name = reasonName(refusal.reason)
     this.#parts.events.refused(report, refusal.message === name ? name : `${name}: ${refusal.message}`)
     this.#log(throttle, report, refusal)
@@ -169,7 +184,37 @@ export class Refusals {
     const { clientId, username, topicPrefix, remote } = client
     const isKnown = client.isIdentified === true || (username !== undefined && this.#parts.hasUser(client, username))
     const isAnonymous = isKnown && !username
-    return { client: clientId, user: isKnown ? username : undefined, isAnonymous, tenant: topicPrefix?.tenant, remote }
+    return {
+      client: clientId,
+      user: isKnown ? username : undefined,
+      isAnonymous,
+      tenant: topicPrefix?.tenant,
+      remote,
+      who: client,
+    }
+  }
+
+  #reportOf(party: Party, refusal: Refusal, packet?: RefusalReport['packet'], ownTopic?: string): RefusalReport {
+    const { reason, message, facts } = refusal
+    const { tenant, isAnonymous } = party
+    const user = facts?.user ?? party.user
+    const topic = ownTopic ?? facts?.topic
+    const client = party.client || (facts?.client ?? '')
+    const remedy = facts?.remedy ?? remedyFor(reason)
+    const permission = typeof remedy === 'string' ? undefined : remedy.permission
+    const sent = topic && withoutTenant(topic, tenant)
+    const denial = permission && sent && party.who ? this.#parts.explain?.(party.who, permission, sent) : undefined
+    const detail = facts?.detail ?? message
+    return {
+      client: cutText(client, maxText),
+      user: user && cutText(user, maxText),
+      tenant,
+      remote: party.remote,
+      packet,
+      topic: topic && cutText(topic, maxText),
+      detail: cutText(denial?.cause === undefined ? detail : `${detail}: ${denial.cause}`, 2 * maxText),
+      remedy: denial?.remedy ?? filledRemedy(remedy, { topic: sent, user, client, tenant, isAnonymous }),
+    }
   }
 
   #log(throttle: LogThrottle | undefined, report: RefusalReport, { reason, clause }: Refusal): void {
@@ -199,20 +244,9 @@ function refusalOf(error: Error | undefined): Refusal | undefined {
   return { reason: error.reason, message: error.why ?? reasonName(error.reason), facts: error.facts }
 }
 
-function reportOf(party: Party, refusal: Refusal, packet?: RefusalReport['packet'], ownTopic?: string): RefusalReport {
-  const { reason, message, facts } = refusal
-  const { tenant, isAnonymous } = party
-  const user = facts?.user ?? party.user
-  const topic = ownTopic ?? facts?.topic
-  const client = party.client || (facts?.client ?? '')
-  return {
-    client: cutText(client, maxText),
-    user: user && cutText(user, maxText),
-    tenant,
-    remote: party.remote,
-    packet,
-    topic: topic && cutText(topic, maxText),
-    detail: cutText(facts?.detail ?? message, 2 * maxText),
-    remedy: filledRemedy(facts?.remedy ?? remedyFor(reason), { topic, user, client, tenant, isAnonymous }),
-  }
+/** ACL rules do not name the client's own tenant, which some protocols have already added to a filter. */
+function withoutTenant(topic: string, tenant: string | undefined): string {
+  const root = `$tenant/${tenant}/`
+  const at = topic.startsWith('$share/') ? topic.indexOf('/', '$share/'.length) + 1 : 0
+  return tenant !== undefined && topic.startsWith(root, at) ? topic.slice(0, at) + topic.slice(at + root.length) : topic
 }

@@ -244,7 +244,7 @@ export class ConsumePort {
       else
         client.close(Reason.notAuthorized, 'may no longer read a queue or stream', {
           topic: deniedFilter,
-          remedy: destinationOf(deniedFilter)?.group === undefined ? remedies.consume : remedies.consumeInGroup,
+          remedy: remedies.subscribe,
         })
     })
   }

@@ -7,6 +7,7 @@ import {
   actions,
   checkTopic,
   compileRules,
+  expandedActions,
   type Policy,
   refinementsOf,
   type Rule,
@@ -70,9 +71,12 @@ const who = object(
   when: ({ issues }) => issues.length === 0,
 })
 
-const action = parsedText('must be an action', (text): Action => {
-  if ((actions as readonly string[]).includes(text)) return text as Action
-  throw new Error(`is not one of ${actions.join(', ')}${didYouMean(text, actions)}`)
+const actionNames = [...actions, 'read', 'write'] as const
+
+// The list replaces the short forms.
+const action = parsedText('must be an action', (text) => {
+  if ((actionNames as readonly string[]).includes(text)) return text as Action
+  throw new Error(`is not one of ${actionNames.join(', ')}${didYouMean(text, actionNames)}`)
 })
 
 const topic = parsedText('must be a topic filter', checkTopic)
@@ -91,7 +95,11 @@ const rule = object(
     actions: z
       .array(action, 'must be a list of actions')
       .min(1, 'must list an action')
-      .describe(`Actions that the rule applies to: ${actions.map((name) => `\`${name}\``).join(', ')}.`),
+      .describe(
+        `Actions that the rule applies to: ${actions.map((name) => `\`${name}\``).join(', ')}. ` +
+          '`read` is short for `subscribe` and `receive`, and `write` for `publish`, `retain` and `will`.',
+      )
+      .overwrite(expandedActions),
     topics: z
       .array(topic, 'must be a list of topic filters')
       .min(1, 'must list a topic filter')

@@ -7,7 +7,7 @@ import { Reason } from '../../../src/base/message/reason.ts'
 import { remedies, remedyFor } from '../../../src/base/message/remedies.ts'
 import { root } from '../../support/program.ts'
 
-const texts = [...new Set([...Object.values(remedies), ...Object.values(Reason).map(remedyFor)])]
+const texts = [...new Set([...Object.values(remedies), ...Object.values(Reason).map(remedyFor)].map(String))]
 const keysOf = (text: string): string[] => text.match(/\b[a-z]+(\.[a-zA-Z]+)+/g) ?? []
 const commandsOf = (text: string): string[][] =>
   [...text.matchAll(/godwit ([a-z]+) ?([a-z]*)/g)].map((match) => match.slice(1))

@@ -46,7 +46,7 @@ describe('states', () => {
       lastMessageMs: 1000,
       silentSinceMs: 61_000,
     })
-    expect(site.device('locked')!.lastRefusal!.remedy).toBe(remedies.password.replace('USER', 'locked'))
+    expect(site.device('locked')!.lastRefusal!.remedy).toBe(remedies.password.filled({ user: 'locked' }))
     site.logIn('locked').publish('t').close()
     expect(site.states['locked']).toBe('active')
   })

@@ -50,13 +50,15 @@ async function testRules({ action, topic = '', user, client, retain }: Values): 
     retain: retain !== undefined,
     action: action === 'publish' ? 'pub' : 'sub',
   } as const
-  const { allowed, decisions, receiving, unusable } = await call(api.access.test, query)
+  const { allowed, decisions, receiving, unusable, remedy, session } = await call(api.access.test, query)
   return (
     <>
       <p class={`notice ${allowed ? 'good' : 'bad'}`}>
         {allowed ? 'Allowed.' : 'Denied.'}{' '}
         {receiving && visible(`Messages that are delivered: ${receiving.delivered} (${receiving.why}).`)}
       </p>
+      {session !== undefined && <p class="notice">Tested with the rules of the client {visible(session)}.</p>}
+      {remedy && <p class="notice">What to do: {visible(remedy)}</p>}
       {unusable.map((text) => (
         <p class="notice warn">{visible(text)}</p>
       ))}

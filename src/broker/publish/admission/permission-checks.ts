@@ -3,6 +3,7 @@ import type { FormatRule } from '../../../payloads/formats/formats.ts'
 import { isAboutEvents, isDeviceEvent } from '../../../base/message/event-topic.ts'
 import { isAboutCertificates } from '../../../base/message/original-topic.ts'
 import { MqttError, Reason } from '../../../base/message/reason.ts'
+import { remedies } from '../../../base/message/remedies.ts'
 import type { Permitted } from '../../../sessions/rights.ts'
 import { notAllowed } from '../../../clients/access/authorization/authorization.ts'
 import { type Address, isReserved, reservedTopic } from './address.ts'
@@ -13,6 +14,7 @@ export const forbiddenFeature = new MqttError(
   Reason.notAuthorized,
   'MQTT-3.3.5-2',
   'an ACL rule denies delayed messages or transactions',
+  { remedy: remedies.publish },
 )
 
 /** Topics that belong to the broker only with some settings. */
@@ -55,5 +57,6 @@ export function publishDenial(
   // The features need no rule that allows them: they add nothing to what the client may publish.
   if (feature !== undefined && rights.denies(actions, feature)) return forbiddenFeature
   if (isDecision || rights.may(actions, topic)) return undefined
-  return actions & Act.will ? notAllowed.will : retain ? notAllowed.retain : notAllowed.publish
+  if (actions & Act.will) return retain ? notAllowed.retainedWill : notAllowed.will
+  return retain ? notAllowed.retain : notAllowed.publish
 }

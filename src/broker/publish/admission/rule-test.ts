@@ -6,7 +6,7 @@ import {
   type Receiving,
   type RuleExplanation,
 } from '../../../clients/access/rules/explain.ts'
-import { Permissions } from '../../../clients/access/rules/permissions.ts'
+import { type ClientPermissions, Permissions } from '../../../clients/access/rules/permissions.ts'
 import type { Subject } from '../../../clients/access/rules/placeholders.ts'
 import {
   type Action,
@@ -23,6 +23,7 @@ import { parseDestinationFilter } from '../../../destinations/address.ts'
 import type { Definitions } from '../../../destinations/definition.ts'
 import { type Address, reservedTopic } from './address.ts'
 import { addressFor } from './ingresses.ts'
+import { denialBy } from './needs.ts'
 import {
   forbiddenFeature,
   isReservedBy,
@@ -42,6 +43,8 @@ export interface Question {
   readonly reservations?: Reservations | undefined
   /** The queues and streams of the configuration. */
   readonly destinations?: Definitions | undefined
+  /** Keys of the configuration that may give the client further rules. */
+  readonly untested?: readonly string[] | undefined
   readonly user: string
   readonly action: 'pub' | 'sub'
   readonly topic: string
@@ -51,6 +54,8 @@ export interface Question {
 
 interface RuleResult {
   readonly allowed: boolean
+  /** No rule can allow it. */
+  readonly isReserved?: true
   /** One for each action that must be allowed. */
   readonly decisions: readonly RuleExplanation[]
   /** For sub: the messages that the client receives. */
@@ -59,19 +64,33 @@ interface RuleResult {
 
 export interface RuleAnswer extends RuleResult {
   readonly unusable: string[]
+  /** How to allow what the rules deny. */
+  readonly remedy?: string | undefined
 }
 
-/** Whether a client may do something, and which rules decide. @throws MqttError for an invalid topic */
+/** Whether a client with these rules may do something, and which of them decide. @throws MqttError for an invalid topic */
 export function answerOf(policies: readonly Policy[], subject: Subject, question: Question): RuleAnswer {
   const { user = '', groups, clientId } = subject
   const rights = new Permissions(policies).limiting({ user, groups }, clientId)?.at(subject.address)
-  const basis = { policies, subject, rights, hasTenant: question.hasTenant === true }
-  const decide = question.action === 'pub' ? mayPublish : maySubscribe
-  const result = decide(basis, question)
-  const external = policies.flatMap(({ externalSource }) => externalSource ?? []).join(' and ')
+  const answer = answerFor(rights, question)
+  const configured = policies.flatMap(({ externalSource }) => externalSource ?? [])
+  const others = (question.untested ?? []).filter((key) => !configured.some((one) => one.startsWith(key)))
+  const untested = [...configured, ...others].join(' and ')
   const withLimit = (one: RuleExplanation): RuleExplanation =>
-    external === '' ? one : { ...one, why: `${one.why} (rules from ${external} were not tested)` }
-  return { ...result, decisions: result.decisions.map(withLimit), unusable: explainUnusable(policies, subject) }
+    untested === '' ? one : { ...one, why: `${one.why} (rules from ${untested} were not tested)` }
+  return { ...answer, decisions: answer.decisions.map(withLimit) }
+}
+
+/** As `answerOf`, for the permissions of a client that has authenticated. @param rights undefined: it may do everything */
+export function answerFor(rights: ClientPermissions | undefined, question: Question): RuleAnswer {
+  const { action, topic, retain, will } = question
+  const { policies, subject } = rights?.basis ?? { policies: [], subject: { user: '', groups: [], clientId: '' } }
+  const basis = { policies, subject, rights, hasTenant: question.hasTenant === true }
+  const result = (action === 'pub' ? mayPublish : maySubscribe)(basis, question)
+  const writing = will ? (retain ? 'retainedWill' : 'will') : retain ? 'retain' : 'publish'
+  const needsRule = (!result.allowed && !result.isReserved) || result.receiving?.delivered === 'none'
+  const denial = needsRule ? denialBy(rights, action === 'pub' ? writing : 'subscribe', topic) : undefined
+  return { ...result, unusable: explainUnusable(policies, subject), remedy: denial?.remedy }
 }
 
 /** The permissions of a client, and the rules that they come from. */
@@ -148,12 +167,12 @@ function reservedText({ shown }: Topic): string {
 }
 
 function refusedFor(action: Action, why: string): RuleResult {
-  return { allowed: false, decisions: [{ action, allowed: false, rule: undefined, why }] }
+  return { allowed: false, isReserved: true, decisions: [{ action, allowed: false, rule: undefined, why }] }
 }
 
 /** The answer as `godwit acl test --json` and the admin API show it. */
 export function answerRecord({ user, action, topic }: Question, { clientId, groups }: Subject, answer: RuleAnswer) {
-  const { allowed, decisions, receiving, unusable } = answer
+  const { allowed, decisions, receiving, unusable, remedy } = answer
   return {
     user,
     action,
@@ -164,6 +183,7 @@ export function answerRecord({ user, action, topic }: Question, { clientId, grou
     decisions: decisions.map(({ rule, ...rest }) => ({ ...rest, ...(rule && { rule: ruleRecord(rule) }) })),
     ...(receiving && { receiving: { ...receiving, rules: receiving.rules.map(ruleRecord) } }),
     unusable,
+    ...(remedy !== undefined && { remedy }),
   }
 }
 

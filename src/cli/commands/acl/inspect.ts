@@ -1,3 +1,6 @@
+import { existsSync } from 'node:fs'
+import { join } from 'node:path'
+import { isSameDirectory } from '../../../base/platform/files/same-path.ts'
 import { logInRefusal } from '../../../clients/access/identity.ts'
 import { parseAddress } from '../../../clients/access/rules/conditions.ts'
 import { readAclFile } from '../../../clients/access/rules/acl-file.ts'
@@ -6,25 +9,29 @@ import {
   refinementText,
   whoText,
   type Policy,
+  type Rule,
+  type Who,
   type Statement,
   statementFields,
 } from '../../../clients/access/rules/rules.ts'
 import { unlessRefused } from '../../../admin/access/refused-log-in.ts'
-import type { AnswerOf, api } from '../../../admin/api/index.ts'
+import { rulesDigest } from '../../../admin/access/rules-digest.ts'
+import { type AnswerOf, api, type ApiCall } from '../../../admin/api/index.ts'
 import { type Config, loadConfig } from '../../../node/config/config.ts'
 import { faultText } from '../../../node/config/files.ts'
 import { policiesOf } from '../../../node/config/permissions.ts'
 import { ConfigError } from '../../../node/config/problem.ts'
 import { reservationsOf } from '../../../broker/publish/admission/permission-checks.ts'
-import { answerOf, answerRecord, type Question, type RuleAnswer } from '../../../broker/publish/admission/rule-test.ts'
+import { answerOf, answerRecord, type Question } from '../../../broker/publish/admission/rule-test.ts'
 import { tenantFault } from '../../../clients/limits/tenants.ts'
 import type { AclFlags, AclListFlags, AclTestFlags } from '../acl.ts'
 import { checkUsage } from '../../support/flags.ts'
 import { note, usageError, type Io } from '../../support/io.ts'
-import { jsonLines, printRecord, rowsText, type Column } from '../../support/output.ts'
+import { jsonLines, rowsText, type Column } from '../../support/output.ts'
 import { readTextFile } from '../../support/read-file.ts'
-import { escapeControls } from '../../support/terminal.ts'
-import { hasStoredRules } from './review.ts'
+import { askRunning, storedItems } from '../../support/access/running.ts'
+import { nodeOf } from '../../support/admin/apply.ts'
+import { askBroker, type RuleVerdict, showAnswer } from './answer.ts'
 
 interface Rules {
   /** The policy of `permissions` comes before that of an acl_file. */
@@ -58,38 +65,108 @@ export async function listRules(flags: AclListFlags, io: Io): Promise<void> {
   const numbered = config?.permissions?.length ?? 0
   const search = flags.search?.toLowerCase()
   const isFound = ({ text }: Statement): boolean => search === undefined || text.toLowerCase().includes(search)
-  const rules = policies
+  const inFiles = policies
     .flatMap(({ stages }) => stages)
     .flatMap(({ statements }) => statements)
     .flatMap((statement, at) => (isFound(statement) ? rowOf(statement, at < numbered ? at + 1 : null) : []))
     .slice(0, flags.limit)
+  const stored = await askOwner(config, flags, io, (call) =>
+    storedItems(
+      (page) => call(api.access.rules, { ...page, search: flags.search, stored: true }),
+      inFiles.length,
+      flags,
+      io,
+    ),
+  )
+  const rules = [...inFiles, ...(stored ?? []).map(storedRowOf)]
   io.stdout.write(flags.json ? jsonLines([{ rules }]) : rowsText(rules, columns, flags, io))
-  if (config && (await hasStoredRules(config, flags, io)))
-    note(io, 'the broker also has stored rules: --stored lists them too')
-  else if (policies.length === 0) note(io, 'there are no rules, so everything is allowed')
+  if (stored === undefined && mayHaveStored(config, flags, io)) note(io, `note: ${withoutStored}`)
+  else if (policies.length === 0 && rules.length === 0 && search === undefined)
+    note(io, 'there are no rules, so everything is allowed')
   for (const { externalSource } of policies)
     if (externalSource) note(io, `the rules from ${externalSource} are not listed`)
 }
 
+const withoutStored =
+  'no broker with this configuration responded, so the users and rules in its built-in database are not included'
+
+/** Asks the running broker that has this configuration. Undefined: there is none. */
+async function askOwner<Answer>(
+  config: Config | undefined,
+  flags: AclFlags,
+  io: Io,
+  ask: (call: ApiCall, isLoaded: boolean) => Promise<Answer>,
+): Promise<Answer | undefined> {
+  const own = config?.file
+  if (own === undefined) return undefined
+  return askRunning(flags, io, async (call) => {
+    const { file, digest } = await call(api.access.rules, { limit: 1 })
+    const isLoaded = file === undefined || digest === rulesDigest(own.written)
+    // A broker in a container has the file under another path. One in a host program names none.
+    const isOwn = file === undefined || (existsSync(file) ? isSameDirectory(file, own.name) : isLoaded)
+    return isOwn ? ask(call, isLoaded) : undefined
+  })
+}
+
+/** A broker that has never started has no stored entries, unless it joins a cluster. */
+function mayHaveStored(config: Config | undefined, flags: AclFlags, { env }: Io): boolean {
+  return (
+    config !== undefined && (config.cluster !== undefined || existsSync(join(nodeOf(flags, env).data, 'store.json')))
+  )
+}
+
+type Row = Pick<Rule, 'effect' | 'who' | 'topics' | 'priority' | 'filters'> & {
+  readonly number: number | null
+  readonly id?: string | undefined
+  readonly actions: readonly string[]
+  readonly source: string
+  readonly line?: number | undefined
+}
+
+function storedRowOf({
+  id,
+  effect,
+  clients,
+  actions,
+  topics,
+}: AnswerOf<typeof api.access.rules>['items'][number]): Row {
+  return { number: null, id, effect, who: clients as Who, actions, topics, source: 'stored' }
+}
+
 /** @param number null for a line of an acl_file */
-function rowOf(statement: Statement, number: number | null) {
+function rowOf(statement: Statement, number: number | null): Row {
   const { source, line } = statement.place!
   const { plain: _, ...who } = statement.who
   return { number, ...statementFields(statement), who, source, line }
 }
 
-const columns: readonly Column<ReturnType<typeof rowOf>>[] = [
-  { head: 'RULE', plain: ({ number }) => number ?? '-' },
+const columns: readonly Column<Row>[] = [
+  { head: 'RULE', plain: ({ id, number }) => id ?? number ?? '-' },
   { head: 'EFFECT', plain: (row) => row.effect + refinementText(row) },
   { head: 'WHO', plain: ({ who }) => whoText(who) },
   { head: 'ACTIONS', plain: ({ actions }) => actions.join(',') },
   { head: 'TOPICS', plain: ({ topics }) => topics.join(', ') },
-  { head: 'SOURCE', plain: ({ source, line }) => `${source}:${line}` },
+  { head: 'SOURCE', plain: ({ source, line }) => (line === undefined ? source : `${source}:${line}`) },
 ]
 
 /** Prints whether a client may do something, and which rule decides. @returns whether it is allowed */
 export async function testAccess(question: Question, flags: AclTestFlags, io: Io): Promise<boolean> {
-  const { policies, config } = readRules(flags, io)
+  const rules = readRules(flags, io)
+  const ofFiles = answerOfFiles(rules, question, flags)
+  const ofBroker = await askOwner(rules.config, flags, io, async (call, isLoaded) => {
+    const answer = await askBroker(call, question, flags)
+    if (!isLoaded)
+      note(
+        io,
+        `note: the broker has not loaded the latest changes of the rules in ${rules.config!.file!.name}. By the files alone, this is ${ofFiles.allowed ? 'allowed' : 'denied'}`,
+      )
+    return answer
+  })
+  if (ofBroker === undefined && mayHaveStored(rules.config, flags, io)) note(io, `note: ${withoutStored}`)
+  return showAnswer(ofBroker ?? ofFiles, flags, io)
+}
+
+function answerOfFiles({ policies, config }: Rules, question: Question, flags: AclTestFlags): RuleVerdict {
   const { groups = [], tenant, ...limits } = config?.auth?.users?.users.get(question.user) ?? {}
   const subject = {
     user: question.user,
@@ -98,7 +175,6 @@ export async function testAccess(question: Question, flags: AclTestFlags, io: Io
     address: parseAddress(flags.address ?? ''),
   }
   const { retain, will } = flags
-  if (question.action === 'sub' && (retain || will)) throw usageError('--retain and --will need pub')
   const byRules = checkUsage('', () =>
     answerOf(policies, subject, {
       ...question,
@@ -113,39 +189,5 @@ export async function testAccess(question: Question, flags: AclTestFlags, io: Io
     byRules,
     logInRefusal(limits, flags.client) ?? (config && tenantFault(config.tenants, tenant)),
   )
-  if (flags.json) printRecord(io, { ...answerRecord(question, subject, answer) })
-  else showAnswer(question, answer, io)
-  if (mayBeStored(question.user, config))
-    note(
-      io,
-      `note: this result is based on the files only. If ${escapeControls(question.user)} is in the built-in database, add --stored to include its groups and the stored rules`,
-    )
-  else if (config && (await hasStoredRules(config, flags, io)))
-    note(
-      io,
-      'note: this result is based on the files only. The broker also has stored rules: add --stored to include them',
-    )
-  return answer.allowed
-}
-
-function mayBeStored(user: string, config: Config | undefined): boolean {
-  const auth = config?.auth
-  return user !== '' && auth?.stored === true && !auth.users?.users.has(user) && !auth.mosquitto?.has(user)
-}
-
-export function showAnswer(
-  { user, action, topic }: Question,
-  answer: RuleAnswer | AnswerOf<typeof api.access.test>,
-  io: Io,
-): void {
-  const { allowed, decisions, receiving, unusable } = answer
-  const who = user === '' ? 'an anonymous client' : user
-  const may = `${allowed ? 'may' : 'may not'} ${action === 'pub' ? 'publish' : 'subscribe'} to ${topic}`
-  const lines = [
-    `${allowed ? 'allowed' : 'denied'}: ${who} ${may}`,
-    ...decisions.map(({ action, why }) => `  ${action}: ${why}`),
-    ...(receiving ? [`  receive: ${receiving.delivered} of the messages: ${receiving.why}`] : []),
-  ]
-  io.stdout.write(lines.map((line) => `${escapeControls(line)}\n`).join(''))
-  for (const line of unusable) note(io, `note: ${escapeControls(line)}`)
+  return answerRecord(question, subject, answer)
 }

@@ -13,7 +13,7 @@ import { reviewContextOf, type StoredEntries } from '../../../node/config/rule-r
 import { type ReviewContext, RuleReview } from '../../../node/config/rule-review/review.ts'
 import { attempt } from '../../../base/util/attempt.ts'
 import { ImportFolder } from '../../../base/platform/files/import-files.ts'
-import { AdminClient, type AdminFlags } from '../../support/admin/client.ts'
+import { AdminClient } from '../../support/admin/client.ts'
 import { type Io, note } from '../../support/io.ts'
 import { escapeControls } from '../../support/terminal.ts'
 import { defaultsFrom } from '../config/location.ts'
@@ -49,17 +49,6 @@ export async function storedEntriesOf(config: Config, env: Io['env']): Promise<S
   } catch {
     // The broker does not run, or its token is not readable.
     return { ...unread, isComplete: cluster === undefined && attempt(() => new ImportFolder(data).hasStore) === false }
-  }
-}
-
-/** Whether the running broker with this configuration has stored rules. This is for a hint, so a failure gives false. */
-export async function hasStoredRules({ file, data }: Config, flags: AdminFlags, { env }: Io): Promise<boolean> {
-  if (file === undefined) return false
-  try {
-    const call = await callsTo(file.name, flags.data ?? data, env)
-    return (await call(api.access.rules, { limit: 1, stored: true })).items.length > 0
-  } catch {
-    return false
   }
 }
 

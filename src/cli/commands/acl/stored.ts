@@ -3,14 +3,15 @@ import { ruleText } from '../../../clients/access/rules/rules.ts'
 import type { RulePage } from '../../../admin/api/access.ts'
 import { api } from '../../../admin/api/index.ts'
 import type { Question } from '../../../broker/publish/admission/rule-test.ts'
+import { isLocal } from '../../support/access/running.ts'
 import { located, previewed, storeCalls } from '../../support/access/store.ts'
 import type { AclFlags, AclListFlags, AclSetFlags, AclTestFlags } from '../acl.ts'
 import { showList } from '../../support/admin/list.ts'
 import { type Io, note, usageError } from '../../support/io.ts'
-import { type Column, printJson } from '../../support/output.ts'
+import type { Column } from '../../support/output.ts'
 import { escapeControls } from '../../support/terminal.ts'
 import { parseRule, type RuleArguments, whoOf } from './change.ts'
-import { showAnswer } from './inspect.ts'
+import { askBroker, showAnswer } from './answer.ts'
 import { warnOfStoredRule } from './review.ts'
 
 // The commands of `godwit acl` for the store of a running broker.
@@ -54,12 +55,15 @@ export async function removeRule(rule: number | string, flags: AclFlags, io: Io)
 }
 
 export async function testAccess(question: Question, flags: AclTestFlags, io: Io): Promise<boolean> {
-  if (flags.group) throw usageError("--group requires a rules file: a running broker uses the user's actual groups")
-  const { client, address, retain, will } = flags
-  const answer = await (await storeCalls(flags, io))(api.access.test, { ...question, client, address, retain, will })
-  if (flags.json) printJson(io, answer)
-  else showAnswer(question, answer, io)
-  return answer.allowed
+  return showAnswer(await askBroker(await storeCalls(flags, io), question, flags), flags, io)
+}
+
+/** The configuration file of a broker on this machine. */
+export async function configFileOf(flags: AclFlags, io: Io): Promise<string | undefined> {
+  if (!isLocal(flags, io)) return undefined
+  const { file } = await (await storeCalls(flags, io))(api.access.rules, { limit: 1 })
+  if (file !== undefined) note(io, `using ${escapeControls(file)}`)
+  return file
 }
 
 function storedId(rule: number | string): string {

@@ -11,6 +11,8 @@ import { digests } from '../../../base/platform/passwords/digests.ts'
 import { blockingHasher } from '../../../base/platform/passwords/password-work.ts'
 import { definedOnly } from '../../../base/util/defined-only.ts'
 import { isPasswordOf } from '../../../fleet/devices/csv/plan.ts'
+import { api } from '../../../admin/api/index.ts'
+import { storedItems } from '../../support/access/running.ts'
 import { applyChanges, usersChange } from '../../support/admin/apply.ts'
 import { confirm, confirmOnTerminal } from '../../support/confirm.ts'
 import { CliError, Exit, note, usageError, type Io } from '../../support/io.ts'
@@ -23,19 +25,25 @@ import { checkNotStored } from './hidden.ts'
 import { type ImportedFile, importQuestion, reportLines } from './import.ts'
 import { deleteRemoved, noteDelayedOf } from './missing.ts'
 import { checkKeepOld, noOldPassword, noteKept, untilOf, withValidOldPasswords } from './old-passwords.ts'
+import { askOwner } from './place.ts'
 import { getsPassword, newPassword, showGenerated, warnOfNoCertificates } from './password.ts'
 import { noteFingerprintsOfFile, proofsOfConfig, proofsOfFile, warnOfProofs } from './proofs.ts'
 
 /** `godwit users ls`. */
 export async function list(flags: ListUsersFlags, io: Io): Promise<void> {
   const { search = '', group, limit } = flags
-  const users = [...(await withValidOldPasswords(readUsers(fileOf(flags, io)), flags, io))]
+  const inFile = [...(await withValidOldPasswords(readUsers(fileOf(flags, io)), flags, io))]
     .map((entry) => userSummary(entry))
     .filter(({ name }) => name.toLowerCase().includes(search.toLowerCase()))
     .filter(({ groups }) => group === undefined || groups.includes(group))
     .slice(0, limit)
+  const stored = await askOwner(flags, io, (call) =>
+    storedItems((page) => call(api.access.users, { ...page, search, group, stored: true }), inFile.length, flags, io),
+  )
+  const users: readonly (UserSummary & { readonly source?: string })[] = [...inFile, ...(stored ?? [])]
   if (flags.json) return printRecord(io, { users })
-  io.stdout.write(rowsText(users, columns, flags, io))
+  const source = { head: 'SOURCE', plain: ({ source = 'file' }: (typeof users)[number]) => source }
+  io.stdout.write(rowsText(users, stored?.length ? [...columns, source] : columns, flags, io))
 }
 
 export const columns: readonly Column<UserSummary>[] = [
@@ -238,6 +246,10 @@ export async function importUsers(from: ImportedFile, flags: ImportUsersFlags, i
   // Also the unchanged users, which an interrupted import may have saved without applying them.
   if (!flags.dryRun) await applyChanges([usersChange(file, [...found.keys()])], flags, io)
   warnOfProofs(await proofsOfFile(flags, io), 'listed', changed, io)
+}
+
+export function namesIn({ text }: ImportedFile): string[] {
+  return [...parseMosquittoPasswords(text, []).keys()]
 }
 
 /** @throws CliError */

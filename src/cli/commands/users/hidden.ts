@@ -40,7 +40,7 @@ export async function checkNotStored(names: readonly string[], flags: FileFlags,
   if (!usesFile) return note(io, `warning: if the broker uses ${file}, this ${effect}`)
   throw new CliError(
     Exit.refused,
-    `${file} ${effect}: change a stored user with --stored, or first remove it with godwit users rm --stored`,
+    `${file} ${effect}: change such a user with godwit users passwd, or import into the built-in database with --stored`,
   )
 }
 

@@ -1,9 +1,11 @@
 import { api, type ApiCall } from '../../../admin/api/index.ts'
 import { type UserSummary, userSummary } from '../../../clients/access/login/user-summary.ts'
 import { definedOnly } from '../../../base/util/defined-only.ts'
+import { namesStore } from '../../support/access/flags.ts'
+import { isLocal } from '../../support/access/running.ts'
 import { showPreview, storeCalls } from '../../support/access/store.ts'
 import { allOf } from '../../support/admin/all-items.ts'
-import { applyChanges, usersChange } from '../../support/admin/apply.ts'
+import { applyChanges, nodeOf, usersChange } from '../../support/admin/apply.ts'
 import { confirm } from '../../support/confirm.ts'
 import { CliError, Exit, type Io, note } from '../../support/io.ts'
 import { escapeControls } from '../../support/terminal.ts'
@@ -39,12 +41,25 @@ export async function dropMigratedPasswords(isStored: boolean, flags: FileFlags,
   const target = await (isStored ? storeTarget : fileTarget)(flags, io)
   if (!(await proofsOfBroker(target.call)).includes('certificate'))
     throw new CliError(Exit.refused, 'no password was removed, because the broker has no auth.certificate')
-  const { migrated, kept, elsewhere } = await plan(target)
+  const targets = [target, ...(namesStore(flags) ? [] : await otherTarget(isStored, target.call, flags, io))]
+  const plans = await Promise.all(targets.map(plan))
+  const elsewhere = plans.map((one) => one.elsewhere).reduce((all, one) => all.intersection(one))
+  await noteElsewhere(elsewhere, target.call, io)
+  for (const [at, one] of targets.entries()) await dropFrom(one, plans[at]!, flags, io)
+}
+
+/** The other place of the broker's users, if it has any. */
+async function otherTarget(isStored: boolean, call: ApiCall, flags: FileFlags, io: Io): Promise<Target[]> {
+  const { file, total } = await call(api.access.users, { stored: true, limit: 1 })
+  if (isStored) return file !== undefined && isLocal(flags, io) ? [await fileTarget({ ...flags, file }, io)] : []
+  return total > 0 ? [await storeTarget({ ...flags, ...nodeOf(flags, io.env), stored: true }, io)] : []
+}
+
+async function dropFrom(target: Target, { migrated, kept }: Plan, flags: FileFlags, io: Io): Promise<void> {
   for (const [reason, text] of Object.entries(reasons)) {
     const users = kept.get(reason)
     if (users) note(io, `keeping the password of ${plural(users.length, 'user')} ${text}: ${examples(users)}`)
   }
-  await noteElsewhere(elsewhere, target.call, io)
   if (migrated.length === 0) return note(io, `no password to remove in ${target.name}`)
   await target.preview?.(migrated)
   const what = `the password of ${plural(migrated.length, 'user')} whose devices all use certificates`
@@ -99,7 +114,6 @@ async function noteElsewhere(names: ReadonlySet<string>, call: ApiCall, io: Io):
   const withPassword = [...listed.values()].filter(hasPassword)
   const inFiles = withPassword.filter(({ readOnly }) => readOnly)
   for (const [users, where, remedy] of [
-    [withPassword.filter(({ readOnly }) => !readOnly), 'in the built-in database', 'add --stored'],
     [inFiles.filter(({ source }) => source === 'users'), 'in the users file', 'name it with --file, without --stored'],
     [inFiles.filter(({ source }) => source === 'mosquitto'), 'in the password_file', 'see docs/guides/mosquitto.md'],
     [

@@ -1,19 +1,17 @@
 import { affectsClients, importPasswordFile } from '../../../admin/api/access-changes.ts'
 import { api, type ApiCall, type InputOf } from '../../../admin/api/index.ts'
 import { located, previewed, showPreview, storeCalls } from '../../support/access/store.ts'
-import { AdminClient, AdminRefusal } from '../../support/admin/client.ts'
+import { AdminRefusal } from '../../support/admin/client.ts'
 import { type ListFlags, showList } from '../../support/admin/list.ts'
-import { defaultsFrom } from '../config/location.ts'
 import { confirm, confirmOnTerminal } from '../../support/confirm.ts'
-import { type Io, note, usageError } from '../../support/io.ts'
+import { type Io, note } from '../../support/io.ts'
 import { numbers } from '../../support/output.ts'
 import { Progress } from '../../support/progress.ts'
 import { escapeControls } from '../../support/terminal.ts'
 import { plural } from '../../support/text.ts'
-import type { AddUserFlags, EditUserFlags, FileFlags, ImportUsersFlags, ListUsersFlags, PasswdFlags } from '../users.ts'
+import type { AddUserFlags, FileFlags, ImportUsersFlags, ListUsersFlags, PasswdFlags } from '../users.ts'
 import { allOf } from '../../support/admin/all-items.ts'
 import { columns, passwordFileUsers } from './actions.ts'
-import { owningConfig } from './file.ts'
 import type { ImportedFile } from './import.ts'
 import { noteKept, untilOf } from './old-passwords.ts'
 import { getsPassword, newPassword, showGenerated, warnOfNoCertificates } from './password.ts'
@@ -28,25 +26,6 @@ export async function list(flags: ListUsersFlags, io: Io): Promise<void> {
     plain: (row: { readOnly: boolean }) => (row.readOnly ? 'file, read-only' : 'stored'),
   }
   await showList(api.access.users, { search, group }, [...columns, source], await located(flags, io.env), io)
-}
-
-const hintMs = 2000
-
-/** The first stored users of the broker that has the users file. They are for a hint, so a failure gives none. */
-export async function storedNames(
-  flags: FileFlags & Pick<ListUsersFlags, 'search' | 'group'>,
-  io: Io,
-): Promise<string[]> {
-  const { search, group } = flags
-  try {
-    const config = owningConfig(flags, io)
-    if (!config) return []
-    const client = await AdminClient.of({ ...defaultsFrom(config.source, flags, io.env), ...flags }, io.env)
-    const { items } = await client.call(api.access.users, { search, group, stored: true, limit: 1000 }, hintMs)
-    return items.filter(({ readOnly }) => !readOnly).map(({ name }) => name)
-  } catch {
-    return []
-  }
 }
 
 export async function add(name: string, flags: AddUserFlags, io: Io): Promise<void> {
@@ -110,14 +89,7 @@ function withEndOldHint(error: unknown): never {
   throw error
 }
 
-export async function edit(name: string, flags: EditUserFlags, io: Io): Promise<void> {
-  const tenant = flags.tenant === false ? null : flags.tenant
-  const groups = flags.group === false ? [] : flags.group
-  if (tenant === undefined && groups === undefined) throw usageError('specify what to change: --group or --tenant')
-  await update({ name, tenant, groups }, name, flags as FileFlags, io)
-}
-
-async function update(fields: InputOf<typeof api.access.updateUser>, what: string, flags: FileFlags, io: Io) {
+export async function update(fields: InputOf<typeof api.access.updateUser>, what: string, flags: FileFlags, io: Io) {
   const call = await storeCalls(flags, io)
   const change = (dryRun: boolean) => call(api.access.updateUser, { ...fields, dryRun })
   const done = await previewed(change, { question: `Change ${what}?`, asks: 'if-affected' }, flags, io)
@@ -177,27 +149,4 @@ export function listGroups(flags: ListFlags & { readonly search?: string }, io: 
     numbers('IN FILES', (row: { users: number; readOnlyUsers: number }) => row.readOnlyUsers),
   ]
   return showList(api.access.groups, { search: flags.search }, ['name', ...counts], flags, io)
-}
-
-export async function addMembers(name: string, add: string[], flags: FileFlags, io: Io): Promise<void> {
-  const call = await storeCalls({ ...flags, stored: true }, io)
-  const change = (dryRun: boolean) => call(api.access.updateGroup, { name, add, dryRun })
-  const done = await previewed(
-    change,
-    { question: (count) => `Add ${plural(count, 'user')} to ${name}?`, asks: 'if-affected' },
-    flags,
-    io,
-  )
-  if (done) note(io, `${plural(done.changed, 'user')} added to ${escapeControls(name)}`)
-}
-
-/** @param remove empty: all stored users */
-export async function removeMembers(name: string, remove: string[], flags: FileFlags, io: Io): Promise<void> {
-  const call = await storeCalls({ ...flags, stored: true }, io)
-  const isAll = remove.length === 0
-  const change = (dryRun: boolean) =>
-    isAll ? call(api.access.deleteGroup, { name, dryRun }) : call(api.access.updateGroup, { name, remove, dryRun })
-  const question = (count: number): string => `Remove ${plural(count, 'user')} from ${name}?`
-  const done = await previewed(change, { question, asks: 'always' }, flags, io)
-  if (done) note(io, `${plural(done.changed, 'user')} removed from ${escapeControls(name)}`)
 }

@@ -11,7 +11,10 @@ export function storeFlags(command: Command): Command {
   const option = (flags: string, text: string): Option => new Option(flags, text).conflicts(['file', 'aclFile'])
   return command
     .addOption(
-      option('--stored', 'use the built-in database of the running broker and its cluster (default without a file)'),
+      option(
+        '--stored',
+        'use the built-in database of the running broker and its cluster; needed only to create an entry there',
+      ),
     )
     .addOption(option('--admin <host:port>', "the broker's REST API address; implies --stored"))
     .addOption(option('--context <name>', 'broker context saved with godwit context add; implies --stored'))

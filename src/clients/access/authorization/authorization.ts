@@ -9,6 +9,7 @@ import type { Rights } from '../../../sessions/rights.ts'
 import type { Session } from '../../../sessions/session.ts'
 import type { Client, ClientSession } from '../../connections/client.ts'
 import type { ClientIdentities } from './identities.ts'
+import type { Remedy } from '../../../base/message/remedy.ts'
 import { remedies } from '../../../base/message/remedies.ts'
 
 /** Permissions of all users; a reload replaces it. */
@@ -36,21 +37,22 @@ interface RulesInUse {
 
 export const openToAll: PolicySet = { policies: [], named: (user) => ({ user }) }
 
-const notSubscribed = (remedy: string): MqttError =>
-  denial('MQTT-3.9.3', 'no permission to subscribe to this filter', remedy)
+const notSubscribed = denial('MQTT-3.9.3', 'no permission to subscribe to this filter', remedies.subscribe)
 
 /** Shared, because a client may be refused a million times. */
 export const notAllowed = {
   publish: denial('MQTT-3.3.5-2', 'no permission to publish to this topic', remedies.publish),
   retain: denial('MQTT-3.3.5-2', 'no permission to publish a retained message to this topic', remedies.retain),
   will: denial('MQTT-3.1.4-2', 'no permission to set a last will on this topic', remedies.will),
-  subscribe: notSubscribed(remedies.subscribe),
-  shared: notSubscribed(remedies.shared),
-  consume: notSubscribed(remedies.consume),
-  consumeInGroup: notSubscribed(remedies.consumeInGroup),
+  retainedWill: denial('MQTT-3.1.4-2', 'no permission to set a last will on this topic', remedies.retainedWill),
+  subscribe: notSubscribed,
+  republish: denial('MQTT-3.9.3', 'no permission to subscribe to this filter', remedies.republish),
+  shared: notSubscribed,
+  consume: notSubscribed,
+  consumeInGroup: notSubscribed,
 }
 
-function denial(clause: string, why: string, remedy: string): MqttError {
+function denial(clause: string, why: string, remedy: Remedy): MqttError {
   return new MqttError(Reason.notAuthorized, clause, why, { remedy })
 }
 

@@ -40,7 +40,10 @@ export interface FileUser extends Affiliation, LogInLimits {
 type ParsedUserFields = { -readonly [Key in keyof FileUser]?: FileUser[Key] }
 
 /** The fields of a new user, or the fields to change. */
-export interface UserFields extends Affiliation, LogInLimits {
+export interface UserFields extends LogInLimits {
+  /** Null removes them. */
+  readonly tenant?: string | null
+  readonly groups?: readonly string[] | null
   /** Null removes it. */
   readonly password?: string | null
   readonly certificate?: boolean | null

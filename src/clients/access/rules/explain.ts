@@ -36,12 +36,17 @@ export interface Receiving {
 export function explain(policies: readonly Policy[], subject: Subject, action: Action, topic: string): RuleExplanation {
   const restriction = policies.find(({ unmatched }) => unmatched !== undefined)
   if (restriction) {
+    const acl = `the ACL from ${restriction.logInSource ?? 'its authentication'}`
     const rule = deciding(restriction, subject, Act[action], new RequestedTopic(topic))
     if (rule ? !rule.allows : (restriction.unmatched! & Act[action]) === 0)
-      return { action, allowed: false, rule, why: rule ? `denied by ${statementText(rule)}` : notInAcl }
+      return {
+        action,
+        allowed: false,
+        rule,
+        why: rule ? `denied by ${statementText(rule)}` : `${acl} does not allow it`,
+      }
     const others = policies.filter((policy) => policy !== restriction)
-    if (others.length === 0)
-      return { action, allowed: true, rule, why: 'the ACL from its authentication does not deny it' }
+    if (others.length === 0) return { action, allowed: true, rule, why: `${acl} does not deny it` }
     return explain(others, subject, action, topic)
   }
   if (policies.length === 0) return { action, allowed: true, rule: undefined, why: noRules }
@@ -144,11 +149,10 @@ export function explainUnusable(policies: readonly Policy[], subject: Subject): 
 
 const noAddress = 'no address was given, so rules with an address count only if they deny'
 const noRules = 'there are no rules, so everything is allowed'
-const notInAcl = 'the ACL from its authentication does not allow it'
 const alwaysSubscribes = 'an acl_file allows every subscription, and withholds the messages that may not be read'
 
 /** `godwit.yaml:12:5: deny receive on a/+/s for everybody` */
-function statementText({ place, text }: Statement): string {
+export function statementText({ place, text }: Statement): string {
   return `${placeText(place)}${text}`
 }
 

@@ -31,6 +31,14 @@ export interface Holder
   readonly granted?: number
 }
 
+/** What the permissions of a client are computed from. */
+export interface RuleBasis {
+  readonly policies: readonly Policy[]
+  readonly subject: Subject
+  /** If it is set, the rules must allow an action for both subjects. */
+  readonly withoutId?: Subject | undefined
+}
+
 export interface PermissionEffects {
   /** A rule has no effect for this client, because its id or user name cannot be inserted into the rule's topics. */
   unusable?(statement: Statement, pattern: Pattern, subject: Subject): void
@@ -95,7 +103,9 @@ export class Permissions {
    */
   for(identity: Holder | undefined, clientId: string, sharesId = false): ClientPermissions {
     const subject = { user: identity?.user, groups: identity?.groups ?? [], clientId }
-    const own = identity?.permissions === undefined ? [] : [compileRules(identity.permissions)]
+    const logInSource =
+      identity?.source === 'jwt' ? 'its token' : identity?.source === 'http' ? 'auth.http' : 'auth.sql'
+    const own: Policy[] = identity?.permissions ? [{ ...compileRules(identity.permissions), logInSource }] : []
     if (identity?.granted !== undefined) own.push({ stages: [], always: identity.granted })
     const hasExternalRules = isExternalSource(identity?.source) || identity?.listedIn === 'sql'
     return new ClientPermissions(
@@ -103,7 +113,7 @@ export class Permissions {
       subject,
       sharesId ? { ...subject, clientId: '' } : undefined,
       own,
-      identity?.restriction && compileRestriction(identity.restriction),
+      identity?.restriction && { ...compileRestriction(identity.restriction), logInSource },
       hasExternalRules,
     )
   }
@@ -178,10 +188,10 @@ export class ClientPermissions {
   }
 
   /** For explanations. */
-  get basis(): { readonly policies: readonly Policy[]; readonly subject: Subject } {
+  get basis(): RuleBasis {
     if (this.#generation !== this.#all.generation) this.#renew()
     const policies = this.#restriction ? [...this.#policies, this.#restriction] : this.#policies
-    return { policies, subject: this.#subject }
+    return { policies, subject: this.#subject, withoutId: this.#withoutId }
   }
 
   /** Whether all of these actions (bits of `Act`) are allowed on a topic. */

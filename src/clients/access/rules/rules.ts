@@ -18,6 +18,20 @@ export type Action = (typeof actions)[number]
 export const Act = { publish: 1, subscribe: 2, receive: 4, retain: 8, will: 16, shared: 32 } as const
 export const everyAction = 63
 
+/** Short forms for the actions that a subscriber and a publisher usually need. */
+export const actionSets: Readonly<Record<'read' | 'write', readonly Action[]>> = {
+  read: ['subscribe', 'receive'],
+  write: ['publish', 'retain', 'will'],
+}
+
+/** Replaces the short forms in a list of actions. */
+export function expandedActions<Name extends string>(
+  names: readonly Name[],
+): (Exclude<Name, 'read' | 'write'> | Action)[] {
+  const expand = (name: string): readonly string[] => (name === 'read' || name === 'write' ? actionSets[name] : [name])
+  return [...new Set(names.flatMap(expand))] as Action[]
+}
+
 export function actionsOf(bits: number): Action[] {
   return actions.filter((action) => (bits & Act[action]) !== 0)
 }
@@ -65,6 +79,8 @@ export interface Statement extends Pick<Rule, 'priority' | 'filters'> {
   /** The rule as text, for explanations. */
   readonly text: string
   readonly place: RulePlace | undefined
+  /** Only for a stored rule. */
+  readonly id?: string
 }
 
 export interface Policy {
@@ -76,6 +92,9 @@ export interface Policy {
   readonly unmatched?: number
   /** Only for an empty policy that represents the rules of a database or of tokens: their key in the configuration. */
   readonly externalSource?: string
+  /** Only for rules that a client has got when it authenticated: where they come from. */
+  readonly logInSource?: string
+  readonly isStored?: true
   /** Some of its rules depend on the address of the client. */
   readonly usesAddresses?: true
 }
@@ -114,6 +133,8 @@ export interface Stage {
   overlapping(requested: RequestedTopic, subject: Subject): Statement[]
   /** The result of one search in the order of the file, without duplicates. */
   inOrder(found: readonly Statement[]): Statement[]
+  /** The index of one of `statements`. */
+  indexOf?(statement: Statement): number
 }
 
 /** A stage for statements of any kind. */
@@ -127,6 +148,7 @@ export class RuleStage implements Stage {
   #users: TreesByName | undefined = undefined
   #groups: TreesByName | undefined = undefined
   #clientIds: TreesByName | undefined = undefined
+  #indexes: Map<Statement, number> | undefined = undefined
 
   private constructor(statements: readonly Statement[]) {
     this.statements = statements
@@ -172,8 +194,12 @@ export class RuleStage implements Stage {
   }
 
   inOrder(found: readonly Statement[]): Statement[] {
-    const wanted = new Set(found)
-    return this.statements.filter((statement) => wanted.has(statement))
+    return [...new Set(found)].sort((a, b) => this.indexOf(a) - this.indexOf(b))
+  }
+
+  indexOf(statement: Statement): number {
+    // Each denial is explained, so this must not search all rules.
+    return (this.#indexes ??= new Map(this.statements.map((one, at) => [one, at]))).get(statement)!
   }
 
   #addTree(tree: RuleTree<Statement>, who: Who): void {

@@ -87,7 +87,7 @@ export class StoredRuleIndex {
   }
 
   #compile({ rules, tree }: NamedRules, id: string): void {
-    const statement = statementOf({ ...this.#stored.get(id)!, place: placeOf(id) })
+    const statement = { ...statementOf({ ...this.#stored.get(id)!, place: placeOf(id) }), id }
     rules.set(id, statement)
     for (const pattern of statement.patterns) tree!.add(pattern, statement)
   }
@@ -129,5 +129,5 @@ function policyOf(treesOf: (subject: Subject) => RuleTree<Statement>[], isKept?:
       return [...byPlace.keys()].sort().map((source) => byPlace.get(source)!)
     },
   }
-  return { stages: [stage], always: 0 }
+  return { stages: [stage], always: 0, isStored: true }
 }

@@ -58,7 +58,7 @@ export function authorizeCreation(
   const { isExclusive, isServerNamed } = definition.declared!
   const target = definition.kind === 'queue' ? definition.deadLetterExchange : undefined
   const deny = (feature: string, actions: string): void => {
-    countRefusedFilter(parts, client, topic, notAllowed.consume)
+    countRefusedFilter(parts, client, topic, target === undefined ? notAllowed.subscribe : notAllowed.republish)
     const why = `no permission to ${actions} ${topic}, which ${feature} needs; allow that, or let a consumer declare the queue first`
     then(new AmqpError('accessRefused', `access to ${subject} refused: ${why}`))
   }

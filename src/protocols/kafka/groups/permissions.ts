@@ -25,7 +25,7 @@ const deniedToMember = new MqttError(
   Reason.notAuthorized,
   'godwit',
   'another user in the group may not read this topic',
-  { remedy: remedies.consumeInGroup },
+  { remedy: remedies.groupMember },
 )
 
 /**
