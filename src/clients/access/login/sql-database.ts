@@ -64,8 +64,9 @@ interface Statement extends SqlQuery {
 
 export const probeMs = 2000
 const maxMessageChars = 500
-/** The spelling in which databases write an integer or a UUID. A column of such a type finds many others too. */
-const canonicalName = /^(0|[1-9]\d*|[\da-f]{8}(-[\da-f]{4}){3}-[\da-f]{12})$/
+/** The spellings in which databases write an integer and a UUID. A column of such a type finds many others too. */
+const canonicalInteger = /^(0|[1-9]\d*)$/
+const canonicalUuid = /^[\da-f]{8}(-[\da-f]{4}){3}-[\da-f]{12}$/
 
 /**
  * Runs the queries of `auth.sql`, and knows whether they work.
@@ -82,9 +83,10 @@ export class SqlDatabase {
   settings: SqlSettings
   readonly #clock: Pick<Clock, 'every'>
   readonly #pool: SqlPool
-  readonly #statements: Record<'user' | 'rules' | 'acl' | 'superuser', Statement | undefined>
+  readonly #statements: Readonly<Record<'user' | 'rules' | 'acl' | 'superuser', Statement | undefined>>
   /** Replaces the statement `user` in MySQL, which ignores case and accents, if that does not return the stored name. */
   readonly #binaryUser: Statement | undefined
+  #usesBinary = false
   /** The statement `user` is known to tell upper from lower case. */
   #isCaseSensitive = false
   #firstTest: Promise<unknown> | undefined
@@ -142,7 +144,7 @@ export class SqlDatabase {
   async userRows(user: string, clientId: string): Promise<UserRows> {
     const result = await this.#rowsOf(user, clientId)
     if (result.rows.length === 0 || hasUserColumn(result.columns)) return result
-    if (this.#isCaseSensitive || canonicalName.test(user)) return result
+    if (this.#isCaseSensitive || canonicalInteger.test(user) || canonicalUuid.test(user)) return result
     // The first test usually settles it for a whole storm of log-ins.
     if (this.#firstTest) await this.#firstTest
     if (this.#isCaseSensitive) return result
@@ -163,11 +165,17 @@ export class SqlDatabase {
 
   async #rowsOf(user: string, clientId: string): Promise<SqlResult> {
     try {
-      const statement = this.#statements.user!
-      const result = await this.#ask(statement, user, clientId)
-      if (!this.#binaryUser || statement === this.#binaryUser || hasUserColumn(result.columns)) return result
-      this.#statements.user = this.#binaryUser
-      return await this.#ask(this.#binaryUser, user, clientId)
+      const asWritten = (name: string): Promise<SqlResult> => this.#ask(this.#statements.user!, name, clientId)
+      if (!this.#usesBinary) {
+        const result = await asWritten(user)
+        if (!this.#binaryUser || hasUserColumn(result.columns)) return result
+        this.#usesBinary = true
+      }
+      const exact = await this.#ask(this.#binaryUser!, user, clientId)
+      if (exact.rows.length > 0 || !canonicalUuid.test(user)) return exact
+      // MariaDB's type UUID equals no binary text. Unlike a text column, it ignores hyphens.
+      const [written, compact] = await Promise.all([asWritten(user), asWritten(user.replaceAll('-', ''))])
+      return isDeepStrictEqual(written.rows, compact.rows) ? written : exact
     } catch (error) {
       if (error instanceof ParameterError) return { columns: [], rows: [] }
       throw error

@@ -65,7 +65,7 @@ function reachableOf(entries: readonly Entry[], warn: Report): readonly Entry[] 
   if (last < 0) {
     warn(
       entries.at(-1)!.at,
-      'godwit denies whatever no rule matches. EMQX allows it unless no_match (acl_nomatch in 4.x) is deny. ' +
+      'godwit denies whatever no rule matches, as EMQX 6 does by default. EMQX 4 and 5 allow it unless no_match (acl_nomatch in 4.x) is deny. ' +
         'End the file with {allow, all}. or {deny, all}. to choose',
     )
     return entries
