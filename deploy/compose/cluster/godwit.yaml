@@ -15,7 +15,8 @@ cluster:
   join: ['a:7001', 'b:7001', 'c:7001']
 
 replica:
-  url: postgres://godwit@postgres:5432/godwit
+  # The database is reachable only on this project's private network, and has no certificate.
+  url: postgres://godwit@postgres:5432/godwit?sslmode=disable
   passwordFile: /secrets/replica-password
 
 # Prometheus connects from another container.

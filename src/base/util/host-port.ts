@@ -29,3 +29,8 @@ export function hostPortText({ host, port }: HostPort): string {
 export function withoutBrackets(host: string): string {
   return host.replace(/^\[(.*)\]$/, '$1')
 }
+
+/** Whether only this machine can reach `host`. Unknown spellings count as public, to be safe. */
+export function isLoopback(host: string): boolean {
+  return host === '::1' || host.toLowerCase() === 'localhost' || /^127(\.[0-9]{1,3}){3}$/.test(host)
+}

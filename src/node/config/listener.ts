@@ -103,10 +103,7 @@ export function schemeOf(address: ListenAddress): string {
   return protocolOf(address).schemes.find(([, transport]) => transport === address.transport)?.[0] ?? address.transport
 }
 
-/** Whether only this machine can reach `host`. Unknown spellings count as public, to be safe. */
-export function isLoopback(host: string): boolean {
-  return host === '::1' || host.toLowerCase() === 'localhost' || /^127(\.[0-9]{1,3}){3}$/.test(host)
-}
+export { isLoopback } from '../../base/util/host-port.ts'
 
 function addressFault(text: string): string {
   const example = 'use the form tcp://127.0.0.1:1883'

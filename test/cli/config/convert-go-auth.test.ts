@@ -54,6 +54,8 @@ test.each([
   [`${postgres};+pg_sslmode disable;+pg_sslcert /c`, `${local}?sslmode=disable`],
   [`${postgres};+pg_sslmode verify-ca;+pg_sslrootcert /a b`, `${local}?sslmode=verify-ca&sslrootcert=/a%20b`],
   [mysql, 'mysql://mq:planted@localhost:3306/iot?sslmode=disable'],
+  [`${mysql};+mysql_host db`, 'mysql://mq:planted@db:3306/iot?sslmode=verify-full'],
+  [`${mysql};+mysql_host db;+mysql_sslmode false`, 'mysql://mq:planted@db:3306/iot?sslmode=disable'],
   [`${mysql};+mysql_host db;+mysql_sslmode true`, 'mysql://mq:planted@db:3306/iot?sslmode=verify-full'],
   [`${mysql};+mysql_sslmode skip-verify;+mysql_socket /s`, 'mysql://mq:planted@localhost:3306/iot?sslmode=require'],
   [`${mysql};+mysql_protocol unix;+mysql_socket /s`, 'mysql://mq:planted@localhost:3306/iot?socket=/s&sslmode=disable'],

@@ -35,6 +35,9 @@ test.each([
     'mysql://u:p@h?sslrootcert=system',
     { shown: 'mysql://u@h?sslrootcert=system', parameters: { sslmode: 'verify-full' } },
   ],
+  ['mysql://u@db/d', { parameters: { sslmode: 'verify-full' } }],
+  ['mysql://u@127.0.0.1/d', { parameters: { sslmode: 'prefer' } }],
+  ['mysql://u@db/d?sslmode=disable', { parameters: { sslmode: 'disable' } }],
 ])('the URL %s', (url, parsed) => {
   expect(parseMysqlUrl(url)).toMatchObject(parsed)
 })

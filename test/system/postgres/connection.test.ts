@@ -53,6 +53,15 @@ test('a URL connects, encrypts and fails as it does with psql', async () => {
   }
 })
 
+test('a server that may be on another machine is verified by default, and the error gives the remedy', async () => {
+  const [tls, plain] = await Promise.all([startPostgres(await makeCertificates()), startPostgres()])
+  // This spelling reaches loopback, but does not count as it.
+  const at = ({ port }: typeof tls, query = '') => outcome(`postgres://godwit@127.1:${port}/postgres?${query}`)
+  expect(await at(plain)).toMatch(/^refused: .*add sslmode=disable/)
+  expect(await at(tls)).toMatch(/^refused: .*Add sslrootcert=FILE .*sslmode=require/)
+  expect([await at(plain, 'sslmode=disable'), await at(tls, 'sslmode=require')].join()).not.toContain('refused')
+})
+
 test('a method that the URL forbids gets no password', async () => {
   const { port, query } = await startPostgres()
   await query(users)

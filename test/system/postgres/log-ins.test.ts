@@ -218,12 +218,16 @@ test('MariaDB works with other types and queries, with TLS and through an outage
     ['03', 'rw', /^1 .*other spellings/],
     ['3x', 'rw', /^1 .*other spellings/],
     [uuid, `serial = 'm1' and cast('${uuid}' as uuid)`, /^0 /],
+    [uuid, `serial = 'm1' and '${uuid.toUpperCase()}'`, /^4 /],
   ] as const)
     expect(await check(name, { url, query: `select secret from devices where ${column} = ?` }), name).toMatch(output)
   expect(await check('m1', { url, query: 'select * from mysql.user where user = ?' })).toMatch(
     /^1 .*query fails: .*denied/,
   )
   expect(await check('m1', { url: url.replace('change-me', 'wrong'), query })).toMatch(/^1 .*Access denied/)
+  // This spelling reaches loopback, but does not count as it.
+  const remote = url.replace('127.0.0.1', '127.1')
+  expect(await check('m1', { url: remote, query })).toMatch(/^1 .*add sslmode=disable/)
   expect(await check('m1', { url: `${url}?sslmode=require`, query })).toMatch(/^1 .*secure connection/)
 
   await mariadb.kill()
@@ -239,6 +243,7 @@ test('MariaDB works with other types and queries, with TLS and through an outage
   const byName = url.replace('127.0.0.1', 'localhost')
   for (const [address, output] of [
     [url, /^0 /],
+    [remote, /^1 .*Add sslrootcert=FILE/],
     [`${url}?sslmode=disable`, /^1 .*Access denied/],
     [`${url}?sslmode=verify-full&sslrootcert=${trusted}`, /^0 /],
     [`${url}?sslmode=verify-full&sslrootcert=${foreign}`, /^1 .*certificate/],

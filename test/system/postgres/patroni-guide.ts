@@ -1,11 +1,13 @@
-import { readFileSync, writeFileSync } from 'node:fs'
+import { chmodSync, readFileSync, writeFileSync } from 'node:fs'
+import { get, type RequestOptions } from 'node:https'
 import { join } from 'node:path'
+import { json } from 'node:stream/consumers'
 import { expect } from 'vitest'
 import { parse } from 'yaml'
 import { freePort, Program, root } from '../../support/program.ts'
 import { psql } from '../../support/service-guide.ts'
 import { startPatroni } from './patroni.ts'
-import { binaries, databaseFolder } from './server.ts'
+import { binaries, databaseFolder, unprivileged } from './server.ts'
 
 const names = ['a', 'b', 'c']
 const hostOf = (name: string): string => `127.0.0.${names.indexOf(name) + 1}`
@@ -26,29 +28,38 @@ export class PatroniGuide {
   /** @returns the setting `replica` for the nodes */
   async start(): Promise<object> {
     for (const port of ['2379', '2380', '5432', '8008']) this.#ports.set(port, await freePort())
+    // PostgreSQL accepts a key that its user owns.
+    const issued = await unprivileged('sh', ['-ec', this.#example('openssl')], this.#folder).ended()
+    expect(issued.code, issued.err).toBe(0)
+    chmodSync(join(this.#folder, 'member.key'), 0o600)
     await Promise.all(names.map((name) => this.switchOn(name)))
     const address = `${hostOf(await this.primary())}:${this.#ports.get('5432')}`
-    await psql(`postgres://postgres:ADMIN_PASSWORD@${address}/postgres`, this.#example('create user'))
+    await this.#checkClosed()
+    const verified = `sslmode=verify-full&sslrootcert=${join(this.#folder, 'ca.pem')}`
+    await psql(`postgres://postgres:ADMIN_PASSWORD@${address}/postgres?${verified}`, this.#example('create user'))
     const passwordFile = join(this.#folder, 'replica.password')
     writeFileSync(passwordFile, 'DATABASE_PASSWORD\n', { mode: 0o600 })
-    return { ...(parse(this.#example('replica:')) as { replica: object }).replica, passwordFile }
+    const { replica } = parse(this.#example('replica:')) as { replica: { url: string } }
+    // The default for the addresses of the guide, which are not on loopback.
+    return { ...replica, url: `${replica.url}&sslmode=verify-full`, passwordFile }
   }
 
   async switchOn(name: string): Promise<void> {
     const file = (path: string): string =>
       this.#example(`# ${path}`)
         .replace(/(?<=^ETCD_NAME=|^name: )a$/m, name)
-        .replace(/(?<=URLS=http:\/\/|listen: |connect_address: )127\.0\.0\.1/g, hostOf(name))
+        .replace(/(?<=URLS=https:\/\/|listen: |connect_address: )127\.0\.0\.1/g, hostOf(name))
     const settings = [...file('/etc/default/etcd').matchAll(/^(\w+)=(.*)/gm)]
     const env = Object.fromEntries(settings.map(([, key, value]) => [key!, value!]))
     const etcd = new Program('etcd', [], { cwd: this.#folder, env: { ...env, ETCD_UNSUPPORTED_ARCH: process.arch } })
     await etcd.err.until('ready to serve client requests')
 
-    const config = parse(file('/etc/patroni/config.yml')) as { postgresql: object }
+    const config = parse(file('/etc/patroni/config.yml')) as { postgresql: { parameters: object } }
     const data = join(this.#folder, name)
     // The members share this machine, so they must not use its default paths or its watchdog.
     const paths = { data_dir: data, bin_dir: binaries, pgpass: `${data}.pgpass` }
-    const postgresql = { ...config.postgresql, ...paths, parameters: { unix_socket_directories: '' } }
+    const parameters = { ...config.postgresql.parameters, unix_socket_directories: '' }
+    const postgresql = { ...config.postgresql, ...paths, parameters }
     writeFileSync(`${data}.yaml`, JSON.stringify({ ...config, postgresql, watchdog: { mode: 'off' } }))
     const killPatroni = startPatroni(this.#folder, name)
     this.#kills.set(name, () => Promise.all([etcd.kill(), killPatroni()]))
@@ -76,14 +87,30 @@ export class PatroniGuide {
   }
 
   async #members(asked: string): Promise<Member[]> {
-    const answer = await fetch(`http://${hostOf(asked)}:${this.#ports.get('8008')}/cluster`)
-    return ((await answer.json()) as { members: Member[] }).members
+    return ((await this.#get(asked, '8008', '/cluster')) as { members: Member[] }).members
+  }
+
+  /** etcd and Patroni answer only a client with the certificate. */
+  async #checkClosed(): Promise<void> {
+    for (const [port, path] of Object.entries({ 2379: '/version', 2380: '/version', 8008: '/cluster' })) {
+      await this.#get('a', port, path)
+      await expect(this.#get('a', port, path, { cert: undefined, key: undefined }), port).rejects.toThrow()
+    }
+  }
+
+  #get(name: string, port: string, path: string, options: RequestOptions = {}): Promise<unknown> {
+    const [ca, cert, key] = ['ca.pem', 'member.pem', 'member.key'].map((file) => readFileSync(join(this.#folder, file)))
+    const url = `https://${hostOf(name)}:${this.#ports.get(port)}${path}`
+    return new Promise((resolve, reject) => {
+      get(url, { ca, cert, key, agent: false, ...options }, (response) => resolve(json(response))).on('error', reject)
+    })
   }
 
   #example(beginning: string): string {
     return this.#blocks
       .find((text) => text.startsWith(beginning))!
       .replaceAll('10.0.0.', '127.0.0.')
-      .replace(/(?<=:)\d{4}\b/g, (port) => String(this.#ports.get(port)))
+      .replace(/(?<=:)\d{4}\b/g, (port) => String(this.#ports.get(port) ?? port))
+      .replaceAll('/etc/database-tls', this.#folder)
   }
 }

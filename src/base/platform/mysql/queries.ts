@@ -13,6 +13,7 @@ import {
   type SqlResult,
   type SqlValue,
 } from '../sql/connection.ts'
+import { withSslRemedy } from '../sql/ssl-mode.ts'
 import { systemAuthorities } from '../tls/trust.ts'
 import { type MysqlParameters, type MysqlUrl, parseMysqlUrl } from './url.ts'
 
@@ -54,7 +55,7 @@ export const connect: SqlConnect = async ({ url, readPassword }, signal, ended) 
     stream.destroy()
   })
   await new Promise<void>((resolve, reject) =>
-    connection.connect((error) => (error ? reject(notConnected(error, isGreeted)) : resolve())),
+    connection.connect((error) => (error ? reject(notConnected(error, isGreeted, parameters)) : resolve())),
   )
   // Otherwise the first query begins a transaction, which sees no later change and keeps its locks.
   await new Promise<void>((resolve, reject) =>
@@ -67,9 +68,14 @@ export const connect: SqlConnect = async ({ url, readPassword }, signal, ended) 
 }
 
 /** A refusal by the server has a positive number. Of those, only "Bad handshake" counts against our host. */
-function notConnected({ message, code, errno = 0 }: mysql.QueryError, isGreeted: boolean): Error {
+function notConnected(
+  { message, code, errno = 0 }: mysql.QueryError,
+  isGreeted: boolean,
+  { sslmode }: MysqlParameters,
+): Error {
   const isUnfinished = isGreeted && (errno <= 0 || code === 'ER_HANDSHAKE_ERROR')
-  return isUnfinished ? new HandshakeError(message || code) : new Error(message || code)
+  const text = withSslRemedy(message || code, sslmode)
+  return isUnfinished ? new HandshakeError(text) : new Error(text)
 }
 
 function socketOf({ host, port, parameters }: MysqlUrl): Socket {

@@ -2,6 +2,7 @@
 // mistyped URL can be a password, so no message quotes a value.
 
 import { attempt } from '../../util/attempt.ts'
+import { defaultSslMode } from '../sql/ssl-mode.ts'
 
 const sslModes = ['disable', 'prefer', 'require', 'verify-ca', 'verify-full']
 const names = ['sslmode', 'sslrootcert', 'sslcert', 'sslkey', 'socket'] as const
@@ -32,11 +33,12 @@ export function parseMysqlUrl(text: string): MysqlUrl | string {
   const decoded = attempt(() => [user, password, database, query].map(decodeURIComponent))
   if (scheme === undefined || !decoded) return malformed
   if (Number(port) < 1 || Number(port) > 65_535) return 'must have a port from 1 to 65535'
-  const parameters = parametersOf(query)
+  const host = address ?? (name || 'localhost')
+  const parameters = parametersOf(query, host)
   if (typeof parameters === 'string') return parameters
   return {
     shown: `${scheme.toLowerCase()}${user}@${rest}`,
-    host: address ?? (name || 'localhost'),
+    host,
     port: Number(port),
     user: decoded[0]!,
     password: decoded[1] || undefined,
@@ -45,7 +47,7 @@ export function parseMysqlUrl(text: string): MysqlUrl | string {
   }
 }
 
-function parametersOf(query: string): MysqlParameters | string {
+function parametersOf(query: string, host: string): MysqlParameters | string {
   const parameters: MysqlParameters = {}
   for (const pair of query.split('&').filter(Boolean)) {
     const [key, value, ...more] = pair.split('=').map(decodeURIComponent)
@@ -55,7 +57,7 @@ function parametersOf(query: string): MysqlParameters | string {
     parameters[name] = value
   }
   const { sslrootcert, sslcert, sslkey } = parameters
-  const sslmode = (parameters.sslmode ??= sslrootcert === 'system' ? 'verify-full' : 'prefer')
+  const sslmode = (parameters.sslmode ??= defaultSslMode([parameters.socket === undefined ? host : ''], sslrootcert))
   if (!sslModes.includes(sslmode)) return `has the parameter sslmode, which must be ${sslModes.join(', ')}`
   if (sslrootcert === 'system' && sslmode !== 'verify-full') return 'needs sslmode=verify-full for sslrootcert=system'
   if (sslmode === 'verify-ca' && sslrootcert === undefined) return 'needs sslrootcert for sslmode=verify-ca'

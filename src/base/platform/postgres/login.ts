@@ -6,6 +6,7 @@ import { join } from 'node:path'
 import type { ConnectionOptions, SecureVersion } from 'node:tls'
 import { attempt } from '../../util/attempt.ts'
 import pg from 'pg'
+import { withSslRemedy } from '../sql/ssl-mode.ts'
 import { listsIn } from '../tls/contexts.ts'
 import { trustingContext } from '../tls/trust.ts'
 import type { PostgresParameters, PostgresServer } from './url.ts'
@@ -52,6 +53,8 @@ export async function logIn(login: PostgresLogin): Promise<pg.Client> {
       return client
     } catch (error) {
       client.connection.stream.destroy()
+      const explained = withSslRemedy((error as Error).message, parameters.sslmode)
+      if (explained !== (error as Error).message) throw new Error(explained, { cause: error })
       // Only a refusal by the server or a failed handshake leads to the next attempt.
       const mayRetry = hasFailed && isReached && !(error instanceof AuthenticationRefusal) && isWanted(client)
       if (!mayRetry && reasons.size === 0) throw error

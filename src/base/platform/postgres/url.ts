@@ -1,6 +1,8 @@
 // Connection URIs of libpq (PostgreSQL manual, "Connection Strings"). Any part of a mistyped URL can be a password, so no
 // message quotes a value.
 
+import { defaultSslMode } from '../sql/ssl-mode.ts'
+
 /** The message continues a sentence that begins with the name of the setting. */
 export class PostgresUrlError extends Error {
   override readonly name = 'PostgresUrlError'
@@ -97,7 +99,7 @@ export function parsePostgresUrl(text: string, env: Readonly<Record<string, stri
     check(written.has(name) ? `the parameter ${name}` : `the variable ${variable} as a default`, value, values)
     parameters[name as keyof PostgresParameters] = value
   }
-  parameters.sslmode ??= parameters.sslrootcert === 'system' ? 'verify-full' : 'prefer'
+  parameters.sslmode ??= defaultSslMode((parameters.host ?? '').split(','), parameters.sslrootcert)
   checkCombination(parameters)
   return { shown, password: decode(password) || undefined, servers: serversOf(parameters), parameters }
 }

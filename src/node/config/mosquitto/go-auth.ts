@@ -132,7 +132,7 @@ export class GoAuth {
     const host = hostLine?.word.replace(/^\[(.*)\]$/, '$1') ?? 'localhost'
     const address = hostPortText({ host: host.includes(':') ? host : encodeURIComponent(host), port })
     const secret = this.password && this.#passwordFile === undefined ? `:${encodeURIComponent(this.password)}` : ''
-    const query = Object.entries(isPostgres ? this.#postgresParameters(host) : this.#mysqlParameters())
+    const query = Object.entries(isPostgres ? this.#postgresParameters(host) : this.#mysqlParameters(host))
       .flatMap(([name, value]) => (value ? `${name}=${encodeURIComponent(value).replaceAll('%2F', '/')}` : []))
       .join('&')
     return `${isPostgres ? 'postgres' : 'mysql'}://${user}${secret}@${address}/${database}?${query}`
@@ -155,10 +155,16 @@ export class GoAuth {
   }
 
   /** @throws ConfigError */
-  #mysqlParameters(): Record<string, string | undefined> {
+  #mysqlParameters(host: string): Record<string, string | undefined> {
     const modes = Object.keys(mysqlModes) as (keyof typeof mysqlModes)[]
-    const mode = this.#take('mysql_sslmode', 'sql.url')?.choice(...modes) ?? 'false'
+    const given = this.#take('mysql_sslmode', 'sql.url')?.choice(...modes)
     const isUnix = this.#take('mysql_protocol', 'sql.url')?.choice('tcp', 'unix') === 'unix'
+    const mode = given ?? (isUnix || isLoopback(host) ? 'false' : 'true')
+    if (given === undefined && mode === 'true') {
+      const message =
+        'unlike in mosquitto-go-auth, a database on another machine needs TLS with a certificate that matches its host name'
+      this.hints.push(this.#plugin.problem(`${message}. Without TLS, add "auth_opt_mysql_sslmode false"`))
+    }
     if (!isUnix) this.#take('mysql_socket')?.mark('ignored', 'it applies only with the protocol unix')
     const socket = isUnix ? this.#need('mysql_socket', 'sql.url') : undefined
     return { socket, sslmode: mysqlModes[mode], ...this.#tlsFiles('mysql', mode === 'custom') }

@@ -9,6 +9,15 @@ test.each([
   ['postgres://me@a/d?host=b&dbname=e&user=you', ['b:5432'], { user: 'you', dbname: 'e' }],
   ['postgres://a?application_name=b+c%20%26', ['a:5432'], { application_name: 'b+c &' }],
   ['postgres://a?sslmode=disable&ssl=true', ['a:5432'], { sslmode: 'require' }],
+  [
+    'postgres://localhost,127.0.0.2,[::1],%2Frun',
+    ['localhost:5432', '127.0.0.2:5432', '::1:5432', '/run:5432'],
+    { sslmode: 'prefer' },
+  ],
+  ['postgres://db', ['db:5432'], { sslmode: 'verify-full' }],
+  ['postgres://localhost,10.0.0.2', ['localhost:5432', '10.0.0.2:5432'], { sslmode: 'verify-full' }],
+  ['postgres://localhost?host=db&sslrootcert=ca.pem', ['db:5432'], { sslmode: 'verify-full' }],
+  ['postgres://db?sslmode=prefer', ['db:5432'], { sslmode: 'prefer' }],
   ['postgres://a?sslrootcert=system', ['a:5432'], { sslmode: 'verify-full' }],
 ])('reads %s', (text, servers, parameters) => {
   const url = parsePostgresUrl(text)
@@ -27,7 +36,7 @@ test.each([
   ['require_auth=md5,!password', 'require_auth, which must be'],
   ['connect_timeout=1.5', 'whole number'],
   ['sslrootcert=system&sslmode=require', 'needs sslmode=verify-full'],
-  ['sslnegotiation=direct', 'needs sslmode=require'],
+  ['sslnegotiation=direct&sslmode=prefer', 'needs sslmode=require'],
   ['port=1,2', 'one for each host'],
   ['options=a=b', '%3D'],
   ['user=a%00b', '%00'],
