@@ -44,7 +44,7 @@ export function* comparedSettings(config: Config, hooks: Hooks): Steps<ComparedS
   }))
   const connectors = Array.from(
     config.connectors ?? [],
-    ([name, { to }]) => [`connectors.${name}`, comparableTarget(to)] as const,
+    ([name, { to, comparedTo = to }]) => [`connectors.${name}`, comparableTarget(comparedTo)] as const,
   )
   const sections: Record<string, readonly SettingRow[]> = {
     'log-in': yield* logInRows(config, entrances, hooks),
@@ -63,9 +63,9 @@ export function* comparedSettings(config: Config, hooks: Hooks): Steps<ComparedS
     replica: [['only one of them has a replica', accessIfBoth, config.replica ? 'on' : 'off']],
     outputs: named(
       'outputs and bridges',
-      outputs.map(({ name, kind, to, settings }) => [
+      outputs.map(({ name, kind, to, comparedTo = to, settings }) => [
         `${kind === 'bridge' ? 'bridges' : 'outputs'}.${name}`,
-        [comparableTarget(to), settings],
+        [comparableTarget(comparedTo), settings],
       ]),
     ).concat(named('connectors', connectors)),
   }
@@ -77,8 +77,11 @@ export function* comparedSettings(config: Config, hooks: Hooks): Steps<ComparedS
 }
 
 /** The same for outputs that convert messages in the same way, and send them to the same target. */
-export function outputDigest({ to, settings }: Pick<OutputDefinition, 'to' | 'settings'>, config: Config): string {
-  return digestOf([comparableTarget(to), settings, formatsOf(config)])
+export function outputDigest(
+  { to, comparedTo = to, settings }: Pick<OutputDefinition, 'to' | 'comparedTo' | 'settings'>,
+  config: Config,
+): string {
+  return digestOf([comparableTarget(comparedTo), settings, formatsOf(config)])
 }
 
 function formatsOf({ formats }: Config): unknown {

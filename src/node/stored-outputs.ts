@@ -90,6 +90,11 @@ export class NodeStoredOutputs implements OutputStore {
     return Array.from(this.#connectors?.values() ?? [], ({ name, kind, to }) => ({ name, kind, to }))
   }
 
+  comparedTargetOf(name: string): string | undefined {
+    const connector = this.#connectors?.get(name)
+    return connector?.comparedTo ?? connector?.to
+  }
+
   get names(): string[] {
     return [...this.#rows.keys()].sort()
   }

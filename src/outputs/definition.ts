@@ -61,6 +61,8 @@ export interface OutputDefinition extends BufferDefinition {
   readonly kind: string
   /** The target, without secrets. */
   readonly to: string
+  /** What nodes compare in place of `to`, if that hides more than secrets. It is never shown. */
+  readonly comparedTo?: string | undefined
   readonly when: Expression | undefined
   /** It has the key `each`. */
   readonly hasEach?: boolean | undefined

@@ -5,6 +5,8 @@ import type { OutputDefinition } from '../../outputs/definition.ts'
 /** The stored outputs of a node, as the admin API uses them. */
 export interface OutputStore {
   readonly connectors: readonly ConnectorSummary[]
+  /** The target of a connector as nodes compare it, which must not be shown. */
+  comparedTargetOf(connector: string): string | undefined
   readonly names: readonly string[]
   /** The other nodes. */
   members(): readonly ChannelMember[]

@@ -149,7 +149,7 @@ export class StoredOutputChanges {
     await store.applied()
     const isSettled = this.#isSettled(name)
     await this.#untilKnown()
-    const to = store.connectors.find((one) => one.name === connector)?.to
+    const to = connector === undefined ? undefined : store.comparedTargetOf(connector)
     return {
       revision,
       isSettled,

@@ -13,6 +13,8 @@ import { object } from './schema-parts.ts'
 // half. Together they are checked as an entry of `outputs` or `bridges`.
 
 export interface Connector extends ConnectorSummary {
+  /** As in `OutputDefinition`. */
+  readonly comparedTo?: string | undefined
   /** As written. */
   readonly entry: object
   /** The name of the configuration file. */
@@ -88,7 +90,16 @@ export function connectorsOf(file: ParsedFile | undefined, readFile: ReadFile, p
       },
     )
     return output
-      ? { name, kind: output.kind, to: output.to, fingerprint: output.fingerprint, entry, source, files }
+      ? {
+          name,
+          kind: output.kind,
+          to: output.to,
+          comparedTo: output.comparedTo,
+          fingerprint: output.fingerprint,
+          entry,
+          source,
+          files,
+        }
       : []
   })
 }

@@ -182,7 +182,8 @@ function shownValue(key: string, value: unknown): unknown {
   if (/^(outputs|connectors)\..+\.to$|\.(url|endpoint)$/.test(key) || /^\s*\w+:\/\//.test(value))
     return shownUrl(value).replace(
       /^(\s*(?:http|ws|influxdb)[^/]*\/\/[^/?#]*\/)([^?#]*)/i,
-      (all, server: string, path: string) => (isSecretPath(path) ? server + hidden : all),
+      (all, server: string, path: string) =>
+        isSecretPath(path) || (path !== '' && /^\s*http/i.test(server)) ? server + hidden : all,
     )
   // Some platforms take a token as the user name.
   if (key.endsWith('.username') && mayBeSecret(value)) return hidden

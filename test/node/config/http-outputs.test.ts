@@ -1,4 +1,5 @@
 import { expect, test } from 'vitest'
+import { outputDigest } from '../../../src/node/compared-settings.ts'
 import { outputGiven } from '../../support/http-outputs.ts'
 import { errorText, load } from './given.ts'
 
@@ -35,10 +36,21 @@ test.each<[object, string]>([
 })
 
 test.each([
-  [hook, hook, 1],
-  [`${hook}?key=s3cret`, `${hook}?(hidden)`, 1],
+  [hook, 'https://example.com/(hidden)', 1],
+  [`${hook}?key=s3cret`, 'https://example.com/(hidden)', 1],
+  ['https://example.com', 'https://example.com/', 1],
+  ['https://example.com?key=s3cret', 'https://example.com/?(hidden)', 1],
   [`${hook}/${'aB3'.repeat(12)}`, 'https://example.com/(hidden)', 1],
   [influx, influx, 5000],
 ])('%s is shown as %s', (given, to, batch) => {
   expect(load(outputGiven({ to: given })).outputs).toMatchObject([{ to, batch }])
+})
+
+test('nodes tell webhooks apart by a path that is not shown', () => {
+  const digestOf = (to: string): string => {
+    const config = load(outputGiven({ to }))
+    return outputDigest(config.outputs![0]!, config)
+  }
+  expect(digestOf(hook)).toBe(digestOf(hook))
+  expect(digestOf(hook)).not.toBe(digestOf(`${hook}s`))
 })

@@ -187,6 +187,8 @@ test.each([
     { outputs: { a: { filter: 'a', to: 'https://host/', headers: { 'X-Key': 'sesame', 'x.pin': 424242 } } } },
   ],
   ['the path of a webhook', { outputs: { a: { filter: 'a', to: 'https://host/T1/B1/sesame0123456789abcdefgh' } } }],
+  ['a short path of a webhook', { outputs: { a: { filter: 'a', to: 'https://host/sesame' } } }],
+  ['a short path of a connector', { connectors: { a: { to: 'HTTP://host/api/webhook/sesame' } } }],
   ['the path of a service', { auth: { http: { url: 'https://host/42424242-0000-4000-8000-000000000000' } } }],
   [
     'a constant in the body for a service',

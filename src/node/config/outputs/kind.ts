@@ -22,7 +22,10 @@ export interface EntryContext {
   expression(key: string | readonly PropertyKey[], source: string): Expression
 }
 
-export interface OutputTarget extends Pick<OutputDefinition, 'to' | 'loadSink' | 'setUpTable' | 'proposeTypes'> {
+export interface OutputTarget extends Pick<
+  OutputDefinition,
+  'to' | 'comparedTo' | 'loadSink' | 'setUpTable' | 'proposeTypes'
+> {
   /** The default of the key `batch`. */
   readonly batch: number
   /** The sink gets messages for so many requests at a time, each with up to `batch`. Default: 1. */

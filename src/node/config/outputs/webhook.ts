@@ -39,8 +39,10 @@ export const webhookKind = outputKind({
     const server = urlOf(values.to, example, entry)
     const url = server && (values.urlFile === undefined ? server : secretUrl(values.urlFile, server, entry))
     if (!url) return undefined
-    const isPathSecret = url !== server || isSecretPath(url.pathname)
-    const to = isPathSecret ? `${url.origin}/${hidden}` : url.origin + url.pathname + shownUrl(url.search)
+    const [withPath, withoutPath] = [url.origin + url.pathname + shownUrl(url.search), `${url.origin}/${hidden}`]
+    // Any path can be the key of a webhook. Nodes still compare one that seems to be none, to notice a typing error.
+    const to = url === server && url.pathname === '/' ? withPath : withoutPath
+    const comparedTo = url !== server || isSecretPath(url.pathname) ? withoutPath : withPath
     const target = { ...targetOf(url, to, 'Bearer', values, entry), successCodes: values.successCodes }
     const settings = {
       body: values.body === undefined ? undefined : entry.expression('body', values.body),
@@ -51,6 +53,7 @@ export const webhookKind = outputKind({
     }
     return {
       to,
+      comparedTo,
       batch: 1,
       // Consecutive batches mostly have the same topics, so they could not be sent at the same time.
       requests: settings.batch > 1 ? settings.concurrency : 1,
