@@ -6,6 +6,7 @@ import type { OpenHasher } from './access.ts'
 import { type HostOf, type StoredParts, storedPartsOf } from './assembly.ts'
 import type { OpenCluster, StandIn } from './cluster.ts'
 import { recordedSettings } from './recorded-settings.ts'
+import { applyKeptAccess } from './kept-access.ts'
 import { type OpenStore, openStore } from './store.ts'
 import type { OpenTracing } from './tracing.ts'
 import { loadOutputs } from '../outputs/definition.ts'
@@ -52,6 +53,7 @@ export async function openParts(
   let tracing: OpenTracing | undefined
   try {
     const stored = storedPartsOf(config, hostOf('access'), store, outputs)
+    if (data !== undefined && !standIn) applyKeptAccess(data, stored.collections, store, hostOf('access').log)
     await stored.storedOutputs.applied()
     if (config.tracing) {
       // Tracing is loaded only when it is needed, like the cluster.

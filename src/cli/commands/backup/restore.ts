@@ -5,6 +5,7 @@ import { identityOf } from '../../../base/platform/files/data-folder.ts'
 import { stateEntries } from '../../../base/platform/files/data-snapshot.ts'
 import { createFolder, namesIn, rename, sync } from '../../../base/platform/files/file-system.ts'
 import { handedOverNames } from '../../../base/platform/files/handed-over.ts'
+import { type KeptRow, keptAccessName, writeKeptAccess } from '../../../base/platform/files/kept-access.ts'
 import { isSystemEntry } from '../../../base/platform/files/system-entries.ts'
 import { FolderLock, LockedError } from '../../../base/platform/files/folder-lock.ts'
 import { replicaMarkerName, restoreMarkerName, restoreMarkerText } from '../../../base/platform/files/restore-marker.ts'
@@ -16,6 +17,7 @@ import { CliError, Exit, note, usageError, type Io } from '../../support/io.ts'
 import { escapeControls } from '../../support/terminal.ts'
 import { plural } from '../../support/text.ts'
 import { timeName, withCopier } from './files.ts'
+import { laterAccess } from './later-access.ts'
 import { contentText, type Manifest, readManifest } from './manifest.ts'
 import { restoreConfiguration } from './restore-configuration.ts'
 
@@ -44,28 +46,45 @@ export function restore(backup: string, flags: RestoreFlags, io: Io): Promise<vo
     if (manifest.commands) note(io, commandsWarning(manifest.commands))
     if ((manifest.streamed ?? manifest.queued) > 0) note(io, outputsWarning)
     const content = `${contentText(manifest)} from ${manifest.created} to ${data}`
+    const kept = replaces ? await keptAccess(backup, data, flags, io) : []
     if (flags.dryRun) {
       await readBackup(backup, manifest, undefined, io)
       note(io, `would restore ${content}`)
       return restoreConfiguration(backup, manifest, data, flags, io)
     }
-    if (replaces)
-      note(
-        io,
-        'stored users, passwords, rules and bans also revert to the time of the backup: reapply any later changes',
-      )
     if (replaces) await confirm(io, `Replace the data in ${data} with the backup from ${manifest.created}?`, flags.yes)
     createFolder(data)
     const lock = await FolderLock.take(join(data, 'lock'), randomBytes(8).toString('hex')).catch(inUse)
     // Checked again, because a broker may have run before the lock was taken.
     try {
-      await install(backup, manifest, data, checkTarget(data, replaces), flags.streamGap, io)
+      await install(backup, manifest, data, checkTarget(data, replaces), { streamGap: flags.streamGap, kept }, io)
     } finally {
       lock.release()
     }
     note(io, `restored ${content}`)
     await restoreConfiguration(backup, manifest, data, flags, io)
   })
+}
+
+/** Lists the revocations that the restore does not undo. */
+async function keptAccess(backup: string, data: string, { exact }: RestoreFlags, io: Io): Promise<readonly KeptRow[]> {
+  if (exact) {
+    note(io, 'warning: stored users, passwords, rules and bans all revert to the time of the backup')
+    return []
+  }
+  const { rows, lines, doubt } = await laterAccess(backup, data)
+  if (doubt !== undefined)
+    note(
+      io,
+      `warning: repeat any user removals, password changes and bans since the backup, because the current data cannot be read completely: ${escapeControls(doubt)}`,
+    )
+  if (lines.length > 0) note(io, 'these changes since the backup stay in effect; add --exact to undo them too:')
+  for (const line of lines) note(io, `  ${escapeControls(line)}`)
+  note(
+    io,
+    'stored users and allow rules that were added since the backup are removed, and bans that were lifted return',
+  )
+  return rows
 }
 
 function commandsWarning(count: number): string {
@@ -104,7 +123,7 @@ async function install(
   manifest: Manifest,
   data: string,
   replaces: boolean,
-  streamGap: number | undefined,
+  { streamGap, kept }: { readonly streamGap: number | undefined; readonly kept: readonly KeptRow[] },
   io: Io,
 ): Promise<void> {
   const partial = join(data, partialName)
@@ -114,11 +133,15 @@ async function install(
     adoptOwner(data, join(data, 'lock'))
     await readBackup(backup, manifest, partial, io)
     writeFileSync(join(partial, restoreMarkerName), restoreMarkerText(streamGap), { mode: 0o600, flush: true })
+    writeKeptAccess(partial, kept)
     adoptOwner(data, partial)
   } catch (error) {
     removePartial()
     throw error
   }
+  // Before the replaced data leaves, so that a repeated restore still finds its revocations.
+  if (kept.length > 0) move([keptAccessName], partial, data)
+  else writeKeptAccess(data, [])
   // store.json is moved away first and put in place last, so no broker starts with a mix of two stores after a crash.
   if (replaces) {
     const replaced = join(data, `replaced-${timeName(new Date())}`)

@@ -1,0 +1,29 @@
+import type { Log } from '../base/host.ts'
+import { damagedKeptAccess, readKeptAccess, writeKeptAccess } from '../base/platform/files/kept-access.ts'
+import type { Collections } from '../coordination/collections/collections.ts'
+import type { Store } from '../store/port.ts'
+import { CorruptRecordError } from '../store/records/codec.ts'
+import { collectionTables } from '../store/tables/names.ts'
+
+/** Merges the revocations that a restore has kept, like the rows of another node. Doing so twice changes nothing. @throws DataFolderError */
+export function applyKeptAccess(data: string, collections: Collections, store: Store, log: Log): void {
+  const rows = readKeptAccess(data)
+  if (rows.length === 0) return
+  for (const [table, key, row] of rows) {
+    const name = collectionTables.find((known) => known === table)
+    if (name === undefined) throw damagedKeptAccess(data)
+    try {
+      collections.of(name).rows.receive(key, row)
+    } catch (error) {
+      throw error instanceof CorruptRecordError ? damagedKeptAccess(data) : error
+    }
+  }
+  log.info({ data }, 'applied the user removals, bans and revocations that are newer than the restored backup')
+  store.whenDurable(store.sync(), () => {
+    try {
+      writeKeptAccess(data, [])
+    } catch (error) {
+      log.warn({ data, why: (error as Error).message }, 'a file in the data directory cannot be removed')
+    }
+  })
+}
