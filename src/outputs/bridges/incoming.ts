@@ -16,6 +16,8 @@ import { ByteReader, malformed } from '../../base/message/reader.ts'
 import { allowedReason, MqttError, publishReasons, Reason } from '../../base/message/reason.ts'
 import { maxTopicBytes, type QoS, type Topic } from '../../base/message/topic.ts'
 import { noOrigin } from '../../base/message/origin.ts'
+import { publishActions } from '../../broker/publish/admission/permission-checks.ts'
+import type { Rights } from '../../sessions/rights.ts'
 import { invalidTopic } from '../../broker/publish/admission/address.ts'
 import { hiddenPrefixLength } from '../../base/message/tenant-name.ts'
 import { BridgeSource } from '../../fleet/devices/gateways/reporter.ts'
@@ -104,6 +106,7 @@ export class BridgeIncoming {
   #lastTopic: MappedTopic | undefined = undefined
   #refusal: { readonly why: string; readonly atMs: number } | undefined = undefined
   #refused = 0
+  #rules: { readonly version: number; readonly rights: Rights | undefined } | undefined = undefined
   #isClosed = false
 
   constructor({ link, isGodwit, connack }: AcceptedLink, parts: IncomingParts) {
@@ -304,6 +307,10 @@ export class BridgeIncoming {
     const kind = sync.judge(message, { remoteTopic: remote.name, packetId, isRepeated })
     if (kind === 'known' || (kind === 'live' && retain && echoes.take(remote.name, payload))) return undefined
     if (tag.isCircling(message)) throw new MqttError(Reason.implementationError, 'godwit', circling)
+    if (this.#isDenied(local, retain)) {
+      const why = `an ACL rule denies its topic to the user ${this.#user}`
+      throw this.#keepAsLetter('output-rejected', message, kind !== 'live', why)
+    }
     const limit =
       packetBytes > limits.packetBytes ? 'packetBytes' : payload.length > limits.payloadBytes && 'payloadBytes'
     if (limit) throw this.#keepAsLetter('too-large', message, kind !== 'live', `it is larger than limits.${limit}`)
@@ -313,6 +320,22 @@ export class BridgeIncoming {
     this.#isLive = kind === 'live'
     if (isRepeated) this.#broker.fleet.births.setDuplicate(form)
     return kind === 'repeated' && !imported.hasCapacityFor(form) ? undefined : form
+  }
+
+  /** The name by which ACL rules refer to the bridge. It has no slash, so that it can replace `%u`. */
+  get #user(): string {
+    return `$bridge:${this.#settings.name}`
+  }
+
+  /** An `in` entry counts as an allow rule, so only deny rules apply. */
+  #isDenied({ shown }: Topic, retain: boolean): boolean {
+    const { permissions, sessions } = this.#broker.parts
+    if (this.#rules?.version !== sessions.rulesVersion) {
+      const user = this.#user
+      const rights = permissions.ofStored({ client: user, username: user, verifiedBy: 'other', remote: '', version: 5 })
+      this.#rules = { version: sessions.rulesVersion, rights }
+    }
+    return this.#rules.rights?.denies(publishActions(retain, false), shown) === true
   }
 
   /** @returns why they are not accepted. Invalid ones are left out, so that the dead letter can be replayed */

@@ -3,6 +3,7 @@ import { readFileSync } from 'node:fs'
 import type { AddressInfo } from 'node:net'
 import { createServer, type TLSSocket } from 'node:tls'
 import { expect, onTestFinished, test } from 'vitest'
+import { compileRules } from '../../../src/clients/access/rules/rules.ts'
 import { load } from '../../node/config/given.ts'
 import { certificateFiles } from '../../system/interop/kit.ts'
 import { temporaryFolder } from '../../support/broker.ts'
@@ -94,6 +95,28 @@ test('a topic that the remote broker denies becomes a dead letter, and the other
   for (const n of numbers(12)) local.publish(Number(n) % 4 === 0 ? 'a/denied' : 'a/b', n)
   await local.shows({ sent: 9, deadLetters: 3, lagMessages: 0 })
   await there.has([1, 2, 3, 5, 6, 7, 9, 10, 11].map((n) => `a/b ${n}`))
+})
+
+test('deny rules apply to incoming messages, which need no allow rule', async () => {
+  const remote = await startSite()
+  const local = await startSite({ url: remote.url, in: 'a/#' })
+  const { broker } = local.node
+  const here = await watch(local.port)
+  await local.connected()
+  const who = { everybody: true } as const
+  const rules = compileRules([
+    { effect: 'allow', who, actions: ['subscribe', 'receive'], topics: ['#'] },
+    { effect: 'deny', who, actions: ['publish'], topics: ['a/denied', 'a/exempt'] },
+    { effect: 'deny', who, actions: ['retain'], topics: ['a/live'] },
+    { effect: 'deny', who: { users: ['ann'] }, actions: ['publish'], topics: ['#'] },
+    { effect: 'allow', who: { users: ['$bridge:b'] }, actions: ['publish'], topics: ['a/exempt'], priority: 1 },
+  ])
+  broker.replacePermissions({ policies: [rules], named: (user) => ({ user }) })
+  remote.publish('a/live', 'retained', { retain: true })
+  for (const topic of ['denied', 'exempt', 'live', 'other']) remote.publish(`a/${topic}`, 'x')
+  await here.has(['a/exempt x', 'a/live x', 'a/other x'])
+  await local.shows({ deadLetters: 2 })
+  expect(local.retained('a/live')).toBeUndefined()
 })
 
 test('incoming messages wait on the remote broker while the bridge is stopped', async () => {
