@@ -270,8 +270,3 @@ test('retained ls and export do not hide tenants', async () => {
   expect((await node.run('retained', 'ls', '$tenant/#')).out).toContain('\n$tenant/north/weather\t')
   expect((await node.run('retained', 'ls', '--tenant', 'north')).out).toContain('\nweather\t')
 })
-
-test('the warning names --data as the reason to leave out a file with log-ins', async () => {
-  await initialized()
-  expect((await run('config check --listen tcp://127.0.0.1:0 --data d')).err).toContain('because --data is set')
-})

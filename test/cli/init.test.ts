@@ -1,4 +1,4 @@
-import { readdirSync, readFileSync, writeFileSync } from 'node:fs'
+import { readdirSync, readFileSync, statSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { expect, test } from 'vitest'
 import { loadAsStart } from '../../src/cli/commands/config/load.ts'
@@ -9,6 +9,7 @@ test('the configuration admits only users, and limits those who are not admins',
   const folder = join(temporaryFolder(), 'new')
   const config = join(folder, 'godwit.yaml')
   expect((await godwit(['init', folder, '--user', 'ann'], { input: 'secret\n' })).code).toBe(0)
+  for (const name of readdirSync(folder)) expect(statSync(join(folder, name)).mode & 0o027, name).toBe(0)
   await godwit(['users', 'add', 'lamp', '--config', config], { input: 'secret\n' })
   const { auth, permissions, listeners } = loadAsStart({ config }, {})
   expect(listeners.map(({ url }) => url)).toEqual(['tcp://127.0.0.1:1883', 'ws://127.0.0.1:8083/mqtt'])

@@ -1,6 +1,5 @@
 // @run alone
 import { mkdirSync, symlinkSync, writeFileSync } from 'node:fs'
-import { basename, resolve } from 'node:path'
 import { Command } from 'commander'
 import { beforeEach, expect, test } from 'vitest'
 import { configFlags } from '../../src/cli/support/config-flags.ts'
@@ -25,42 +24,16 @@ beforeEach(() => {
 })
 
 test.for(['', 'data: state\n'])(
-  'no flag or variable but the data directory leaves out the file %j',
+  'no flag or variable but another file leaves out the file %j',
   { tags: ['slow'] },
   async (data) => {
     writeFileSync('godwit.yaml', data + rules)
     for (const { long, required } of configFlags(new Command()).options)
-      expect(await isUsed(required ? `${long} 1` : `${long}`), long).toBe(long !== '--data' && long !== '--config')
-    for (const name of variables)
-      expect(await isUsed('', { [name]: '1' }), name).toBe(name !== 'GODWIT_DATA' && name !== 'GODWIT_CONFIG')
+      expect(await isUsed(required ? `${long} 1` : `${long}`), long).toBe(long !== '--config')
+    for (const name of variables) expect(await isUsed('', { [name]: '1' }), name).toBe(name !== 'GODWIT_CONFIG')
     const { out } = await run('config show --log-level debug --listen tcp://127.0.0.1:0')
     for (const setting of [/^logLevel\tdebug/m, /^permissions/m, data ? /^data\t.*state/m : /^data\t.*godwit-data/m])
       expect(out).toMatch(setting)
-  },
-)
-
-test.for([
-  ['', 'godwit-data', true],
-  ['', 'godwit-data', false],
-  ['data: var/state\n', 'var/state', true],
-  ['data: var/state\n', 'var/state', false],
-  ['data: link\n', 'var/state', true],
-  ['data: link\n', 'var/state', false],
-] as const)(
-  'with %j, each spelling of %s uses the file (it exists: %s)',
-  { tags: ['full'] },
-  async ([data, own, exists]) => {
-    writeFileSync('godwit.yaml', data + rules)
-    if (exists) mkdirSync(own, { recursive: true })
-    symlinkSync(own, 'link')
-    symlinkSync('.', 'here')
-    symlinkSync('loop', 'loop')
-    for (const path of [own, `./${own}/`, resolve(own), `../${basename(resolve())}/${own}`, 'link', `here/${own}`]) {
-      expect(await isUsed(`--data ${path}`, { GODWIT_DATA: 'other' }), path).toBe(true)
-      expect(await isUsed('', { GODWIT_DATA: path }), path).toBe(true)
-    }
-    for (const path of ['other', `${own}2`, `${own}/inner`, '.', 'loop'])
-      expect(await isUsed(`--data ${path}`, { GODWIT_DATA: own }), path).toBe(false)
   },
 )
 
@@ -72,11 +45,15 @@ test.for([
   ['data state\n', 'state'],
   ['data: a\ndata: "state"\n', 'state'],
   ['{ data: state, limts: {} }\n', 'state'],
-] as const)('the mistake in %j stops a start on %s, and no other', async ([text, own]) => {
+] as const)('the mistake in %j stops a start on %s, and on any other directory', async ([text, own]) => {
   writeFileSync('godwit.yaml', text)
-  for (const line of ['start --log-level debug', `start --data ${own}`, `config show --data ${own}`])
+  for (const line of [
+    'start --log-level debug',
+    `start --data ${own}`,
+    `config show --data ${own}`,
+    'start --data other',
+  ])
     expect(await run(line), line).toMatchObject({ code: 3, err: expect.stringContaining('godwit.yaml:') as string })
-  expect(await run('config check --data data')).toMatchObject({ code: 0 })
 })
 
 test.for([

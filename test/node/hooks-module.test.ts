@@ -98,10 +98,13 @@ test('a timer of the module keeps neither the check nor a stopped broker running
 })
 
 test.each([
-  ['authenticate', true],
-  ['authorizePublish', false],
-])('with %s, a listener may accept other machines: %s', async (hook, isValid) => {
-  const config = filesWith(`export const ${hook} = () => true`, { listeners: [{ url: 'tcp://0.0.0.0:1883' }] })
+  [['authenticate', 'authorizePublish'], {}, true],
+  [['authenticate'], { permissions: 'allow-all' }, true],
+  [['authenticate'], {}, false],
+  [['authorizePublish'], {}, false],
+])('with %j and %j, a listener may accept other machines: %s', async (hooks, settings, isValid) => {
+  const module = hooks.map((hook) => `export const ${hook} = () => true`).join('\n')
+  const config = filesWith(module, { ...settings, listeners: [{ url: 'tcp://0.0.0.0:1883' }] })
   const { code, err } = await godwit(['config', 'check', config]).ended()
   expect([code === 0, err.includes('open to other machines')]).toEqual([isValid, !isValid])
 })

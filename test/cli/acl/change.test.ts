@@ -99,10 +99,16 @@ test.each([
   expect(saved().includes('a/#')).toBe(code === 0)
 })
 
-test('the refusal to remove the last rule names a command that lets all clients in again', async () => {
+test.each(['allow-all', 'stored'])('the first rule replaces permissions: %s', async (mode) => {
+  writeFileSync(file, `permissions: ${mode}\n${tail}`)
+  const { code, err } = await acl(...set)
+  expect([code, err.includes('this is the first ACL rule')]).toEqual([0, mode === 'allow-all'])
+  expect(parse(saved())).toEqual({ permissions: parse(added) as unknown, durability: 'os' })
+})
+
+test('the refusal to remove the last rule names a line that lets all clients in again', async () => {
   writeFileSync(file, head + added)
-  const words = /godwit acl (.*) --config/.exec((await acl('rm', '1')).err)?.[1] ?? ''
-  expect((await acl(...words.replaceAll("'", '').split(' '))).code).toBe(0)
+  writeFileSync(file, /with this line: (.*)/.exec((await acl('rm', '1')).err)![1]!)
   expect((await acl('test', 'ann', 'pub', 'a/b', '--retain')).code).toBe(0)
   expect((await acl('test', 'bob', 'sub', '$share/g/x')).code).toBe(0)
 })

@@ -25,7 +25,11 @@ function write(file: string, text: string): object {
 }
 
 const token = (file: string): object => ({ admin: { listen: '127.0.0.1:0', tokens: [{ file, scope: 'command' }] } })
-const listen = (...urls: string[]): object => ({ allowPublic: true, listeners: urls.map((url) => ({ url })) })
+const listen = (...urls: string[]): object => ({
+  allowPublic: true,
+  permissions: 'allow-all',
+  listeners: urls.map((url) => ({ url })),
+})
 const node = (more: object): object => ({ cluster: { node: 'a', listen: '127.0.0.1:0', ...more } })
 
 async function prepare(setup: Setup): Promise<{ at: At; file: string; variables: Record<string, string> }> {

@@ -218,3 +218,16 @@ test('keeps the name of a missing file, and reports it', async () => {
   expect([code, config]).toMatchObject([3, { auth: { mosquitto: { password_file: '/missing' } } }])
   expect(err).toContain('cannot read /missing')
 })
+
+test.each([
+  ['listener 1;password_file @/pw', 'allow-all'],
+  ['listener 1 127.0.0.1;password_file @/pw', undefined],
+  ['listener 1;password_file @/pw;acl_file @/acl', undefined],
+  [
+    'per_listener_settings true;listener 1;password_file @/pw;acl_file @/acl;listener 2;password_file @/pw',
+    'allow-all',
+  ],
+])('a public listener without an acl_file stays open: %s', async (text, permissions) => {
+  const { code, config } = await convert(text)
+  expect([code, (config as { permissions?: string }).permissions]).toEqual([0, permissions])
+})

@@ -70,7 +70,8 @@ test('memory: limited by the file, the control group or the machine; the limits 
 })
 
 test('an empty file, or one with only comments, gives the defaults', () => {
-  for (const file of ['', '# nothing yet\n', '---\n']) expect(load({ file })).toEqual(load({}))
+  for (const file of ['', '# nothing yet\n', '---\n'])
+    expect(load({ file })).toEqual({ ...load({}), data: 'etc/godwit-data' })
 })
 
 test('a file has all settings, and its paths are relative to its folder', () => {
@@ -90,6 +91,7 @@ store: { segmentBytes: 1048576 }
 logLevel: debug
 limits: { packetBytes: 1000, sysSeconds: 0 }
 allowPublic: true
+permissions: allow-all
 cluster:
   directory: ../cluster
   node: a
@@ -99,7 +101,7 @@ cluster:
   clientAddress: 10.0.0.1:8883
   absentOwner: fresh
   handoffMessages: 10
-admin: { listen: '0.0.0.0:80', tokenFile: token, tokens: [{ file: grafana, scope: metrics }] }
+admin: { listen: '0.0.0.0:80', allowPublic: true, tokenFile: token, tokens: [{ file: grafana, scope: metrics }] }
 `,
   })
   expect(config).toEqual({
@@ -145,6 +147,7 @@ admin: { listen: '0.0.0.0:80', tokenFile: token, tokens: [{ file: grafana, scope
     limits: { ...defaultLimits, packetBytes: 1000, sysSeconds: 0 },
     growsWindow: true,
     allowPublic: true,
+    allowsAll: true,
     cluster: {
       directory: 'etc/../cluster',
       joinToken: undefined,
@@ -278,7 +281,10 @@ describe('every number has a variable, and a default within its limits', () => {
       const env = Object.fromEntries(given.map(([name, value]) => [variableOf(map, name), String(value)]))
       const wanted = { ...load({}), [map]: defaults, growsWindow: map !== 'limits' }
       expect(load({ env })).toEqual(wanted)
-      expect(load({ file: `${map}: ${JSON.stringify(Object.fromEntries(given))}` })).toEqual(wanted)
+      expect(load({ file: `${map}: ${JSON.stringify(Object.fromEntries(given))}` })).toEqual({
+        ...wanted,
+        data: 'etc/godwit-data',
+      })
     })
   test('the node name', () => {
     expect(variableOf('limits', 'packetBytesBeforeConnect')).toBe('GODWIT_LIMITS_PACKET_BYTES_BEFORE_CONNECT')

@@ -7,7 +7,7 @@ const pair = 'cert: server.pem, key: server.key'
 const mutual = `tls: { ${pair}, ca: /ca.pem, requestCert: true }`
 const optional = mutual.replace('true', 'optional')
 const yaml = (...listeners: string[]): string =>
-  `auth: { users: users.yaml }\nlisteners: [${listeners.map((one) => `{ url: ${one} }`).join(', ')}]`
+  `auth: { users: users.yaml }\npermissions: allow-all\nlisteners: [${listeners.map((one) => `{ url: ${one} }`).join(', ')}]`
 
 const twoOwn = yaml(`tcp://127.0.0.1:1, ${own('a')}`, `tcp://127.0.0.1:2, ${own('b')}`)
 const anonymous = yaml('tcp://127.0.0.1:1, allowAnonymous: true')

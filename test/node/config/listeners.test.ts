@@ -26,7 +26,9 @@ test('an optional certificate is no log-in for a listener that is open to other 
   expect(errorText({ file: `listeners: [{ ${listener} }]` })).toContain('clients do not have to authenticate')
   expect(errorText({ file: `listeners: [{ ${listener}, allowAnonymous: true }]\n${auth}` })).toContain('anonymous')
   for (const file of [`listeners: [{ ${listener} }]\n${auth}`, `listeners: [{ ${listener}, ${auth} }]`])
-    expect(load({ file }).listeners).toMatchObject([{ allowAnonymous: false, tls: { requestCert: 'optional' } }])
+    expect(load({ file: `${file}\npermissions: stored` }).listeners).toMatchObject([
+      { allowAnonymous: false, tls: { requestCert: 'optional' } },
+    ])
 })
 
 const pair = 'cert: server.pem, key: server.key'

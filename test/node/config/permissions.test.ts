@@ -47,8 +47,8 @@ const whoIs =
 describe('reports errors', () => {
   for (const [file, wanted] of [
     ['permissions: []', `${at('1:14')}must list a rule, or be omitted, not []`],
-    ['permissions: all', `${at('1:14')}must be a list of rules, not "all"`],
-    ['permissions:\n', `${at('1:13')}must be a list of rules, not null`],
+    ['permissions: all', `${at('1:14')}must be a list of rules, allow-all or stored, not "all"`],
+    ['permissions:\n', `${at('1:13')}must be a list of rules, allow-all or stored, not null`],
     ['permissions: [all]', `${at('1:15', '.0')}must be a map with effect, who, actions and topics, not "all"`],
     [
       rule('actions: [publsh, receive, recieve]'),

@@ -24,17 +24,24 @@ const publicCases: readonly [string, Given, string][] = [
   ],
   [
     'the file',
-    { file: 'listeners:\n  - url: tcp://10.0.0.1' },
+    { file: 'listeners:\n  - url: tcp://10.0.0.1\npermissions: stored' },
     `etc/godwit.yaml:2:10: listeners.0.url: tcp://10.0.0.1:1883 ${opens} add this line to etc/godwit.yaml: allowPublic: true`,
   ],
   [
     'a variable closes what the file opens',
-    { file: 'listeners:\n  - url: tcp://10.0.0.1\nallowPublic: true', env: { GODWIT_ALLOW_PUBLIC: '0' } },
+    {
+      file: 'listeners:\n  - url: tcp://10.0.0.1\nallowPublic: true\npermissions: stored',
+      env: { GODWIT_ALLOW_PUBLIC: '0' },
+    },
     `etc/godwit.yaml:2:10: listeners.0.url: tcp://10.0.0.1:1883 ${opens} add this line to etc/godwit.yaml: allowPublic: true`,
   ],
   ['--allow-public', { flags: { listen: ['tcp://0.0.0.0'], allowPublic: true } }, 'no error'],
   ['GODWIT_ALLOW_PUBLIC', { flags: { listen: ['tcp://0.0.0.0'] }, env: { GODWIT_ALLOW_PUBLIC: 'true' } }, 'no error'],
-  ['allowPublic in the file', { flags: { listen: ['tcp://0.0.0.0'] }, file: 'allowPublic: true' }, 'no error'],
+  [
+    'allowPublic in the file',
+    { flags: { listen: ['tcp://0.0.0.0'] }, file: 'allowPublic: true\npermissions: stored' },
+    'no error',
+  ],
   ['loopback', { flags: { listen: ['tcp://127.9.9.9', 'tcp://[::1]', 'tcp://localhost:1'] } }, 'no error'],
 ]
 describe('refuses a public listener without a confirmation', () => {
@@ -275,7 +282,7 @@ const adminCases: readonly [Given, string][] = [
   ],
   [
     { flags: { admin: '0.0.0.0:1' } },
-    `--admin: 0.0.0.0:1 ${open} --allow-public, GODWIT_ALLOW_PUBLIC=true or allowPublic: true`,
+    `--admin: 0.0.0.0:1 ${open} admin: { allowPublic: true } or GODWIT_ADMIN_ALLOW_PUBLIC=true`,
   ],
   [
     { file: 'durability: memory\nadmin: { listen: 127.0.0.1:1 }' },

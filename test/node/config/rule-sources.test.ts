@@ -63,12 +63,15 @@ test.each([
   expect(reload({ auth: after, permissions }).permissions).toHaveLength(1)
 })
 
-test('a listener with its own auth that does not use the database stays open, as in Mosquitto', async () => {
+test.each([
+  ['', false],
+  ['permissions: allow-all', true],
+])('with %j, a listener with its own auth that does not use the database is open: %s', async (line, isOpen) => {
   const own = { url, name: 'local', allowAnonymous: true, auth: {} }
   const listeners = JSON.stringify([{ url, allowAnonymous: true }, own])
   const { connect } = await nodeOf(
     await filesOf(),
-    `auth: ${JSON.stringify({ sql: withRules })}\nlisteners: ${listeners}`,
+    `auth: ${JSON.stringify({ sql: withRules })}\nlisteners: ${listeners}\n${line}`,
   )
-  expect([await mayPublish(await connect(0), 'a'), await mayPublish(await connect(1), 'a')]).toEqual([false, true])
+  expect([await mayPublish(await connect(0), 'a'), await mayPublish(await connect(1), 'a')]).toEqual([false, isOpen])
 })

@@ -2,7 +2,8 @@ import { expect, test } from 'vitest'
 import { AuthFiles } from '../../support/auth.ts'
 
 const listenerOf = (listener: object) =>
-  new AuthFiles().config(JSON.stringify({ allowPublic: true, listeners: [listener] })).listeners[0]
+  new AuthFiles().config(JSON.stringify({ allowPublic: true, permissions: 'allow-all', listeners: [listener] }))
+    .listeners[0]
 
 test('a Kafka listener has a default port and an advertised address', () => {
   expect(listenerOf({ url: 'kafka://0.0.0.0', advertise: 'a.example:19092' })).toMatchObject({
@@ -15,7 +16,9 @@ test('a Kafka listener has a default port and an advertised address', () => {
 test('in a cluster, a Kafka listener on all addresses announces the host of its node', () => {
   const cluster = { node: 'a', listen: '0.0.0.0:7001', advertise: 'pod-0.nodes:7001', directory: 'cluster' }
   const listeners = ['kafka://0.0.0.0', 'kafka://127.0.0.1:9093', 'tcp://0.0.0.0'].map((url) => ({ url }))
-  const config = new AuthFiles().config(JSON.stringify({ allowPublic: true, cluster, listeners }))
+  const config = new AuthFiles().config(
+    JSON.stringify({ allowPublic: true, permissions: 'allow-all', cluster, listeners }),
+  )
   expect(config.listeners.map(({ advertise }) => advertise)).toEqual([
     { host: 'pod-0.nodes', port: 9092 },
     undefined,
