@@ -147,10 +147,12 @@ const limitFields: Record<keyof Limits, z.ZodType<number>> = {
       'prevents clients from creating any. The default is lower with less than 2.5 GiB of ' +
       '`memory.limitBytes` or 2 GiB of heap.',
   ),
-  clientQueueBytes: size(1, tebibyte).describe('`maxBytes` of a queue or stream that a client creates by subscribing.'),
+  clientQueueBytes: size(1, tebibyte).describe(
+    "`maxBytes` of a queue or stream that a client creates by subscribing. Default: 64 MiB for a stream, and its creator's disk quota for a queue.",
+  ),
   unusedSeconds: duration(0, 4_294_967_295).describe(
     'How long a client-created queue, stream or consumer group may go unread before it is deleted. 0 ' +
-      'means never. Kafka topics are never deleted.',
+      'means never. Kafka topics and queues with messages are never deleted.',
   ),
   sourceDiskPercent: wholeNumber(1, 100).describe(
     'Percentage of the disk space not used by other data that all queues and streams together may use.',
