@@ -10,9 +10,17 @@ import { hostPortText } from '../base/util/host-port.ts'
 import type { Log, Net } from '../base/host.ts'
 import { attempt } from '../base/util/attempt.ts'
 import { ClusterDirectory } from '../base/platform/identity/cluster-directory.ts'
-import { expiryOf, identityExpiries, openNodeIdentity, readIdentity } from '../base/platform/identity/node-identity.ts'
+import {
+  checkReplacedKey,
+  expiryOf,
+  identityExpiries,
+  openNodeIdentity,
+  readIdentity,
+  recordReplacedKey,
+} from '../base/platform/identity/node-identity.ts'
 import type { MemberAddress } from '../base/platform/identity/join-wire.ts'
 import { NodeKeys } from '../base/platform/identity/node-keys.ts'
+import { KeyReplacedError } from '../base/platform/identity/succession.ts'
 import { TlsNet } from '../base/platform/tls/cluster-net.ts'
 import type { Expiry } from '../base/platform/tls/expiry.ts'
 import { ListenError } from './listen-error.ts'
@@ -31,6 +39,8 @@ export interface OpenCluster {
   readonly clusterId: string
   /** Where other nodes connect to this node. */
   readonly address: string
+  /** Resolves with a `KeyReplacedError`. Undefined: the node has no key. */
+  readonly failed?: Promise<Error>
   /** Undefined: the node runs no stand-ins. */
   readonly tunnels: Tunnels | undefined
   /** When the certificate of this node expires, in Unix time. It is renewed before. */
@@ -69,6 +79,7 @@ export async function openCluster(config: ClusterConfig, context: ClusterHost): 
   const directory = config.directory === undefined ? undefined : new ClusterDirectory(config.directory)
   const identityOptions = { node: config.node, directory, joinToken, join, data, log }
   const identity = await openNodeIdentity(identityOptions)
+  if (data !== undefined) checkReplacedKey(data, identity)
   let expiries = identityExpiries(identity, data)
   const certifiedNodes = directory?.nodes()
   const keys: NodeKeys = new NodeKeys(identityOptions, identity, {
@@ -78,7 +89,12 @@ export async function openCluster(config: ClusterConfig, context: ClusterHost): 
       expiries = identityExpiries(fresh, data)
     },
   })
-  const net = new TlsNet({ identity, directory, reportKeys: (apply) => keys.report(apply), log })
+  const { promise: failed, resolve: fail } = Promise.withResolvers<Error>()
+  const keyReplaced = (): void => {
+    fail(new KeyReplacedError())
+    if (data !== undefined) attempt(() => recordReplacedKey(data, keys.identity))
+  }
+  const net = new TlsNet({ identity, directory, reportKeys: (apply) => keys.report(apply), keyReplaced, log })
   const port = await net
     .listen(listen, (stream, peer) => node.links.accept(stream, peer))
     .catch((error: unknown) => {
@@ -110,6 +126,7 @@ export async function openCluster(config: ClusterConfig, context: ClusterHost): 
     node,
     clusterId,
     address,
+    failed,
     tunnels: store.replica && new Tunnels(node, host.clock),
     certificateExpiresMs: () => expiryOf(keys.identity),
     expiries: () => expiries,

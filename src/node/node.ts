@@ -14,7 +14,7 @@ import type { FleetBroker } from '../fleet/fleet-broker.ts'
 import type { Observer } from '../clients/monitoring/observer.ts'
 import type { ReloadEffects } from '../broker/reload-effects.ts'
 import type { Config } from './config/config.ts'
-import type { DiskError, Host, Log } from '../base/host.ts'
+import type { Host, Log } from '../base/host.ts'
 import type { OpenHasher } from './access.ts'
 import { loadAdminRoutes, NodeAdmin } from './admin.ts'
 import type { StandIn } from './cluster.ts'
@@ -132,8 +132,9 @@ export class RunningNode {
   readonly broker: FleetBroker
   /** The data directory; undefined: nothing is stored. */
   readonly data: string | undefined
-  /** Resolves when the disk has failed, or with a ReplicaError when the node was replaced. All clients are disconnected then, and the process should end. */
-  readonly failed: Promise<DiskError>
+  /** Resolves when the disk has failed, with a ReplicaError when the node was replaced, or with a ClusterIdentityError
+   * when its cluster key was. All clients are disconnected then, and the process should end. */
+  readonly failed: Promise<Error>
   /** Resolves when the node has left its cluster for good. The process should end then. */
   readonly left: Promise<void>
   listeners: readonly { readonly url: string }[] = []
@@ -167,7 +168,7 @@ export class RunningNode {
     this.#options = options
     this.#parts = parts
     this.data = parts.data
-    this.failed = parts.failed
+    this.failed = parts.cluster?.failed ? Promise.race([parts.failed, parts.cluster.failed]) : parts.failed
     this.left = new Promise((resolve) => (this.#leave = resolve))
     const admission = (this.#connectionRates = new ConnectionRates(config.connectionRates))
     const pending = (this.#pending = new PendingConnections({
@@ -294,7 +295,11 @@ export class RunningNode {
       if (isReplaced && this.#parts.standIn) return
       replication?.reportDisplacement()
       const what = isReplaced ? 'this node was replaced' : 'the disk has failed'
-      this.#host.log.error({ err: error }, `${what}: all clients are disconnected, as nothing can be stored`)
+      const text =
+        error.name === 'ClusterIdentityError'
+          ? 'the cluster key was replaced: all clients are disconnected, as users and ACL rules may be outdated'
+          : `${what}: all clients are disconnected, as nothing can be stored`
+      this.#host.log.error({ err: error }, text)
       void this.#clientListeners.close()
       this.#clientListeners.disconnectAll()
     })

@@ -2,9 +2,9 @@ const replaceKey =
   'copy the current cluster directory to it or run godwit cluster join there with a new token, and start it again'
 
 const remedies = {
-  // Neither node can verify the key of the other, so neither knows which of them is outdated.
+  // An outdated node stops by itself, unless the key was rotated by 0.9.0, or in two copies of the directory.
   'other-key':
-    'one of the two nodes has missed a key rotation, and serves its clients with outdated users and ACL rules. To see which, ' +
+    'one of the two nodes has missed a key rotation. To see which, ' +
     `run godwit cluster rotate-key status where the key was rotated. Stop the outdated node, ${replaceKey}`,
   'other-cluster':
     'check the address, and give all nodes copies of one cluster directory: each godwit cluster init creates a separate cluster',

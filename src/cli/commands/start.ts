@@ -175,6 +175,7 @@ async function throwIfFailed(node: RunningNode): Promise<void> {
   const failed = await Promise.race([node.failed, Promise.resolve()])
   if (failed?.name === 'ReplicaError')
     throw new CliError(Exit.failure, `this broker was replaced: ${escapeControls(failed.message)}. ${afterReplacement}`)
+  if (failed?.name === 'ClusterIdentityError') throw failed
   if (failed) throw new CliError(Exit.failure, `the disk has failed: ${failed.message}`)
 }
 

@@ -8,7 +8,6 @@ import { identity, TestNode } from '../../base/platform/identity/test-cluster.ts
 import { godwit } from '../../cli/godwit.ts'
 import { Cluster, Node } from '../../support/cluster.ts'
 import { freePort, temporary } from '../../support/program.ts'
-import { pollTimeoutMs } from '../../support/timeouts.ts'
 
 test(
   'nodes with a directory, a copy and a token reject the old key after a rotation',
@@ -54,14 +53,10 @@ test(
   },
 )
 
-test.for([
-  ['prepare', 'uses a different cluster key'],
-  // It trusts both keys, so only the other node rejects the link.
-  ['switch', "rejects this node's certificate"],
-] as const)(
-  'a node that was stopped before %s returns with the old key: both nodes name the cause',
+test.for(['prepare', 'switch'] as const)(
+  'a node that was stopped before %s returns with the old key: it stops, and the other one runs on',
   { timeout: 300_000 },
-  async ([missed, seenByOutdated]) => {
+  async (missed) => {
     const cluster = await Cluster.start(['a'])
     const a = cluster.node('a')
     const folder = temporary()
@@ -82,24 +77,19 @@ test.for([
     await b.stop()
     for (const step of rotationSteps.slice(rotationSteps.indexOf(missed)))
       expect(await rotate(step, '--without', 'b')).toMatchObject({ code: 0 })
-    await b.start()
+    const failedStart = async (): Promise<string> => {
+      await b.start().catch(() => {})
+      const { code, err } = await b.program.ended()
+      expect(code).not.toBe(0)
+      return err
+    }
+    expect(await failedStart()).toContain('this node has missed a key rotation')
+    expect(await godwit(['status', '--data', a.data])).toMatchObject({ code: 0 })
 
-    for (const [node, cause] of [
-      [a, 'uses a different cluster key'],
-      [b, seenByOutdated],
-    ] as const)
-      for (const command of ['check alarms', 'cluster status', 'doctor']) {
-        const printed = async (): Promise<string> => {
-          const { out, err } = await godwit([...command.split(' '), '--data', node.data])
-          return (out + err).replace(/\s+/g, ' ')
-        }
-        await expect.poll(printed, { timeout: pollTimeoutMs, interval: 500 }).toContain(cause)
-        const text = await printed()
-        expect(text).toContain('rotate-key status')
-        expect(text).not.toContain('cluster evict')
-      }
-
-    await b.stop()
+    // It needs no second proof.
+    await a.stop()
+    expect(await failedStart()).toContain('replaced-key')
+    await a.start()
     copyDirectory()
     await b.start()
     await cluster.untilConnected()

@@ -13,7 +13,7 @@ import {
 import type { Name } from '@peculiar/x509'
 import type { PeerCertificate } from '../../host.ts'
 import { dayMs } from '../../util/units.ts'
-import { attempt } from '../../util/attempt.ts'
+import { attempt, parseJson } from '../../util/attempt.ts'
 import { lazyModule } from '../process/descriptors.ts'
 import { parseAuthorities } from './authorities.ts'
 import { authorityUri, nodeUri } from './cluster-names.ts'
@@ -41,10 +41,20 @@ export function newKey(): string {
   return privateKey.export({ type: 'pkcs8', format: 'pem' })
 }
 
+/** An extension with a list of `Successor`, as JSON. The arc 2.25 is for UUIDs, and needs no registration. */
+const successionOid = '2.25.28149281876593259956754327125190036050'
+
+/** A public key (SPKI), and its signature by the key that it replaces. Both are in base64. See succession.ts. */
+export type Successor = readonly [publicKey: string, signature: string]
+
 /** Creates the certificate authority of a cluster, which can only sign certificates of nodes. */
-export async function makeAuthority(clusterId: string, nowMs: number, nameSuffix = ''): Promise<CertificatePair> {
+export async function makeAuthority(
+  clusterId: string,
+  nowMs: number,
+  nameSuffix = '',
+  { key = newKey(), succession }: { readonly key?: string; readonly succession?: readonly Successor[] } = {},
+): Promise<CertificatePair> {
   const x509 = await load()
-  const key = newKey()
   const privateKey = await imported(key)
   const publicKey = await importedPublic(createPrivateKey(key))
   const certificate = await x509.X509CertificateGenerator.createSelfSigned({
@@ -59,9 +69,18 @@ export async function makeAuthority(clusterId: string, nowMs: number, nameSuffix
       new x509.KeyUsagesExtension(x509.KeyUsageFlags.keyCertSign | x509.KeyUsageFlags.cRLSign, true),
       new x509.SubjectAlternativeNameExtension([{ type: 'url', value: authorityUri(clusterId) }]),
       await x509.SubjectKeyIdentifierExtension.create(publicKey),
+      ...(succession ? [new x509.Extension(successionOid, false, Buffer.from(JSON.stringify(succession)))] : []),
     ],
   })
   return { certificate: pem(certificate), key }
+}
+
+/** What the certificate (PEM) of an authority claims about the keys before it. A stranger's entries may have any form. */
+export async function successionOf(certificate: string): Promise<readonly Successor[]> {
+  const x509 = await load()
+  const value = attempt(() => new x509.X509Certificate(certificate).getExtension(successionOid)?.value)
+  const list = value && parseJson(Buffer.from(value).toString())
+  return Array.isArray(list) ? (list as Successor[]) : []
 }
 
 /** Issues a certificate (PEM) for the node and its public key. */

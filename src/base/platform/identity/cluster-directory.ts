@@ -5,10 +5,11 @@ import { isSystemEntry } from '../files/system-entries.ts'
 import { isWriteDenied } from '../files/write-access.ts'
 import { attempt } from '../../util/attempt.ts'
 import { signAuthorities } from './authorities.ts'
-import { type CertificatePair, issue, makeAuthority } from './certificates.ts'
+import { type CertificatePair, issue, makeAuthority, newKey } from './certificates.ts'
 import { certificateOwner, isNodeName } from './cluster-names.ts'
 import { isSignedBy, makeToken, parseToken } from './join-token.ts'
 import { ClusterIdentityError, claimFile, makeSecretFolder, readSecret, writeSecret } from './secret-files.ts'
+import { withSuccessor } from './succession.ts'
 
 export const fileNames = {
   certificate: 'ca.pem',
@@ -125,6 +126,15 @@ export class ClusterDirectory {
   /** The signature of `authorities`. */
   signature(): string {
     return signAuthorities(this.authorities, this.#key)
+  }
+
+  /** Creates the authority that a key rotation changes to. */
+  async makeSuccessor(): Promise<CertificatePair> {
+    const key = newKey()
+    const succession = await withSuccessor({ certificate: this.certificate, key: this.#key }, createPublicKey(key))
+    const nowMs = Date.now()
+    // TLS finds an issuer by its name, so the two authorities need different ones.
+    return makeAuthority(this.clusterId, nowMs, ` ${nowMs}`, { key, succession })
   }
 
   /** The nodes that got a certificate, by name. */

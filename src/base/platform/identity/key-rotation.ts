@@ -1,6 +1,5 @@
 import { X509Certificate } from 'node:crypto'
 import { join } from 'node:path'
-import { makeAuthority } from './certificates.ts'
 import { ClusterDirectory, fileNames, type Rotation, writeAuthority, writeJoinSecret } from './cluster-directory.ts'
 import { isConfirmed, KeySurvey, type MemberKeys } from './key-survey.ts'
 import { keepingAccess, removeSecret, writeSecret } from './secret-files.ts'
@@ -110,10 +109,8 @@ function checkExclusion(name: string, members: readonly MemberKeys[], isSwitched
 }
 
 async function writeStep(directory: ClusterDirectory, step: RotationStep): Promise<void> {
-  const { root, clusterId, rotation } = directory
-  const nowMs = Date.now()
-  // TLS finds an issuer by its name, so the two authorities need different ones.
-  const { certificate, key } = rotation ?? (await makeAuthority(clusterId, nowMs, ` ${nowMs}`))
+  const { root, rotation } = directory
+  const { certificate, key } = rotation ?? (await directory.makeSuccessor())
   // First, because running nodes issue no certificates between its change and their applying the step.
   writeJoinSecret(root)
   if (step === 'finish') return writeAuthority(root, { certificate, key })

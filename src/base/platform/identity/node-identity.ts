@@ -9,6 +9,7 @@ import { certificateOwner } from './cluster-names.ts'
 import { fetchCertificate, findAuthority, JoinError } from './join-client.ts'
 import { parseToken } from './join-token.ts'
 import { ClusterIdentityError, makeSecretFolder, readSecret, writeSecret } from './secret-files.ts'
+import { issuerIdOf, KeyReplacedError } from './succession.ts'
 
 /** Name and certificate of a node. Texts are PEM. */
 export interface NodeIdentity {
@@ -39,6 +40,7 @@ export interface IdentityOptions {
  *   cluster/node-key.pem    private key, created here and never sent
  *   cluster/node.pem        certificate of the node
  *   cluster/ca.pem          certificate of the authority
+ *   cluster/replaced-key    names an authority that a rotation has replaced
  *
  * @param current the identity in use; it is returned unless it needs a renewal
  * @throws ClusterIdentityError, JoinError
@@ -174,7 +176,19 @@ async function fetchIdentity(
   return { clusterId: authorityOf(authority, 'the answer'), node, certificate, key, authority }
 }
 
-const files = { key: 'node-key.pem', certificate: 'node.pem', authority: 'ca.pem' } as const
+/** Keeps later starts with this key from serving clients, even if no other node is reachable then. @throws ClusterIdentityError */
+export function recordReplacedKey(data: string, { authority }: NodeIdentity): void {
+  writeSecret(join(folderOf(data), files.replaced), `${issuerIdOf(authority)}\n`)
+}
+
+/** @throws KeyReplacedError */
+export function checkReplacedKey(data: string, { authority }: NodeIdentity): void {
+  const file = join(folderOf(data), files.replaced)
+  if (readSecret(file)?.trim() === issuerIdOf(authority))
+    throw new KeyReplacedError(`. If the whole cluster has returned to the old key, remove ${file}`)
+}
+
+const files = { key: 'node-key.pem', certificate: 'node.pem', authority: 'ca.pem', replaced: 'replaced-key' } as const
 
 function folderOf(data: string): string {
   return join(resolve(data), 'cluster')

@@ -8,6 +8,7 @@ import { certificateOwner } from '../identity/cluster-names.ts'
 import { answerJoin, type KeyReporter } from '../identity/join-server.ts'
 import { alpn } from '../identity/join-wire.ts'
 import type { NodeIdentity } from '../identity/node-identity.ts'
+import { provesReplacement } from '../identity/succession.ts'
 import { linkFault, LinkFaultError } from '../../util/link-fault.ts'
 import { LogThrottle } from '../../util/log-throttle.ts'
 import { SocketStream } from '../net/socket-stream.ts'
@@ -21,6 +22,8 @@ export interface TlsNetOptions {
   readonly directory: ClusterDirectory | undefined
   /** Responds to `godwit cluster rotate-key`. */
   readonly reportKeys?: KeyReporter
+  /** A peer has proved that a key rotation has replaced the authority of this node. May be repeated. */
+  readonly keyReplaced?: () => void
   readonly log: Log
   /** Time limit for the TCP connection. The default allows one retransmission of the SYN. */
   readonly connectMs?: number
@@ -36,6 +39,8 @@ interface Peer {
 
 /** Most handshakes and certificate requests at the same time; further connections are closed. */
 const maxHandshakes = 256
+/** The certificate of a node, and the two authorities of a key rotation. */
+const maxChain = 3
 
 /**
  * Links between nodes as TLS 1.3 streams. Both ends must have a certificate of the cluster's authority, which contains the
@@ -43,6 +48,7 @@ const maxHandshakes = 256
  */
 export class TlsNet implements Net {
   readonly #reportKeys: KeyReporter | undefined
+  readonly #keyReplaced: (() => void) | undefined
   readonly #log: Log
   readonly #connectMs: number
   readonly #handshakeMs: number
@@ -54,10 +60,19 @@ export class TlsNet implements Net {
   #directory: ClusterDirectory | undefined
   #server: Server | undefined = undefined
 
-  constructor({ identity, directory, reportKeys, log, connectMs = 1500, handshakeMs = 5000 }: TlsNetOptions) {
+  constructor({
+    identity,
+    directory,
+    reportKeys,
+    keyReplaced,
+    log,
+    connectMs = 1500,
+    handshakeMs = 5000,
+  }: TlsNetOptions) {
     this.#identity = identity
     this.#directory = directory
     this.#reportKeys = reportKeys
+    this.#keyReplaced = keyReplaced
     this.#log = log
     this.#connectMs = connectMs
     this.#handshakeMs = handshakeMs
@@ -93,8 +108,10 @@ export class TlsNet implements Net {
       timer = setTimeout(late('no TLS handshake'), this.#handshakeMs)
     })
     socket.once('secureConnect', () => {
-      const peer = this.#peerOf(socket)
-      if (peer === undefined || socket.alpnProtocol !== alpn.link) return void socket.destroy(this.#rejectionOf(socket))
+      const certificate = this.#certificateOf(socket)
+      const peer = this.#peerOf(socket, certificate)
+      if (peer === undefined || socket.alpnProtocol !== alpn.link)
+        return void socket.destroy(this.#rejectionOf(socket, certificate))
       clearTimeout(timer)
       socket.off('close', fail)
       this.#open(socket, peer, opened)
@@ -170,7 +187,7 @@ export class TlsNet implements Net {
   }
 
   #accept(socket: TLSSocket, accept: (stream: ByteStream, node: string) => StreamEvents): void {
-    const peer = this.#peerOf(socket)
+    const peer = this.#peerOf(socket, this.#certificateOf(socket))
     if (socket.alpnProtocol === alpn.join) {
       const context = { peer: peer?.node, directory: this.#directory, reportKeys: this.#reportKeys, log: this.#log }
       return void answerJoin(socket, context)
@@ -194,19 +211,31 @@ export class TlsNet implements Net {
     this.#throttle.log(`${remote} ${why}`, (more) => this.#log[level]({ remote, why, ...more }, message))
   }
 
+  /** The peer's certificate, not verified yet. Also checks whether it shows that this node has missed a key rotation. */
+  #certificateOf(socket: TLSSocket): X509Certificate | undefined {
+    const chain: X509Certificate[] = []
+    for (let at = socket.getPeerX509Certificate(); at && chain.length < maxChain; at = at.issuerCertificate)
+      chain.push(at)
+    const { authority } = this.#identity
+    provesReplacement(chain, authority).then(
+      // This node may have applied a step of the rotation meanwhile.
+      (isProved) => isProved && this.#identity.authority === authority && this.#keyReplaced?.(),
+      (error: Error) => this.#logFailure(socket, "a peer's certificate could not be read", error.message),
+    )
+    return chain[0]
+  }
+
   /** Undefined when the peer is not a node of this cluster. */
-  #peerOf(socket: TLSSocket): Peer | undefined {
-    const certificate = socket.authorized ? socket.getPeerX509Certificate() : undefined
+  #peerOf(socket: TLSSocket, certificate: X509Certificate | undefined): Peer | undefined {
     // The handshake may have begun before a key rotation withdrew an authority.
-    if (!certificate || !isTrustedBy(certificate, this.#identity.authority)) return undefined
+    if (!socket.authorized || !certificate || !isTrustedBy(certificate, this.#identity.authority)) return undefined
     const { clusterId, node } = certificateOwner(certificate) ?? {}
     return clusterId === this.#identity.clusterId && node !== undefined ? { node, certificate } : undefined
   }
 
   /** Why a dialled server is not accepted. The names in its certificate are not verified. */
-  #rejectionOf(socket: TLSSocket): Error {
+  #rejectionOf(socket: TLSSocket, certificate: X509Certificate | undefined): Error {
     const foreign = 'the server at that address is not a node of this cluster'
-    const certificate = socket.getPeerX509Certificate()
     const owner = certificate && certificateOwner(certificate)
     if (!certificate || owner?.node === undefined) return new Error(foreign)
     if (owner.clusterId !== this.#identity.clusterId)
