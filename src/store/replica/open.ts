@@ -14,6 +14,7 @@ import {
 } from './database.ts'
 import { isHeldByStart, yieldToStandIn } from './failed-start.ts'
 import { type CopyRelation, type DirectoryState, historyOf, relationOf, sharedLogEnd, withBranch } from './history.ts'
+import { awaitLease, mayBeRunning } from './lease-wait.ts'
 import { filesToKeep, filesToReuse, noSpaceError } from './old-store.ts'
 import { call, pause, type Procedure } from './procedure.ts'
 import { leaseMs, type FolderProgress, type ReplicaContext, Replicator, retryMs } from './replicator.ts'
@@ -57,7 +58,7 @@ export interface OpenOptions extends ReplicaContext, Pick<Claim, 'standIn' | 'ad
  *   folder             copy (see `CopyRelation`)   result
  *   any                none                        the folder is copied
  *   empty              of another cluster          an error: two clusters have the same schema and names of nodes
- *   empty              has files                   the folder is restored, and a running owner is fenced
+ *   empty              has files                   the folder is restored, unless its owner still runs; see `awaitLease`
  *   replicated         contained                   the copy is continued
  *   replicated         replaced                    the folder is restored, unless the copy is in use; see `filesToKeep`
  *   replicated         newer, diverged             an error: either of them may be the right one
@@ -109,6 +110,10 @@ export function* openReplica(options: OpenOptions): Procedure<Replicator> {
     if (mayYield && !database.showsConnection && found && found.holder !== own.holder && isHeldByStart(found)) {
       mayYield = false
       yield* yieldToStandIn({ host, database, ask: (start) => ask(options, start) }, found)
+      continue
+    }
+    if (standIn === undefined && found && found.holder !== own.holder && mayBeRunning(found, restores)) {
+      yield* awaitLease(host, found, restores, () => ask(options, (done) => database.read(node, done)))
       continue
     }
     if (restores && (!isPrepared || found!.storeId !== folder.storeId)) {

@@ -1,4 +1,5 @@
 import { describe, expect, test } from 'vitest'
+import { leaseMs } from '../../../src/store/replica/replicator.ts'
 import { Collections } from '../../../src/coordination/collections/collections.ts'
 import { type Definition, queueDefaults, streamDefaults } from '../../../src/destinations/definition.ts'
 import { copiedFolders } from '../../../src/store/replica/watched-disk.ts'
@@ -143,10 +144,37 @@ describe('a start', () => {
     expect(names.map((name) => after.of(name).get('key'))).toEqual(rows)
   })
 
-  test('fences the owner within a second, which returns only after its replacement has stopped', () => {
+  test('refuses a second broker while the first one renews its lease', () => {
     const { site, a } = loaded()
+    replace(site)
+    const b = site.machine('b')
+    expect([b.exits, b.folder.marker]).toEqual([[expect.stringContaining('in use by a running broker')], undefined])
+    site.load(10)
+    site.deliver()
+    expect(a.exits).toEqual([])
+  })
+
+  test.each([
+    ['stop', 0, 1000],
+    ['crash', leaseMs.serving - 1000, leaseMs.serving + 1000],
+  ] as const)('replaces a broker after a %s', (end, leastMs, mostMs) => {
+    const { site, a } = loaded()
+    site.run(leaseMs.serving)
+    if (end === 'stop') a.stop()
+    else site.crash('a')
+    site.until(() => !a.isRunning)
     const startMs = site.time.now()
     replace(site)
+    expect(site.time.now() - startMs).toSatisfy((ms: number) => ms >= leastMs && ms < mostMs)
+    site.deliver()
+  })
+
+  test('fences an owner whose lease has ended, which returns only after its replacement has stopped', () => {
+    const { site, a, database } = loaded()
+    database.cut.add('a')
+    replace(site)
+    database.cut.clear()
+    const startMs = site.time.now()
     site.until(() => !a.isRunning)
     expect(site.time.now() - startMs).toBeLessThan(1000)
     site.boot('a')
