@@ -12,6 +12,7 @@ import { Creation } from './creation/creation.ts'
 import { EarlyMessages } from './creation/early-messages.ts'
 import { PendingStreams } from './creation/pending-streams.ts'
 import { DeclaredQueues } from './declared-queues.ts'
+import { allowsQos0, qos0NotAllowed } from './qos0-consumers.ts'
 import { declarationOf, type Definition, type Definitions, isTemporary } from './definition.ts'
 import { FormerFilters } from './former-filters.ts'
 import { ProducerSequences } from './log/producer-sequences.ts'
@@ -351,6 +352,7 @@ export class Destinations {
   /** Before a destination is created or gets a consumer. @returns a warning @throws MqttError */
   #check(request: AttachRequest): string | undefined {
     const definition = this.hosted.get(request.address)?.state.definition ?? this.configured.get(request.address)
+    if (request.competesWithQos0 && !allowsQos0(definition)) throw qos0NotAllowed
     if (!definition && request.create !== undefined) checkTenantLimit(this.#parts, this.hosted, request)
     return definition && this.consumerFilters.check(request, definition)?.slice(0, maxWarningChars)
   }

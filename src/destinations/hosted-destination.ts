@@ -17,6 +17,7 @@ import type { KnownReaders } from './stream/known-readers.ts'
 import { OutputBuffer } from './buffer/output-buffer.ts'
 import { WorkQueue } from './queue/work-queue.ts'
 import { baseAddress, destinationKey, filtersOf, partitionTopic, shownAddress, topicOfAddress } from './address.ts'
+import { allowsQos0 } from './qos0-consumers.ts'
 import { declarationOf, type Definition, isTemporary } from './definition.ts'
 import { withTopicFields } from './kafka-topic.ts'
 import { convertClientQueue } from './older-formats/client-queues.ts'
@@ -223,6 +224,8 @@ export class HostedDestination extends InternalSubscriber {
     formerFilters.changed(this)
     destination.logs[0]!.gaps = this.state.gaps ?? []
     this.shares.take()
+    // Each consumer attaches again, and is checked again.
+    if (allowsQos0(destination.definition) && !allowsQos0(definition)) this.attachments.interrupt()
     if (JSON.stringify(definition) !== JSON.stringify(destination.definition)) destination.configure(definition)
     if (JSON.stringify(this.#row) !== JSON.stringify(states.get(address))) states.set(address, this.#row)
     const filters = [...filtersOf(address, definition), ...this.bindings.filters.keys()]

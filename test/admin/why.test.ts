@@ -261,8 +261,8 @@ const situations: readonly Situation[] = [
   },
   {
     name: 'the retained limit',
-    answer: 'yes',
-    text: 'at once',
+    answer: 'no',
+    text: 'the limit for retained messages is reached',
     limits: { retainedMessages: 0 },
     message: { retain: true },
     prepare: (hand) => subscriber(hand, '#', 1),

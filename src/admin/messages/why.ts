@@ -124,7 +124,7 @@ function* publishChecks(broker: Broker, publisher: Session, message: Message): G
     yield {
       check: 'retain',
       result: 'note',
-      found: `it would be delivered but not retained: ${refusal.limit} is reached`,
+      found: `unless it is rejected, it is delivered but not retained, and deletes the topic's value: ${refusal.limit} is reached`,
     }
   const durability = broker.publishing.router.durabilityOf(topic, connection?.durability)
   if (qos > 0 && store.hasDisk)

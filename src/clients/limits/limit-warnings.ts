@@ -1,4 +1,5 @@
 import type { Clock, Log } from '../../base/host.ts'
+import { retainedLimitKey } from './retained-limit.ts'
 import type { Message } from '../../base/message/message.ts'
 import { explainDenial, receivingNeeds } from '../access/rules/denial.ts'
 import { ClientPermissions } from '../access/rules/permissions.ts'
@@ -107,12 +108,12 @@ export class LimitWarnings {
     })
   }
 
-  consumesWithQos0({ clientId }: Session, address: string): void {
-    this.#consumers.log(`qos 0 ${clientId}`, (more) => {
-      const text =
-        'a consumer has subscribed with QoS 0: messages that it receives but does not process are lost; use QoS 1'
-      this.#parts.log.warn({ client: clientIdOf(clientId), address, ...more }, text)
-    })
+  qos0ConsumerRejected(clientId: string, address: string): void {
+    const text = 'a consumer receives nothing, because its stored subscription has QoS 0'
+    this.#parts.events.subscriptionWarning(clientId, address, text)
+    this.#consumers.log(`qos 0 ${clientId}`, (more) =>
+      this.#parts.log.warn({ client: clientIdOf(clientId), address, remedy: remedies.consumerQos, ...more }, text),
+    )
   }
 
   unacknowledged(clientId: string, messages: number): void {
@@ -149,12 +150,10 @@ export class LimitWarnings {
   }
 
   #retainedLimit(message: Message, tenant: PublisherTenant | undefined): string {
-    const { retained, tenants, memory, sessions } = this.#parts
+    const { retained, memory, sessions } = this.#parts
     if (memory.refusesNew) return 'memory.limitBytes'
     if (sessions.clusterRoom.lacksRoomFor(message, retained)) return sessions.clusterRoom.key
     const refusal = retained.refusal(message, tenant?.limits.retained)
-    if (refusal === undefined) return diskLimit
-    const { limit, isQuota } = refusal
-    return `${isQuota ? tenants.keyOf(tenant!.name) : 'limits'}.${limit}`
+    return refusal === undefined ? diskLimit : retainedLimitKey(this.#parts, refusal, tenant)
   }
 }

@@ -210,6 +210,8 @@ export class ConsumePort {
         feed.refresh()
         this.#countGrowth(own, feed, size)
         if (feed.noticeDeletion()) this.#deleted(own.client, feed)
+        if (feed.noticeQos0Refusal())
+          this.#parts.warnings.qos0ConsumerRejected(feed.request.client, feed.request.address)
       }
       if (own.cancelled.size > 0 && !own.isFreeing) this.#freeEnded(own)
     }

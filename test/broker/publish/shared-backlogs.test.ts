@@ -60,7 +60,7 @@ describe.each([
         ['disk', 1, persistent, 2],
         ['disk', 2, persistent, 2],
         ['disk', 1, {}, 1],
-        ['disk', 2, {}, 0],
+        ['disk', 2, {}, 1],
         ['memory', 2, {}, 2],
       ] as const,
       2,
@@ -74,6 +74,33 @@ describe.each([
     cluster.run(500)
     expect(member.texts).toEqual(numbers(300))
     expect([broker().pending, broker().ledger.lostTotal]).toEqual([0, 0])
+    audit()
+  })
+
+  test.each([persistent, {}])('a member with QoS 0 gets only new messages: %o', (wanted) => {
+    const { cluster, old, live, publish, audit } = setUp(node)
+    old('old').disconnect()
+    publish(numbers(300))
+    const careless = live('careless', wanted, 0)
+    cluster.run(2000)
+    publish(['new'])
+    const careful = live('careful', persistent, 1)
+    cluster.run(2000)
+    expect([careless.texts, careful.texts]).toEqual([['new'], numbers(300)])
+    audit()
+  })
+
+  test('the backlog of an ending session passes over a member with QoS 0', () => {
+    const { cluster, old, live, publish, audit } = setUp(node)
+    old('old').disconnect()
+    publish(numbers(100))
+    live('careful', persistent, 1).disconnect()
+    const careless = live('careless', {}, 0)
+    cluster.client('a', 'old')
+    cluster.run(2000)
+    const careful = live('careful', persistent, 1, [])
+    cluster.run(500)
+    expect([careless.texts, careful.texts]).toEqual([[], numbers(100)])
     audit()
   })
 

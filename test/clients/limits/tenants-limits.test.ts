@@ -139,7 +139,8 @@ test('delivers retained messages above the limit without retaining them; clearin
     ['b', 'x', 2],
     ['c', 'x', 2],
     ['b', 'y', 2],
-    ['b', 'x'.repeat(900), 2],
+    ['b', 'x'.repeat(900), 1],
+    ['b', 'y', 2],
     ['a', '', 1],
     ['c', 'x', 2],
   ] as const) {

@@ -86,7 +86,9 @@ describe.each(Object.entries(variants))('above the retained limit, with %s', (_,
     fill()
     pair.world.run(2000)
     const there = pair.watch('there')
-    pair.publish(side, 't/a', 'x', 2)
+    // An MQTT 5 client would be rejected.
+    if (side === 'here') pair.world.client('here', 'device', { version: 4 }).publish('t/a', 'x', 2, { retain: true })
+    else pair.publish(side, 't/a', 'x', 2)
     pair.world.run(500)
     for (const isFull of [true, false]) {
       pair.cut()
