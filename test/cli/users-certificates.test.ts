@@ -46,9 +46,11 @@ async function brokerOf(yaml: string, place = 'file') {
   )
   const run = (...args: string[]) => godwit([...args, '--config', config], { input: 'x' })
   const open = async (url: string, options: IClientOptions) => {
-    const client = await connectAsync(url, { clean: options.clientId === '', reconnectPeriod: 0, ...options }).catch(
-      () => undefined,
-    )
+    const client = await connectAsync(
+      url,
+      { clean: options.clientId === '', reconnectPeriod: 0, ...options },
+      false,
+    ).catch(() => undefined)
     onTestFinished(() => client?.endAsync(true))
     return client
   }
@@ -84,7 +86,6 @@ describe.each(['file', 'store'])('users in the %s', (place) => {
     for (const [{ code, err }, text] of [
       [await users('add', 'lamp'), 'for lamp authenticates as that user'],
       [await users('passwd', 'lamp', '--yes'), 'for lamp still authenticates'],
-      [await users('rm', 'lamp', '--yes'), 'for lamp is not revoked'],
       [await users('import', csv), 'for any of these 3 users authenticates'],
       [await users('import', files.write('more', lines('d', 'e'))), 'for any of these 2 users authenticates'],
       [await run('defs', 'import', files.write('defs.json', definitions), '--yes'), 'for valve authenticates'],
@@ -93,20 +94,30 @@ describe.each(['file', 'store'])('users in the %s', (place) => {
       expect([code, found], err).toEqual([0, Array<unknown>(warnings).fill(expect.stringContaining(text))])
     }
     expect((await users('import', csv)).err).not.toContain('revoke')
+    expect((await users('rm', 'lamp', '--yes')).err.split('revokes the certificates')).toHaveLength(1 + warnings)
   })
 
-  test('rm prints a command that keeps the certificate out after the user has returned', async () => {
+  test('rm keeps the used certificates out after the user has returned, and prints how to undo that', async () => {
     const { users, run, byCertificate } = await brokerOf(withUsersFile, place)
-    const certificate = await datedCertificate('lamp', -1, 300, authority)
-    await users('add', 'lamp')
-    await (await byCertificate('lamp', 'lamp', certificate))!.endAsync()
+    const issue = (name = 'lamp') => datedCertificate(name, -1, 300, authority)
+    const [earlier, last, ofOther] = [await issue(), await issue(), await issue('pump')]
+    for (const name of ['lamp', 'pump']) await users('add', name)
+    for (const used of [earlier, last]) await (await byCertificate('lamp', 'lamp', used))!.endAsync()
+    await (await byCertificate('pump', 'pump', ofOther))!.endAsync()
+    await users('rm', 'lamp', '--dry-run')
+    expect((await run('bans', 'ls', '--no-headers')).out).toBe('')
     const { err } = await users('rm', 'lamp', '--yes')
     await users('add', 'lamp')
-    expect(await byCertificate('lamp', 'other', certificate)).toBeDefined()
-    const ban = await run(.../godwit (bans add .*)/.exec(err)![1]!.split(' '))
-    expect(ban.code, ban.err).toBe(0)
-    expect(await byCertificate('lamp', 'lamp', certificate)).toBeUndefined()
+    for (const used of [earlier, last]) expect(await byCertificate('lamp', 'other', used)).toBeUndefined()
+    expect(await byCertificate('pump', 'pump', ofOther)).toBeDefined()
     expect(await byCertificate('lamp')).toBeDefined()
+    // Only the replacement is in the registry now.
+    expect((await run('devices', 'revoke', 'lamp', '--yes')).err).toMatch(
+      /nothing was revoked.*when the user was removed/,
+    )
+    const undo = await run(.../godwit (bans rm .*)/.exec(err)![1]!.split(' '))
+    expect(undo.code, undo.err).toBe(0)
+    expect(await byCertificate('lamp', 'other', last)).toBeDefined()
   })
 
   test('--migrated removes only the passwords that no device needs', async () => {

@@ -34,7 +34,7 @@ export async function revokeCertificate(
   const gaps = await scans.complete()
   const device = await devices.find(choice)
   const { id, user, tenant } = device
-  const { known, doubts } = await usedCertificatesOf(device, call)
+  const { known, doubts } = await usedCertificatesOf(device, scans, call)
   const [fingerprint] = chosen !== undefined && known.size > 0 ? [chosen] : known.keys()
   const otherAccess = otherAccessOf(device, parts.access())
   if (gaps.length > 0) otherAccess.push(`The registry may lack its latest connection: ${gaps.join('; ')}.`)
@@ -46,7 +46,8 @@ export async function revokeCertificate(
   const others = new Map(known)
   for (const other of known.keys())
     if (other === fingerprint || (await bansOf(other, call)).some(isRevocation)) others.delete(other)
-  if (chosen === undefined && (others.size > 0 || doubts.length > 0)) {
+  // Also if the others are revoked: repeating the request must not ban the replacement.
+  if (chosen === undefined && (known.size > 1 || doubts.length > 0)) {
     const why = 'nothing was revoked, because it is unclear which certificate is meant:'
     const remedy = 'Repeat the request with the fingerprint to revoke (--fingerprint).'
     throw new AdminProblem(409, 'ambiguous-certificate', [why, used, ...doubts, remedy].join(' '))
@@ -74,7 +75,7 @@ export async function revokeCertificate(
   const confirmed = nodes.filter((node) => !unconfirmed.includes(node)).sort()
   const warnings = [
     ...(await sharingOf(device, fingerprint, scans)),
-    ...otherCertificatesOf(device, others),
+    ...otherCertificatesOf(others),
     ...doubts,
     ...otherAccess,
   ]
@@ -96,15 +97,10 @@ function isRevocation({ client, user, address, tenant, expiresAt }: BanItem): bo
 }
 
 /** The certificates of the device that the revocation does not cover. @param others those that are known and not revoked */
-function otherCertificatesOf(device: Device, others: ReadonlyMap<string, string>): string[] {
-  if (others.size > 0)
-    return [
-      `The revocation does not cover ${certificatesText(others)}. To revoke another certificate, repeat the request with its fingerprint (--fingerprint).`,
-    ]
-  const { firstConnectMs = Infinity, certificateFromMs = 0 } = device
-  if (firstConnectMs >= certificateFromMs) return []
+function otherCertificatesOf(others: ReadonlyMap<string, string>): string[] {
+  if (others.size === 0) return []
   return [
-    `The device first connected before this certificate became valid. The registry has no other valid certificate for it, but lacks any that it used up to its last connection to godwit 0.8.0 or older. ${banByFile}.`,
+    `The revocation does not cover ${certificatesText(others)}. To revoke another certificate, repeat the request with its fingerprint (--fingerprint).`,
   ]
 }
 

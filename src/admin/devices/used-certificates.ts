@@ -4,6 +4,7 @@ import type { SessionSummary } from '../api/sessions.ts'
 import { Reason, reasonName } from '../../base/message/reason.ts'
 import { timeText } from '../../base/platform/host.ts'
 import type { Device } from '../../fleet/devices/device.ts'
+import type { DeviceScans } from './scans.ts'
 import { maxEarlierCertificates } from '../../fleet/devices/row.ts'
 
 /** A stolen unit and its replacement are the same device, and either can have connected last. */
@@ -14,8 +15,8 @@ export interface UsedCertificates {
   readonly doubts: readonly string[]
 }
 
-/** The certificate that a device last used, its unexpired earlier ones, and those of its connections on all nodes. */
-export async function usedCertificatesOf(device: Device, call: ApiCall): Promise<UsedCertificates> {
+/** The certificate that a device last used, its unexpired earlier ones, and those of its user's other devices and connections. */
+export async function usedCertificatesOf(device: Device, scans: DeviceScans, call: ApiCall): Promise<UsedCertificates> {
   const { id, user, tenant, certificateFingerprint: last, earlierCertificates, lastDisconnect } = device
   const known = new Map<string, string>()
   const doubts = new Set<string>()
@@ -34,8 +35,19 @@ export async function usedCertificatesOf(device: Device, call: ApiCall): Promise
     doubts.add(
       `A connection from ${lastDisconnect.remote} with the same client ID was taken over, and its certificate may not be recorded.`,
     )
+  const { firstConnectMs = Infinity, certificateFromMs = 0 } = device
+  if (known.size === 1 && firstConnectMs < certificateFromMs)
+    doubts.add(
+      'The device first connected before this certificate became valid. Its earlier one has expired, or is not recorded because godwit 0.8.0 or older accepted it.',
+    )
   // Only the name of a user can stand for several clients.
   if (id !== user || device.naming === 'topic') return { known, doubts: [...doubts] }
+  for (const [fingerprint, { device: other }] of await certificatesOfUser(user, scans))
+    if (!known.has(fingerprint)) known.set(fingerprint, `device ${JSON.stringify(other)}`)
+  // The registry has forgotten the devices of an earlier user with this name.
+  for (const { fingerprint, reason } of (await call(api.bans.list, { search: removalReason(user) })).items)
+    if (fingerprint !== undefined && reason === removalReason(user) && !known.has(fingerprint))
+      known.set(fingerprint, 'revoked when the user was removed')
   const online = { user, tenant, state: 'online', limit: 1000 } as const
   let cursor: string | undefined
   do {
@@ -48,6 +60,28 @@ export async function usedCertificatesOf(device: Device, call: ApiCall): Promise
     cursor = page.next
   } while (cursor !== undefined)
   return { known, doubts: [...doubts] }
+}
+
+/** The certificates that the registry has for the devices of a user, by fingerprint. */
+export async function certificatesOfUser(
+  user: string,
+  scans: DeviceScans,
+): Promise<Map<string, { readonly device: string; readonly expiresMs: number | undefined }>> {
+  const found = new Map<string, { device: string; expiresMs: number | undefined }>()
+  await scans.read({
+    names: [user],
+    visit({ id: device, user: owner, certificateFingerprint: last, certificateExpiresMs, earlierCertificates }) {
+      if (owner !== user) return
+      for (const [fingerprint, expiresMs] of earlierCertificates) found.set(fingerprint, { device, expiresMs })
+      if (last !== undefined) found.set(last, { device, expiresMs: certificateExpiresMs })
+    },
+  })
+  return found
+}
+
+/** The reason of the bans that the removal of a user adds. */
+export function removalReason(user: string): string {
+  return `certificate of the removed user ${user}`
 }
 
 const maxListed = 10

@@ -11,6 +11,7 @@ import { AccessLists } from '../access/lists.ts'
 import { type RuleTestServices, testRules } from '../access/test.ts'
 import { userIn } from '../access/user-in.ts'
 import type { DeviceServices } from '../devices/device-admin.ts'
+import { prepareRevocation } from '../devices/removed-user.ts'
 import type { DeviceScans } from '../devices/scans.ts'
 import { importAttributes } from '../devices/user-attributes.ts'
 import { usersByAuthentication } from '../devices/user-authentication.ts'
@@ -49,7 +50,12 @@ export function accessRoutes(
     addUser: (request) => admin.addUser(request),
     updateUser: (request) => admin.updateUser(request),
     async deleteUser(request) {
+      const { name, dryRun } = request.body
+      // A file that hides the stored user keeps the name.
+      const revokes = !dryRun && !access().users?.has(name) && !access().mosquitto?.has(name)
+      const revoke = revokes ? await prepareRevocation({ scans, access, clock }, name, request.call) : undefined
       const { changed, preview } = await admin.deleteUser(request)
+      await revoke?.()
       if (preview === undefined) return { changed }
       const { messages, lostLetters, unreachable = [] } = await countDelayed(request.call, request.body.name)
       const silent = [...new Set([...(preview.unreachable ?? []), ...unreachable])]

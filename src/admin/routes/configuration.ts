@@ -1,15 +1,23 @@
 import { configContract, logLevelContract } from '../api/configuration.ts'
 import type { ConfigurationControl } from '../configuration.ts'
+import { prepareRevocation, type RemovalParts } from '../devices/removed-user.ts'
 import type { LogLevels } from '../log-levels.ts'
 import { bind, type Route } from '../http/route.ts'
 
 /** The configuration of a node. */
-export function configurationRoutes(configuration: ConfigurationControl): readonly Route[] {
+export function configurationRoutes(configuration: ConfigurationControl, parts: RemovalParts): readonly Route[] {
   return bind(configContract, {
     show: ({ query }) => ({ settings: configuration.settings(query.descriptions) }),
     reload: ({ body }) => configuration.reload(body.dryRun),
     apply: ({ body }) => configuration.apply(body.changes),
-    deleteMissingUsers: ({ body }) => configuration.deleteMissingUsers(body.name, body.dryRun),
+    async deleteMissingUsers({ body: { name, dryRun }, call }) {
+      // Without a users file, a missing user may have lost only its password, see `ignoresPasswordFiles`.
+      const revokes = name !== undefined && !dryRun && parts.access().users !== undefined
+      const revoke = revokes ? await prepareRevocation(parts, name, call) : undefined
+      const deleted = await configuration.deleteMissingUsers(name, dryRun)
+      if (deleted.users > 0) await revoke?.()
+      return deleted
+    },
   })
 }
 

@@ -91,7 +91,7 @@ export function adminRoutes(node: AdminParts): readonly Route[] {
       refusals,
     }),
     ...bind(metricsContract, { read: () => scrape(node) }),
-    ...(node.configuration ? configurationRoutes(node.configuration) : []),
+    ...(node.configuration ? configurationRoutes(node.configuration, { scans, access: node.access, clock }) : []),
     ...(node.logLevels ? logRoutes(node.logLevels) : []),
     ...sessionRoutes(sessions, services, control),
     ...deviceRoutes(services, scans, node.access),

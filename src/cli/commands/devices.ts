@@ -204,8 +204,8 @@ interface RevokeFlags extends OneDeviceFlags {
 const revokeHelp = `
 The certificate is banned on all nodes, for any client ID and user, until "godwit bans rm --fingerprint" lifts the ban.
 The device may be offline. Its password, if it has one, remains valid.
-After a replacement or a renewal, choose with --fingerprint for as long as the earlier certificate is valid.
-Revoke before "godwit users rm" or "godwit devices rm", which remove the fingerprint from the registry.`
+After a replacement or a renewal, choose the certificate with --fingerprint.
+Revoke before "godwit devices rm", which removes the fingerprint from the registry.`
 
 /** `godwit devices revoke ID`. */
 function revokeCommand(io: Io): Command {

@@ -160,6 +160,8 @@ test.for([
   ['client', 'meter', 'meter', 'a restart'],
   ['client', 'meter', 'meter', 'a password'],
   ['client', 'mqttjs_0a1b2c3d', 'mqttjs_4e5f6a7b', 'nothing'],
+  ['client', 'mqttjs_0a1b2c3d', 'meter', 'nothing'],
+  ['client', 'ESP-a1', 'meter', 'nothing'],
   ['user', 'ESP-a1', 'ESP-b2', 'a restart'],
 ] as const)(
   'a replacement does not hide the certificate of an offline unit (by %s: %s, %s, with %s between)',
@@ -191,7 +193,8 @@ test.for([
     await devices.revoke('meter', { fingerprint })
     await expect(connect(stolen, { clientId: 'any' })).rejects.toMatchObject(banned)
     await report(replacement, { clientId: other })
-    const next = await devices.revoke('meter')
+    await expect(devices.revoke('meter')).rejects.toThrow('nothing was revoked')
+    const next = await devices.revoke('meter', { fingerprint: fingerprintOf(replacement) })
     expect(next.fingerprint).toBe(fingerprintOf(replacement))
     expect(next.warnings.join()).not.toContain('does not cover')
   },

@@ -9,6 +9,8 @@ import { Deployment } from './deployment.ts'
 const authority = await Authority.make('Fleet')
 const issue = async () => ({
   ...new X509Certificate((await authority.issue('CN=meter')).cert.pem).toLegacyObject(),
+  // The simulated clock is earlier than the real one.
+  valid_from: new Date(0).toUTCString(),
   authorized: true,
 })
 const certificates = { stolen: await issue(), good: await issue() }
@@ -89,7 +91,7 @@ test.for(['before', 'beside'])('a brief connection %s that of a replacement on a
   expect(await change(api.devices.show, { id: 'meter' })).toMatchObject({ connected: true, node: 'c' })
 })
 
-test('after a renewal, the certificate must be chosen only until the earlier one expires', async () => {
+test('after a renewal, the certificate must be chosen, even if no earlier one is recorded', async () => {
   const operator = new SimOperator('a', () => new TestCluster(['a']))
   const { cluster, change } = operator
   const expiring = {
@@ -105,12 +107,11 @@ test('after a renewal, the certificate must be chosen only until the earlier one
   cluster.client('a', 'meter', { ...session('good'), certificate })
   await expect(change(api.devices.revoke, { id: 'meter' })).rejects.toThrow(fingerprintOf('stolen'))
   cluster.run(60_000)
-  expect(await change(api.devices.revoke, { id: 'meter' })).toMatchObject({
-    fingerprint: fingerprintOf('good'),
-    warnings: expect.arrayContaining([
-      expect.stringContaining('first connected before this certificate became valid'),
-    ]) as unknown,
-  })
+  await expect(change(api.devices.revoke, { id: 'meter' })).rejects.toThrow(
+    'first connected before this certificate became valid',
+  )
+  const chosen = { fingerprint: fingerprintOf('good') }
+  expect(await change(api.devices.revoke, { id: 'meter', ...chosen })).toMatchObject(chosen)
 })
 
 test.for(['before', 'after'])('a stand-in applies a revocation from %s the failure of its node', async (when) => {

@@ -98,7 +98,7 @@ async function warnOfUsers(
   )
   const removed = named((_, next) => !next)
   warnOfProofs(proofs, 'listed', opened, io)
-  warnOfProofs(proofs, 'removed', removed, io)
+  warnOfProofs(proofs, 'pruned', removed, io)
 }
 
 async function applyFiles(

@@ -95,8 +95,10 @@ async function confirmAndDelete(
   io: Io,
 ): Promise<void> {
   await noteDelayed(client, found, io)
-  const proofs = await proofsOfBroker((route, input) => client.call(route, input))
-  warnOfProofs(proofs, 'missing', found.users === 1 ? found.names : found.users, io)
+  const call: ApiCall = (route, input) => client.call(route, input)
+  const proofs = await proofsOfBroker(call)
+  const revokes = name !== undefined && (await call(api.access.users, { limit: 1 })).methods.includes('users')
+  warnOfProofs(proofs, revokes ? 'removed' : 'missing', found.users === 1 ? found.names : found.users, io)
   if (flags.dryRun) return note(io, `would delete ${summaryText(found)}`)
   await confirm(io, `Delete ${summaryText(found)}?`, flags.yes)
   note(io, `deleted ${summaryText(await deleteMissing(client, name, false))}`)

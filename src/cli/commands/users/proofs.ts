@@ -37,12 +37,12 @@ export function warnOfProofs(
   if (warning !== undefined) note(io, `warning: ${escapeControls(warning)}`)
 }
 
-/** The registry forgets the devices of a removed user, so `devices revoke` can no longer find their certificates. */
+/** Says how to undo the revocations that the removal of a user causes. */
 export async function noteFingerprints(call: ApiCall, name: string, io: Io): Promise<void> {
   const { items } = await call(api.devices.list, { user: name, limit: 20 })
   for (const { id, user, certificateFingerprint: fingerprint } of items)
     if (user === name && fingerprint !== undefined)
-      note(io, `to revoke the certificate of ${escapeControls(id)} later: godwit bans add --fingerprint ${fingerprint}`)
+      note(io, `to restore the certificate of ${escapeControls(id)} later: godwit bans rm --fingerprint ${fingerprint}`)
 }
 
 /** As `noteFingerprints`, if a running broker uses the users file. */
