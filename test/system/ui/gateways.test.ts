@@ -166,6 +166,7 @@ test('a search rejects an ambiguous bound, and a sensor behind a bridge links to
   const url = `mqtt://127.0.0.1:${(await startBroker()).port}`
   const { ui } = await start(`bridges: { site: { url: '${url}', in: ['zigbee2mqtt/#'] } }`)
   const remote = await device(url, 'remote', 'unused')
+  ui.expectedErrors = /status of 400.*where=battery%3C2/
   await submit(ui.main, 'Search', { Attributes: 'battery<2.5' })
   await shows(ui.main, 'write battery<+2.5 to compare decimal numbers')
   await submit(ui.main, 'Search', { Attributes: 'battery<+2.5' })

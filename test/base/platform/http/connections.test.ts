@@ -19,11 +19,11 @@ test('evicts idle connections first, then the oldest unserved one, and never a s
   expect(evicted).toEqual([9, 1, 3, 4])
 })
 
-test('no sequence of events exceeds the limits', () => {
+test('no sequence of events exceeds the limits', async () => {
   const events = fc.array(fc.tuple(fc.constantFrom('accept', 'request', 'finish', 'close'), fc.nat(8)), {
     minLength: 50,
   })
-  fc.assert(
+  await fc.assert(
     fc.property(events, (list) => {
       const open = new Set<number>()
       const requests: number[] = []
