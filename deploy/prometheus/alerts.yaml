@@ -249,7 +249,7 @@ groups:
           summary: '{{ $labels.instance }} has unsent messages for an output that is no longer configured'
           description: >-
             godwit outputs ls shows it. Configure it again to send the messages, or delete them with godwit outputs rm
-            NAME.
+            NAME --delete-messages.
 
       - alert: GodwitDeadLetters
         expr: godwit_alarms{kind="dead-letters"} > 0

@@ -358,12 +358,20 @@ export class FileUsers {
   }
 
   *#summaryOf(users: ReadonlySet<string>): Steps<RemovedUsers> {
-    let [steps, sessions] = [0, 0]
-    for (const { username = '', account } of users.size === 0 ? [] : this.#sessions.values()) {
-      if (users.has(username) && this.#accounts.isOfFile(username, account)) sessions++
+    let [steps, sessions, messages] = [0, 0, 0]
+    for (const { username = '', account, pending } of users.size === 0 ? [] : this.#sessions.values()) {
+      if (users.has(username) && this.#accounts.isOfFile(username, account)) {
+        sessions++
+        messages += pending
+      }
       if (++steps % itemsPerStep === 0) yield
     }
-    return { users: users.size, names: [...users].slice(0, maxListedUsers), sessions }
+    return {
+      users: users.size,
+      names: [...users].slice(0, maxListedUsers),
+      sessions,
+      ...(messages > 0 && { messages }),
+    }
   }
 
   #wasMissing(user: string): boolean {

@@ -195,7 +195,24 @@ export class NodeStoredAccess implements StoredAccess {
       if (slices.isOver()) await slices.next()
     }
     const users = { get: (name: string) => (changed.has(name) ? changed.get(name) : this.users.get(name)) }
-    return this.#node.effectsOf(this.#config, { ...this.view, users, policies: this.#index.after(changes.rules ?? []) })
+    const policies = this.#index.after(changes.rules ?? [])
+    const effects = await this.#node.effectsOf(this.#config, { ...this.view, users, policies })
+    const queuedMessages = await this.#queuedFor(changes, slices)
+    return { ...effects, ...(queuedMessages > 0 && { queuedMessages }) }
+  }
+
+  async #queuedFor({ users = [] }: AccessChanges, slices: Slices): Promise<number> {
+    // The sessions of a name that a file has too belong to the user in the file.
+    const { auth } = this.#config
+    const isOwn = (name: string): boolean =>
+      this.users.has(name) && !auth?.users?.users.has(name) && !auth?.mosquitto?.has(name)
+    const removed = new Set(users.flatMap(([name, user]) => (user === undefined && isOwn(name) ? name : [])))
+    let messages = 0
+    for (const { username = '', pending } of removed.size === 0 ? [] : this.#node.broker.parts.sessions.values()) {
+      if (removed.has(username)) messages += pending
+      if (slices.isOver()) await slices.next()
+    }
+    return messages
   }
 
   async #check({ users = [], rules = [] }: AccessChanges, slices: Slices): Promise<void> {

@@ -82,8 +82,12 @@ test('rm deletes only an output that has left the configuration', async () => {
   await broker.reload(undefined, { outputs: [] })
   await reaches({ state: 'removed', lagMessages: 1 })
   expect(await run('outputs resume readings', 5)).toContain('no longer in the configuration')
-  expect(await run('outputs rm readings', 2)).toContain('with 1 unsent message?')
-  expect(await run('outputs rm readings --yes')).toBe('output readings was deleted with 1 unsent message\n')
+  for (let again = 0; again < 2; again++)
+    expect(await run('outputs rm readings --yes')).toContain('keeps 1 unsent message')
+  expect(await run('outputs rm readings --delete-messages', 2)).toContain('with 1 unsent message?')
+  expect(await run('outputs rm readings --delete-messages --yes')).toBe(
+    'output readings was deleted with 1 unsent message\n',
+  )
   expect(await outputs.get('readings')).toBeUndefined()
 })
 

@@ -19,6 +19,7 @@ import { keepOldSeconds } from '../api/keep-old.ts'
 import type { Clock, PasswordHasher, Random } from '../../base/host.ts'
 import { definedOnly } from '../../base/util/defined-only.ts'
 import { isPasswordOf } from '../../fleet/devices/csv/plan.ts'
+import { messagesOfMissing } from '../api/missing-user.ts'
 import { AdminProblem, malformed, missing } from '../http/problem.ts'
 import type { RouteHandling } from '../http/route.ts'
 import type { AccessInUse } from '../routes/access.ts'
@@ -34,6 +35,7 @@ interface ChangeRequest {
 
 interface Changed {
   readonly changed: number
+  readonly deletedMessages?: number
   readonly preview?: AccessPreview
 }
 
@@ -62,13 +64,14 @@ export class AccessAdmin {
     this.#random = random
   }
 
-  async addUser({ body }: Request<'addUser'>): Promise<{ name: string; password?: string }> {
+  async addUser({ body, call }: Request<'addUser'>): Promise<{ name: string; password?: string }> {
     const { name, certificate, tenant, groups } = body
     const generates = body.generatePassword ?? (body.password === undefined && !certificate)
     if (generates && body.password !== undefined) throw malformed('password: cannot be combined with generatePassword')
     const generated = generates ? generatePassword(this.#random) : undefined
     const password = body.password ?? generated
     this.#checkWritable(name)
+    await checkNotMissing(call, name)
     const secrets = password === undefined ? {} : await this.#secretsOf(password, generated !== undefined)
     await this.#inTurn(() => {
       if (this.#stored.users.has(name)) throw exists(name)
@@ -207,7 +210,12 @@ export class AccessAdmin {
     const { users = [], rules = [] } = changes
     const changed = users.length + rules.length
     this.#check(changes)
-    if (!request.body.dryRun) return this.#change(changes).then(() => ({ changed }))
+    if (!request.body.dryRun) {
+      const removed = users.flatMap(([name, user]) => (user === undefined ? { name } : []))
+      const { queuedMessages } = removed.length > 0 ? await request.call(api.access.preview, { users: removed }) : {}
+      await this.#change(changes)
+      return { changed, ...definedOnly({ deletedMessages: queuedMessages }) }
+    }
     // A new user has no clients.
     const known = users.filter(([name]) => this.#stored.users.has(name))
     if (known.length + rules.length === 0) return { changed, preview: sumOfPreviews([]) }
@@ -285,6 +293,11 @@ export class AccessAdmin {
   #checkRule(id: string): void {
     if (!this.#stored.rules.has(id)) throw missing('rule', id)
   }
+}
+
+async function checkNotMissing(call: ApiCall, name: string): Promise<void> {
+  const fault = await messagesOfMissing(call, name)
+  if (fault !== undefined) throw new AdminProblem(409, 'deletes-messages', fault)
 }
 
 function changesOf({ users, rules }: EntryChanges) {

@@ -51,7 +51,7 @@ function* causesOf(stats: OutputStats): Generator<AlarmCause, void, void> {
     return yield {
       alarm: 'output-removed',
       text: `output ${name} is no longer configured, but still has ${waiting} to send`,
-      remedy: 'configure it again to send them, or delete them with godwit outputs rm NAME',
+      remedy: 'configure it again to send them, or delete them with godwit outputs rm NAME --delete-messages',
     }
   if (state === 'blocked')
     yield {

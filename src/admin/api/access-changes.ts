@@ -7,8 +7,13 @@ import { type AnswerOf, api, type ApiCall } from './index.ts'
 export const batchLength = 1000
 const maxListedClients = 20
 
-export function affectsClients({ disconnected, subscriptions, unreachable }: AccessPreview): boolean {
-  return disconnected + subscriptions > 0 || unreachable !== undefined
+export function affectsClients({
+  disconnected,
+  subscriptions,
+  queuedMessages = 0,
+  unreachable,
+}: AccessPreview): boolean {
+  return disconnected + subscriptions + queuedMessages > 0 || unreachable !== undefined
 }
 
 export function sumOfPreviews(previews: readonly (AccessPreview | undefined)[]): AccessPreview {
@@ -17,11 +22,13 @@ export function sumOfPreviews(previews: readonly (AccessPreview | undefined)[]):
   const some = (key: 'clients' | 'restricted' | 'unreachable'): string[] =>
     [...new Set(all.flatMap((one) => one[key] ?? []))].slice(0, maxListedClients)
   const unreachable = some('unreachable')
+  const queuedMessages = all.reduce((total, one) => total + (one.queuedMessages ?? 0), 0)
   return {
     disconnected: sum('disconnected'),
     clients: some('clients'),
     subscriptions: sum('subscriptions'),
     restricted: some('restricted'),
+    ...(queuedMessages > 0 && { queuedMessages }),
     ...(unreachable.length > 0 && { unreachable }),
   }
 }
@@ -37,6 +44,7 @@ export function previewLines(preview: AccessPreview): string[] {
   ]
   return [
     ...(effects.length > 0 ? effects : ['No client would be disconnected or lose a subscription']),
+    ...(preview.queuedMessages ? [queuedLine(preview.queuedMessages)] : []),
     ...(delayedMessages > 0 ? [delayedLine(delayedMessages, preview.lostLetters)] : []),
     ...unreachable.map((node) => `Node ${node} did not respond, so its clients are not included`),
   ]
@@ -46,6 +54,10 @@ export function previewLines(preview: AccessPreview): string[] {
 export function lockOutLine(users: number): string {
   const replaced = users === 1 ? 'The password of 1 user is' : `The passwords of ${users} users are`
   return `${replaced} replaced. Devices with an old password, including offline ones, cannot connect until they get the new one`
+}
+
+export function queuedLine(count: number): string {
+  return `${count} queued message${count === 1 ? '' : 's'} would be deleted`
 }
 
 /** What the removal of a user does to its delayed messages. */

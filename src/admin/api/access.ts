@@ -162,6 +162,7 @@ export const preview = z.object({
   clients: texts.describe('A sample of their client IDs.'),
   subscriptions: int.describe('Subscriptions that are no longer allowed.'),
   restricted: texts.describe("A sample of the affected sessions' client IDs."),
+  queuedMessages: int.optional().describe('Messages in the sessions of removed users, which are deleted.'),
   delayedMessages: int.optional().describe('Delayed messages of a removed user, which become dead letters.'),
   lostLetters: int.optional().describe('Estimated number of these dead letters that would not fit.'),
   unreachable: texts.optional().describe('Nodes that did not respond. Their clients are not included.'),
@@ -170,7 +171,11 @@ export const preview = z.object({
 export type AccessPreview = z.output<typeof preview>
 
 export const dryRun = z.boolean().default(false).describe('Return `preview` without changing anything.')
-const changed = z.object({ changed: int.describe('Users and rules.'), preview: preview.optional() })
+const changed = z.object({
+  changed: int.describe('Users and rules.'),
+  deletedMessages: int.optional().describe('Messages in the sessions of removed users.'),
+  preview: preview.optional(),
+})
 const generated = z.string().optional().describe('The generated password. It is returned only once.')
 const change = { scope: 'admin', answer: changed } as const
 const bodyBytes = 4 * 1024 * 1024

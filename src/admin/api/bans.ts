@@ -84,7 +84,12 @@ export const banContract = contractOf(paths.bans, () => ({
         const field = given.literal ? undefined : fieldWithStar(given)
         if (field !== undefined) context.addIssue({ code: 'custom', path: [field], message: noWildcard })
       }),
-    answer: ban.extend({ note: z.string().describe('What the ban withdraws, and what remains.') }),
+    answer: ban.extend({
+      note: z.string().describe('What the ban withdraws, and what remains.'),
+      delayedMessages: int
+        .optional()
+        .describe('Delayed messages that it withdraws. Not counted for a ban with an address or a fingerprint.'),
+    }),
   },
   delete: {
     scope: 'operate',

@@ -25,6 +25,7 @@ const removedSchema = z.object({
   users: int,
   names: z.array(z.string()).describe('A sample of their names.'),
   sessions: int.describe('Their sessions on this node.'),
+  messages: int.optional().describe('The messages in these sessions.'),
 })
 export type RemovedUsers = Readonly<z.output<typeof removedSchema>>
 

@@ -242,8 +242,16 @@ function commonSpecs<Kind extends DestinationKind>(kind: Kind) {
     set: {
       ...changeAll,
       summary: `Creates a ${kind}, or replaces all its settings`,
+      query: z.object({
+        deleteMessages: z
+          .stringbool()
+          .default(false)
+          .describe('Accept settings that delete stored messages. Otherwise they are rejected with 409.'),
+      }),
       body: requestSchemas[kind],
-      answer: destinationDetails,
+      answer: destinationDetails.extend({
+        deletedMessages: int.optional().describe('Estimated number of stored messages that the new settings delete.'),
+      }),
     },
     delete: { ...changeAll, summary: `Deletes a ${kind} with its messages`, answer: removed },
     add: {

@@ -21,7 +21,7 @@ function destinationPaths(all: string) {
   return {
     list: get(all),
     show: get(`${all}/:name`),
-    set: put(`${all}/:name`, []),
+    set: put(`${all}/:name`, ['deleteMessages']),
     delete: remove(`${all}/:name`),
     add: post(`${all}/:name/messages`, ofPartition),
     peek: get(`${all}/:name/messages`),

@@ -22,8 +22,12 @@ interface DestinationMethods<Kind extends DestinationKind> {
   list(options?: PageOptions): Promise<ListPage<SourceSummary>>
   /** Undefined: there is none. */
   get(name: string, options?: PartitionOption): Promise<SourceDetails | undefined>
-  /** Creates it, or replaces all its settings. They are those of the configuration. */
-  set(name: string, settings?: Settings<Kind>): Promise<SourceDetails>
+  /** Creates it, or replaces all its settings. They are those of the configuration. Settings that delete stored messages need `deleteMessages`. */
+  set(
+    name: string,
+    settings?: Settings<Kind>,
+    options?: { readonly deleteMessages?: boolean },
+  ): Promise<SourceDetails & { readonly deletedMessages?: number }>
   /** Deletes it with its messages. */
   delete(name: string): RemovalResult
   /** With a filter, a page can be short or empty although it has `next`. */
@@ -68,7 +72,7 @@ export interface StreamMethods extends DestinationMethods<'stream'> {
 export function workQueueMethods(call: ApiCall): WorkQueueMethods {
   return {
     ...destinationMethods(call, api.queues),
-    set: (name, settings) => call(api.queues.set, { ...settings, name }),
+    set: (name, settings, options) => call(api.queues.set, { ...settings, ...options, name }),
     purge: (name, options) => dryRunRefusal(options) ?? call(api.queues.purge, { name, partition: options?.partition }),
   }
 }
@@ -77,7 +81,7 @@ export function streamMethods(call: ApiCall): StreamMethods {
   const { streams } = api
   return {
     ...destinationMethods(call, streams),
-    set: (name, settings) => call(streams.set, { ...settings, name }),
+    set: (name, settings, options) => call(streams.set, { ...settings, ...options, name }),
     trim: (name, before, options) =>
       dryRunRefusal(options) ?? call(streams.trim, { name, before, partition: options?.partition }),
     offsets: (name, options) => call(streams.groups, { ...options, name }),

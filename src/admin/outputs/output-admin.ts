@@ -234,7 +234,7 @@ export class OutputAdmin {
     const output = this.#outputs.configured.get(name)
     if (output !== undefined) return output
     if (!this.#outputs.hosted.has(name)) throw missing('output', name)
-    const advice = 'add it again to send its messages, or delete them with godwit outputs rm'
+    const advice = 'add it again to send its messages, or delete them with godwit outputs rm --delete-messages'
     throw new AdminProblem(409, 'removed', `the output ${name} is no longer in the configuration: ${advice}`)
   }
 }

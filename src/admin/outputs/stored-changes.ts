@@ -72,7 +72,7 @@ export class StoredOutputChanges {
       const { output, states } = await this.#check(change, call)
       if (this.#store.get(name)) throw new AdminProblem(409, 'exists', `the output ${name} already exists`)
       if (unsentIn(states) > 0 && !change.resume) {
-        const advice = 'send them with the resume option, or delete them with godwit outputs rm'
+        const advice = 'send them with the resume option, or delete them with godwit outputs rm --delete-messages'
         throw new AdminProblem(409, 'unsent', `a removed output ${name} still has unsent messages: ${advice}`)
       }
       this.#checkSpace()

@@ -54,13 +54,13 @@ export function accessRoutes(
       // A file that hides the stored user keeps the name.
       const revokes = !dryRun && !access().users?.has(name) && !access().mosquitto?.has(name)
       const revoke = revokes ? await prepareRevocation({ scans, access, clock }, name, request.call) : undefined
-      const { changed, preview } = await admin.deleteUser(request)
+      const { preview, ...result } = await admin.deleteUser(request)
       await revoke?.()
-      if (preview === undefined) return { changed }
+      if (preview === undefined) return result
       const { messages, lostLetters, unreachable = [] } = await countDelayed(request.call, request.body.name)
       const silent = [...new Set([...(preview.unreachable ?? []), ...unreachable])]
       const delayed = messages > 0 && { delayedMessages: messages, ...(lostLetters && { lostLetters }) }
-      return { changed, preview: { ...preview, ...delayed, ...(silent.length > 0 && { unreachable: silent }) } }
+      return { ...result, preview: { ...preview, ...delayed, ...(silent.length > 0 && { unreachable: silent }) } }
     },
     importUsers(request) {
       const { attributes, lines, dryRun } = request.body

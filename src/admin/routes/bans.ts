@@ -13,6 +13,7 @@ import { attempt } from '../../base/util/attempt.ts'
 import { definedOnly } from '../../base/util/defined-only.ts'
 import { timeText } from '../../base/platform/host.ts'
 import { whyFull } from '../../store/port.ts'
+import { api, type ApiCall } from '../api/index.ts'
 import { mergePages, selectPage, pageSteps, shortKey } from '../pages.ts'
 import { AdminProblem, malformed } from '../http/problem.ts'
 import { bind, type Route } from '../http/route.ts'
@@ -42,7 +43,8 @@ export function banRoutes({ bans, parts }: Broker, node: string): readonly Route
       const { items, ...rest } = mergePages([page], query.limit)
       return { items: items as BanItem[], ...rest }
     },
-    add: async ({ body: { reason, seconds, expiresAt, literal: _, ...target } }) => {
+    add: async ({ body: { reason, seconds, expiresAt, literal: _, ...target }, call }) => {
+      const delayedMessages = await delayedOf(call, target)
       const [key, createdMs] = [keyOf(target), clock.wall()]
       if (seconds !== undefined && expiresAt !== undefined)
         throw malformed('seconds: cannot be combined with expiresAt')
@@ -60,7 +62,11 @@ export function banRoutes({ bans, parts }: Broker, node: string): readonly Route
       const item = itemOf(ban)
       host.log.info({ ban: banTargetText(ban), why: reason, until: item.expiresAt }, 'a ban was added')
       await untilStored(parts, (done) => collections.whenConfirmed(done))
-      return { ...item, note: target.address === undefined ? note : addressNote }
+      return {
+        ...item,
+        note: target.address === undefined ? note : addressNote,
+        ...(delayedMessages > 0 && { delayedMessages }),
+      }
     },
     delete: async ({ body: { exact, dryRun, ...target } }) => {
       const [key, wallMs] = [keyOf(target), clock.wall()]
@@ -109,4 +115,11 @@ function itemOf({ client, user, address, tenant, fingerprint, reason, createdMs,
   const expiresAt = expiresMs === undefined ? undefined : timeText(expiresMs)
   const optional = definedOnly({ client, user, address, tenant, fingerprint, expiresAt })
   return { ...optional, reason, createdAt: timeText(createdMs), automatic: automatic === true }
+}
+
+/** The delayed messages that a ban is about to withdraw. A failure to count them must not prevent the ban. */
+async function delayedOf(call: ApiCall, { client, user, tenant, address, fingerprint }: BanTarget): Promise<number> {
+  if ((address ?? fingerprint) !== undefined) return 0
+  const found = await call(api.delayed.deleteAll, { client, user, tenant, dryRun: true }).catch(() => undefined)
+  return found?.messages ?? 0
 }

@@ -11,9 +11,13 @@ import { api, type ApiCall } from '../api/index.ts'
 import { AllPartitions } from '../destinations/all-partitions.ts'
 import { mergedPeek } from '../destinations/merged-peek.ts'
 import { withEarlierParts } from '../destinations/earlier-parts.ts'
+import { definedOnly } from '../../base/util/defined-only.ts'
+import { checkDeletions } from '../destinations/tighter-limits.ts'
 import { joinedRow } from '../destinations/totals.ts'
 import { withLetters, withLettersOfItems } from '../stored/waiting-letters.ts'
 import type { DestinationAdmin, PartitionRequest } from '../destinations/destination-admin.ts'
+
+type Declared = SourceDetails & { readonly deletedMessages?: number }
 
 /** The hosts of a route that is answered by the node that stores new messages. */
 export function activeNode(admin: DestinationAdmin): (request: PartitionRequest) => readonly string[] {
@@ -50,11 +54,16 @@ export function commonHandlers(admin: DestinationAdmin): Handlers<CommonDestinat
     },
     set: {
       hosts: ({ path, body }) => admin.nodesToDeclare(path.name, body.node),
-      handle: ({ path, body }) => admin.declare(path.name, body),
-      async complete(first: SourceDetails, { path, call }) {
+      async handle({ path, query, body, call }) {
+        const deletedMessages = await checkDeletions(admin, call, path.name, body, query.deleteMessages)
+        return { ...(await admin.declare(path.name, body)), ...(deletedMessages > 0 && { deletedMessages }) }
+      },
+      merge: (a: Declared, b: Declared) => ({ ...b, ...definedOnly({ deletedMessages: a.deletedMessages }) }),
+      async complete(first: Declared, { path, call }) {
         if (first.partitionCount === undefined) return first
         await admin.untilPartitions(path.name, first.partitionCount)
-        return new AllPartitions(admin, path.name, call).show()
+        const all = await new AllPartitions(admin, path.name, call).show()
+        return { ...all, ...definedOnly({ deletedMessages: first.deletedMessages }) }
       },
     },
     delete: {

@@ -63,6 +63,7 @@ export function bansCommand(io: Io): Command {
             })
             await warnOfUnknownTenant(client, target.tenant, io)
             note(io, `banned ${escapeControls(banTargetText(ban))} until ${ban.expiresAt ?? 'the ban is removed'}`)
+            if (ban.delayedMessages) note(io, `withdrew ${plural(ban.delayedMessages, 'delayed message')}`)
             if (ban.note) note(io, escapeControls(ban.note))
           },
         ),

@@ -7,7 +7,7 @@ import { listFlags, type ListFlags, showList } from '../support/admin/list.ts'
 import { confirm } from '../support/confirm.ts'
 import { parsePosition, positionRule } from '../support/destinations/position.ts'
 import { commandGroup } from '../support/flags.ts'
-import { type Io, note } from '../support/io.ts'
+import { Exit, type Io, note } from '../support/io.ts'
 import { lettersColumn, noteUncounted } from '../support/letters.ts'
 import { type Column, numbers, printJson, rowsText, shortened, pairColumns } from '../support/output.ts'
 import { outputCommand } from './outputs/command.ts'
@@ -146,34 +146,50 @@ async function isStored(client: AdminClient, name: string): Promise<boolean> {
     await client.call(api.storedOutputs.show, { name })
     return true
   } catch (error) {
-    if (error instanceof AdminRefusal) return false
+    if (error instanceof AdminRefusal && error.exit !== Exit.failure) return false
     throw error
   }
 }
 
-async function removeStored(client: AdminClient, name: string, flags: AdminFlags, io: Io): Promise<void> {
+interface RemoveFlags extends AdminFlags {
+  readonly deleteMessages?: true
+}
+
+/** @returns the number of its unsent messages */
+async function removeStored(client: AdminClient, name: string, flags: RemoveFlags, io: Io): Promise<number> {
   await confirm(io, `Remove the stored output ${name}?`, flags.yes)
   const { unsent, warning } = await client.call(api.storedOutputs.remove, { name }, changeLimitMs)
   note(io, `output ${name} was removed`)
   if (warning !== undefined) note(io, `warning: ${escapeControls(warning)}`)
-  if (unsent > 0)
-    note(
-      io,
-      `the output still has ${plural(unsent, 'unsent message')}: run this again to delete them, or add --resume to send them`,
-    )
+  return unsent
 }
 
 function removeCommand(io: Io): Command {
-  return outputCommand('rm', 'remove a stored output, or delete the unsent messages of a removed one', 'readings --yes')
+  const examples = ['readings --yes', 'readings --delete-messages']
+  return outputCommand('rm', 'remove a stored output, and keep its unsent messages', ...examples)
+    .option('--delete-messages', 'delete the unsent messages too, or those of an output that is already removed')
     .option('--yes', 'do not ask for confirmation')
-    .action(async (name: string, flags: AdminFlags) => {
-      const client = await AdminClient.of(flags, io.env)
-      if (await isStored(client, name)) return removeStored(client, name, flags, io)
-      const { node, state, lagMessages } = await client.call(api.outputs.show, { name, node: flags.node })
-      // In any other state the request is refused, with the reason.
-      if (state === 'removed')
-        await confirm(io, `Delete the output ${name} with ${plural(lagMessages, 'unsent message')}?`, flags.yes)
-      const { messages } = await client.call(api.outputs.delete, { name, node })
-      note(io, `output ${name} was deleted with ${plural(messages, 'unsent message')}`)
-    })
+    .action((name: string, flags: RemoveFlags) => remove(name, flags, io))
+}
+
+async function remove(name: string, flags: RemoveFlags, io: Io): Promise<void> {
+  const client = await AdminClient.of(flags, io.env)
+  const noteKept = (messages: number): void =>
+    note(
+      io,
+      `the removed output ${name} keeps ${plural(messages, 'unsent message')}: send them with godwit outputs add --resume, or delete them with godwit outputs rm ${name} --delete-messages`,
+    )
+  if (await isStored(client, name)) {
+    const unsent = await removeStored(client, name, flags, io)
+    if (unsent === 0) return
+    if (!flags.deleteMessages) return noteKept(unsent)
+  }
+  const { node, state, lagMessages } = await client.call(api.outputs.show, { name, node: flags.node })
+  // In any other state the request is refused, with the reason.
+  if (state === 'removed') {
+    if (!flags.deleteMessages && lagMessages > 0) return noteKept(lagMessages)
+    await confirm(io, `Delete the output ${name} with ${plural(lagMessages, 'unsent message')}?`, flags.yes)
+  }
+  const { messages } = await client.call(api.outputs.delete, { name, node })
+  note(io, `output ${name} was deleted with ${plural(messages, 'unsent message')}`)
 }

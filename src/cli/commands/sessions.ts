@@ -252,7 +252,8 @@ async function changeOne(
   }
   const changed = await client.call(api.sessions[action], { ...name, ...options })
   if (flags.json) return printJson(io, changed)
-  note(io, `${escapeControls(changed.client)} was ${done}`)
+  const messages = action === 'delete' ? changed.queued + changed.inflight : 0
+  note(io, `${escapeControls(changed.client)} was ${done}${messages > 0 ? ` with ${plural(messages, 'message')}` : ''}`)
 }
 
 async function changeMany(

@@ -3,10 +3,10 @@ const examples = `
 godwit acl test lamp-7 pub lamps/7/state --config godwit.yaml
 godwit acl test lamp-7 sub 'lamps/#' --client lamp-7 --acl-file mosquitto.acl
 godwit acl ls --config godwit.yaml
-godwit acl ls --stored --search lamp-7
+godwit acl ls --search lamp-7
 godwit acl ls --acl-file mosquitto.acl --json
-godwit acl set allow publish,retain,will 'lamps/%u/#' --group lamps --config godwit.yaml
-godwit acl set allow subscribe,receive 'lamps/#' --user ann --config godwit.yaml
+godwit acl set allow write 'lamps/%u/#' --group lamps --config godwit.yaml
+godwit acl set allow read 'lamps/#' --user ann --config godwit.yaml
 godwit acl set allow publish 'lamps/7/#' --user lamp-7 --stored
 godwit acl set deny receive lamps/+/key --everybody --rule 2 --config godwit.yaml
 godwit acl rm 2 --config godwit.yaml --yes

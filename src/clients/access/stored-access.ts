@@ -46,6 +46,8 @@ export interface AccessEffects {
   readonly subscriptions: number
   /** Some of the client ids that have them. */
   readonly restricted: readonly string[]
+  /** Messages in the sessions of removed users. */
+  readonly queuedMessages?: number
 }
 
 export interface StoredAccess {

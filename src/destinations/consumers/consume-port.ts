@@ -1,3 +1,4 @@
+import { notAllowed } from '../../clients/access/authorization/authorization.ts'
 import type { BrokerServices } from '../../clients/broker-services.ts'
 import { checkClient, type Client } from '../../clients/connections/client.ts'
 import { assert, MqttError, Reason } from '../../base/message/reason.ts'
@@ -12,7 +13,6 @@ import { OffsetReader } from './offset-reader.ts'
 import { CheckedTarget, type ProtocolFeedParts, ProtocolFeeds, type ProtocolConsumer } from './protocol-feeds.ts'
 import {
   authorizeFilters,
-  consumeDenial,
   countRefusedFilter,
   type FilterToCheck,
   maxGroupChars,
@@ -122,7 +122,7 @@ export class ConsumePort {
   ): Feed | undefined {
     const destination = destinationOf(filter)!
     const { address, group } = destination
-    if (!mayConsume(connection, filter)) return void opened(consumeDenial(group))
+    if (!mayConsume(connection, filter)) return void opened(notAllowed.subscribe)
     const own = this.feedsOf(connection)
     const { clientId: client, owner } = connection.session!
     const request = { ...options, address, group, client, owner, node: this.#destinations.self }

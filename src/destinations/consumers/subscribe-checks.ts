@@ -122,19 +122,11 @@ export function subscribeDenial({ rights, hasTenant }: Permitted, parsed: Parsed
   if (isTenantTopic(parsed.filter) || (topics !== undefined && isReservedFilter(topics, hasTenant)))
     return reservedFilter
   if (rights === undefined) return undefined
-  if (destination === undefined) {
-    const isShared = parsed.group !== undefined
-    if (rights.mayFilter(parsed.filter, isShared)) return undefined
-    return isShared ? notAllowed.shared : notAllowed.subscribe
-  }
+  if (destination === undefined)
+    return rights.mayFilter(parsed.filter, parsed.group !== undefined) ? undefined : notAllowed.subscribe
   for (const { filter, group } of neededFilters(parsed))
-    if (!rights.mayConsume(filter, group)) return filter === destination.address ? consumeDenial(group) : mayNotCreate
+    if (!rights.mayConsume(filter, group)) return filter === destination.address ? notAllowed.subscribe : mayNotCreate
   return undefined
-}
-
-/** For a client that may not read a queue or stream. */
-export function consumeDenial(group: string | undefined): MqttError {
-  return group === undefined ? notAllowed.consume : notAllowed.consumeInGroup
 }
 
 /** Clients without a tenant cannot subscribe to topics of tenants. Of the topics with "$", tenants have only their dead letters, certificates, events and exchanges. */

@@ -92,7 +92,7 @@ export class SubscriptionReview {
       // Otherwise the rules for receiving stop the denied messages, and the subscription works again when a mistyped rule is corrected.
       const escapesRules = rights?.mayFilter(parsed.filter, isShared) === false && rights.receivesAll(parsed.filter)
       if (escapesRules && parseDestinationFilter(parsed) === undefined)
-        this.#deny(this.#suspend(client, filter), filter, isShared ? notAllowed.shared : notAllowed.subscribe)
+        this.#deny(this.#suspend(client, filter), filter, notAllowed.subscribe)
       else if (hooks.authorizeSubscribe) this.#suspend(client, filter)
     }
     const review = this.#reviews.get(client)

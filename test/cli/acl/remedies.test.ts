@@ -104,7 +104,8 @@ async function site({ rules = [], stored = [], aclFile, isAnonymous }: Omit<Case
     )
   }
   const refusal = async (): Promise<{ detail: string; remedy: string }> => {
-    const last = async () => (await broker.run('events', '--type', 'refused', '--json')).out.trim().split('\n').at(-1)!
+    const last = async () =>
+      (await broker.run('events', '--type', 'refused', '--no-follow', '--json')).out.trim().split('\n').at(-1)!
     await expect.poll(last).not.toBe('')
     return JSON.parse(await last()) as { detail: string; remedy: string }
   }

@@ -47,6 +47,7 @@ const settings: Readonly<Record<string, Setting>> = {
   allowQos0: { label: 'Allow consumers with QoS 0', options: flag },
 }
 const visibleSettings = 5
+const deleteLabel = 'Delete messages beyond the new limits'
 const optionLabels: Values = { '': 'default', true: 'yes', false: 'no' }
 
 function SettingFields({ kind, current = {} }: { kind: DestinationKind; current?: SourceDetails['settings'] }): VNode {
@@ -75,6 +76,7 @@ function SettingFields({ kind, current = {} }: { kind: DestinationKind; current?
         <summary>More settings</summary>
         <div class="pairs">{fields.slice(visibleSettings)}</div>
       </details>
+      {Object.keys(current).length > 0 && <Field label={deleteLabel} name="deleteMessages" type="checkbox" />}
     </>
   )
 }
@@ -88,9 +90,16 @@ function save(kind: DestinationKind, name: string, values: Values, filterBefore?
     if (key === 'filter' && isList) return [key, JSON.parse(text!)]
     return [key, text && (isNumber ? Number(text) : options === flag ? text === 'true' : text)]
   })
-  return call(api[`${kind}s`].set, { ...Object.fromEntries(given), name }).catch(({ message }: Error) => {
-    throw new Error(message.replace(/^\w+(?=:)/, (key) => settings[key]?.label ?? key))
-  })
+  const deleteMessages = values.deleteMessages === undefined ? undefined : true
+  return call(api[`${kind}s`].set, { ...Object.fromEntries(given), name, deleteMessages }).catch(
+    ({ message }: Error) => {
+      throw new Error(
+        message
+          .replace(/^\w+(?=:)/, (key) => settings[key]?.label ?? key)
+          .replace('deleteMessages (--delete-messages)', deleteLabel),
+      )
+    },
+  )
 }
 
 export async function createDestination(kind: DestinationKind, name: string, values: Values): Promise<void> {

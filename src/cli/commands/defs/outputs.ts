@@ -27,7 +27,10 @@ export async function changeOutputs(
       const { unsent, warning } = await call(remove, { name })
       if (warning !== undefined) note(io, `warning: output ${name}: ${escapeControls(warning)}`)
       if (unsent > 0)
-        note(io, `the removed output ${name} keeps ${plural(unsent, 'unsent message')} until godwit outputs rm`)
+        note(
+          io,
+          `the removed output ${name} keeps ${plural(unsent, 'unsent message')} until godwit outputs rm ${name} --delete-messages`,
+        )
     }
   }
 }

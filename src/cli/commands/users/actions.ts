@@ -11,6 +11,7 @@ import { digests } from '../../../base/platform/passwords/digests.ts'
 import { blockingHasher } from '../../../base/platform/passwords/password-work.ts'
 import { definedOnly } from '../../../base/util/defined-only.ts'
 import { isPasswordOf } from '../../../fleet/devices/csv/plan.ts'
+import { messagesOfMissing } from '../../../admin/api/missing-user.ts'
 import { api } from '../../../admin/api/index.ts'
 import { storedItems } from '../../support/access/running.ts'
 import { applyChanges, usersChange } from '../../support/admin/apply.ts'
@@ -74,6 +75,8 @@ export async function add(name: string, flags: AddUserFlags, io: Io): Promise<vo
   // Checked before the user types a password, and again when the file is written.
   if (readUsers(file, true).has(name)) throw userExists(name, file)
   await checkNotStored([name], flags, io)
+  const fault = await askOwner(flags, io, (call) => messagesOfMissing(call, name))
+  if (fault !== undefined) throw new CliError(Exit.refused, escapeControls(fault))
   const generated = flags.generate && generatePassword(random)
   const secrets =
     getsPassword(flags) &&

@@ -1,6 +1,8 @@
 import { api, type ApiCall } from '../../../admin/api/index.ts'
-import { countDelayed, delayedLine } from '../../../admin/api/access-changes.ts'
+import { countDelayed, delayedLine, queuedLine } from '../../../admin/api/access-changes.ts'
 import type { RemovedUsers } from '../../../admin/api/configuration.ts'
+import { messagesOfMissing } from '../../../admin/api/missing-user.ts'
+import { sum } from '../../../admin/api/units.ts'
 import type { AdminClient } from '../../support/admin/client.ts'
 import { confirm, confirmOnTerminal } from '../../support/confirm.ts'
 import { CliError, Exit, type Io, note } from '../../support/io.ts'
@@ -37,16 +39,18 @@ export async function removeIfMissing(
 /** Deletes the user that this command has just removed from the file. @param client undefined: no broker has the change */
 export async function deleteRemoved(name: string, client: AdminClient | undefined, io: Io): Promise<void> {
   if (!client) return note(io, "the broker then keeps the user's sessions for a week, unless you repeat this command")
-  await deleteMissing(client, name, false).catch((error: unknown) => {
-    // A broker of an earlier release lacks the route, and has deleted the user already.
-    if (!(error instanceof CliError && error.exit === Exit.notFound)) throw error
-  })
+  const { messages } = await deleteMissing(client, name, false)
+  if (messages) note(io, `deleted ${plural(messages, 'queued message')} of its sessions on this node`)
 }
 
 /** Call it before a user is removed from a file. Without a broker that uses the file, nothing is known. */
 export async function noteDelayedOf(name: string, file: string, flags: FileFlags, io: Io): Promise<void> {
   const client = await brokerOf(file, flags, io).catch(() => undefined)
-  if (client) await noteDelayed(client, { users: 1, names: [name] }, io)
+  if (!client) return
+  const { nodes } = await client.call(api.sessions.deleteAll, { user: name, dryRun: true }, limitMs)
+  const queued = sum(nodes, ({ messages }) => messages)
+  if (queued > 0) note(io, queuedLine(queued))
+  await noteDelayed(client, { users: 1, names: [name] }, io)
 }
 
 async function noteDelayed(
@@ -75,7 +79,7 @@ export async function warnOfMissing(
   flags: FileFlags,
   io: Io,
 ): Promise<void> {
-  // A broker of an earlier release lacks the route.
+  // A broker in a host program lacks the route.
   const found = await call(api.config.deleteMissingUsers, { dryRun: true }).catch(() => undefined)
   if (!found) return
   const listsAll = found.names.length === found.users
@@ -84,6 +88,11 @@ export async function warnOfMissing(
     io,
     `warning: the broker has ${summaryText(found)}. A stored user with the same name counts as a new user, and its first authentication deletes these sessions. To keep them, import the original entries from the users file instead`,
   )
+  const suspects = listsAll ? found.names.filter((name) => names.has(name)) : names
+  for (const name of found.messages ? suspects : []) {
+    const fault = await messagesOfMissing(call, name)
+    if (fault !== undefined) throw new CliError(Exit.refused, escapeControls(fault))
+  }
   if (!flags.dryRun) await confirmOnTerminal(io, 'Import them as new users?', flags.yes)
 }
 
@@ -108,7 +117,7 @@ function deleteMissing(client: AdminClient, name: string | undefined, dryRun: bo
   return client.call(api.config.deleteMissingUsers, { name, dryRun }, limitMs)
 }
 
-function summaryText({ users, names, sessions }: RemovedUsers): string {
+function summaryText({ users, names, sessions, messages }: RemovedUsers): string {
   const listed = names.slice(0, 5).map(escapeControls).join(', ') + (users > 5 ? ' …' : '')
-  return `${plural(users, 'missing user')} (${listed}), with ${plural(sessions, 'session')} on this node`
+  return `${plural(users, 'missing user')} (${listed}), with ${plural(sessions, 'session')}${messages ? ` and ${plural(messages, 'queued message')}` : ''} on this node`
 }

@@ -109,7 +109,9 @@ export async function remove(name: string, flags: FileFlags, io: Io): Promise<vo
     return result
   }
   const question = `Remove ${name} with its sessions and pending messages?`
-  if (await previewed(change, { question, asks: 'always' }, flags, io)) note(io, `${escapeControls(name)} was removed`)
+  const done = await previewed(change, { question, asks: 'always' }, flags, io)
+  const messages = done?.deletedMessages ? ` with ${plural(done.deletedMessages, 'queued message')}` : ''
+  if (done) note(io, `${escapeControls(name)} was removed${messages}`)
 }
 
 export async function importUsers(from: ImportedFile, flags: ImportUsersFlags, io: Io): Promise<void> {

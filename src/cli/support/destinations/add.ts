@@ -14,9 +14,11 @@ import { AdminClient, type AdminFlags, AdminRefusal } from '../admin/client.ts'
 import { warnOfUnknownTenant } from '../admin/unknown-tenant.ts'
 import { note, usageError, type Io } from '../io.ts'
 import { escapeControls } from '../terminal.ts'
+import { plural } from '../text.ts'
 import { destinationCommand } from './command.ts'
 
-type AddDestinationFlags = AdminFlags & Readonly<Record<string, unknown>> & { readonly unset?: readonly string[] }
+type AddDestinationFlags = AdminFlags &
+  Readonly<Record<string, unknown>> & { readonly unset?: readonly string[]; readonly deleteMessages?: true }
 
 const examples = {
   queue: ["jobs --filter 'job/#' --ack-seconds 120", 'jobs --max-bytes 2G --unset max-messages'],
@@ -39,6 +41,7 @@ export function addCommand(kind: DestinationKind, io: Io): Command {
   const unset = new Option('--unset <setting...>', 'reset settings to their defaults')
   return command
     .addOption(unset.choices(Object.keys(shape).map(flagName)))
+    .option('--delete-messages', 'accept lower limits that delete stored messages')
     .action((name: string, flags: AddDestinationFlags) => add(kind, name, flags, io))
 }
 
@@ -55,7 +58,14 @@ async function add(kind: DestinationKind, name: string, flags: AddDestinationFla
   if (issue) throw usageError(`--${flagName(String(issue.path[0]))}: ${escapeControls(issue.message)}`)
   for (const [[, , key], warning] of filterWarnings({ [`${kind}s`]: { settings } }, 'repeat the flag'))
     note(io, `warning: --${String(key)}: ${escapeControls(warning)}`)
-  const { name: stored, node, state, partitions } = await client.call(routes.set, { ...plainSettings(settings), name })
+  const {
+    name: stored,
+    node,
+    state,
+    partitions,
+    deletedMessages,
+  } = await client.call(routes.set, { ...plainSettings(settings), name, deleteMessages: flags.deleteMessages })
+  if (deletedMessages) note(io, `the new settings delete about ${plural(deletedMessages, 'message')}`)
   const [ownName, tenant] = stored.split('@')
   await warnOfUnknownTenant(client, tenant, io)
   if (state === 'pending')

@@ -37,19 +37,14 @@ interface RulesInUse {
 
 export const openToAll: PolicySet = { policies: [], named: (user) => ({ user }) }
 
-const notSubscribed = denial('MQTT-3.9.3', 'no permission to subscribe to this filter', remedies.subscribe)
-
 /** Shared, because a client may be refused a million times. */
 export const notAllowed = {
   publish: denial('MQTT-3.3.5-2', 'no permission to publish to this topic', remedies.publish),
   retain: denial('MQTT-3.3.5-2', 'no permission to publish a retained message to this topic', remedies.retain),
   will: denial('MQTT-3.1.4-2', 'no permission to set a last will on this topic', remedies.will),
   retainedWill: denial('MQTT-3.1.4-2', 'no permission to set a last will on this topic', remedies.retainedWill),
-  subscribe: notSubscribed,
+  subscribe: denial('MQTT-3.9.3', 'no permission to subscribe to this filter', remedies.subscribe),
   republish: denial('MQTT-3.9.3', 'no permission to subscribe to this filter', remedies.republish),
-  shared: notSubscribed,
-  consume: notSubscribed,
-  consumeInGroup: notSubscribed,
 }
 
 function denial(clause: string, why: string, remedy: Remedy): MqttError {

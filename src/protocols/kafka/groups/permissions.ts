@@ -88,7 +88,7 @@ export function qualifyingTopics(
   deniedTopics(context, client, group, all, 'filter', (denied) => {
     const found = all.find((name) => !denied.has(name) && topics.baseOf(client, name) !== undefined)
     if (found !== undefined) return then([found])
-    countRefusedFilter(broker.parts, client, `$share/${shareName}/$stream/+`, notAllowed.consumeInGroup)
+    countRefusedFilter(broker.parts, client, `$share/${shareName}/$stream/+`, notAllowed.subscribe)
     then(undefined)
   })
 }
