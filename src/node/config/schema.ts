@@ -275,7 +275,9 @@ const directory = z
  */
 export const fields = {
   url: address,
-  data: directory.describe('Data directory, which holds everything that must survive a restart.'),
+  data: directory.describe(
+    'Data directory, which holds everything that must survive a restart. With a configuration file, the default lies beside that file.',
+  ),
   logLevel: z
     .enum(logLevels, `must be ${logLevels.join(', ')}`)
     .describe('Minimum severity of the messages that are logged.'),
