@@ -3,6 +3,7 @@ import { readFileSync } from 'node:fs'
 import type { AddressInfo } from 'node:net'
 import { createServer, type TLSSocket } from 'node:tls'
 import { expect, onTestFinished, test } from 'vitest'
+import { adminMethods } from '../../../src/admin/methods.ts'
 import { compileRules } from '../../../src/clients/access/rules/rules.ts'
 import { load } from '../../node/config/given.ts'
 import { certificateFiles } from '../../system/interop/kit.ts'
@@ -115,7 +116,8 @@ test('deny rules apply to incoming messages, which need no allow rule', async ()
   remote.publish('a/live', 'retained', { retain: true })
   for (const topic of ['denied', 'exempt', 'live', 'other']) remote.publish(`a/${topic}`, 'x')
   await here.has(['a/exempt x', 'a/live x', 'a/other x'])
-  await local.shows({ deadLetters: 2 })
+  const { items } = await adminMethods(() => local.node.api).deadLetters.list()
+  expect(items.map(({ topic }) => topic).sort()).toEqual(['a/denied', 'a/live'])
   expect(local.retained('a/live')).toBeUndefined()
 })
 
