@@ -206,12 +206,12 @@ export class ConsumePort {
       for (const { target } of own.feeds.values()) target.retry()
       own.wake()
       for (const feed of own.feeds.values()) {
-        const { size } = feed
+        const { size, request } = feed
+        // The refresh replaces a refused link.
+        if (feed.noticeQos0Refusal()) this.#parts.warnings.qos0ConsumerRejected(request.client, request.address)
         feed.refresh()
         this.#countGrowth(own, feed, size)
         if (feed.noticeDeletion()) this.#deleted(own.client, feed)
-        if (feed.noticeQos0Refusal())
-          this.#parts.warnings.qos0ConsumerRejected(feed.request.client, feed.request.address)
       }
       if (own.cancelled.size > 0 && !own.isFreeing) this.#freeEnded(own)
     }

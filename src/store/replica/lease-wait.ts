@@ -1,5 +1,5 @@
 import type { Host } from '../../base/host.ts'
-import { type Copy, ReplicaError } from './database.ts'
+import { type Copy, type ReplicaDatabase, ReplicaError } from './database.ts'
 import { pause, type Procedure } from './procedure.ts'
 import { leaseMs, retryMs } from './replicator.ts'
 
@@ -12,11 +12,12 @@ export function mayBeRunning(copy: Copy, restores: boolean): boolean {
 }
 
 /**
- * Returns when the holder has stopped, its lease has ended, or another process has claimed the copy.
+ * Returns when the holder has stopped, its lease has ended, or another process has claimed the copy. The long lease of a start
+ * counts only while its holder may be connected, so that a restore that was killed continues within seconds.
  * @throws ReplicaError when the holder keeps renewing its lease
  */
 export function* awaitLease(
-  { clock, log }: Host,
+  { host: { clock, log }, database }: { readonly host: Host; readonly database: ReplicaDatabase },
   found: Copy,
   restores: boolean,
   read: () => Procedure<Copy | undefined>,
@@ -29,10 +30,11 @@ export function* awaitLease(
     yield* pause(clock, retryMs)
     const copy = yield* read()
     if (copy?.epoch !== epoch || !mayBeRunning(copy, restores)) return
-    if (copy.commit > commit && clock.now() >= graceEndMs)
+    if (clock.now() < graceEndMs) commit = copy.commit
+    else if (copy.commit > commit)
       throw new ReplicaError(
         `the replica of "${node}" is in use by a running broker: give this one its own replica.schema, or stop the other one first`,
       )
-    commit = copy.commit
+    else if (copy.commit === found.commit && database.showsConnection && !copy.isConnected) return
   }
 }

@@ -97,6 +97,8 @@ export function* openReplica(options: OpenOptions): Procedure<Replicator> {
   let mayYield = standIn === undefined && address !== ''
   /** The holder of the copy when it was compared with the store that it replaces. */
   let comparedHolder: string | undefined
+  /** Holders whose lease does not keep this process from claiming the copy. */
+  const endedHolders = new Set([own.holder])
   for (;;) {
     let found: Copy | undefined
     try {
@@ -112,8 +114,9 @@ export function* openReplica(options: OpenOptions): Procedure<Replicator> {
       yield* yieldToStandIn({ host, database, ask: (start) => ask(options, start) }, found)
       continue
     }
-    if (standIn === undefined && found && found.holder !== own.holder && mayBeRunning(found, restores)) {
-      yield* awaitLease(host, found, restores, () => ask(options, (done) => database.read(node, done)))
+    if (standIn === undefined && found && !endedHolders.has(found.holder) && mayBeRunning(found, restores)) {
+      endedHolders.add(found.holder)
+      yield* awaitLease(options, found, restores, () => ask(options, (done) => database.read(node, done)))
       continue
     }
     if (restores && (!isPrepared || found!.storeId !== folder.storeId)) {

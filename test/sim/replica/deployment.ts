@@ -1,4 +1,5 @@
 import assert from 'node:assert/strict'
+import { leaseMs } from '../../../src/store/replica/replicator.ts'
 import { queueDefaults } from '../../../src/destinations/definition.ts'
 import type { ReplicaSettings } from '../../../src/store/replica/replicator.ts'
 import { WatchedDisk } from '../../../src/store/replica/watched-disk.ts'
@@ -55,7 +56,7 @@ export class Deployment extends TestCluster {
   boot(name: string): ReplicatedMachine {
     const machine = this.machine(name)
     this.restart(name)
-    this.until(() => machine.ready || !machine.isRunning)
+    this.until(() => machine.ready || !machine.isRunning, leaseMs.starting + 30_000)
     return machine
   }
 

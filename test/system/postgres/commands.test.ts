@@ -93,8 +93,11 @@ test('classes, an outage and a replacement are reported', slow, async () => {
   await postgres.query('alter role mqtt login')
   await until('replicating')
 
+  expect(await run('start --data ~/other', 1)).toContain('in use by a running broker')
+  broker.signal('SIGSTOP')
   const second = await createBroker({ listen: 'tcp://127.0.0.1:0', data: join(folder, 'second'), replica: url })
   onTestFinished(() => second.close())
+  broker.signal('SIGCONT')
   expect(await broker.code).toBe(1)
   expect(broker.err.text).toContain('this broker was replaced: another process has taken over')
 })

@@ -6,11 +6,14 @@ import type { BrokerStatus } from '../../../src/admin/api/status.ts'
 import { initCluster } from '../../../src/base/platform/identity/cluster-directory.ts'
 import { freePort, temporary } from '../../support/program.ts'
 import { Broker } from './broker.ts'
+import { Link } from './link.ts'
 import { startPostgres } from './server.ts'
 
 /** Nodes a, b and c, and a second machine that is also called b and has not started. */
 async function startSite() {
-  const { url } = await startPostgres()
+  const { url: direct, port } = await startPostgres()
+  const link = await Link.to(port)
+  const url = direct.replace(`127.0.0.1:${port}`, link.address)
   const directory = join(temporary(), 'cluster')
   await initCluster(directory)
   const addresses: string[] = []
@@ -24,6 +27,7 @@ async function startSite() {
     a,
     b,
     addresses,
+    link,
     second: machine('b', 3),
     alarms: async (): Promise<NodeAlarm[]> =>
       alarmsOf(await status()).filter(({ alarm }) => alarm === 'node-displaced'),
@@ -33,8 +37,11 @@ async function startSite() {
 }
 
 test.for(['undone', 'accepted'])('a displacement raises an alarm until it is %s', async (outcome) => {
-  const { a, b, second, addresses, alarms, running } = await startSite()
+  const { a, b, second, addresses, link, alarms, running } = await startSite()
+  await expect(second.start()).rejects.toThrow('in use by a running broker')
+  link.cut(b.program.pid)
   await second.start()
+  link.restore()
   expect(await b.program.code).not.toBe(0)
   await expect.poll(running).toEqual(['a', 'b', 'c'])
   const raised = await alarms()

@@ -183,15 +183,8 @@ export async function replaceMachine({ site, a }: Scene): Promise<void> {
 export async function replaceRunningMachine({ site, a, b }: Scene): Promise<void> {
   const second = await site.add(a.name)
   second.seeds = [b.linkAddress]
-  await second.start()
-  const alarm = new RegExp(`node-displaced on b: node a at ${a.linkAddress} .* at ${second.linkAddress}`)
-  await b.expectAlarm(alarm, async () => {
-    await a.program.ended()
-    await second.stop()
-    site.remove(second)
-    await untilStandIn(b)
-    await site.join(a)
-  })
+  await second.expectFailedStart(/in use by a running broker/)
+  site.remove(second)
 }
 
 export async function evictAfterTakeover({ site, a, b }: Scene): Promise<void> {

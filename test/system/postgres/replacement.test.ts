@@ -10,7 +10,7 @@ import { Load } from './load.ts'
 import { binaries, startPostgres, unprivileged } from './server.ts'
 
 test(
-  'a single broker loses nothing when it is restarted, loses its disk, or is replaced while it runs',
+  'a single broker loses nothing when it is restarted, loses its disk, or is replaced while it is frozen',
   { tags: ['full'] },
   async () => {
     const { url } = await startPostgres()
@@ -23,7 +23,9 @@ test(
       await old.start()
       await load.progress()
     }
+    old.program.signal('SIGSTOP')
     await next.start()
+    old.program.signal('SIGCONT')
     const { code, err } = await old.program.ended()
     expect(code).not.toBe(0)
     expect(err).toContain('this node was replaced')
@@ -36,16 +38,20 @@ test(
   },
 )
 
-test('a broker in a program emits `failed` when another one takes over its replica', async () => {
-  const { url } = await startPostgres()
-  const start = async () => {
-    const broker = await createBroker({ listen: 'tcp://127.0.0.1:0', data: temporary(), replica: url })
+test('a broker in a program is replaced only after it has lost its lease, and then emits `failed`', async () => {
+  const { url, port } = await startPostgres()
+  const link = await Link.to(port)
+  const start = async (replica = url) => {
+    const broker = await createBroker({ listen: 'tcp://127.0.0.1:0', data: temporary(), replica })
     onTestFinished(() => broker.close().catch(() => {}))
     return broker
   }
-  const old = await start()
+  const old = await start(url.replace(`127.0.0.1:${port}`, link.address))
   const failed = new Promise<{ error: Error }>((resolve) => old.on('failed', resolve))
+  await expect(start()).rejects.toThrow('in use by a running broker')
+  link.cut()
   await start()
+  link.restore()
   expect((await failed).error).toBeInstanceOf(ReplicaError)
 })
 
