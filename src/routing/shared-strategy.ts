@@ -1,3 +1,4 @@
+import { clientOfEvent } from '../base/message/event-topic.ts'
 import type { Message } from '../base/message/message.ts'
 import { hashOf, mix } from '../base/util/hash.ts'
 
@@ -22,9 +23,10 @@ export function groupNameOf(name: string): string {
 // The hash strategies use rendezvous hashing: a key belongs to the member with the highest score, so a member that joins or leaves
 // changes only its own keys. All nodes must compute the same scores, so these functions must never change.
 
-/** The key of a message. One that no client has published uses its topic. */
+/** The key of a message. An event uses the client that it is about, and any other message without a client its topic. */
 export function keyOf(strategy: SharedStrategy, { origin, topic }: Message): number {
-  return hashOf(strategy === 'hash-client' && origin.client !== '' ? origin.client : topic.name) | 0
+  if (strategy === 'hash-client' && origin.client !== '') return hashOf(origin.client) | 0
+  return hashOf(clientOfEvent(topic.name) ?? topic.name) | 0
 }
 
 /** Identifies a member on any node, and across reconnects. */

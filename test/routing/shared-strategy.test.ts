@@ -3,9 +3,11 @@ import { expect, test } from 'vitest'
 import { Message } from '../../src/base/message/message.ts'
 import { noOrigin } from '../../src/base/message/origin.ts'
 import { Topic, type TopicFilter } from '../../src/base/message/topic.ts'
+import { eventTopic } from '../../src/broker/presence/event.ts'
 import type { Subscriber } from '../../src/routing/delivery.ts'
 import { SharedGroup } from '../../src/routing/shared.ts'
 import { keyOf, memberIdOf, scoreOf } from '../../src/routing/shared-strategy.ts'
+import { sessionKey } from '../../src/sessions/client-key.ts'
 
 const grant = { qos: 1, noLocal: false, retainAsPublished: false, subscriptionId: 0 } as const
 const member = (clientId: string): Subscriber => ({ clientId, online: true, freeSlots: 1, mayReceive: () => true })
@@ -80,3 +82,15 @@ test('a message without a client uses its topic', () => {
 test('scores are the same in every release', () => {
   expect(scoreOf(keyOf('hash-client', messageOf('meter-1')), memberIdOf('worker-1'))).toMatchInlineSnapshot(`963419473`)
 })
+
+test.for(['hash-client', 'hash-topic'] as const)(
+  'with %s, all events about a client have the key of its ID',
+  (strategy) => {
+    for (const id of ['pump', 'a/b+c#', '%2F', '100%', '$x'])
+      for (const tenant of [undefined, 'north'])
+        for (const event of ['connected', 'disconnected', 'silent', 'active', 'command'] as const) {
+          const topic = eventTopic(event, sessionKey(tenant, undefined, id))
+          expect(keyOf(strategy, messageOf('', topic)), topic).toBe(keyOf('hash-client', messageOf(id)))
+        }
+  },
+)

@@ -97,7 +97,7 @@ export class SharedBacklogs {
     const nowMs = this.#parts.clock.now()
     for (const { name, sources, deferred } of this.#groups.values()) {
       if (!this.#members.isHashed(name)) continue
-      const sessions = [...sources.union(deferred)]
+      const sessions = [...new Set([...sources, ...deferred])]
         .map(({ backlog }) => backlog.session)
         .filter((session) => session.subscriptions.has(name) && session.pending > 0 && nowMs >= this.#awayAtMs(session))
       if (sessions.length > 0) yield { group: name, sessions }
