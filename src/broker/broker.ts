@@ -103,6 +103,7 @@ export class Broker implements BrokerSide {
   readonly #startedMs: number
   #lastTickMs: number
   #sysDueMs: number
+  #isDraining = false
   #isStopped = false
 
   /** @param createFleet is called before the fields of the broker are set */
@@ -197,6 +198,8 @@ export class Broker implements BrokerSide {
     return {
       takenOver: (connection, node) => this.parts.events.takenOver(connection, `node ${node}`),
       publishWill: (session, will) => this.#wills.publish(session, will),
+      // A node that is stopping has no time to ask the others.
+      defersWill: (session) => !this.#isDraining && this.#wills.defers(session),
       canRouteWills: (session) => this.#wills.canPublish(session),
       keepsWill: (session) => this.#wills.isRefusedByOtherNode(session),
       sessionEnded: (session) => this.#ended(session),
@@ -448,6 +451,7 @@ export class Broker implements BrokerSide {
 
   /** Refuses new connections and disconnects all clients: v5 with 0x8B. The host program ends its subscriptions itself. */
   drain(): void {
+    this.#isDraining = true
     for (const feature of this.#features.toReversed()) feature.drain?.()
     this.clients.stop()
     for (const server of this.protocols.values()) server.stop?.()

@@ -29,6 +29,8 @@ export const alone: Cluster = {
   isOutOfReach: () => false,
   missedBy: () => undefined,
   nodes: { isDraining: () => false },
+  catchUp: { isActive: false },
+  queuedWills: { add() {} },
   leases: { risk: () => undefined, awaitsEvicted: () => false },
   inventory: { announcedBy: () => [] },
   handover: {

@@ -18,6 +18,7 @@ import type { LocalSubscriber } from '../sessions/local-subscriber.ts'
 import type { Session } from '../sessions/session.ts'
 import type { Durability, RecoveredSession } from '../store/port.ts'
 import { Capacity } from './capacity/capacity.ts'
+import { CatchUp } from './catch-up.ts'
 import { Channels } from './channels.ts'
 import { ClientMoves } from './client-moves.ts'
 import { NodeDeparture } from './departure.ts'
@@ -32,6 +33,7 @@ import { LostRelays } from './forwarding/lost-relays.ts'
 import { announceMember } from './forwarding/hashed-members.ts'
 import { LostSubscribers } from './forwarding/lost-subscribers.ts'
 import { PersistedTables } from './forwarding/persisted-tables.ts'
+import { QueuedWills } from './forwarding/queued-wills.ts'
 import { sharedMembersOf } from './forwarding/shared-members.ts'
 import { isOfNode, LocalSubscriptions, RemoteSubscriptions } from './forwarding/subscriptions.ts'
 import { Gossip, type GossipOptions } from './gossip/gossip.ts'
@@ -97,6 +99,8 @@ export class ClusterNode implements Cluster {
   readonly lostRelays: LostRelays
   readonly lostSubscribers: LostSubscribers
   readonly nodes: KnownNodes
+  readonly catchUp: CatchUp
+  readonly queuedWills: QueuedWills
   readonly handover: Handover
   readonly channel: OpenChannel
   readonly inventory: Inventory
@@ -146,6 +150,8 @@ export class ClusterNode implements Cluster {
         this.#tableChanges.restarted.notice(other)
         channels.beforeLinked(other)
         this.firstJoin.linked()
+        this.catchUp.linked(other)
+        this.queuedWills.linked(other)
       },
       wire: wireVersions,
       modules: this.#modules,
@@ -162,6 +168,8 @@ export class ClusterNode implements Cluster {
     this.persistedTables = new PersistedTables(tables, store.hasDisk)
     store.onCommit(() => this.persistedTables.storeVersions((other) => this.gossip.replica(other)))
     this.nodes = new KnownNodes(this.links, this.membership, this.gossip, this.persistedTables)
+    this.catchUp = new CatchUp(this.nodes, () => clock.now())
+    this.queuedWills = new QueuedWills(this.forwarding, () => this.catchUp.isActive)
     this.lostRelays = new LostRelays(this, tables.node)
     const channels: Channels = new Channels(this.links, this.gossip, this.nodes, this.forwarding)
     this.channel = (kind, listener) => channels.open(kind, listener)
@@ -471,6 +479,7 @@ export class ClusterNode implements Cluster {
       broker: () => this.broker,
       accepts: () => !this.draining && this.broker.parts.memory.step === 0,
       nodes,
+      catchUp: this.catchUp,
       gossip,
       forwarding,
       corrections: this.corrections,
@@ -512,6 +521,8 @@ export class ClusterNode implements Cluster {
     // Only barriers wait for the copies of other nodes' state, so the others of one tick share a sync.
     this.#options.store.requestSync(Math.max(this.persistedTables.barrierLsn, this.retained.unsyncedLsn))
     this.nodes.tick()
+    this.catchUp.tick()
+    this.queuedWills.tick()
     this.leases.tick()
     this.#addresses.tick()
     this.#tableChanges.missedMoves.tick()

@@ -40,6 +40,8 @@ export interface SessionEffects {
   publishWill(session: Session, will: WillPacket): void
   /** True: a stand-in cannot judge the will, which stays until its node or its client returns. Default: false. */
   keepsWill?(session: Session): boolean
+  /** True: the client of a closed connection may be online on another node, so its will waits for `canRouteWills`. Default: false. */
+  defersWill?(session: Session): boolean
   /** False while it is not known yet which nodes have subscribers for the will, or whether its client is connected to one. */
   canRouteWills(session: Session): boolean
   /** Removes the subscriptions of a session that has ended. */

@@ -380,11 +380,12 @@ export class Sessions implements SessionContext, Pick<StateSource, 'session' | '
     this.online--
     if (session.tenant !== undefined) session.tenant.connections--
     this.backpressure.release(session)
-    if (session.expirySeconds === 0) return void this.end(session)
+    const defersWill = session.will !== undefined && this.effects.defersWill?.(session) === true
+    if (session.expirySeconds === 0 && !defersWill) return void this.end(session)
     const nowMs = this.now()
     session.endDueMs = nowMs + session.expirySeconds * 1000
     if (session.will === undefined) session.willDueMs = Infinity
-    else if (session.will.delaySeconds === 0) this.#fireWill(session)
+    else if (session.will.delaySeconds === 0 && !defersWill) this.#fireWill(session)
     else session.willDueMs = nowMs + session.will.delaySeconds * 1000
     this.record(session)
     this.#schedule(session)

@@ -93,3 +93,67 @@ test.each([
   cluster.run(500)
   expect(readers.map(({ texts }) => texts)).toEqual([[text], [text]])
 })
+
+const faults = ['freeze, timers first', 'freeze, sockets first', 'split', 'split that outlasts the connection'] as const
+const outages = faults.flatMap((fault) =>
+  [0, 1000].flatMap((expirySeconds) =>
+    [false, true].flatMap((retain) => visitors.map((visitor) => ({ fault, expirySeconds, retain, ...visitor }))),
+  ),
+)
+
+test.for(outages)(
+  'a node ends a $fault while $visitor is online elsewhere: expiry $expirySeconds, retain $retain',
+  ({ fault, expirySeconds, retain, username, published }) => {
+    const cluster = new TestCluster(['a', 'b', 'c'], { logIns: true, joinsAll: true })
+    const watcher = cluster.client('c', 'watcher', { username: 'ann@north', clean: false, expirySeconds: 1000 })
+    cluster.subscribe(watcher, 't')
+    const will = { topic: 't', payload: 'old', retain }
+    const old = cluster.client('a', 'lamp', { username: 'ann@north', expirySeconds, will })
+    cluster.run(500)
+    const { process } = cluster.machine('a')
+    if (fault.startsWith('freeze')) process.stop()
+    else cluster.partition(['a'], ['b', 'c'])
+    cluster.run(15_000)
+    const isSame = published.length === 0
+    const options = { expirySeconds, will: isSame ? will : { topic: 'other', payload: '' } }
+    if (username !== undefined)
+      cluster.client('b', 'lamp', { ...options, username }).publish('t', 'online', 1, { retain })
+    cluster.run(100)
+    if (fault !== 'split') old.drop()
+    cluster.run(500)
+    if (process.isStopped) process.resume(fault === 'freeze, timers first')
+    cluster.heal()
+    cluster.run(10_000)
+    if (fault === 'split') old.drop()
+    cluster.run(1000)
+    expect(watcher.texts.filter((text) => text === 'old')).toEqual(published)
+    cluster.audit()
+  },
+)
+
+test('a request for a session that has waited for a frozen node causes no will', () => {
+  const cluster = new TestCluster(['a', 'b', 'c'], { joinsAll: true })
+  const watcher = cluster.persistentSubscriber('c', 'watcher', 't')
+  const will = { topic: 't', payload: 'gone' }
+  const old = cluster.client('a', 'lamp', { will })
+  cluster.run(500)
+  const { process } = cluster.machine('a')
+  process.stop()
+  cluster.dial('b', 'lamp')
+  cluster.run(15_000)
+  cluster.client('b', 'lamp', { will })
+  process.resume(false)
+  cluster.run(10_000)
+  expect([old.state, watcher.texts]).toEqual(['closed', []])
+})
+
+test('a will is not delayed while another node is down', () => {
+  const cluster = new TestCluster(['a', 'b'])
+  const watcher = cluster.persistentSubscriber('a', 'watcher', 't')
+  const lamp = cluster.client('a', 'lamp', { will: { topic: 't', payload: 'gone' } })
+  cluster.crash('b')
+  cluster.run(15_000)
+  lamp.drop()
+  cluster.run(20)
+  expect(watcher.texts).toEqual(['gone'])
+})

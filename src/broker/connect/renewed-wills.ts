@@ -1,6 +1,7 @@
 import type { BrokerServices } from '../../clients/broker-services.ts'
 import { ChannelKind } from '../../coordination/port/channel.ts'
 import type { Cluster } from '../../coordination/port/cluster-port.ts'
+import type { Message } from '../../base/message/message.ts'
 import type { WillPacket } from '../../mqtt/packets.ts'
 import { fingerprint } from '../../base/platform/fingerprint.ts'
 import { NodeCalls, type NodeCallsContext } from '../../coordination/port/node-calls.ts'
@@ -24,7 +25,7 @@ const willCall = struct({
 const answerMs = 2000
 
 /**
- * A will that has waited for a start, a takeover or its delay would report a client as offline that may have reconnected since. This
+ * A will that has waited for a start, a takeover, a network split or its delay would report a client as offline that may have reconnected since. This
  * asks the other nodes whether the same user is connected there with the client ID, or has replaced the will's retained message there.
  */
 export class RenewedWills {
@@ -50,7 +51,10 @@ export class RenewedWills {
 
   /** Begins to ask. False: the responses have not arrived yet. */
   isDecided(owner: WillOwner, will: WillPacket): boolean {
-    if (!this.#states.has(will) && this.#mayBeRenewed(owner, will)) this.#ask(owner, will)
+    if (!this.#states.has(will) && this.#mayBeRenewed(owner, will)) {
+      this.#states.set(will, 'asked')
+      this.#ask(owner, will, (isRenewed) => this.#states.set(will, isRenewed ? 'renewed' : 'due'))
+    }
     return this.#states.get(will) !== 'asked'
   }
 
@@ -58,13 +62,29 @@ export class RenewedWills {
     return this.#states.get(will) === 'renewed'
   }
 
-  /** A connected client has a session, so most wills need no call. A retained message outlasts the session. */
-  #mayBeRenewed({ clientId }: WillOwner, will: WillPacket): boolean {
-    return will.retain || this.#cluster.handover.sessionsElsewhere(clientId).creationIds.length > 0
+  /** Whether a connection that has just been closed may have been replaced on another node, without a takeover. */
+  mayBeOutdated({ clientId }: WillOwner): boolean {
+    return this.#cluster.catchUp.isActive || this.#isClaimed(clientId)
   }
 
-  #ask({ clientId: sessionKey, username = '' }: WillOwner, will: WillPacket): void {
-    this.#states.set(will, 'asked')
+  /** A will was published. Its copies for other nodes are checked again if they have to wait for a new link. */
+  published({ clientId, username }: WillOwner, will: WillPacket, message: Message): void {
+    const owner = { clientId, username }
+    this.#cluster.queuedWills.add(message, (then) =>
+      this.#mayBeRenewed(owner, will) ? this.#ask(owner, will, then) : then(false),
+    )
+  }
+
+  /** A connected client has a session, so most wills need no call. A retained message outlasts the session. */
+  #mayBeRenewed({ clientId }: WillOwner, will: WillPacket): boolean {
+    return will.retain || this.#isClaimed(clientId)
+  }
+
+  #isClaimed(sessionKey: string): boolean {
+    return this.#cluster.handover.sessionsElsewhere(sessionKey).creationIds.length > 0
+  }
+
+  #ask({ clientId: sessionKey, username = '' }: WillOwner, will: WillPacket, then: (isRenewed: boolean) => void): void {
     // A will with a delay may have moved here from the node of its connection.
     const leftMs = will.retain && will.delaySeconds === 0 ? will.left?.atMs : undefined
     const left = { topic: will.topic, atMs: leftMs ?? Infinity }
@@ -72,7 +92,7 @@ export class RenewedWills {
       this.#calls.channel.nodes(),
       answerMs,
       writing(willCall, { sessionKey, willFingerprint: fingerprintOf(username, will), left, username }),
-      (codes) => this.#states.set(will, codes.includes(1) ? 'renewed' : 'due'),
+      (codes) => then(codes.includes(1)),
     )
   }
 }

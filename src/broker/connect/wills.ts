@@ -123,6 +123,7 @@ export class Wills {
       isDecided = true
       const outcome = this.#decide(by, message, result, (topic) => publishers.rememberOffline(session, will, by, topic))
       if (outcome instanceof MqttError) this.#refuse(session, message, outcome)
+      else this.#renewed.published(session, will, message)
       this.#due.delete(key)
     })
     if (isDecided) return
@@ -131,9 +132,14 @@ export class Wills {
     this.#due.set(key, { will, publisher: publishers.rememberOffline(session, will, by, topic) })
   }
 
-  /** For a will that has waited for a start or for its delay. */
+  /** See `SessionEffects.defersWill`. */
+  defers(session: Session): boolean {
+    return !this.#parts.cluster.alone && this.#renewed.mayBeOutdated(session)
+  }
+
+  /** For a will that has waited for a start, for the other nodes or for its delay. */
   canPublish(session: Session): boolean {
-    return this.canRoute && this.#renewed.isDecided(session, session.will!)
+    return this.canRoute && !this.#parts.cluster.catchUp.isActive && this.#renewed.isDecided(session, session.will!)
   }
 
   /** See `SessionPermissions.areOfOtherNode`. */
@@ -172,6 +178,7 @@ export class Wills {
     this.#check(this.#steps.admission.publishers.stored(publisher), message, (result) => {
       const outcome = this.#decide(publisher, message, result, () => publisher)
       if (outcome instanceof MqttError) this.#steps.receipts.refuseLater('will', publisher, message, outcome)
+      else this.#renewed.published({ clientId: publisher.client, username: publisher.username }, will, message)
       this.#due.delete(key)
     })
   }

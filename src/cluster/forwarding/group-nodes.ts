@@ -81,18 +81,23 @@ export class GroupNodes {
     const key = keyOf(strategy, message)
     const { full } = this.#subscriptions
     let top = noRank
+    let topRecency = 0
     for (const queue of group.nodes()) {
       const { node, reachable } = queue
       if (queue.isEvicted || tried.includes(node) || !(reachable || group.persists(queue))) continue
+      // Its last member has left. The node would return the message, behind newer ones.
+      if (reachable && !group.isConfirmedBy(queue) && !this.#members.has(name, node)) continue
       const score = this.#members.topScore(name, node, key, !reachable)
       if (score === noRank) continue
       const drops = reachable
         ? full.isOffline(queue, name) && (message.qos === 0 || full.isFull(queue, name, kindOf(durabilityCode)))
         : message.qos === 0 || queue.full
       const rank = drops ? score : score + availableRank
-      // A worker that has left an unreachable node is a member on two nodes.
-      if (rank < top || (rank === top && !reachable)) continue
+      // A worker that is moving, or has left an unreachable node, is a member on two nodes.
+      const recency = reachable ? this.#members.topRecency : -1
+      if (rank < top || (rank === top && recency <= topRecency)) continue
       top = rank
+      topRecency = recency
       this.#topNode = queue
     }
     return top

@@ -21,7 +21,8 @@ export function announceMember(
 }
 
 interface NodeMembers {
-  readonly all: Set<number>
+  /** Each with the number of its announcement. */
+  readonly all: Map<number, number>
   readonly persistent: Set<number>
 }
 
@@ -29,6 +30,9 @@ interface NodeMembers {
 export class HashedMembers {
   /** By `$share/<group>/<filter>`. */
   readonly #groups = new Map<string, Map<NodeId, NodeMembers>>()
+  #announcements = 0
+  /** Higher if the member that the last `topScore` has found was announced later. A moving member is on two nodes. */
+  topRecency = 0
 
   /** A `KeyKind.member` key of a node's table has changed. */
   changed(node: NodeId, key: string, value: number): void {
@@ -36,9 +40,9 @@ export class HashedMembers {
     const id = parseInt(text, 36)
     const name = `$share${text.slice(text.indexOf('/'))}`
     const nodes = this.#groups.get(name) ?? new Map<NodeId, NodeMembers>()
-    const members = nodes.get(node) ?? { all: new Set(), persistent: new Set() }
+    const members = nodes.get(node) ?? { all: new Map(), persistent: new Set() }
     if (value === 0) members.all.delete(id)
-    else members.all.add(id)
+    else members.all.set(id, ++this.#announcements)
     if (value === MemberKind.persistent) members.persistent.add(id)
     else members.persistent.delete(id)
     if (members.all.size > 0) nodes.set(node, members)
@@ -47,13 +51,25 @@ export class HashedMembers {
     else this.#groups.delete(name)
   }
 
+  has(name: string, node: NodeId): boolean {
+    return this.#groups.get(name)?.has(node) === true
+  }
+
   /** The highest score among the members of a node that has this shared subscription. */
   topScore(name: string, node: NodeId, key: number, onlyPersistent: boolean): number {
     const members = this.#groups.get(name)?.get(node)
+    this.topRecency = 0
     // A node of release 0.8.0, or one with another strategy, announces no members. It counts as one, so that they still get work.
     if (members === undefined) return scoreOf(key, memberIdOf(node))
     let top = noRank
-    for (const id of onlyPersistent ? members.persistent : members.all) top = Math.max(top, scoreOf(key, id))
+    let topId = 0
+    for (const id of onlyPersistent ? members.persistent : members.all.keys()) {
+      const score = scoreOf(key, id)
+      if (score <= top) continue
+      top = score
+      topId = id
+    }
+    this.topRecency = members.all.get(topId) ?? 0
     return top
   }
 }

@@ -69,6 +69,8 @@ export class NodeQueue implements StreamLink {
   isStalled = false
   /** Nothing is sent from the streams. See `RestartedNodes`. */
   isPaused = false
+  /** The same, while the wills in the streams are checked. See `QueuedWills`. */
+  awaitsWills = false
   /** The serial of the last message for this node. */
   lastSerial = 0
   droppedQos0 = 0
@@ -433,7 +435,7 @@ export class NodeQueue implements StreamLink {
   }
 
   get congested(): boolean {
-    return !this.linked || this.isPaused || this.#context.peers.congested(this.node)
+    return !this.linked || this.isPaused || this.awaitsWills || this.#context.peers.congested(this.node)
   }
 
   write(

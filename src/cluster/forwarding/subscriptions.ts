@@ -198,6 +198,11 @@ export class RemoteGroup<P> {
     return this.#weights.has(node)
   }
 
+  /** False: only a restored table or a delayed removal (`DelayedUnsubscribes`) says that the node has members. */
+  isConfirmedBy(node: P): boolean {
+    return (this.#weights.get(node)?.any ?? 0) > 0
+  }
+
   /** Has the node a member with a persistent session? */
   persists(node: P): boolean {
     return (this.#weights.get(node)?.persistent ?? 0) > 0

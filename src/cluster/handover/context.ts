@@ -5,6 +5,7 @@ import { Reason } from '../../base/message/reason.ts'
 import type { LocalSubscriber } from '../../sessions/local-subscriber.ts'
 import type { Session } from '../../sessions/session.ts'
 import type { Sessions } from '../../sessions/sessions.ts'
+import type { CatchUp } from '../catch-up.ts'
 import type { KnownNodes } from '../known-nodes.ts'
 import { beats, claimedEpoch, relayKeyOf, type SessionClaim, type SessionClaims } from './claims.ts'
 import type { Epochs } from './epochs.ts'
@@ -37,6 +38,7 @@ export interface HandoverParts extends Pick<
   readonly log: Log
   readonly claims: SessionClaims
   readonly nodes: KnownNodes
+  readonly catchUp: Pick<CatchUp, 'isThawing'>
   readonly gossip: Pick<Gossip, 'whenConfirmed' | 'own' | 'replica'>
   readonly forwarding: Pick<Forwarding, 'barrier' | 'nodes' | 'lastReceived' | 'serial'>
   readonly corrections: RetainedCorrections

@@ -190,6 +190,9 @@ export class SessionExporter {
     if (accounts.excludeEachOther(known.username, known.account, owner?.account))
       return this.#context.refuse(from, id, HandoverRefusal.notNow)
     if (this.#cannotRecord(known)) return this.#context.refuse(from, id, HandoverRefusal.notNow)
+    // The other node may have given up on this request, and admitted the client. A takeover would then publish an outdated will.
+    if (known.will !== undefined && this.#context.parts.catchUp.isThawing)
+      return this.#context.refuse(from, id, HandoverRefusal.notNow)
     const current = this.#bySession.get(known)
     if (this.#isFull || this.#effects.isBusy(known) || current?.isComplete || current?.isOffer)
       return this.#context.refuse(from, id, HandoverRefusal.notNow)

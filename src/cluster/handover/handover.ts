@@ -26,6 +26,7 @@ import {
 } from './context.ts'
 import type { DuplicateFilter } from './duplicate-filter.ts'
 import { endedClaimKey } from './ended-sessions.ts'
+import { hasHashedGroups } from './group-order.ts'
 import type { HeldPacketIds } from './held-packet-ids.ts'
 import { SessionMerger } from './merger.ts'
 import { isForeign } from './owner-field.ts'
@@ -456,6 +457,14 @@ export class Handover implements ClusterModule {
 
   /** @param isKnown all nodes know the claim of the new owner */
   #onCommitted(from: NodeId, id: number, isKnown: boolean): void {
+    const exported = this.#exporter.find(from, id)
+    const isMoved = exported?.isComplete === true && !exported.isOffer
+    if (!isMoved || !hasHashedGroups(exported.session, this.#context)) return this.#endExport(from, id, isKnown)
+    // See `group-order.ts`. A link can fail while a message is being routed, when the session must not be deleted.
+    this.#context.barrierToAll('sent', () => this.#parts.clock.endOfTurn(() => this.#endExport(from, id, isKnown)))
+  }
+
+  #endExport(from: NodeId, id: number, isKnown: boolean): void {
     const exported = this.#exporter.find(from, id)
     // The claim of the new owner has arrived before this frame.
     if (exported === undefined) return isKnown ? this.#exporter.onClaimKnown(from, id) : undefined

@@ -19,6 +19,7 @@ import {
   transferKey,
   type WaitingClient,
 } from './context.ts'
+import { hasHashedGroups, restoreGroupOrder } from './group-order.ts'
 import type { HeldId } from './held-packet-ids.ts'
 import { ImportStatus } from './states.ts'
 import { TransferProgress } from './transfer-progress.ts'
@@ -43,6 +44,8 @@ interface PendingImport {
   heldIds: readonly HeldId[]
   /** As in the snapshot. */
   queueBytes: number
+  /** The first entry of the queue that was added after the adoption. */
+  firstOwnSeq: number
   /** The client waits for `released`. */
   awaitsRelease: boolean
   /** The nodes that were asked to confirm the new subscriptions. */
@@ -148,6 +151,7 @@ export class SessionImporter {
       session: undefined,
       heldIds: [],
       queueBytes: 0,
+      firstOwnSeq: 0,
       awaitsRelease: false,
       informedNodes: [],
       directSince: new Map<NodeId, number>(),
@@ -248,6 +252,7 @@ export class SessionImporter {
   ): void {
     pending.state.advance('barrierPassed')
     const session = (pending.session = imported.merge())
+    pending.firstOwnSeq = session.outbox?.next ?? 0
     pending.progress.changedMs = this.#context.now
     this.#context.parts.broker().stored.remove(imported.partial)
     this.#undurable.add(session)
@@ -322,6 +327,16 @@ export class SessionImporter {
    * receive messages again.
    */
   onReleased(pending: PendingImport): void {
+    const { session, from } = pending
+    if (session === undefined || !hasHashedGroups(session, this.#context)) return this.#endWait(pending)
+    // See `group-order.ts`.
+    this.#context.parts.forwarding.barrier(from, 'sent', (hasPassed) => {
+      if (hasPassed && pending.state.is('durable')) restoreGroupOrder(session, pending.firstOwnSeq, this.#context)
+      this.#endWait(pending)
+    })
+  }
+
+  #endWait(pending: PendingImport): void {
     pending.awaitsRelease = false
     if (pending.state.is('durable')) this.#finish(pending)
   }
@@ -353,7 +368,7 @@ export class SessionImporter {
   }
 
   onRefused(pending: PendingImport, reason: number): void {
-    if (pending.session) return this.onReleased(pending)
+    if (pending.session) return this.#endWait(pending)
     if (reason !== HandoverRefusal.takenOver && reason !== HandoverRefusal.foreign) return this.fail(pending, true)
     this.#abandon(pending)
     pending.waiting?.decide(reason === HandoverRefusal.foreign ? refusedOtherUser : refusedTakenOver)
@@ -389,7 +404,7 @@ export class SessionImporter {
     for (const pending of [...this.#imports.values()]) {
       if (pending.from !== node) continue
       // If the owner returns, it learns from the claim that the session has moved.
-      if (pending.session) this.onReleased(pending)
+      if (pending.session) this.#endWait(pending)
       else this.fail(pending, true)
     }
   }
@@ -400,7 +415,7 @@ export class SessionImporter {
     for (const pending of [...this.#imports.values()]) {
       if (this.#context.parts.nodes.isDelayed(pending.from)) pending.progress.changedMs = now
       const isStalled = pending.progress.changedMs < now - progressTimeoutMs
-      if (isStalled && pending.session) this.onReleased(pending)
+      if (isStalled && pending.session) this.#endWait(pending)
       else if (isStalled) this.fail(pending)
       else if (pending.waiting && pending.waiting.deadlineMs < now) {
         // The import continues without the client.

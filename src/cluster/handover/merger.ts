@@ -53,6 +53,8 @@ export class SessionMerger {
   readonly #offers = new Map<string, OfferedSession>()
   /** Sessions here for which another node has a higher claim or has announced the end, with the time since when. */
   readonly #superseded = new Map<Session, number>()
+  /** Connections of superseded sessions whose last packets are being read, or have been. */
+  readonly #finishing = new WeakMap<object, 'reading' | 'read'>()
   readonly #reclaimed = new WeakSet<Session>()
   #firstTickMs = Infinity
 
@@ -114,14 +116,30 @@ export class SessionMerger {
     const sinceMs = this.#superseded.get(session) ?? now
     this.#superseded.set(session, sinceMs)
     if (isOlderCopy) return
-    if (this.#exporter.awaitsWill(session)) return
+    if (this.#exporter.awaitsWill(session) || this.#finishesThrottled(session)) return
     if (this.#context.isEnded(session.clientId, session.epoch))
       return sessions.holdsWill(session) ? undefined : this.#applyEnd(session, node)
     sessions.closeFor(node, session)
-    if (!this.#superseded.has(session)) return
+    if (!this.#superseded.has(session) || this.#exporter.awaitsWill(session)) return
     // The announcement of the end may be in a table that has not arrived yet.
     if (hasEnded(epoch, session.epoch) && (now - sinceMs < delayMs || !parts.nodes.isCurrent(node))) return
     this.#offer(session, node)
+  }
+
+  /** A throttled client can reach the next node before the claim of this one does, with its last messages and DISCONNECT unread. */
+  #finishesThrottled({ connection }: Session): boolean {
+    if (connection === undefined) return false
+    if (!this.#finishing.has(connection) && connection.allowance?.canFinish === true) {
+      this.#finishing.set(connection, 'reading')
+      connection.allowance.finish(() => this.#finishing.set(connection, 'read'))
+    }
+    return this.#finishing.get(connection) === 'reading'
+  }
+
+  /** Closing the connection can make the will due. The session then stays superseded until the will is decided. */
+  #end(session: Session, node: NodeId): void {
+    this.#context.sessions.closeFor(node, session)
+    if (!this.#context.sessions.holdsWill(session)) this.#exporter.end(session, node)
   }
 
   /**
@@ -133,12 +151,12 @@ export class SessionMerger {
     const { clientId, epoch, username } = session
     const resumption = this.resumptions.of(session)
     if (resumption === undefined && (username === undefined || this.#exporter.wasExported(session)))
-      return this.#exporter.end(session, node)
+      return this.#end(session, node)
     const key = parts.claims.keyOf(clientId)
     if (!parts.endedSessions.isComplete(key, epoch)) return
     const isByOthers = username !== undefined && parts.endedSessions.isByOthers(key, epoch, username)
     const isResumed = resumption !== undefined && parts.endedSessions.isBefore(key, epoch, resumption)
-    if (!isByOthers && !isResumed) return this.#exporter.end(session, node)
+    if (!isByOthers && !isResumed) return this.#end(session, node)
     // A later clean start may be among the changes that have not arrived yet.
     if (!isByOthers && this.#context.now - this.#superseded.get(session)! < delayMs) return
     // The user may have been deleted while this node was down.

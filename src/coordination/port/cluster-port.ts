@@ -5,7 +5,7 @@ import type { ChannelMember, OpenChannel } from './channel.ts'
 import type { Holding } from './holdings.ts'
 import type { StoredSessions } from '../../sessions/stored/stored-sessions.ts'
 import type { RetainedStore } from '../../retain/retained.ts'
-import type { Match } from '../../routing/delivery.ts'
+import type { Delivery, Match } from '../../routing/delivery.ts'
 import type { SubscriptionTree } from '../../routing/tree.ts'
 import type { LocalSubscriber } from '../../sessions/local-subscriber.ts'
 import type { Session } from '../../sessions/session.ts'
@@ -137,6 +137,8 @@ interface LocalRouter {
    * @returns as `deliverForwarded`; undefined: there is no member, or another node has the higher rank
    */
   deliverToGroup(message: Message, group: string, durability: Durability, rankElsewhere?: number): Lsn | undefined
+  /** Appends a message that a member has taken from another place in a queue. The limits do not apply. */
+  deliverMoved(message: Message, member: Delivery<Session>, durability: Durability): void
 }
 
 /** What the cluster needs from the broker. */
@@ -207,6 +209,9 @@ export interface SessionsElsewhere {
   /** `moves`: a node is not reachable, and may have begun a session. But none that was known here has moved there unnoticed. */
   readonly known: 'all' | 'moves' | 'some'
 }
+
+/** Asks the other nodes whether the client of a will has reconnected there. `then` is called exactly once, perhaps at once. */
+export type WillCheck = (then: (isRenewed: boolean) => void) => void
 
 /** State of a feature that a drain must move to other nodes. */
 export interface Drainable {
@@ -289,6 +294,12 @@ export interface Cluster {
   readonly nodes: {
     /** Whether another node is being drained. That includes the stand-in of a failed node. */
     isDraining(node: string): boolean
+  }
+  /** Active for some seconds after a suspension or a lost link, when clients may have connected elsewhere unnoticed. */
+  readonly catchUp: { readonly isActive: boolean }
+  readonly queuedWills: {
+    /** Call it right after a will was routed. Copies that have to wait for a new link are sent only if `check` allows it. */
+    add(message: Message, check: WillCheck): void
   }
   readonly leases: {
     /** Why another node may be running the outputs of this one. Call it regularly while there are any, which renews the leases. */

@@ -20,12 +20,17 @@ const settingsOf = (strategy: SharedStrategy): SharedSettings => ({
 function start(
   strategyOf: (node: string) => SharedStrategy = () => 'hash-client',
   options: TestClusterOptions = {},
+  seed?: number,
 ): TestCluster {
-  return new TestCluster(nodes, {
-    ...options,
-    joinsAll: true,
-    configOf: (node) => ({ ...configOf(options, 'fsync'), sharedSubscriptions: settingsOf(strategyOf(node)) }),
-  })
+  return new TestCluster(
+    nodes,
+    {
+      ...options,
+      joinsAll: true,
+      configOf: (node) => ({ ...configOf(options, 'fsync'), sharedSubscriptions: settingsOf(strategyOf(node)) }),
+    },
+    seed,
+  )
 }
 
 function cleanWorker(cluster: TestCluster, node: string, id: string): TestClient {
@@ -250,4 +255,37 @@ test('each tenant has its own members', () => {
       }
   cluster.run(300)
   for (const { workers } of tenants) expectSticky(textsOf(workers), [0, 1, 2])
+})
+
+test.each([1, 2, 3, 4, 5, 6])('a worker that keeps changing its node gets each device in order: seed %i', (seed) => {
+  const networkConditions = { latencyMs: [0.2, 8], syncMs: [0.2, 5], spikeProbability: 0 } as const
+  const cluster = start(undefined, { networkConditions }, seed)
+  const qos = seed % 3 === 0 ? 2 : 1
+  // Each node has another member, which must not get the moving worker's devices.
+  const others = seed % 2 === 0 ? nodes.map((node) => cluster.persistentSubscriber(node, `other-${node}`, filter)) : []
+  const connections = [cluster.persistentSubscriber('a', 'mover', filter)]
+  const senders = devices.slice(0, 18)
+  const publishers = senders.map((device, at) => cluster.client(nodes[at % 3]!, device))
+  let turns = 0
+  const publishTurn = (): void => {
+    publishers.forEach((client, at) => client.publish('readings/x', `${senders[at]} ${turns}`, qos))
+    turns++
+    cluster.run(5)
+  }
+  for (const node of ['b', 'c', 'a', 'c', 'b']) {
+    cluster.run(300)
+    connections.at(-1)!.disconnect()
+    connections.push(cluster.dial(node, 'mover', persistent))
+    while (connections.at(-1)!.state !== 'connected' && turns < 1000) publishTurn()
+    publishTurn()
+  }
+  cluster.run(2000)
+  const moved = textsOf(connections).flat()
+  expect(moved).not.toEqual([])
+  expectSticky(
+    [moved, ...textsOf(others)],
+    Array.from({ length: turns }, (_, turn) => turn),
+    senders,
+  )
+  cluster.audit()
 })

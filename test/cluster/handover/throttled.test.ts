@@ -38,3 +38,20 @@ test('a throttled client that stays connected is taken over from another node', 
   cluster.run(1500)
   expect([old.state, again.state, again.present]).toEqual(['closed', 'connected', true])
 })
+
+test.for([1, 2, 3, 4, 5, 6])(
+  'a throttled client that is faster than the claim of its first node loses nothing: seed %i',
+  (seed) => {
+    const config = parseConfig({ rates: { client: { messagesPerSecond: 10 } } })
+    const networkConditions = { latencyMs: [40, 40], syncMs: [1, 1], spikeProbability: 0 } as const
+    const cluster = new TestCluster(['a', 'b'], { configOf: () => config, networkConditions }, seed)
+    const reader = cluster.persistentSubscriber('b', 'reader', 't/#')
+    const old = cluster.client('a', 'fast', { will })
+    for (const text of texts) old.publish('t/fast', text, 0)
+    cluster.client('b', 'fast', { will })
+    cluster.run(200)
+    old.disconnect()
+    cluster.run(6000)
+    expect(reader.texts).toEqual(texts)
+  },
+)
