@@ -95,10 +95,13 @@ export class AllowedLosses {
   /** @param sessions those of one client on all running nodes */
   reconnected(sessions: readonly Session[]): void {
     if (!sessions.some(({ online }) => online)) return
-    for (const { online, will } of sessions) {
-      const publication = !online && will && this.#history.find(idOf(will.payload))
-      if (publication) this.wills.add(publication)
-    }
+    for (const { online, will } of sessions) if (!online && will) this.outdated(will.payload)
+  }
+
+  /** The client of the will with this payload has connected to another node. */
+  outdated(payload: Uint8Array): void {
+    const publication = this.#history.find(idOf(payload))
+    if (publication) this.wills.add(publication)
   }
 
   /** Records the loss of a disk with all its data. Returns the client ids of the sessions on it. */

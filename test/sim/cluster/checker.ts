@@ -18,9 +18,12 @@ const slackMs = 3000
  */
 export class Checker {
   readonly #simulation: ClusterSimulation
+  readonly #excusesMerges: boolean
 
-  constructor(simulation: ClusterSimulation) {
+  /** @param excusesMerges false: order and exactly-once must hold even for a client that had two sessions */
+  constructor(simulation: ClusterSimulation, excusesMerges = true) {
     this.#simulation = simulation
+    this.#excusesMerges = excusesMerges
   }
 
   check(): void {
@@ -139,10 +142,10 @@ export class Checker {
       if (
         before &&
         before.number > publication.number &&
-        !this.#movedWhileApart(session, publication.sentMs, before.sentMs) &&
+        !this.#mayBeRelayed(session, publication, before.sentMs) &&
         !this.#simulation.losses.kept.has(publication) &&
         // A merged queue is appended.
-        !this.#hadTwo(session, publication.sentSeq)
+        !(this.#excusesMerges && this.#hadTwo(session, publication.sentSeq))
       )
         this.#fail('order', `${about(session, publication)} came behind ${before.id}`)
       last.set(lane, publication)
@@ -158,6 +161,7 @@ export class Checker {
     const { losses, sessions } = this.#simulation
     // Kind 1: its durability class allows a crash to forget the packet id, or an evicted node was started with its old data.
     if (!this.#simulation.survives(publication) || losses.broughtBack.has(publication)) return Infinity
+    if (!this.#excusesMerges) return 1
     // Kind 4: the publisher has sent it to sessions that did not know of each other.
     const { by, sends, sentSeq, ackedSeq } = publication
     return Math.max(1, Math.min(sends, sessions.count(by.options.id, sentSeq, ackedSeq)))
@@ -167,12 +171,18 @@ export class Checker {
   #mostDelivered({ client }: SessionHistory, { sentSeq }: Publication, last: Delivery): number {
     const { sessions } = this.#simulation
     const { id } = client.options
-    return sessions.hadTwo(id, sentSeq, last.seq) ? sessions.count(id, sentSeq, last.seq) : 1
+    return this.#excusesMerges && sessions.hadTwo(id, sentSeq, last.seq) ? sessions.count(id, sentSeq, last.seq) : 1
   }
 
   /** The session moved during a partition: messages queued for its previous node arrive later than direct ones. */
   #movedWhileApart({ homes }: SessionHistory, fromMs: number, toMs: number): boolean {
     return homes.size > 1 && this.#simulation.wasApart(fromMs, toMs)
+  }
+
+  /** Without merges, only an outage of the publisher's node can delay a message behind a move. */
+  #mayBeRelayed(session: SessionHistory, { nodes, sentMs }: Publication, toMs: number): boolean {
+    if (!this.#movedWhileApart(session, sentMs, toMs)) return false
+    return this.#excusesMerges || this.#simulation.crashedBetween(sentMs, toMs).some((node) => nodes.has(node))
   }
 
   #reached(publication: Publication): void {

@@ -2,7 +2,7 @@
 import { expect, test } from 'vitest'
 import { searchSeeds } from '../../support/search.ts'
 import { bySize } from '../../support/size.ts'
-import { runSeed } from './seeds.ts'
+import { runOutageSeed, runSeed } from './seeds.ts'
 
 /** A seed must give the same traffic in each run. The shorter searches repeat only some seeds. */
 const repeatsEvery = bySize(7, 1)
@@ -10,6 +10,14 @@ const repeatsEvery = bySize(7, 1)
 searchSeeds('a cluster loses no acknowledged message', [2, 2000], (seed, print) => {
   const hash = runSeed(seed, print)
   if (seed % repeatsEvery === 0) expect(runSeed(seed), 'the traffic of a second run').toBe(hash)
+})
+
+searchSeeds('by default, an outage keeps the order and delivers QoS 2 once', [3, 1000], runOutageSeed)
+
+test('that search finds the faults of fresh sessions', { tags: ['slow'] }, () => {
+  expect(() => {
+    for (let seed = 8; seed < 200; seed++) runOutageSeed(seed, undefined, { absentOwner: 'fresh' })
+  }).toThrow(/^(order|exactly once):/)
 })
 
 /**

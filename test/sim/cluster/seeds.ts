@@ -1,3 +1,4 @@
+import type { ClusterSettings } from '../../../src/cluster/options.ts'
 import type { DurabilityRule } from '../../../src/sessions/durability.ts'
 import { parseFilter } from '../../../src/base/message/topic.ts'
 import { SimulationRandom } from '../random.ts'
@@ -115,9 +116,26 @@ export function runSeed(
     ...shape,
     ...changes,
   })
+  return runAndCheck(simulation, clients, new Checker(simulation))
+}
+
+/** Nodes crash while their clients try the other nodes. No merge may reorder or repeat a message. */
+export function runOutageSeed(
+  seed: number,
+  print?: (line: string) => void,
+  settings: Partial<ClusterSettings> = {},
+): void {
+  const nodes = new SimulationRandom(seed).fork(9).pick([2, 3, 4])
+  const limits = { sessionExpirySeconds: 1_000_000 }
+  const simulation = new ClusterSimulation({ seed, nodes, settings, limits, print })
+  const clients = new ClientFleet(simulation, { ...none, steps: 100, subscribe: 20, move: 25, burst: 6, crash: 6 })
+  runAndCheck(simulation, clients, new Checker(simulation, false))
+}
+
+function runAndCheck(simulation: ClusterSimulation, clients: ClientFleet, checker: Checker): number {
   clients.run()
   clients.publishToAllTopics()
-  new Checker(simulation).check()
+  checker.check()
   clients.disconnectAll()
   simulation.empty()
   return simulation.hash

@@ -1,4 +1,6 @@
 import type { ClusterSettings } from '../../../src/cluster/cluster.ts'
+import type { FleetBroker } from '../../../src/fleet/fleet-broker.ts'
+import type { Session } from '../../../src/sessions/session.ts'
 import type { DurabilityRule } from '../../../src/sessions/durability.ts'
 import { isLater } from '../../../src/cluster/handover/epochs.ts'
 import { unpackGrant } from '../../../src/routing/delivery.ts'
@@ -80,6 +82,8 @@ export class ClusterSimulation {
   readonly #classes: readonly DurabilityRule[]
   readonly #print: ((line: string) => void) | undefined
   readonly #links = new Map<NodeId, Link[]>()
+  /** By client ID: the event of its last connection to each node. */
+  readonly #connectedSeq = new Map<string, Map<NodeId, number>>()
   readonly #torn = new Set<NodeId>()
   #starting: NodeId = ''
   /** Connections that wait for CONNACK. */
@@ -87,6 +91,8 @@ export class ClusterSimulation {
   #hash = 0x811c9dc5
   #fault: Violation | undefined
   #linkNumber = 0
+  /** Messages of an ended session, or expired ones, have become dead letters. */
+  #hasDeadLetters = false
 
   constructor({ seed, nodes, settings, print, classes = [], ...options }: ClusterSimulationOptions) {
     this.#print = print
@@ -104,7 +110,10 @@ export class ClusterSimulation {
         settings: all,
         keeping: { durability: 'fsync', durabilityByTopic: classes, overflow: 'drop-newest' },
         crosses: (from, to, bytes) => cluster && this.#crosses(`${from}▶${to}`, bytes, false),
-        withBroker: ({ parts }) => void (parts.observer.connected = ({ id }) => this.#noteWaitingWills(id)),
+        withBroker: (broker, machine) => {
+          this.#watchWills(broker, machine)
+          this.#watchDeadLetters(broker)
+        },
         logged: ({ level, message, fields }, machine) => this.#logged(level, message, fields, machine),
       },
       seed,
@@ -202,9 +211,54 @@ export class ClusterSimulation {
     for (const outage of this.#outages) if (outage.node === node) outage.toMs = Math.min(outage.toMs, this.time.now())
   }
 
+  /** The checker decides whether the message could be lost, so a dead letter excuses no missing delivery. */
+  #watchDeadLetters({ parts: { deadLetters } }: FleetBroker): void {
+    const lost = deadLetters.lost.bind(deadLetters)
+    deadLetters.lost = (loss, key, message) => {
+      const isKept = lost(loss, key, message)
+      if (isKept && (loss === 'session-ended' || loss === 'expired')) this.#hasDeadLetters = true
+      return isKept
+    }
+  }
+
+  /** A will that has to wait is discarded if its client is online on another node, or has replaced its retained message there. */
+  #watchWills({ parts }: FleetBroker, { name }: Machine): void {
+    parts.observer.connected = ({ id }) => {
+      this.#connectedSeq.set(id, new Map(this.#connectedSeq.get(id)).set(name, this.time.seq))
+      this.#noteWaitingWills(id)
+      for (const { will } of this.#sessionsOf(id, name)) if (will?.retain) this.losses.outdated(will.payload)
+    }
+    parts.sessions.listeners.onChange((id) => {
+      if (parts.sessions.get(id)?.will !== undefined) this.#noteWaitingWills(id)
+    })
+    const { queuedWills } = parts.cluster
+    const add = queuedWills.add.bind(queuedWills)
+    queuedWills.add = (message, check) => {
+      const will = this.history.find(idOf(message.payload()))
+      add(message, (then) => {
+        const wasElsewhere = will !== undefined && this.#isElsewhere(will, name)
+        check((isRenewed) => {
+          if (will && isRenewed && (wasElsewhere || this.#isElsewhere(will, name))) this.losses.wills.add(will)
+          then(isRenewed)
+        })
+      })
+    }
+  }
+
+  /** Whether the client of a will is online on another node, or has connected to one since it left the will. */
+  #isElsewhere({ by: { options }, sentSeq }: Publication, home: NodeId): boolean {
+    if (this.#sessionsOf(options.id, home).some(({ online }) => online)) return true
+    return [...(this.#connectedSeq.get(options.id) ?? [])].some(([node, seq]) => node !== home && seq > sentSeq)
+  }
+
+  /** On the running nodes. */
+  #sessionsOf(clientId: string, except?: NodeId): Session[] {
+    const running = this.nodes.map((node) => this.machine(node)).filter(({ isUp, name }) => isUp && name !== except)
+    return running.flatMap(({ broker }) => broker.sessions.get(clientId) ?? [])
+  }
+
   #noteWaitingWills(clientId: string): void {
-    const running = this.nodes.map((node) => this.machine(node)).filter(({ isUp }) => isUp)
-    this.losses.reconnected(running.flatMap(({ broker }) => broker.sessions.get(clientId) ?? []))
+    this.losses.reconnected(this.#sessionsOf(clientId))
   }
 
   restart(node: NodeId): void {
@@ -532,8 +586,9 @@ export class ClusterSimulation {
       if (!clientId.startsWith('\0')) this.fail('leak', `the session of ${clientId} is left at ${node}`)
       if (subscriptions.size > 0) this.fail('leak', `subscriptions are left in ${clientId} at ${node}`)
       // What an eviction has kept, and no subscriber has taken, stays as dead letters.
-      const isOfEviction = this.operator.hasKept && clientId.startsWith(internalQueues.deadLetters.prefix)
-      if (queue.next > queue.head && !isOfEviction) this.fail('leak', `messages are left in ${clientId} at ${node}`)
+      const mayStay =
+        (this.operator.hasKept || this.#hasDeadLetters) && clientId.startsWith(internalQueues.deadLetters.prefix)
+      if (queue.next > queue.head && !mayStay) this.fail('leak', `messages are left in ${clientId} at ${node}`)
     }
   }
 
