@@ -133,7 +133,7 @@ const states: Record<string, TimedState> = {
       parts.deadLetters.policy = { filters: ['none'], messages: 10, seconds: lifetime }
       parts.deadLetters.add('too-many-attempts', queue, new Message(parts.topics.named('x'), 1, false, Buffer.of()), 1)
     },
-    exists: ({ broker }) => [...broker.parts.deadLetters.numbers()].length > 0,
+    exists: ({ broker }) => [...broker.parts.deadLetters.numbers()].includes(0),
   },
   deduplication: {
     create(node) {
