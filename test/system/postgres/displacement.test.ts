@@ -11,7 +11,7 @@ import { startPostgres } from './server.ts'
 
 /** Nodes a, b and c, and a second machine that is also called b and has not started. */
 async function startSite() {
-  const { url: direct, port } = await startPostgres()
+  const { url: direct, port, query } = await startPostgres()
   const link = await Link.to(port)
   const url = direct.replace(`127.0.0.1:${port}`, link.address)
   const directory = join(temporary(), 'cluster')
@@ -28,6 +28,8 @@ async function startSite() {
     b,
     addresses,
     link,
+    addressInReplica: async (node: string) =>
+      (await query(`select address from godwit.replica_copies where node = '${node}'`))[0]?.['address'] as unknown,
     second: machine('b', 3),
     alarms: async (): Promise<NodeAlarm[]> =>
       alarmsOf(await status()).filter(({ alarm }) => alarm === 'node-displaced'),
@@ -37,11 +39,13 @@ async function startSite() {
 }
 
 test.for(['undone', 'accepted'])('a displacement raises an alarm until it is %s', async (outcome) => {
-  const { a, b, second, addresses, link, alarms, running } = await startSite()
+  const { a, b, second, addresses, link, addressInReplica, alarms, running } = await startSite()
   await expect(second.start()).rejects.toThrow('in use by a running broker')
   link.cut(b.program.pid)
-  await second.start()
+  const started = second.start()
+  await expect.poll(() => addressInReplica('b')).toBe(addresses[3])
   link.restore()
+  await started
   expect(await b.program.code).not.toBe(0)
   await expect.poll(running).toEqual(['a', 'b', 'c'])
   const raised = await alarms()

@@ -216,6 +216,8 @@ export class TlsNet implements Net {
     const chain: X509Certificate[] = []
     for (let at = socket.getPeerX509Certificate(); at && chain.length < maxChain; at = at.issuerCertificate)
       chain.push(at)
+    // Only a link presents all authorities that its node trusts. `rotate-key` presents the new one alone before nodes have switched.
+    if (socket.alpnProtocol !== alpn.link) return chain[0]
     const { authority } = this.#identity
     provesReplacement(chain, authority).then(
       // This node may have applied a step of the rotation meanwhile.
