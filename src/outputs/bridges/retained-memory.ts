@@ -46,10 +46,6 @@ class DeliveredPayloads {
     return this.#keys.size > 0 && this.#state.get(BridgeKey.delivered + fingerprint(topic)) === payloadChecksum(payload)
   }
 
-  hasOther(topic: string, payload: Uint8Array): boolean {
-    return this.#state.get(BridgeKey.delivered + fingerprint(topic)) !== undefined && !this.has(topic, payload)
-  }
-
   set(topic: string, payload: Uint8Array): void {
     const key = fingerprint(topic)
     this.#state.set(BridgeKey.delivered + key, payloadChecksum(payload))

@@ -307,7 +307,7 @@ export class RetainedSync implements SubscriptionEvents {
         if (keeps && !isTwoWay(settings, topic.local) && !this.#wasEmptied(topic.local)) kept++
         else if (!restores || !isTwoWay(settings, topic.local)) {
           if (checked.push(topic) >= subscriptions.maxChecks) yield* this.#check(checked.splice(0), ambiguous)
-        } else if (!this.#mayBeReplaced(message!)) yield* this.#sendAgain(topic.local)
+        } else if (this.#flagsCopies) yield* this.#sendAgain(topic.local)
         else if (replaced.push([topic, message!]) >= subscriptions.maxChecks) yield* this.#restore(replaced.splice(0))
       }
     yield* this.#restore(replaced)
@@ -331,17 +331,17 @@ export class RetainedSync implements SubscriptionEvents {
       host.log.warn({ messages }, 'the remote broker may have lost retained messages, so their copies stay here')
   }
 
-  /** A message that is retained during a SUBSCRIBE can take the place of the copy, and plain MQTT 3.1.1 removes its flag. */
-  #mayBeReplaced(local: Message): boolean {
-    return this.#accepted.isPlain && this.#parts.memory.delivered.hasOther(local.topic.name, local.payload())
-  }
-
-  /** Sends local messages again, except those whose topic has a retained message there. */
+  /**
+   * Sends local messages again if a check shows that their topics have none there. Only a godwit is known to send all retained messages
+   * for a wildcard. A topic that the bridge cannot subscribe to is like one of `out`.
+   */
   *#restore(messages: readonly [CheckedTopic, Message][]): Generator<void, void> {
     const results = yield* this.#ask(messages.map(([topic]) => topic))
-    const present = new Set(results.flatMap(([{ topic }, isThere]) => (isThere ? topic.name : [])))
-    for (const [{ local }, message] of messages)
-      if (!present.has(local) && this.#isCurrent(message)) yield* this.#sendAgain(local)
+    const missing = new Set(results.flatMap(([{ topic }, isThere]) => (isThere ? [] : topic.name)))
+    for (const [{ local, remote }, message] of messages) {
+      const isLacking = missing.has(local) || !this.#parts.subscriptions.includes(remote)
+      if (isLacking && this.#isCurrent(message)) yield* this.#sendAgain(local)
+    }
   }
 
   /** A deletion that has waited in the remote session may have crossed a message of the bridge, which No Local hides. */
