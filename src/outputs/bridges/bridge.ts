@@ -9,7 +9,7 @@ import { type AcceptedLink, BridgeConnector } from './connector.ts'
 import { BridgeConnection } from './connection.ts'
 import { Echoes } from './echoes.ts'
 import { ExportedTopics } from './exported-topics.ts'
-import { maxMessageId } from './link.ts'
+import { type BridgeLinkEnd, maxMessageId } from './link.ts'
 import { LoopTag } from './loop-tag.ts'
 import { batchWindow, BridgeOutgoing } from './outgoing.ts'
 import { RetainedCopy } from './retained-copy.ts'
@@ -17,7 +17,7 @@ import { RetainedMemory } from './retained-memory.ts'
 import { type BridgeSettings, type DialUrl, exportedTopic } from './settings.ts'
 import { BridgeKey, type Rewind } from './state.ts'
 import { recordStateTopic } from '../state-topics.ts'
-import { MqttError } from '../../base/message/reason.ts'
+import { MqttError, Reason } from '../../base/message/reason.ts'
 import { noOrigin } from '../../base/message/origin.ts'
 
 const tickMs = 50
@@ -48,6 +48,8 @@ export class Bridge implements Sink {
   #hasCaughtUp = false
   #localPort: number | undefined = undefined
   #isToItself = false
+  /** Connections in a row that the remote broker has ended for another one with the same client id. */
+  #takeovers = 0
   #stopTicks: (() => void) | undefined = undefined
   #state: '0' | '1' | undefined = undefined
 
@@ -56,13 +58,14 @@ export class Bridge implements Sink {
     this.#settings = settings
     this.#context = context
     this.#host = context.host
-    this.#clientId = settings.clientId ?? `godwit-${settings.name}-${id}`
+    const cloneId = context.buffer?.state.get<string>(BridgeKey.cloneId)
+    this.#clientId = settings.clientId ?? `godwit-${settings.name}-${cloneId ?? id}`
     this.#tag = new LoopTag(id, this.#clientId)
     const safeDial = whileSafe(dial, context, (port) => (this.#localPort = port))
     this.#connector = new BridgeConnector(settings, this.#clientId, safeDial, context.host.clock)
     this.#outgoing = new BridgeOutgoing(settings, context)
     // Brokers from one disk image have the same stream. The remote broker keeps the last accepted offset for each, by their client ids.
-    const clone = settings.clientId === undefined ? '' : `/${fingerprint(settings.clientId)}`
+    const clone = (settings.clientId ?? cloneId) === undefined ? '' : `/${fingerprint(this.#clientId)}`
     this.#batches = new BatchContext(settings.out, this.#tag, (batch, end) => {
       const { done } = batch
       batch.done = (result) => {
@@ -121,7 +124,7 @@ export class Bridge implements Sink {
           outgoing.flight!.remoteUses(reason)
           this.#connection!.subscriptions.answered(reason, clock.now())
         },
-        ended: (end) => void (outgoing.ended(end) || lost(end.why)),
+        ended: (end) => void (this.#yieldsClientId(end) || outgoing.ended(end) || lost(end.why)),
       },
       (result) => {
         if (result.type !== 'accepted') return done(result)
@@ -152,6 +155,24 @@ export class Bridge implements Sink {
 
   forgetTarget(): void {
     this.#connector.forgetVariants()
+  }
+
+  /**
+   * Clones of a disk image have the same default client id, and would take each other's session and messages. A single takeover can
+   * come from an earlier attempt of this bridge, and in a cluster from its next node.
+   * @returns true if the bridge starts again with another id
+   */
+  #yieldsClientId({ reason }: BridgeLinkEnd): boolean {
+    const buffer = this.#context.buffer!
+    this.#takeovers = reason === Reason.sessionTakenOver ? this.#takeovers + 1 : 0
+    const isOwnChoice = this.#settings.clientId === undefined && this.#broker.parts.cluster.alone
+    if (this.#takeovers < 2 || !isOwnChoice || !buffer.mayRun()) return false
+    const { random, log } = this.#host
+    const digits = Array.from({ length: 12 }, () => random.below(16).toString(16))
+    buffer.state.set(BridgeKey.cloneId, digits.join(''))
+    log.warn({ clientId: this.#clientId }, 'a copy of this broker uses the client ID of the bridge; choosing a new one')
+    buffer.hosted.destination.outputs.interrupt()
+    return true
   }
 
   #attach(accepted: AcceptedLink): void {

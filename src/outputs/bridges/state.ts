@@ -5,6 +5,8 @@ import { checksum } from '../../base/platform/files/checksum.ts'
 export const BridgeKey = {
   /** The end of its default client id, and its `LoopTag`. */
   id: 'id',
+  /** Replaces `id` in the default client id, because a copy of the data directory uses that one. */
+  cloneId: 'clone-id',
   /** The filters that the remote session may have. */
   subscribed: 'subscribed',
   /** The filters that a SUBACK has granted. Earlier releases have not stored them. */

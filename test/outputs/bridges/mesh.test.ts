@@ -102,6 +102,29 @@ test('brokers from one disk image keep the messages of each other', async () => 
   await seen.has([...numbers(3), ...numbers(3)].map((n) => `a/b ${n}`))
 })
 
+test('clones with the default client ID end up with a session each, also after a restart', async () => {
+  const remote = await startSite()
+  const bridge = { url: remote.url, both: 'a/#' }
+  const image = await startSite(bridge)
+  await image.connected()
+  await image.node.close()
+  const folders = numbers(3).map(() => temporaryFolder())
+  for (const data of folders) cpSync(image.data, data, { recursive: true })
+  const { sessions } = remote.node.broker.parts
+  const online = () => [...sessions.values()].flatMap(({ clientId, connection }) => (connection ? clientId : [])).sort()
+  const sites = await Promise.all(folders.map((data) => startSite(bridge, { data })))
+  await eventually(online).toHaveLength(3)
+  const ids = online()
+  await Promise.all(sites.map(({ node }) => node.close()))
+  await eventually(online).toEqual([])
+  const [one, ...others] = await Promise.all(folders.map((data) => startSite(bridge, { data })))
+  await eventually(online).toEqual(ids)
+  const watchers = await Promise.all(others.map(({ port }) => watch(port)))
+  await eventually(() => ids.filter((id) => sessions.get(id)!.subscriptions.size > 0)).toEqual(ids)
+  one!.publish('a/b', 'x')
+  for (const watcher of watchers) await watcher.has(['a/b x'])
+})
+
 test.each([0x80, 0x83, 'close'] as const)(
   'a broker that answers a user property in CONNECT with %s gets none',
   async (answer) => {
