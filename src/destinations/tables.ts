@@ -206,6 +206,8 @@ export interface OutputRow {
   readonly isPaused: boolean
   /** Later messages that have become dead letters. */
   readonly rejected: readonly number[]
+  /** The messages before `offset` that are still to be sent: the first offset, and their number. */
+  readonly deferred?: { readonly from: number; readonly count: number } | undefined
   /** Messages that a limit has removed before they were done. */
   readonly dropped: number
 }

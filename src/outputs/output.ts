@@ -60,6 +60,7 @@ export class LocalOutput implements HostedOutput {
   start(): void {
     const { source } = this
     const { tasks } = source.hosted.destination.context
+    source.hasOlderNodes = () => this.#broker.parts.releases.olderNodes().length > 0
     const reader = new OutputReader({
       host: this.#host,
       tasks,
@@ -117,7 +118,8 @@ export class LocalOutput implements HostedOutput {
   countRewind(to: StreamStart): RewindCounts {
     const { source } = this
     const added = source.messagesFrom(source.offsetOf(to)) - source.messagesFrom(source.progress.offset)
-    return { repeatedMessages: Math.max(0, added), skippedUnsent: Math.max(0, -added) }
+    const deferred = added > 0 ? 0 : source.figures().lagMessages - source.messagesFrom(source.progress.offset)
+    return { repeatedMessages: Math.max(0, added), skippedUnsent: Math.max(0, -added) + deferred }
   }
 
   rewind(to: StreamStart): number {
@@ -161,7 +163,8 @@ export class LocalOutput implements HostedOutput {
     const problem = isHeldBack ? this.#stoppedBy : (cause?.summary ?? cause?.why)
     const obstacle = this.isRunning ? this.source.others.obstacle() : undefined
     const warnings = [shareWarning(this.source.fullOwners), obstacle, target?.sink.warning, this.#definition?.warning]
-    const warning = [...warnings, reader?.outcomes.warning].filter(Boolean).join('; ') || undefined
+    const warning =
+      [...warnings, reader?.deferrals.warning, reader?.outcomes.warning].filter(Boolean).join('; ') || undefined
     const { storedBytes: _, maxBytes, dropped, ...lag } = this.source.figures()
     return {
       name,

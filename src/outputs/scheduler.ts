@@ -11,6 +11,7 @@ import { ConversionMemory } from './reader/conversion-memory.ts'
 import type { BufferDefinition } from './definition.ts'
 import { instanceName, instancesOf, streamOfAddress } from './instances.ts'
 import { intervalsKey, isGivenByOther } from './source/intervals.ts'
+import { deferredKey } from './source/deferred-offsets.ts'
 import { lettersKey } from './source/letter-offsets.ts'
 import { gapsKey, SourceLosses } from './source/losses.ts'
 import { SourceChanges } from './source/source-changes.ts'
@@ -30,7 +31,16 @@ const partKey = 'part'
  * The rows that only describe the sources of an output; `published` is that of `TopicSink`. The rows of a bridge describe its session at
  * the remote broker, which outlives the bridge. Without them, its return would lose or double messages, so they stay.
  */
-const disposableKeys = [intervalsKey, lettersKey, gapsKey, pausedKey, partKey, 'published', 'kafka-producers']
+const disposableKeys = [
+  intervalsKey,
+  lettersKey,
+  deferredKey,
+  gapsKey,
+  pausedKey,
+  partKey,
+  'published',
+  'kafka-producers',
+]
 
 export interface SchedulerListener {
   /** The output must run on this node now. */

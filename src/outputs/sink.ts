@@ -1,3 +1,4 @@
+import type { OffsetRange } from '../destinations/tables.ts'
 import type { OutputRecord } from '../payloads/expressions/record.ts'
 import type { NewField } from './new-fields.ts'
 
@@ -18,6 +19,24 @@ export interface Position {
   readonly atMs: number
 }
 
+/** Which messages a target that stores the position has got, in terms that still hold after a restore of the store. */
+export interface Coverage {
+  /** It has got the messages of a run before `end`, except those in `passed`. See `OutputSource.runsBetween`. */
+  readonly runs: readonly { readonly id: string; readonly end: number }[]
+  /** Dead letters, and what a limit has removed. */
+  readonly passed: readonly OffsetRange[]
+  /** The originals of the replayed dead letters that it has got. */
+  readonly replayed: readonly (readonly [offset: number, atMs: number])[]
+}
+
+/** Selects the `Coverage` that was written in this generation or later, about the messages from this offset on. */
+export type CoverageQuery = Pick<Position, 'generation' | 'offset'>
+
+/** The position after a batch, with the coverage that the batch adds, for a sink with `fence`. */
+export interface BatchEnd extends Position {
+  readonly coverage?: Omit<Coverage, 'replayed'> | undefined
+}
+
 export interface FailureReason {
   readonly why: string
   /**
@@ -33,6 +52,8 @@ interface Failed extends FailureReason {
    * first, unless the batch has `test`. `refused`: the answer is an error. `unanswered`: there is none. `late`: there is none in time.
    */
   readonly symptom?: 'refused' | 'unanswered' | 'late' | undefined
+  /** The target says that it is unavailable, so the message is deferred if the target accepts others. */
+  readonly isUnavailable?: boolean | undefined
   /** The error names a fault of the content, and no other message was at hand to check that. */
   readonly isLikelyBad?: boolean | undefined
   /** The cause is not in the target, so a new connection cannot help. */
@@ -68,6 +89,7 @@ export interface FoundPosition {
   readonly position?: Position | undefined
   /** The positions of the previous sources of the output. */
   readonly previousPositions?: readonly Position[] | undefined
+  readonly coverage?: Coverage | undefined
   /** This is the `unsettledPlace`, not the configured one. The connection is only for `fence`. */
   readonly isUnsettled?: boolean | undefined
 }
@@ -77,6 +99,8 @@ export interface PositionQuery {
   /** The `place` that may have a batch which it has not confirmed. */
   readonly unsettledPlace?: string | undefined
   readonly previousStreams?: readonly string[] | undefined
+  /** Only after a restore. */
+  readonly coverage?: CoverageQuery | undefined
 }
 
 export type OpenResult = ({ readonly type: 'open' } & FoundPosition) | Retry | Blocked
@@ -106,7 +130,7 @@ export interface Batch {
    * Call it once, with at least one message. `done` is called once and in a later turn, unless the sink is closed before.
    * @param end the position after this batch
    */
-  send(end: Position, done: (result: SendResult) => void): void
+  send(end: BatchEnd, done: (result: SendResult) => void): void
   /** In place of `send`: answers `confirmed` if the target would take one of the messages, but stores none. */
   test?(done: (result: SendResult) => void): void
   /** The rows or requests as text, without secrets. */
@@ -118,6 +142,8 @@ export interface Sink {
   readonly window: number
   /** No message may be sent before an earlier one that fails, so none is found bad by that. */
   readonly strictOrder?: boolean | undefined
+  /** It can get messages after later ones of other topics. See `Deferrals`. */
+  readonly defersTopics?: boolean | undefined
   /** What does not work although messages are sent, such as a refused subscription. */
   readonly warning?: string | undefined
   /**

@@ -80,7 +80,7 @@ export class World {
     for (const content of contents)
       records.push({
         content,
-        message: { expiresAtMs: Infinity, topic: { shown: this.topic }, origin: this.origin },
+        message: { expiresAtMs: Infinity, topic: { name: this.topic, shown: this.topic }, origin: this.origin },
         offset: records.length,
         atMs: Math.floor(this.clock.wall()),
       } as ModelRecord)

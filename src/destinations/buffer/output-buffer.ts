@@ -79,7 +79,7 @@ export class OutputBuffer extends Destination<OutputBufferDefinition> {
   }
 
   override get hasUnsent(): boolean {
-    return this.log.seek(this.#confirmed) < this.log.end
+    return this.log.seek(this.#confirmed) < this.log.end || this.outputs.of(this.#name).deferred !== undefined
   }
 
   /** A bridge must not send back what it has brought in. */
@@ -194,15 +194,18 @@ export class OutputBuffer extends Destination<OutputBufferDefinition> {
     const { log, arrivals } = this
     const { maxBytes = Infinity, keepSeconds = Infinity } = this.definition
     const confirmed = this.#confirmed
+    const deferred = this.outputs.of(this.#name).deferred?.from ?? Infinity
     const keepMs = this.host.shares.isSpaceShort() ? 0 : keepSeconds * 1000
     const { nowMs } = arrivals
     let steps = 0
     for (let offset = log.seek(0); steps < stepsPerRun && offset < log.end; offset = log.seek(offset), steps++) {
       if (offset >= confirmed) return this.#dropUnsent()
+      // The output makes dead letters of deferred messages before the buffer is full.
+      if (offset >= deferred && log.bytes < maxBytes) break
       const mustGo = keepMs === 0 || log.bytes >= maxBytes
       if (!mustGo && nowMs < this.#dueMs) break
       const segment = log.segmentAt(offset)
-      if (segment !== undefined && segment.summary.end <= confirmed) {
+      if (segment !== undefined && segment.summary.end <= Math.min(confirmed, deferred)) {
         if (mustGo || arrivals.lastStoreMs(segment.summary) + keepMs <= nowMs) {
           log.removeSegment(segment)
           continue

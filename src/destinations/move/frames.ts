@@ -152,6 +152,7 @@ const output = object<OutputRow>({
   ),
   restore: optional(object<OutputRestore>({ generation: number, end: number, nextGeneration: number })),
   isSending: optional(boolean),
+  deferred: optional(object({ from: quantity, count: quantity })),
   isPaused: storedField(boolean),
   rejected: storedField(array(number)),
   dropped: storedField(number),

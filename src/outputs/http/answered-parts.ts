@@ -1,5 +1,6 @@
 import type { SinkContext } from '../definition.ts'
 import type { FailureReason } from '../sink.ts'
+import { deferredBits } from '../source/deferred-offsets.ts'
 
 /** Which part of which message. */
 export interface PartPlace {
@@ -61,8 +62,10 @@ export class AnsweredParts {
   /** For the sink that follows a reload, a restart or a move. */
   save(): void {
     if (this.#buffer?.mayRun() !== true) return
-    const first = this.#buffer.progress.offset
-    for (const offset of this.#messages.keys()) if (offset < first) this.#messages.delete(offset)
+    const { offset: first, stream } = this.#buffer.progress
+    const deferred = deferredBits(this.#buffer.state, stream)
+    for (const offset of this.#messages.keys())
+      if (offset < first && !deferred.has(offset)) this.#messages.delete(offset)
     const messages = [...this.#messages.values()]
     this.#buffer.state.set(stateKey, messages.length === 0 ? undefined : { scope: this.#scope, messages })
   }

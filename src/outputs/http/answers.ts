@@ -19,6 +19,7 @@ export interface AnswerRules {
 }
 
 const shownCharacters = 300
+const unavailable = [502, 503, 504]
 
 export function resultOfAnswer({ status, body, retryAfterMs: afterMs }: PostAnswer, rules: AnswerRules): SendResult {
   if ((status >= 200 && status < 300) || rules.successCodes?.includes(status) === true) return { type: 'confirmed' }
@@ -43,7 +44,12 @@ export function resultOfAnswer({ status, body, retryAfterMs: afterMs }: PostAnsw
     case 'forbidden':
       return { type: 'blocked', ...reason, symptom: 'refused' }
     default:
-      return { type: 'retry', ...reason, symptom: failure }
+      return {
+        type: 'retry',
+        ...reason,
+        symptom: failure,
+        ...(unavailable.includes(status) && { isUnavailable: true }),
+      }
   }
 }
 
@@ -57,7 +63,7 @@ export function resultOfError({ code = '', message: why }: Error & { readonly co
 function failureOf(status: number): Failure {
   if ([400, 409, 413, 422].includes(status)) return 'rejected'
   if (status === 425 || status === 429) return 'retry'
-  if ([408, 502, 503, 504].includes(status)) return 'unanswered'
+  if (status === 408 || unavailable.includes(status)) return 'unanswered'
   if (status === 401 || status === 407) return 'blocked'
   return status >= 500 ? 'refused' : 'forbidden'
 }

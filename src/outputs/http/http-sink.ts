@@ -95,6 +95,10 @@ export class HttpSink<P extends Part> implements Sink {
     return this.#target.strictOrder === true
   }
 
+  get defersTopics(): boolean {
+    return !this.strictOrder
+  }
+
   open(done: (result: OpenResult) => void): void {
     const { url, ca, timeoutMs } = this.#target
     const client = (this.#client = new HttpClient({ url, ca, timeoutMs, sockets: this.#format.concurrency }))

@@ -28,6 +28,18 @@ export function extraCell(record: OutputRecord, stored: StoredFields, isUnicode:
   return json === undefined ? null : once(json.length, () => storable(json, isUnicode))
 }
 
+/** Whether the payload has fields, and the columns read none of them. It can pause. */
+export function hasOnlyOtherFields(record: OutputRecord, { payload: stored }: StoredFields): boolean {
+  const value = payloadValue(record)
+  return isMap(value) && keysIn(value).length > 0 && !hasStored(value, stored)
+}
+
+function hasStored(value: Value | undefined, stored: StoredPart): boolean {
+  if (stored === 'whole' || value === null) return value !== undefined
+  if (value === undefined || !isMap(value)) return false
+  return [...stored].some(([key, part]) => hasStored(memberOf(value, key) as Value | undefined, part))
+}
+
 /** Null: it cannot be read. It can pause. */
 export function payloadValue(record: OutputRecord): Value {
   try {

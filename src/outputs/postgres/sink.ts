@@ -10,11 +10,13 @@ import { convert, type ElementConversion, type Splitter } from '../../payloads/e
 import type { Expression } from '../../payloads/expressions/expression.ts'
 import { toJson } from '../../payloads/expressions/json.ts'
 import { acrossTurns, mapList, someOf } from '../../payloads/expressions/pausable.ts'
-import { type Batch, type OpenResult, type Position, type PositionQuery, type SendResult, type Sink } from '../sink.ts'
+import type { Batch, BatchEnd, OpenResult, Position, PositionQuery, SendResult, Sink } from '../sink.ts'
+import { RecordError } from '../../payloads/expressions/record.ts'
 import type { ProposedTypes } from '../proposal/types.ts'
 import type { NewField } from '../new-fields.ts'
+import { readCoverage, recordCoverage } from './coverage.ts'
 import { elementShape } from './default-table.ts'
-import { extraCell } from './extra-column.ts'
+import { extraCell, hasOnlyOtherFields } from './extra-column.ts'
 import { failureOf, isCausedByContent, isTooSlow, mayBeOfRow, reasonOf, summaryOf } from './failures.ts'
 import { FieldWatcher } from './field-watcher.ts'
 import { begin, insertRows } from './insert.ts'
@@ -55,6 +57,8 @@ const notNullViolation = '23502'
 const positionChanged = 'the position in the database has changed'
 const unorderedWarning =
   'onConflict: update can keep an older value if the messages of a row are in several partitions. Add a column with the expression time'
+const noFieldStored =
+  'the payload has none of the fields that the columns read, so the row would lose its data. Correct columns, add the jsonb column godwit_extra, or skip such messages with when'
 const anyType: ColumnType = { kind: 'unknown', isArray: false }
 
 /** The time from `open` to `close`. */
@@ -79,6 +83,8 @@ interface BatchRows {
   readonly offsets: number[]
   readonly counts: number[]
   readonly arrivalsMs: number[]
+  /** See `Coverage.replayed`. */
+  readonly replayed: [offset: number, atMs: number][]
   /** The last small message. */
   sample: { readonly offset: number; readonly lines: readonly string[] } | undefined
 }
@@ -175,11 +181,14 @@ export class PostgresSink implements Sink {
       const other = isOther ? await positionsAt(client, connection.url, unsettledPlace) : undefined
       const table = other === undefined ? own : { ...own, positions: other }
       const found = await this.#positions(client, table, session)
+      const { name } = this.#settings
+      const coverage = query.coverage && (await readCoverage(client, table.positions, name, stream, query.coverage))
       Object.assign(session, found, { table })
       return {
         type: 'open',
         place: placeOf(connection.url, table.positions),
         ...found,
+        ...(coverage && { coverage }),
         isUnsettled: other !== undefined,
       }
     })
@@ -194,9 +203,11 @@ export class PostgresSink implements Sink {
     const table = this.#session?.table
     const types = table?.types ?? shape.columns.map(() => anyType)
     const rows = new CopyRows()
-    const batch: BatchRows = { rows, offsets: [], counts: [], arrivalsMs: [], sample: undefined }
+    const batch: BatchRows = { rows, offsets: [], counts: [], arrivalsMs: [], replayed: [], sample: undefined }
     const isPartitioned = this.#buffer?.isPartitioned() === true
     const stored = table?.hasExtra ? shape.stored : undefined
+    // A table with a key has only the latest values, which the next message repairs.
+    const unkept = table && !table.hasExtra && !table.key ? shape.stored : undefined
     let keptCharacters = 0
     let extra: Cell = null
     const addRow = (line: string): void => rows.add(line)
@@ -208,6 +219,8 @@ export class PostgresSink implements Sink {
         // A conversion that has paused gets the same cells again, so they must not change.
         const row = table && stored ? [...cells, (extra = extraCell(record, stored, table.isUnicode))] : cells
         if (table) watcher?.observe(record, table.name)
+        if (unkept && shape.lacksPayload?.(cells) === true && hasOnlyOtherFields(record, unkept))
+          throw new RecordError(noFieldStored)
         return copyLine(table?.key ? upsertRow(row, record, table, table.key, isPartitioned) : row)
       },
       // The extra column has its own limits, and must not make a message too large.
@@ -219,6 +232,7 @@ export class PostgresSink implements Sink {
         batch.offsets.push(offset)
         batch.arrivalsMs.push(record.atMs)
         batch.counts.push(lines.length)
+        if (record.firstOffset !== undefined) batch.replayed.push([record.firstOffset, record.atMs])
         if (rows.characters - keptCharacters <= maxKeptCharacters) batch.sample = { offset, lines }
         keptCharacters = rows.characters
       },
@@ -304,10 +318,13 @@ export class PostgresSink implements Sink {
     }, limitMs)
   }
 
-  async #commit(client: pg.Client, session: SinkSession, batch: BatchRows, end: Position): Promise<SendResult> {
+  async #commit(client: pg.Client, session: SinkSession, batch: BatchRows, end: BatchEnd): Promise<SendResult> {
     const { name, skipsConflicts } = this.#settings
     const table = session.table!
-    const last = movePosition(table.positions, name, session.position, end)
+    const move = movePosition(table.positions, name, session.position, end)
+    const coverage =
+      end.coverage && recordCoverage(table.positions, name, end, { ...end.coverage, replayed: batch.replayed })
+    const last = coverage ? `${move}; ${coverage}` : move
     try {
       await insertRows(client, { table, rows: batch.rows, skipsConflicts, last, clock: this.#clock })
     } catch (error) {

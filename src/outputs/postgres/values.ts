@@ -10,6 +10,7 @@ import type { Expression, Value } from '../../payloads/expressions/expression.ts
 import { isList, toJson } from '../../payloads/expressions/json.ts'
 import { addWork, encodeText, joinList, kept, mapList, once } from '../../payloads/expressions/pausable.ts'
 import { isNanText, Payload, type PayloadJson, payloadOf } from '../../payloads/expressions/payload.ts'
+import { readPaths } from '../../payloads/expressions/read-paths.ts'
 import { type OutputRecord, RecordError } from '../../payloads/expressions/record.ts'
 import { instantOf } from '../../payloads/expressions/time-value.ts'
 import { fixedType } from '../proposal/types.ts'
@@ -37,6 +38,8 @@ export type Cell = string | null
 
 /** The columns that an output fills. */
 export interface RowShape {
+  /** Whether all columns that read the payload are NULL in a message's only row, although one is not declared optional. */
+  readonly lacksPayload?: (cells: readonly Cell[]) => boolean
   readonly columns: readonly {
     readonly name: string
     /** The type in `CREATE TABLE`. */
@@ -84,6 +87,8 @@ export function defaultRow({ message, atMs }: OutputRecord, payload: Payload, by
   ]
 }
 
+const optional = /\.orValue\(\s*null\s*\)\s*$/
+
 /** @param each the expression whose elements become rows */
 export function shapeOf(expressions: ReadonlyMap<string, Expression>, each?: string): RowShape {
   const columns = [...expressions].map(([name, expression]) => {
@@ -97,8 +102,12 @@ export function shapeOf(expressions: ReadonlyMap<string, Expression>, each?: str
     each,
   )
   const takesAll = stored.payload === 'whole' && (each === undefined || stored.item === 'whole')
+  const ofPayload = columns.map(({ expression }) => readPaths(expression.source).some(([root]) => root === 'payload'))
+  const isRequired = columns.some(({ expression }, at) => ofPayload[at] && !optional.test(expression.source))
   return {
     columns,
+    lacksPayload: (cells) =>
+      each === undefined && isRequired && cells.every((cell, at) => cell === null || !ofPayload[at]),
     stored: takesAll || columns.some(({ name }) => name.toLowerCase() === extraColumn) ? undefined : stored,
     row: (record, types) =>
       mapList(columns, ({ name, expression, isPayload }, at) => {

@@ -1,6 +1,6 @@
 import { assert } from '../../base/message/reason.ts'
 import type { PlannedDraft } from './planned-draft.ts'
-import type { OpenResult, Position, PositionQuery, SendResult, Sink } from '../sink.ts'
+import type { BatchEnd, OpenResult, Position, PositionQuery, SendResult, Sink } from '../sink.ts'
 
 /** A sink from `open` to `close`, with the batches that wait for its answers. After `close`, the callbacks of the sink are ignored. */
 export class SinkConnection {
@@ -20,14 +20,14 @@ export class SinkConnection {
   }
 
   /** A probe that only searches for an accepted message is a dry run, if the sink offers that. */
-  send(draft: PlannedDraft, nowMs: number, done: (result: SendResult) => void): void {
+  send(draft: PlannedDraft, coverage: BatchEnd['coverage'], nowMs: number, done: (result: SendResult) => void): void {
     const { batch, probe } = draft
     assert(probe === undefined || this.sent.length === 0, 'a probe is sent alone')
     this.sent.push(draft)
     this.sentMs = nowMs
     draft.batchEnd = draft.end.offset
     if (probe?.type === 'far' && batch.test !== undefined) batch.test(this.#whileOpen(done))
-    else batch.send({ ...draft.end }, this.#whileOpen(done))
+    else batch.send({ ...draft.end, ...(coverage && { coverage }) }, this.#whileOpen(done))
   }
 
   /** See `Sink.fence`. */

@@ -2,6 +2,7 @@ import type { Clock } from '../../base/host.ts'
 import { type Attempts, OneShotTimer } from './attempts.ts'
 import type { BatchLimit } from './batch-size.ts'
 import type { SinkConnection } from './connection.ts'
+import type { Deferrals } from './deferrals.ts'
 import type { BatchPlan } from './planned-draft.ts'
 import type { LetterGuard } from './letter-guard.ts'
 import type { Probes } from './probes.ts'
@@ -20,6 +21,7 @@ interface PlannerParts {
   readonly limit: BatchLimit
   readonly guard: LetterGuard
   readonly probes: Probes
+  readonly deferrals: Deferrals
   readonly wake: () => void
 }
 
@@ -46,7 +48,27 @@ export class BatchPlanner {
   }
 
   /** Undefined: no batch can begin now. */
-  next({ sink, sent }: SinkConnection): BatchPlan | undefined {
+  next(connection: SinkConnection): BatchPlan | undefined {
+    const { source, limit, deferrals } = this.#parts
+    const { sent } = connection
+    // A retry is sent alone, so that its failure discards no other batch.
+    if (sent[0]?.plan.type === 'retry') return undefined
+    const retry = deferrals.due(limit.most, () => this.#hasOthers())
+    if (retry !== undefined && sent.length > 0) return undefined
+    const plan: BatchPlan | undefined = retry
+      ? { type: 'retry', retry, start: { ...source.progress, offset: retry.offsets[0]! }, size: Infinity, to: Infinity }
+      : this.#nextOfSource(connection)
+    if (plan !== undefined) deferrals.planned(plan.type === 'retry')
+    return plan
+  }
+
+  /** Whether a batch in order could begin. */
+  #hasOthers(): boolean {
+    const { source, probes } = this.#parts
+    return probes.first === undefined && source.read(source.progress.offset, false) !== undefined
+  }
+
+  #nextOfSource({ sink, sent }: SinkConnection): BatchPlan | undefined {
     const { source, attempts, limit, guard, probes } = this.#parts
     const { progress } = source
     const last = sent.at(-1)

@@ -55,9 +55,15 @@ export class ProgressWriter {
     if (rejections.length === 0) source.save(progress)
     else this.writeLetters(rejections, progress)
     this.#countSent(accepted, rejections)
-    this.counts.skipped += draft.skipped
-    this.counts.expired += draft.expired
-    this.counts.undecided += draft.undecided
+    this.#countUnsent(draft)
+  }
+
+  /** Counts a batch of deferred messages, which the progress has passed already. @param rejections by the target */
+  retried(draft: Draft, rejections: readonly Rejection[]): void {
+    const letters = [...draft.rejections, ...rejections]
+    if (letters.length > 0) this.writeLetters(letters)
+    this.#countSent(draft.count - rejections.length, rejections)
+    this.#countUnsent(draft)
   }
 
   /** The target has accepted a message ahead of a failing one, so it must not be sent again. */
@@ -93,6 +99,12 @@ export class ProgressWriter {
 
   dropQueuedLetters(): void {
     this.#queued = []
+  }
+
+  #countUnsent({ skipped, expired, undecided }: Draft): void {
+    this.counts.skipped += skipped
+    this.counts.expired += expired
+    this.counts.undecided += undecided
   }
 
   #countSent(accepted: number, rejections: readonly Rejection[]): void {

@@ -3,12 +3,14 @@ import type { Host } from '../../base/host.ts'
 import { StateMachine } from '../../base/util/state-machine.ts'
 import type { Tasks } from '../../base/util/tasks.ts'
 import type { LoadedOutput } from '../definition.ts'
-import type { Blocked, FoundPosition, OpenResult, Retry, SendResult, Sink } from '../sink.ts'
+import type { BatchEnd, Blocked, FoundPosition, OpenResult, Retry, SendResult, Sink } from '../sink.ts'
 import type { OutputSource } from '../source/source.ts'
+import { isAfterRestore, skipCovered } from './after-restore.ts'
 import { Attempts, OneShotTimer } from './attempts.ts'
 import { BatchLimit } from './batch-size.ts'
 import { SinkConnection } from './connection.ts'
 import type { ConversionMemory } from './conversion-memory.ts'
+import { Deferrals } from './deferrals.ts'
 import { PlannedDraft } from './planned-draft.ts'
 import { LetterGuard } from './letter-guard.ts'
 import { RecentOutcomes } from './outcomes.ts'
@@ -50,6 +52,7 @@ export interface Target extends Pick<LoadedOutput, 'when' | 'batch'> {
 export class OutputReader {
   readonly attempts: Attempts
   readonly outcomes: RecentOutcomes
+  readonly deferrals: Deferrals
   /** Call it when the source has more to read. */
   readonly wake: () => void
   readonly #context: ReaderContext
@@ -67,6 +70,8 @@ export class OutputReader {
   #connection: SinkConnection | undefined = undefined
   /** The batch of the states `filling` and `sealed`. */
   #draft: PlannedDraft | undefined = undefined
+  /** The next step of `skipCovered`, in the state `opening`. */
+  #skipStep: (() => void) | undefined = undefined
 
   constructor(context: ReaderContext) {
     const { host, tasks, source, memory } = context
@@ -82,12 +87,14 @@ export class OutputReader {
     const probes = new Probes(clock, source)
     const unconfirmed = new UnconfirmedBatch(clock, source)
     const progress = new ProgressWriter({ source, guard, outcomes, wake })
+    const deferrals = new Deferrals({ clock, source, progress, wake })
     this.wake = wake
+    this.deferrals = deferrals
     this.attempts = attempts
     this.outcomes = outcomes
     this.#context = context
-    this.#planner = new BatchPlanner({ clock, source, attempts, limit, guard, probes, wake })
-    this.#results = new BatchResults({ source, attempts, limit, guard, probes, progress, unconfirmed })
+    this.#planner = new BatchPlanner({ clock, source, attempts, limit, guard, probes, deferrals, wake })
+    this.#results = new BatchResults({ source, attempts, limit, guard, probes, deferrals, progress, unconfirmed })
     this.#progress = progress
     this.#unconfirmed = unconfirmed
     this.#grace = new OneShotTimer(clock, () => this.#applyChange())
@@ -161,6 +168,12 @@ export class OutputReader {
       progress.writeQueuedLetters()
       return false
     }
+    if (this.#skipStep !== undefined && source.mayRun()) {
+      this.#skipStep()
+      return false
+    }
+    const isIdle = target !== undefined && this.#draft === undefined && this.#connection?.sent[0]?.plan.type !== 'retry'
+    if (isIdle && source.mayRun() && this.deferrals.maintain()) return false
     if (target === undefined || progress.isSyncing || !source.mayRun() || this.#planner.mustWait) return false
     if (state.is('closed')) this.#open(target.sink)
     const connection = this.#connection
@@ -175,20 +188,26 @@ export class OutputReader {
   }
 
   #open(sink: Sink): void {
-    const { progress, losses } = this.#context.source
+    const { source } = this.#context
+    const { progress, losses } = source
+    const coverage = isAfterRestore(source) ? { generation: progress.generation, offset: progress.offset } : undefined
     const connection = new SinkConnection(sink)
     this.#state.advance('open')
     this.#connection = connection
     connection.open(
       progress.stream,
-      { unsettledPlace: this.#unconfirmed.place, previousStreams: losses?.previousStreams },
+      {
+        unsettledPlace: this.#unconfirmed.place,
+        previousStreams: losses?.previousStreams,
+        ...(coverage && { coverage }),
+      },
       (result) => this.#opened(connection, result),
       (why) => this.#lost(why),
     )
   }
 
   #opened(connection: SinkConnection, result: OpenResult): void {
-    const { source, host } = this.#context
+    const { source } = this.#context
     const unconfirmed = this.#unconfirmed
     const isPrevious = connection.sink !== this.#target?.sink
     if (result.type !== 'open') return this.#fail(isPrevious ? unconfirmed.failure(result) : result)
@@ -198,7 +217,22 @@ export class OutputReader {
       this.#close()
       return this.#open(sender)
     }
-    if (resume(source, result, host.log)) {
+    if (result.coverage === undefined) return this.#resume(connection, result, 0)
+    const steps = skipCovered(source, this.#progress, result)
+    this.#skipStep = () => {
+      const step = steps.next()
+      this.wake()
+      if (step.done !== true) return
+      this.#skipStep = undefined
+      this.#resume(connection, result, step.value)
+    }
+    this.wake()
+  }
+
+  #resume(connection: SinkConnection, result: FoundPosition, covered: number): void {
+    const { source, host } = this.#context
+    const isPrevious = connection.sink !== this.#target?.sink
+    if (resume(source, result, host.log, covered)) {
       this.#forget()
       this.#progress.sync()
     }
@@ -230,7 +264,13 @@ export class OutputReader {
     const plan = this.#planner.next(connection)
     if (plan === undefined) return
     const { source, host } = this.#context
-    this.#draft = new PlannedDraft(sink.batch(), plan, { source, host, when, outcomes: this.outcomes })
+    this.#draft = new PlannedDraft(sink.batch(), plan, {
+      source,
+      host,
+      when,
+      outcomes: this.outcomes,
+      deferrals: this.deferrals,
+    })
     this.#state.advance('begin')
   }
 
@@ -247,7 +287,18 @@ export class OutputReader {
     this.#draft = undefined
     this.#state.advance('send')
     if (draft.count === 0) return this.#results.empty(draft, connection.sent.at(-1))
-    connection.send(draft, this.#context.host.clock.now(), (result) => this.#answered(connection, draft, result))
+    const coverage = connection.sink.fence && this.#coverageOf(draft, connection.sent.at(-1))
+    const nowMs = this.#context.host.clock.now()
+    connection.send(draft, coverage, nowMs, (result) => this.#answered(connection, draft, result))
+  }
+
+  /** @param last the batch before it, if that has no answer yet */
+  #coverageOf({ end, probe }: PlannedDraft, last: PlannedDraft | undefined): BatchEnd['coverage'] {
+    const { source } = this.#context
+    if (probe?.type === 'far') return undefined
+    const from = last?.batchEnd ?? source.progress.sent
+    const runs = source.runsBetween?.(from, end.offset)
+    return runs && { runs, passed: source.passedBetween?.(from, end.offset) ?? [] }
   }
 
   #answered({ sink, sent, sentMs }: SinkConnection, draft: PlannedDraft, result: SendResult): void {
@@ -291,7 +342,7 @@ export class OutputReader {
   #close(): void {
     const connection = this.#connection
     this.#connection = undefined
-    this.#draft = undefined
+    this.#draft = this.#skipStep = undefined
     this.#state.advance('close')
     connection?.close()
   }
@@ -319,5 +370,6 @@ export class OutputReader {
   #forget(): void {
     this.#results.forget(this.#target?.batch ?? 0)
     this.#planner.stopTimers()
+    this.deferrals.reset(this.#target?.sink)
   }
 }

@@ -1,10 +1,11 @@
 import type { Attempts } from './attempts.ts'
 import type { BatchLimit } from './batch-size.ts'
+import type { Deferrals, DeferredRetry } from './deferrals.ts'
 import type { PlannedDraft } from './planned-draft.ts'
 import type { LetterGuard } from './letter-guard.ts'
 import type { Probes } from './probes.ts'
 import { lettersPerStep, type ProgressWriter } from './progress.ts'
-import type { Blocked, Retry, SendResult, Sink } from '../sink.ts'
+import type { Blocked, Rejection, Retry, SendResult, Sink } from '../sink.ts'
 import type { OutputSource } from '../source/source.ts'
 import type { UnconfirmedBatch } from './unconfirmed.ts'
 
@@ -25,6 +26,7 @@ interface ResultParts {
   readonly limit: BatchLimit
   readonly guard: LetterGuard
   readonly probes: Probes
+  readonly deferrals: Deferrals
   readonly progress: ProgressWriter
   readonly unconfirmed: UnconfirmedBatch
 }
@@ -58,6 +60,7 @@ export class BatchResults {
   converted(draft: PlannedDraft): boolean {
     const { guard, probes, progress } = this.#parts
     const { plan, rejections } = draft
+    if (plan.type === 'retry') return true
     if (plan.type !== 'search') {
       const hasLetters = plan.type === 'inOrder' && rejections.length > 0
       const hasOnlyLetters = hasLetters && draft.count === 0 && probes.first === undefined
@@ -73,12 +76,14 @@ export class BatchResults {
 
   /** A batch has no message to send. @param last the newest batch that waits for its answer */
   empty(draft: PlannedDraft, last: PlannedDraft | undefined): void {
-    if (draft.probe !== undefined) this.#parts.probes.empty(draft.probe, draft.end.offset)
-    else if (last === undefined) this.#parts.progress.complete(draft, [])
+    if (draft.plan.type === 'retry') this.#parts.deferrals.settled(draft.plan.retry, draft, [])
+    else if (draft.probe !== undefined) this.#parts.probes.empty(draft.probe, draft.end.offset)
+    else if (last === undefined) this.#complete(draft, [])
     else last.append(draft)
   }
 
   answered(draft: PlannedDraft, result: SendResult, sink: Sink, elapsedMs: number): Reaction {
+    if (draft.plan.type === 'retry') return this.#retried(draft.plan.retry, draft, result, elapsedMs)
     const following = draft.probe?.source
     if (following !== undefined) return this.#probedFollowing(draft, following, result)
     const judged = result.type === 'confirmed' || result.type === 'rejected' ? this.#guarded(draft, result) : result
@@ -115,7 +120,7 @@ export class BatchResults {
       probe === undefined ||
       (probe.type === 'again' && source.read(source.progress.offset, true)?.offset === draft.first)
     if (isNext && rejected.length < draft.count) unconfirmed.settled()
-    if (isNext) progress.complete(draft, rejected)
+    if (isNext) this.#complete(draft, rejected)
     else if (draft.batch.test === undefined) progress.sentAhead(draft.first)
     if (probe === undefined) {
       limit.confirmed(draft, elapsedMs)
@@ -127,6 +132,24 @@ export class BatchResults {
     }
     if (!isRemembered) this.#targetWorks()
     return goOn
+  }
+
+  #complete(draft: PlannedDraft, rejected: readonly Rejection[]): void {
+    const { deferrals, progress } = this.#parts
+    deferrals.passed(draft, () => progress.complete(draft, rejected))
+  }
+
+  #retried(retry: DeferredRetry, draft: PlannedDraft, result: SendResult, elapsedMs: number): Reaction {
+    const { deferrals, attempts } = this.#parts
+    if (result.type === 'confirmed' || (result.type === 'rejected' && draft.count === 1)) {
+      deferrals.settled(retry, draft, result.type === 'confirmed' ? (result.rejected ?? []) : namedBy(result, draft))
+      this.#targetWorks()
+      return goOn
+    }
+    deferrals.failed(retry, result, elapsedMs)
+    if (result.type !== 'rejected' && result.symptom === undefined) return { type: 'backOff', failure: result }
+    attempts.failures++
+    return { type: 'readAgain', isBroken: isBroken(result) }
   }
 
   #rejected(draft: PlannedDraft, result: Rejected): Reaction {
@@ -190,10 +213,12 @@ export class BatchResults {
   }
 
   /** The dead letter may replace an older one, because the target accepts other messages. */
-  #foundBad(offset: number, { why, summary }: Retry | Blocked): void {
-    const { limit, probes, progress } = this.#parts
+  #foundBad(offset: number, { why, summary, isUnavailable }: Retry | Blocked): void {
+    const { source, limit, probes, progress, deferrals } = this.#parts
     probes.remove(offset)
-    progress.queueLetters([{ offset, why, summary }])
+    const record = isUnavailable === true && deferrals.isAvailable ? source.read(offset, true) : undefined
+    if (record?.offset === offset) deferrals.begin(record, { why, summary })
+    else progress.queueLetters([{ offset, why, summary }])
     limit.suspectEnd = 0
     this.#targetWorks()
   }

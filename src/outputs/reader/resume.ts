@@ -32,18 +32,25 @@ export interface RefillSize {
 
 export const lostDataText = 'the target has lost data; resending the missing messages that are still stored'
 
-/** Stores where the output continues. True: that has changed, and must be durable before a batch is sent. */
-export function resume(source: OutputSource, found: FoundPosition, log: Log): boolean {
+/**
+ * Stores where the output continues.
+ * @param covered the result of `skipCovered`
+ * @returns true if that has changed, and must be durable before a batch is sent
+ */
+export function resume(source: OutputSource, found: FoundPosition, log: Log, covered = 0): boolean {
   const { progress } = source
   const storesPosition = found.place !== undefined || found.position !== undefined
   const fields = { offset: progress.offset, destinationOffset: found.position?.offset }
-  if (found.position !== undefined && ownPosition(source, found.position) === undefined)
+  const isExplained = found.coverage !== undefined && found.coverage.runs.length > 0
+  if (found.position !== undefined && !isExplained && ownPosition(source, found.position) === undefined)
     log.warn(fields, 'the position in the target is from another history of the stream; messages may be repeated')
   const report = (size: RefillSize): void => {
     log.warn({ ...fields, ...size }, lostDataText)
     source.losses?.countGap(size.noLongerStored)
   }
-  const resumed = storesPosition ? afterRestore(resumedAt(source, progress, found, report)) : withoutPeriod(progress)
+  const resumed = storesPosition
+    ? afterRestore(resumedAt(source, progress, found, report), covered)
+    : withoutPeriod(progress)
   if (resumed === progress) return false
   source.save({ ...resumed, rejected: resumed.rejected.filter((offset) => offset >= resumed.offset) })
   return true
@@ -60,6 +67,12 @@ export function resumedWithout(
   const renamed = withPlace(progress, found.place ?? '', found.position)
   if (size !== undefined) return { progress: resumed, size }
   return renamed === progress ? undefined : { progress: renamed, size }
+}
+
+/** How far the found position shows that the messages of this store are done. */
+export function ownOffset(source: OutputSource, { position }: FoundPosition): number {
+  const own = position && ownPosition(source, position)
+  return own?.generation === source.progress.generation ? own.offset : 0
 }
 
 /** Whether this is the target of the current period, also under another address. */
@@ -144,8 +157,12 @@ function resumedAt(
   return { ...progress, generation, offset, atMs: 0, sent: offset, periods: [...periods, period].slice(-maxPeriods) }
 }
 
-function afterRestore(progress: OutputProgress): OutputProgress {
-  const least = progress.restore?.nextGeneration ?? 0
+function afterRestore(resumed: OutputProgress, covered: number): OutputProgress {
+  const least = resumed.restore?.nextGeneration ?? 0
+  const skips = resumed.offset < covered && resumed.offset >= (periodStart(resumed) ?? 0)
+  const progress = skips ? { ...resumed, offset: covered, atMs: 0 } : resumed
+  // No period may claim the skipped messages, because the position in the target does not show them.
+  if (skips) return inGeneration(progress, Math.max(least, progress.generation + 1))
   return progress.generation < least ? inGeneration(progress, least) : progress
 }
 

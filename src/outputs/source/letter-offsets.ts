@@ -1,43 +1,48 @@
 // Which stored messages have become dead letters. A refill leaves them out: it would make a second letter, or insert a message whose
 // replay follows.
 
+import { gapAt } from '../../destinations/log/gaps.ts'
+import type { OffsetRange } from '../../destinations/tables.ts'
 import type { OutputState } from '../states.ts'
+import { blockOf, blockOffsets, OffsetBits } from './offset-bits.ts'
 
-/** In the `OutputState`: `letters/STREAM/REWIND/BLOCK`, with one bit for each offset of the block, as a hexadecimal number. */
+/** In the `OutputState`: the `OffsetBits` with the prefix `letters/STREAM/REWIND/`. */
 export const lettersKey = 'letters/'
-const blockOffsets = 1024
 
 export class LetterOffsets {
   readonly #state: OutputState
   readonly #prefix: string
+  readonly #bits: OffsetBits
 
   /** @param rewind the generation of the last rewind, after which these messages are tried again */
   constructor(state: OutputState, stream: string, rewind: number) {
     this.#state = state
     this.#prefix = `${stream}/${rewind}/`
+    this.#bits = new OffsetBits(state, lettersKey + this.#prefix)
   }
 
   has(offset: number): boolean {
-    return (this.#bits(blockOf(offset)) & bitOf(offset)) !== 0n
+    return this.#bits.has(offset)
+  }
+
+  /** Those in [from, to), in order. @param gaps ranges without messages, which can be too large to search */
+  between(from: number, to: number, gaps: readonly OffsetRange[]): number[] {
+    const found: number[] = []
+    for (let offset = from; offset < to;) {
+      for (const one of this.#bits.inBlockOf(offset)) if (one >= offset && one < to) found.push(one)
+      const next = (blockOf(offset) + 1) * blockOffsets
+      offset = gapAt(gaps, next)?.[1] ?? next
+    }
+    return found
   }
 
   /**
-   * @param first the oldest offset that is still stored
+   * @param first the oldest offset that is still needed
    * @param previousStreams their letters stay, for a refill from them
    */
   add(offsets: readonly number[], first: number, previousStreams: readonly string[]): void {
-    const blocks = new Map<number, bigint>()
-    for (const offset of offsets) {
-      const block = blockOf(offset)
-      blocks.set(block, (blocks.get(block) ?? this.#bits(block)) | bitOf(offset))
-    }
-    if ([...blocks.keys()].some((block) => this.#bits(block) === 0n))
-      this.#removeBefore(blockOf(first), previousStreams)
-    for (const [block, bits] of blocks) this.#state.set(lettersKey + this.#prefix + block, bits.toString(16))
-  }
-
-  #bits(block: number): bigint {
-    return BigInt(`0x${this.#state.get<string>(lettersKey + this.#prefix + block) ?? 0}`)
+    if (offsets.some((offset) => !this.#bits.hasBlockOf(offset))) this.#removeBefore(blockOf(first), previousStreams)
+    this.#bits.set(offsets, true)
   }
 
   #removeBefore(block: number, previousStreams: readonly string[]): void {
@@ -48,12 +53,4 @@ export class LetterOffsets {
       if (!isNeeded) this.#state.set(lettersKey + key, undefined)
     }
   }
-}
-
-function blockOf(offset: number): number {
-  return Math.floor(offset / blockOffsets)
-}
-
-function bitOf(offset: number): bigint {
-  return 1n << BigInt(offset % blockOffsets)
 }

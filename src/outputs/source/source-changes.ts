@@ -77,7 +77,8 @@ export class SourceChanges {
 
   hasUnsent(name: string, source: HostedDestination, end = this.endOf(name, source)): boolean {
     const { logs, outputs } = source.destination
-    return logs[0]!.seek(outputs.of(name).offset) < Math.min(end, logs[0]!.end)
+    const { offset, deferred } = outputs.of(name)
+    return logs[0]!.seek(deferred?.from ?? offset) < Math.min(end, logs[0]!.end)
   }
 
   /** Whether the output must run from this source before it continues with a later one. */

@@ -23,6 +23,28 @@ export interface OutputLosses {
   countGap(messages: number): void
 }
 
+/** The messages that the progress has passed, and that are still to be sent. See `Deferrals`. */
+export interface DeferredStore {
+  /** False: no message may be deferred now. */
+  readonly isAvailable: boolean
+  /** The oldest must become dead letters, because the source would soon remove them, or cannot keep them. */
+  readonly mustShrink: boolean
+  /** In order. */
+  all(): number[]
+  /** @param also its changes are stored atomically with this one */
+  add(offsets: readonly number[], also: () => void): void
+  remove(offsets: readonly number[], also?: () => void): void
+  /** Removes and counts those that a limit has removed from the source. */
+  lost(offsets: readonly number[]): void
+}
+
+/** The offsets [from, end) of one run. */
+export interface SourceRun {
+  readonly id: string
+  readonly from: number
+  readonly end: number
+}
+
 /** The stream of an output, as its reader uses it. */
 export interface OutputSource {
   readonly progress: OutputProgress
@@ -33,6 +55,11 @@ export interface OutputSource {
   /** Offsets that a restore has skipped. */
   readonly gaps?: readonly OffsetRange[]
   readonly losses?: OutputLosses | undefined
+  readonly deferred?: DeferredStore | undefined
+  /** The runs with offsets in [from, to), cut to that range. In all copies of a store, a run and an offset name the same message. */
+  runsBetween?(from: number, to: number): SourceRun[]
+  /** At least the offsets in [from, to) that have become dead letters or were dropped. */
+  passedBetween?(from: number, to: number): OffsetRange[]
   /** The source on this node with which the output continues after `end`, and its first offset then. */
   following(): { readonly source: OutputSource; readonly from: number } | undefined
   /** False: another node may have taken over, so nothing may be sent. The reader is woken when that changes. */

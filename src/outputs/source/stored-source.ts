@@ -13,11 +13,12 @@ import { Message } from '../../base/message/message.ts'
 import { originInStream, samePublisher } from '../../base/message/origin.ts'
 import type { OutputStats } from '../control.ts'
 import { outputOfInstance } from '../instances.ts'
+import { DeferredOffsets } from './deferred-offsets.ts'
 import { LetterOffsets } from './letter-offsets.ts'
 import { nextWanted, periodStart } from '../reader/resume.ts'
 import type { SharedTarget } from '../shared-target.ts'
 import type { OutputRecord } from '../../payloads/expressions/record.ts'
-import type { OutputLosses, OutputSource, OutputProgress, Rejection } from './source.ts'
+import type { OutputLosses, OutputSource, OutputProgress, Rejection, SourceRun } from './source.ts'
 import type { OutputState } from '../states.ts'
 import { RetainedOrigins, withoutRetain } from '../superseded.ts'
 import type { LogEntry } from '../../destinations/log/tail.ts'
@@ -63,6 +64,8 @@ export class StoredSource implements OutputSource, PositionHolder {
   mayRun = (): boolean => false
   following: OutputSource['following'] = () => undefined
   interrupt = (): void => {}
+  hasOlderNodes = (): boolean => false
+  readonly deferred = new DeferredOffsets(this)
   /** Whether a replayed message is read without its retain flag. */
   losesRetain = (_message: Message): boolean => false
   /** Here, because a reload replaces the sink. */
@@ -157,7 +160,9 @@ export class StoredSource implements OutputSource, PositionHolder {
     const { generation, atMs, sent, rejected, periods, isSending, rewind = this.#row.rewind } = progress
     // Messages that are gone must not be counted as dropped again.
     const offset = nextWanted(progress, Math.max(progress.offset, this.#log.seek(0)))
+    const before = this.#row
     this.#update({ generation, offset, atMs, sent, rejected, periods, rewind, isSending })
+    if (progress.rewind !== undefined && this.#letters !== undefined) this.deferred.rewound(before.offset, offset)
     this.hosted.buffer?.trim()
   }
 
@@ -173,7 +178,7 @@ export class StoredSource implements OutputSource, PositionHolder {
       }
       const offsets = rejections.map(({ offset }) => offset)
       if (periodStart(progress) !== undefined)
-        this.#letters?.add(offsets, this.#log.seek(0), this.losses?.previousStreams ?? [])
+        this.#letters?.add(offsets, Math.min(this.#log.seek(0), progress.sent), this.losses?.previousStreams ?? [])
       this.save(progress)
     })
   }
@@ -204,6 +209,40 @@ export class StoredSource implements OutputSource, PositionHolder {
     return this.hosted.state.runs?.findLast(({ first }) => first <= offset)?.id
   }
 
+  /** A stream has no runs of its own, but continues after a gap when it is restored. */
+  runsBetween(from: number, to: number): SourceRun[] {
+    const later = this.hosted.buffer
+      ? this.hosted.state.runs
+      : this.gaps.map(([, first]) => ({ first, id: `${first}` }))
+    return [{ first: 0, id: '' }, ...(later ?? [])]
+      .map(({ first, id }, at, all) => ({
+        id,
+        from: Math.max(from, first),
+        end: Math.min(to, all[at + 1]?.first ?? to),
+      }))
+      .filter((run) => run.from < run.end)
+  }
+
+  passedBetween(from: number, to: number): OffsetRange[] {
+    const ranges: [number, number][] = []
+    for (const offset of this.#letters?.between(from, to, this.gaps) ?? [])
+      if (ranges.at(-1)?.[1] === offset) ranges.at(-1)![1]++
+      else ranges.push([offset, offset + 1])
+    if (this.#row.dropped === 0) return ranges
+    for (let offset = from; offset < to;) {
+      const stored = Math.min(to, this.#log.seek(offset))
+      if (stored > offset) ranges.push([offset, stored])
+      offset = stored + 1
+    }
+    return ranges
+  }
+
+  /** Whether the output has changed to another source, and only finishes this one. */
+  isLeft(): boolean {
+    const { buffer } = this.hosted
+    return buffer ? buffer.definition.filters.length === 0 : this.limit !== Infinity
+  }
+
   /** Adds a message for this output alone. False: its buffer is full or moves, or it reads a named stream. */
   add(message: Message): boolean {
     const { hosted } = this
@@ -218,14 +257,20 @@ export class StoredSource implements OutputSource, PositionHolder {
   figures(): SourceFigures {
     const log = this.#log
     const { arrivals, definition } = this.#stream
-    const { offset, dropped } = this.#row
+    const { offset, dropped, deferred } = this.#row
     const { messages, bytes } = log.sizeFrom(offset)
     const next = this.read(offset, true)
     // The record of a replay has the time of its original.
     const oldest = next && this.#entryAt(next.offset)
     const lagMs = oldest ? Math.max(0, Math.round(arrivals.nowMs - arrivals.storeMs(oldest.offset, oldest.atMs))) : 0
     const sizes = { storedBytes: log.bytes, maxBytes: definition.maxBytes, isFull: this.hosted.isFull }
-    return { lagMessages: messages, lagBytes: bytes, lagMs, ...sizes, dropped: dropped + this.others.gaps() }
+    return {
+      lagMessages: messages + (deferred?.count ?? 0),
+      lagBytes: bytes,
+      lagMs,
+      ...sizes,
+      dropped: dropped + this.others.gaps(),
+    }
   }
 
   get #row(): OutputRow {
