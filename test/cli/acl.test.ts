@@ -115,7 +115,8 @@ test('reports a client id that no rule can use', async () => {
   const { code, err } = await ask(['ann', 'pub', 'dev/a/x', '--client', '+'])
   expect(code).toBe(5)
   expect(err.replace(file, 'F')).toBe(
-    'note: F:2:5: the client ID "+" cannot be used in dev/%c/#, so that this topic allows nothing\n',
+    'note: F:2:5: the client ID "+" cannot be used in dev/%c/#, so that this topic allows nothing\n' +
+      'remedy: allow it with godwit acl set allow publish dev/a/x --user ann\n',
   )
   expect((await ask(['ann', 'pub', 'plant/1'])).err).toContain(
     'there is no client ID in dev/%c/#, so that this topic allows nothing',

@@ -61,7 +61,7 @@ test('a shorter maxAge needs --delete-messages once messages are older', async (
 
 test('sessions rm says how many messages it has deleted', async () => {
   const { run } = await brokerWithQueue()
-  expect((await run(words('sessions rm lamp --yes'))).err).toBe('lamp was removed with 1 message\n')
+  expect((await run(words('sessions rm lamp --yes'))).err).toBe('lamp was deleted with 1 message\n')
   expect((await run(words('sessions rm lamp --yes'))).code).toBe(Exit.notFound)
 })
 

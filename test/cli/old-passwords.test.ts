@@ -78,7 +78,9 @@ test('each change of a users file keeps or removes the old password', async () =
     expect((await users(line)).code, line).toBe(0)
     expect(entry().oldPassword?.text, line).toBe(keeps ? before : undefined)
     if (!keeps) continue
-    expect((await users('passwd lamp --generate --keep-old 1h')).err, line).toContain('end it first with --end-old')
+    expect((await users('passwd lamp --generate --keep-old 1h')).err, line).toContain(
+      'only then end the old password with --end-old',
+    )
     await users(`import ${files.write('b.csv', `name,groups\nlamp,g${line.length}\n`)} --replace`)
     expect(entry(), line).toMatchObject({ groups: [`g${line.length}`], oldPassword: { text: before } })
   }

@@ -1,8 +1,16 @@
 import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { onTestFinished } from 'vitest'
+import { onTestFinished, vi } from 'vitest'
+import { PasswordPool } from '../../src/base/platform/passwords/password-pool.ts'
+import { blockingHasher } from '../../src/base/platform/passwords/password-work.ts'
 import { temporaryFolder } from '../support/broker.ts'
 import { Godwit, godwit } from './godwit.ts'
+
+/** Lets a started broker check passwords. The threads of its pool exist only in the built program. */
+export function hashInProcess(): void {
+  const hashing = vi.spyOn(PasswordPool.prototype, 'hash').mockImplementation((work) => blockingHasher.hash(work))
+  onTestFinished(() => hashing.mockRestore())
+}
 
 /** A broker that `godwit start` runs with a configuration file. */
 export async function started(text: string, env: Record<string, string> = { GODWIT_DURABILITY: 'fsync' }, admin = '') {
@@ -23,7 +31,8 @@ export async function started(text: string, env: Record<string, string> = { GODW
   await Promise.race([command.out.until('Try it'), command.code])
   const port = /tcp:\/\/127\.0\.0\.1:(\d+)/.exec(command.out.text)![1]!
   const run = (...args: string[]) => godwit([...args, '--data', data])
-  const runWith = (input: string, ...args: string[]) => godwit([...args, '--data', data], { input })
+  /** Runs a command in the environment of the broker, with this text on stdin. */
+  const runWith = (input: string, ...args: string[]) => godwit([...args, '--data', data], { input, env })
   const subscriber = async (id: string, topic: string): Promise<Godwit> => {
     const client = new Godwit(['sub', '-p', port, '-i', id, '-t', topic, '-d'])
     onTestFinished(async () => {

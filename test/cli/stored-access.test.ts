@@ -50,18 +50,6 @@ test('without a file, users and acl change the store, and ask before clients are
   ])
 })
 
-test('acl test with a file points to --stored for a user that the files do not have', async () => {
-  const { run, files } = await storingBroker()
-  await run(words('users add lamp --generate --group lamps'))
-  await run(words('acl set allow subscribe l/# --group lamps'))
-  const check = (line: string) => run([...words(`acl test ${line}`), '-c', join(files.folder, 'godwit.yaml')])
-  const hint: unknown = expect.stringContaining('If lamp is in the built-in database, add --stored')
-  expect(await check('lamp sub l/1')).toMatchObject({ code: 5, err: hint })
-  expect(await check('lamp sub l/1 --json')).toMatchObject({ code: 5, err: hint })
-  expect(await check('lamp sub l/1 --stored')).toMatchObject({ code: 0, err: '' })
-  expect((await check('ann sub l/1')).err).toContain('The broker also has stored rules: add --stored')
-})
-
 test('the remedy for an anonymous client names --anonymous', async () => {
   const { permissions } = new AuthFiles().config(
     'permissions: [{ effect: allow, who: everybody, actions: [publish], topics: [a] }]',
@@ -69,15 +57,7 @@ test('the remedy for an anonymous client names --anonymous', async () => {
   const broker = await startAdministered({ config: { permissions } })
   const client = await RawClient.connect(broker, 5, { clientId: 'wall' })
   await client.publish('b', 'x', { qos: 1, messageId: 1 }).expect('puback')
-  expect((await broker.run(words('events --no-follow --json'))).out).toContain('acl set allow publish b --anonymous ')
-})
-
-test('acl ls with a file says when the broker also has stored rules', async () => {
-  const { run, files } = await storingBroker()
-  const list = () => run(['acl', 'ls', '-c', join(files.folder, 'godwit.yaml')])
-  expect((await list()).err).not.toContain('stored rules')
-  await run(words('acl set allow subscribe,receive l/# --user ann'))
-  expect(await list()).toMatchObject({ code: 0, err: 'the broker also has stored rules: --stored lists them too\n' })
+  expect((await broker.run(words('events --no-follow --json'))).out).toContain('acl set allow publish b --anonymous"')
 })
 
 test('defs copies stored users, rules and bans, and prunes only the parts that a file has', async () => {

@@ -150,7 +150,7 @@ describe.each(['file', 'store'])('users in the %s', (place) => {
     expect((await migrate('--yes')).err).toContain('no password to remove')
   })
 
-  test('--migrated names the users whose passwords are elsewhere', async () => {
+  test('--migrated finds the users in both places, and names those whose passwords are elsewhere', async () => {
     const yaml = `${listeners()}auth: { users: users.yaml, ${passwordFile}, ${certificate} }`
     const { users, run, byCertificate } = await brokerOf(yaml, place)
     const other = place === 'file' ? ['--stored'] : []
@@ -161,12 +161,14 @@ describe.each(['file', 'store'])('users in the %s', (place) => {
     const { err } = await users('passwd', '--certificate', '--migrated', '--yes')
     expect(err.split('\n').filter((line) => /skipping|no password/.test(line))).toEqual(
       [
-        place === 'file' ? 'in the built-in database (moved): add --stored' : 'in the users file (moved)',
+        ...(place === 'file' ? [] : ['in the users file (moved)']),
         '1 migrated user in the password_file (lamp)',
         '(external): if auth.sql',
         place === 'file' ? 'users.yaml' : 'no password to remove in the built-in database',
       ].map((text): unknown => expect.stringContaining(text)),
     )
+    // The commands for the store name it with --stored.
+    expect(err.includes('removed the password of 1 user')).toBe(place === 'file')
   })
 })
 

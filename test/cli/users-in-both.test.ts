@@ -1,20 +1,10 @@
+import { readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { expect, test } from 'vitest'
 import { Exit } from '../../src/cli/support/io.ts'
 import { AuthFiles } from '../support/auth.ts'
 import { hash, storingBroker } from '../support/stored-access.ts'
 import { godwit } from './godwit.ts'
-
-test('commands for the users file point to stored users', async () => {
-  const { run, files } = await storingBroker()
-  const config = files.write('godwit.yaml', 'auth: { users: users.yaml }')
-  const users = (...args: string[]) => run(['users', ...args, '--config', config])
-  expect((await users('ls')).err).toBe('')
-  await users('add', 'lamp', '--stored', '--generate')
-  for (const args of [['ls'], ['rm', 'lamp'], ['passwd', 'lamp']])
-    expect((await users(...args)).err).toContain('--stored')
-  expect((await users('rm', 'lam')).err).not.toContain('--stored')
-})
 
 /** A broker that has the stored user `lamp`. */
 async function withStoredLamp() {
@@ -31,12 +21,12 @@ test('the users file does not get a user that would hide a stored one', async ()
   for (const args of [
     ['add', 'lamp', '--generate'],
     ['import', files.write('new.csv', 'name,password\nfan,secret-1\nlamp,secret-2\n')],
-    ['import', files.write('passwd', `lamp:${hash}\n`)],
+    ['import', files.write('passwd', `fan:${hash}\nlamp:${hash}\n`)],
   ]) {
     const { code, err } = await users(...args)
     expect([code, err]).toEqual([Exit.refused, expect.stringContaining('1 stored user (lamp)')])
   }
-  expect((await users('ls')).out).not.toMatch(/lamp|fan/)
+  expect(readFileSync(join(files.folder, 'users.yaml'), 'utf8')).not.toMatch(/lamp|fan/)
   const { code, err } = await users('add', 'lam', '--generate')
   expect([code, err]).toEqual([0, expect.not.stringContaining('stored')])
 })

@@ -63,7 +63,7 @@ test.each([
   server.advance(100)
   expect(consumer.seen).toEqual(['t/1 1'])
   expect([broker.ledger.delivered - delivered, broker.ledger.lost['not-allowed']]).toEqual([1, lost])
-  const warning = { topic: 't/0', remedy: expect.stringContaining('acl set allow receive t/0') as string }
+  const warning = { topic: 't/0', remedy: expect.stringContaining('remove the deny rule') as string }
   expect(broker.parts.events.read({ type: 'warning', limit: 9 }).events).toMatchObject([warning])
   expect(server.log.at(-1)?.fields).toMatchObject(warning)
   broker.checkInvariants()

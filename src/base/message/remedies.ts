@@ -87,7 +87,8 @@ export const remedies = {
     'check the nodes with godwit cluster status, or raise cluster.handoffMessages and cluster.handoffBytes',
   destinationAbsent:
     'check with godwit cluster status that all nodes are running, and define the queue, stream or output identically on each node',
-  consumerQos: 'subscribe with QoS 1, or set allowQos0 for the queue or stream if its messages may be lost',
+  consumerQos:
+    'subscribe with QoS 1, or set allowQos0 with godwit queues add or godwit streams add if its messages may be lost',
   noDestination: 'create it with godwit queues add or godwit streams add',
   destinationFilter:
     'correct the filter in the client; godwit queues show and godwit streams show print the stored filter',

@@ -202,7 +202,8 @@ export class Refusals {
     const client = party.client || (facts?.client ?? '')
     const remedy = facts?.remedy ?? remedyFor(reason)
     const permission = typeof remedy === 'string' ? undefined : remedy.permission
-    const sent = topic && withoutTenant(topic, tenant)
+    // A delayed message is reported with its final topic, but may be denied for the one that it was sent to.
+    const sent = topic && withoutTenant(facts?.topic ?? topic, tenant)
     const denial = permission && sent && party.who ? this.#parts.explain?.(party.who, permission, sent) : undefined
     const detail = facts?.detail ?? message
     return {

@@ -73,7 +73,15 @@ test('a remedy with values fits the device registry, and has no quotes of its ow
 })
 
 test('rules are removed after an allow rule is added, the last one first, and no command is cut', () => {
-  const removals = [2, 31, 9, 12, 5].map((number) => ({ kind: 'remove', number, file: 'godwit.yaml' }) as const)
+  const removals = [2, 31, 9, 12, 5, 3, 4].map((number) => ({ kind: 'remove', number, file: 'godwit.yaml' }) as const)
   const text = remedyText([...removals, allowing('a', 'ann')])
-  expect(text.match(/(?<=godwit acl )(set|rm \d+|test)/g)).toEqual(['set', 'rm 31', 'rm 12', 'rm 9', 'test'])
+  expect(text.match(/(?<=godwit acl )(set|rm \d+|test)/g)).toEqual([
+    'set',
+    'rm 31',
+    'rm 12',
+    'rm 9',
+    'rm 5',
+    'rm 4',
+    'test',
+  ])
 })

@@ -6,7 +6,7 @@ import { connectAsync, type IClientOptions, type MqttClient } from 'mqtt'
 import { expect, onTestFinished, test } from 'vitest'
 import { Exit } from '../../../src/cli/support/io.ts'
 import { AuthFiles } from '../../support/auth.ts'
-import { started } from '../started.ts'
+import { hashInProcess, started } from '../started.ts'
 
 // Each test causes a denial, runs the commands of the printed remedy, and tries again.
 
@@ -73,6 +73,7 @@ const cases: Record<string, Case> = {
 }
 
 async function site({ rules = [], stored = [], aclFile, isAnonymous }: Omit<Case, 'request'>, auth = '') {
+  hashInProcess()
   const files = new AuthFiles()
   await files.users({ ann: { password: 'secret', groups: ['lamps'] } })
   const mosquitto = aclFile === undefined ? '' : `mosquitto: { acl_file: ${files.write('acl', aclFile)} },`
@@ -81,6 +82,7 @@ async function site({ rules = [], stored = [], aclFile, isAnonymous }: Omit<Case
     (isAnonymous ? '' : `auth: { users: ${files.folder}/users.yaml, ${mosquitto} ${auth} }\n`) +
       (aclFile === undefined ? `permissions:${permissions.join('')}` : ''),
   )
+  const run = (...args: string[]) => broker.runWith('', ...args)
   for (const line of stored) expect((await broker.run('acl', 'set', ...line.split(' '), '--stored')).code).toBe(0)
   const user = isAnonymous ? '' : 'ann'
   const connect = async (options: IClientOptions = {}): Promise<MqttClient> => {
@@ -115,11 +117,11 @@ async function site({ rules = [], stored = [], aclFile, isAnonymous }: Omit<Case
     expect(commands, remedy).not.toEqual([])
     for (const command of commands) {
       const words = execFileSync('sh', ['-c', `printf '%s\\n' ${command}`], { encoding: 'utf8' })
-      expect(await broker.run(...words.trimEnd().split('\n'), '--yes'), command).toMatchObject({ code: 0 })
+      expect(await run(...words.trimEnd().split('\n'), '--yes'), command).toMatchObject({ code: 0 })
     }
   }
   const testRules = async ([action, topic, flag]: Request, name = user) => {
-    const { code, out } = await broker.run(
+    const { code, out, err } = await run(
       'acl',
       'test',
       name,
@@ -130,6 +132,7 @@ async function site({ rules = [], stored = [], aclFile, isAnonymous }: Omit<Case
       '-c',
       broker.file,
     )
+    expect(out, err).not.toBe('')
     return { code, ...(JSON.parse(out) as { remedy?: string; session?: string; decisions: { why: string }[] }) }
   }
   return { ...broker, connect, isAllowed, refusal, follow, testRules }
@@ -198,13 +201,13 @@ test.for([
   onTestFinished(() => void server.close())
   const { isAllowed, refusal, testRules } = await site(
     { rules: [rule('allow', 'everybody', 'write', '#')] },
-    `http: { url: 'http://127.0.0.1:${(server.address() as AddressInfo).port}/' }`,
+    `http: { url: 'http://127.0.0.1:${(server.address() as AddressInfo).port}/', cacheSeconds: 0 }`,
   )
   expect((await testRules(['pub', 'a'], 'tank')).decisions[0]!.why).toContain('rules from auth.http were not tested')
   expect(await isAllowed(['pub', 'a'], { username: 'tank' })).toBe(false)
   const { detail, remedy } = await refusal()
   expect(detail).toContain(cause)
-  expect(remedy).toBe('allow it in the rules from auth.http, and reconnect the client')
+  expect(remedy).toBe('allow it in the rules from auth.http, and reconnect the client after auth.http.cacheSeconds')
   const tested = await testRules(['pub', 'a'], 'tank')
   expect(tested).toMatchObject({ code: Exit.refused, remedy, session: 'lamp' })
   expect(tested.decisions[0]!.why).toContain(cause)

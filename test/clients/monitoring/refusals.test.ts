@@ -396,7 +396,7 @@ describe('with users and rules', () => {
     ['a wrong password in a tenant', { username: 'bob', ...wrong }, { user: 'bob', remedy: 'godwit users passwd' }],
     ['no password', { username: 'ann' }, { user: 'ann', remedy: 'godwit users passwd' }],
     ['no credentials', {}, { user: undefined, remedy: 'listeners.allowAnonymous' }],
-    ['a will', { ...right, ...will('status') }, { user: 'ann', topic: 'status', remedy: 'allow publish,retain,will' }],
+    ['a will', { ...right, ...will('status') }, { user: 'ann', topic: 'status', remedy: 'allow publish,will' }],
   ])('%s', async (_, connect, { remedy, ...expected }) => {
     const { broker } = await start()
     await logIn(broker, connect)
@@ -422,7 +422,7 @@ describe('with users and rules', () => {
     }
     client.send({ cmd: 'publish', topic: 'own', payload: '', qos: 1, messageId: 2, retain: true, dup: false })
     await client.next()
-    expectReport(broker, { user: 'ann', topic: 'own', remedy: containing('acl set allow publish,retain') })
+    expectReport(broker, { user: 'ann', topic: 'own', remedy: containing('acl set allow retain own') })
   })
 
   test('the name of an unknown user is in no log and in no event', async () => {

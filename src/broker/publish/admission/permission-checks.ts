@@ -10,7 +10,7 @@ import { type Address, isReserved, reservedTopic } from './address.ts'
 
 // Decides what a client may publish. The broker, `godwit acl test` and `godwit why` all call these functions.
 
-export const forbiddenFeature = new MqttError(
+const forbiddenFeature = new MqttError(
   Reason.notAuthorized,
   'MQTT-3.3.5-2',
   'an ACL rule denies delayed messages or transactions',
@@ -55,7 +55,7 @@ export function publishDenial(
   if (!(isDecision && hasTenant) && isReserved(topic, retain, hasTenant)) return reservedTopic
   if (rights === undefined) return undefined
   // The features need no rule that allows them: they add nothing to what the client may publish.
-  if (feature !== undefined && rights.denies(actions, feature)) return forbiddenFeature
+  if (feature !== undefined && rights.denies(actions, feature)) return forbiddenFeature.with({ topic: feature })
   if (isDecision || rights.may(actions, topic)) return undefined
   if (actions & Act.will) return retain ? notAllowed.retainedWill : notAllowed.will
   return retain ? notAllowed.retain : notAllowed.publish

@@ -24,13 +24,7 @@ import type { Definitions } from '../../../destinations/definition.ts'
 import { type Address, reservedTopic } from './address.ts'
 import { addressFor } from './ingresses.ts'
 import { denialBy } from './needs.ts'
-import {
-  forbiddenFeature,
-  isReservedBy,
-  publishActions,
-  publishDenial,
-  type Reservations,
-} from './permission-checks.ts'
+import { isReservedBy, publishActions, publishDenial, type Reservations } from './permission-checks.ts'
 import { neededFilters, reservedFilter, subscribeDenial } from '../../../destinations/consumers/subscribe-checks.ts'
 import type { Permitted } from '../../../sessions/rights.ts'
 import { hasOriginal } from '../../../base/message/original-topic.ts'
@@ -116,7 +110,7 @@ export function explainPublishing(basis: Basis, address: Address, actions: numbe
   if (denial === reservedTopic) return refusedFor('publish', reservedText(address.topic))
   const explainAll = (topic: string): RuleExplanation[] =>
     actionsOf(actions).map((action) => explain(basis.policies, basis.subject, action, topic))
-  if (denial === forbiddenFeature)
+  if (address.feature !== undefined && basis.rights?.denies(actions, address.feature))
     return { allowed: false, decisions: explainAll(address.feature!).filter(({ rule }) => rule?.allows === false) }
   if (address.kind === 'commit' || address.kind === 'abort')
     return {

@@ -88,12 +88,18 @@ export async function warnOfMissing(
     io,
     `warning: the broker has ${summaryText(found)}. A stored user with the same name counts as a new user, and its first authentication deletes these sessions. To keep them, import the original entries from the users file instead`,
   )
-  const suspects = listsAll ? found.names.filter((name) => names.has(name)) : names
-  for (const name of found.messages ? suspects : []) {
+  await checkNoneMissing(names, call)
+  if (!flags.dryRun) await confirmOnTerminal(io, 'Import them as new users?', flags.yes)
+}
+
+/** @throws CliError if a new user with one of these names would delete the queued messages of a missing one */
+export async function checkNoneMissing(names: ReadonlySet<string>, call: ApiCall): Promise<void> {
+  const found = await call(api.config.deleteMissingUsers, { dryRun: true }).catch(() => undefined)
+  if (!found?.messages) return
+  for (const name of found.names.length === found.users ? found.names.filter((one) => names.has(one)) : names) {
     const fault = await messagesOfMissing(call, name)
     if (fault !== undefined) throw new CliError(Exit.refused, escapeControls(fault))
   }
-  if (!flags.dryRun) await confirmOnTerminal(io, 'Import them as new users?', flags.yes)
 }
 
 async function confirmAndDelete(

@@ -34,16 +34,17 @@ const more = '; then see godwit acl test'
 export function remedyText(steps: readonly RemedyStep[]): string {
   // A removal renumbers the later rules, and the last rule of a file cannot be removed.
   const rank = (step: RemedyStep): number => (step.kind === 'remove' ? 1 / step.number : 0)
-  const texts = [...new Set(steps.toSorted((a, b) => rank(a) - rank(b)).map(stepText))]
+  const sorted = steps.toSorted((a, b) => rank(a) - rank(b))
+  const firstRemoval = sorted.find(({ kind }) => kind === 'remove' || kind === 'remove-stored')
+  const texts = [...new Set(sorted.map((step) => stepText(step, step === firstRemoval)))]
   const joined = (count: number): string => texts.slice(0, count).join('; then ') + (count < texts.length ? more : '')
   let count = texts.length
   while (count > 1 && joined(count).length > maxChars) count--
   return ownText(joined(count))
 }
 
-const narrow = 'narrow the deny rule, or remove it for all its clients with godwit acl rm'
-
-function stepText(step: RemedyStep): string {
+function stepText(step: RemedyStep, isFirstRemoval: boolean): string {
+  const narrow = `${isFirstRemoval ? 'narrow the deny rule, or remove it for all its clients with' : 'likewise'} godwit acl rm`
   switch (step.kind) {
     case 'allow':
       return `allow it with ${allowCommand(step)}`
@@ -59,7 +60,7 @@ function stepText(step: RemedyStep): string {
     case 'acl-file':
       return `give the user a line with topic ${step.access} ${pastedArgument(step.topic) === undefined ? 'TOPIC' : step.topic} in the acl_file, and run godwit config reload`
     case 'log-in':
-      return `allow it in the rules from ${step.source}, and reconnect the client`
+      return `allow it in the rules from ${step.source}, and reconnect the client${step.source === 'auth.http' ? ' after auth.http.cacheSeconds' : ''}`
   }
 }
 
