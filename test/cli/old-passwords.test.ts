@@ -70,7 +70,7 @@ test('each change of a users file keeps or removes the old password', async () =
     ['passwd lamp --generate --keep-old until-used', true],
     ['passwd lamp --generate', false],
     [`${generating('1.csv')} --keep-old 7d`, true],
-    [generating('2.csv'), false],
+    [`${generating('2.csv')} --rotate`, false],
     [`import ${mosquitto('one')} --replace --keep-old 7d`, true],
     ['passwd lamp --end-old', false],
   ] as const) {

@@ -26,7 +26,7 @@ test('import a CSV file over plain HTTP in the local network, and connect with a
   await dialog.getByLabel('File').setInputFiles({ name: 'devices.csv', mimeType: 'text/csv', buffer })
   await press(dialog, 'Preview')
   await shows(dialog, /2 lines cannot be used.*Line 2: "lamp-1" has no password/)
-  await dialog.getByLabel('Generate passwords').check()
+  await dialog.getByLabel('Generate missing passwords').check()
   await press(dialog, 'Preview')
   await ui.inspect('csv-import', 'Import CSV')
   await shows(dialog, /Windows-1252.*Adds 2 users: lamp-1, =<b>pump.*site.*2 generated passwords/)
