@@ -52,12 +52,12 @@ describe('reports errors', () => {
     ['permissions: [all]', `${at('1:15', '.0')}must be a map with effect, who, actions and topics, not "all"`],
     [
       rule('actions: [publsh, receive, recieve]'),
-      `${at('4:15', '.0.actions.0')}"publsh": is not one of publish, subscribe, receive, retain, will, shared, did you mean "publish"?\n` +
-        `${at('4:32', '.0.actions.2')}"recieve": is not one of publish, subscribe, receive, retain, will, shared, did you mean "receive"?`,
+      `${at('4:15', '.0.actions.0')}"publsh": is not one of publish, subscribe, receive, retain, will, shared, read, write, did you mean "publish"?\n` +
+        `${at('4:32', '.0.actions.2')}"recieve": is not one of publish, subscribe, receive, retain, will, shared, read, write, did you mean "receive"?`,
     ],
     [
-      rule('actions: [write]'),
-      `${at('4:15', '.0.actions.0')}"write": is not one of publish, subscribe, receive, retain, will, shared`,
+      rule('actions: [delete]'),
+      `${at('4:15', '.0.actions.0')}"delete": is not one of publish, subscribe, receive, retain, will, shared`,
     ],
     [rule('actions: publish'), `${at('4:14', '.0.actions')}must be a list of actions, not "publish"`],
     [rule('actions: []'), `${at('4:14', '.0.actions')}must list an action, not []`],

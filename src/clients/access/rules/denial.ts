@@ -131,7 +131,7 @@ function isCatchAll(policy: Policy, { allows, priority = 0, who, filters, patter
 /** Whether these are the `permissions` of a configuration. */
 function isConfiguration(policy: Policy): boolean {
   const { stages, isStored, logInSource } = policy
-  return stages.length > 0 && !isStored && logInSource === undefined && !allowsEverySubscription(policy)
+  return (stages[0]?.size ?? 0) > 0 && !isStored && logInSource === undefined && !allowsEverySubscription(policy)
 }
 
 function allowing(
