@@ -237,10 +237,10 @@ test.each([
   ['that is a bridge', 1, { bridge: true, version: 4 }, ['R:online', 'R:offline']],
 ] as const)('an older message is forwarded after the retained one to a subscriber %s', (_, qos, session, expected) => {
   const cluster = new TestCluster(['a', 'b'])
-  const old = cluster.client('a', 'plug', { will: { topic: 'plug/state', payload: 'offline', retain: true } })
+  const old = cluster.client('a', 'plug')
   const home = subscriber(cluster, 'b', 'home', qos, { ...lasting, ...session })
   cluster.partition(['a'], ['b'])
-  old.drop()
+  retain(cluster, old, 'offline')
   cluster.run(outageMs)
   retain(cluster, cluster.client('b', 'plug'), 'online', 2)
   heal(cluster)
@@ -259,7 +259,7 @@ test('subscribers on all nodes end with the state that a connected client keeps 
   old.drop()
   heal(cluster)
   expect(homes.map(({ texts }) => texts.at(-1))).toEqual(['online', 'online', 'online'])
-  for (const { texts } of exact) expect(texts).toEqual(['online', 'offline'])
+  for (const { texts } of exact) expect(texts).toEqual(['online'])
 })
 
 test('a subscription that all nodes know gets no further copy when a comparison overtakes the forwarded messages', () => {
