@@ -57,7 +57,7 @@ describe('reports errors', () => {
     ],
     [
       rule('actions: [delete]'),
-      `${at('4:15', '.0.actions.0')}"delete": is not one of publish, subscribe, receive, retain, will, shared`,
+      `${at('4:15', '.0.actions.0')}"delete": is not one of publish, subscribe, receive, retain, will, shared, read, write`,
     ],
     [rule('actions: publish'), `${at('4:14', '.0.actions')}must be a list of actions, not "publish"`],
     [rule('actions: []'), `${at('4:14', '.0.actions')}must list an action, not []`],

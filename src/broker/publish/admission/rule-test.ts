@@ -111,7 +111,7 @@ export function explainPublishing(basis: Basis, address: Address, actions: numbe
   const explainAll = (topic: string): RuleExplanation[] =>
     actionsOf(actions).map((action) => explain(basis.policies, basis.subject, action, topic))
   if (address.feature !== undefined && basis.rights?.denies(actions, address.feature))
-    return { allowed: false, decisions: explainAll(address.feature!).filter(({ rule }) => rule?.allows === false) }
+    return { allowed: false, decisions: explainAll(address.feature).filter(({ rule }) => rule?.allows === false) }
   if (address.kind === 'commit' || address.kind === 'abort')
     return {
       allowed: true,
