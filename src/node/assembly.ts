@@ -256,7 +256,7 @@ export class NodeAssembly<L extends Listeners = Listeners> {
   }
 
   /** Clients, wills and stored messages must not be judged by the users, rules and bans that this node had before its start. */
-  *#catchUp(caughtUp?: (isComplete: boolean) => void): Sequence {
+  *#catchUp(caughtUp?: (isComplete: boolean) => Sequence): Sequence {
     const { sync, broker } = this
     const { log } = broker.parts.host
     let hasAll = true
@@ -268,7 +268,7 @@ export class NodeAssembly<L extends Listeners = Listeners> {
             log.warn({}, 'a node is not sending its users, ACL rules and bans; accepting clients without them')
           done()
         })
-    caughtUp?.(hasAll)
+    if (caughtUp) yield* caughtUp(hasAll)
     this.stored.configure(this.#config)
     this.stored.settle()
     this.#host.collections.isCurrent = true

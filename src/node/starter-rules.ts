@@ -7,6 +7,9 @@ import { firstUserGroup } from './config/first-user.ts'
 import { allowAllLine, authorizes } from './config/open-access.ts'
 import { ConfigError } from './config/problem.ts'
 import { configuresRules } from './config/rule-sources.ts'
+import type { Sequence, Wait } from './sequence.ts'
+
+const maxAnnouncementMs = 10_000
 
 const administrators = { groups: ['admins', firstUserGroup] }
 
@@ -39,15 +42,18 @@ export const starterRules: readonly StoredRule[] = [
  * @param isCaughtUp false: another node may have state that this one lacks
  * @throws ConfigError if `permissions: stored` would deny everything to the clients of an existing installation
  */
-export function addStarterRules(config: Config, hooks: Hooks, broker: FleetBroker, isCaughtUp: boolean): void {
+export function* addStarterRules(config: Config, hooks: Hooks, broker: FleetBroker, isCaughtUp: boolean): Sequence {
   const { permissions, allowsAll, firstUser, auth, file } = config
-  const { collections, host } = broker.parts
+  const { collections, host, releases } = broker.parts
   const rules = collections.of<StoredRule>('stored-rules')
   if (rules.rows.size > 0 || allowsAll || permissions?.length) return
   if (configuresRules({ ...config, permissions: undefined })) return
   const hasOnlyFirstUser = firstUser !== undefined && auth?.order.length === 0 && !authorizes(hooks)
   if (!permissions && !hasOnlyFirstUser) return
-  if (isCaughtUp && isUnused(broker)) {
+  if (releases.olderNodes().length > 0) yield untilReleasesAreKnown(broker)
+  // Another node may have added them meanwhile.
+  if (rules.rows.size > 0) return
+  if (isCaughtUp && releases.olderNodes().length === 0 && isUnused(broker)) {
     for (const rule of starterRules) rules.setInitial(ruleId(rule), rule)
     return host.log.info(
       {},
@@ -62,16 +68,27 @@ export function addStarterRules(config: Config, hooks: Hooks, broker: FleetBroke
   throw new ConfigError([{ source: 'permissions', message }])
 }
 
+/** Nodes that start together count as older ones until their announcements arrive. */
+function untilReleasesAreKnown({ parts: { clock, releases } }: FleetBroker): Wait {
+  const endMs = clock.now() + maxAnnouncementMs
+  return (done) => {
+    const stop = clock.every(100, () => {
+      if (releases.olderNodes().length > 0 && clock.now() < endMs) return
+      stop()
+      done()
+    })
+  }
+}
+
 /** Whether nothing shows that a client has connected, or that a user was added. */
 function isUnused({ parts }: FleetBroker): boolean {
-  const { sessions, retained, collections, store, releases } = parts
+  const { sessions, retained, collections, store } = parts
   const sizes = [
     sessions.size,
-    retained.size,
     collections.of('stored-users').rows.size,
     collections.of('known-devices').size,
     store.table('devices', textCodec).size,
-    releases.olderNodes().length,
   ]
-  return sizes.every((size) => size === 0)
+  // The broker's own $SYS messages are retained too, but not stored.
+  return sizes.every((size) => size === 0) && retained.persistentTopics().next().done === true
 }
