@@ -4,6 +4,7 @@ import {
   Act,
   type Action,
   allowsEverySubscription,
+  everyAction,
   byPriority,
   type Policy,
   type RulePlace,
@@ -59,6 +60,8 @@ export function explain(policies: readonly Policy[], subject: Subject, action: A
       rule,
       why: `${rule.allows ? 'allowed' : 'denied'} by ${statementText(rule)}`,
     }
+  if (policies.some(({ always }) => always === everyAction))
+    return { action, allowed: true, rule: undefined, why: 'everything is allowed that no rule denies' }
   const always = policies.some((policy) => (policy.always & Act[action]) !== 0)
   return { action, allowed: always, rule: undefined, why: always ? alwaysSubscribes : 'no rule allows it' }
 }
