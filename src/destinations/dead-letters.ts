@@ -270,6 +270,8 @@ export class DeadLetters extends StoredMessages {
   /** A delivery has failed. @param key the session key of the client @returns whether it has become a dead letter */
   lost(loss: string, key: string, message: Message | undefined): boolean {
     if (message === undefined || !keptReasons.has(loss) || !canBeLetter(message)) return false
+    // Late messages for a session that has moved belong to its client.
+    if (key.startsWith(internalQueues.moved.prefix)) key = key.slice(internalQueues.moved.prefix.length)
     const detail = loss === 'not-allowed' ? this.rulesMismatch() : undefined
     const isWanted = this.wants(message)
     if ((!isWanted && detail === undefined) || isDestinationKey(key)) return false
