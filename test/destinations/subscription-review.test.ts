@@ -35,7 +35,7 @@ function start(nodes = 'a', tenant = '', qos: 1 | 2 = 1) {
     state,
     resume,
     broker,
-    send(topic: string, ...texts: string[]): void {
+    send: (topic: string, ...texts: string[]): void => {
       site.publish(site.client('a', 'sender', user), topic, texts, qos)
       site.run(200)
     },

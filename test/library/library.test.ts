@@ -86,9 +86,14 @@ test('authenticate allows by returning a promise of true, and gets the credentia
   expect(asked).toEqual([['me', 'u', 5, 'p']])
 })
 
-test('a hook timeout refuses the request, without blaming the client', async () => {
+test('a hook timeout closes the connection without a reason code, so that the client tries again', async () => {
   const broker = await start({ authenticate: () => new Promise<boolean>(() => {}), limits: { hookSeconds: 0.05 } })
-  await expect(connect(broker)).rejects.toMatchObject({ code: Reason.serverUnavailable })
+  const client = mqtt.connect(broker.listeners[0]!.url, { protocolVersion: 5, reconnectPeriod: 0 })
+  const packets: string[] = []
+  client.on('packetreceive', ({ cmd }) => packets.push(cmd))
+  await new Promise<void>((resolve) => client.once('close', resolve))
+  client.end(true)
+  expect(packets).toEqual([])
 })
 
 test('authorizePublish and authorizeSubscribe handle requests in order, sync or async', async () => {

@@ -9,7 +9,14 @@ export class UnsupportedHookUse extends Error {}
 const clientFields = ['id', 'username', 'tenant', 'remote', 'version', 'certificate', 'headers'] as const
 
 /** The `client` of all hooks of one connection. A hook may add fields. It does not refer to the connection, which it may outlive. */
-export class HookClient {
+export class HookClient implements ClientInfo {
+  declare readonly id: string
+  declare readonly username: string | undefined
+  declare readonly tenant: string | undefined
+  declare readonly remote: string
+  declare readonly version: ClientInfo['version']
+  declare readonly certificate?: ClientInfo['certificate']
+  declare readonly headers?: ClientInfo['headers']
   #facts: ClientInfo
 
   constructor(facts: ClientInfo) {
@@ -29,7 +36,6 @@ export class HookClient {
     client.#facts = facts
   }
 }
-export interface HookClient extends ClientInfo {}
 
 class HookRequest {}
 
