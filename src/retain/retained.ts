@@ -15,6 +15,7 @@ import { publisherOf } from '../store/records/records.ts'
 import { anonymous, type Quotas } from '../base/quotas/quotas.ts'
 import { defaultOwner, publishingOwner, relayedOwner, tenantNameOf } from './owners.ts'
 import { FilterScan } from './scan.ts'
+import { minGapNames, SearchGaps, SearchProgress } from './search-gaps.ts'
 import { SetTimes } from './set-times.ts'
 import type { HashKey } from '../routing/path.ts'
 import { noVolume, type RetainedVolume } from './publisher-volumes.ts'
@@ -87,6 +88,7 @@ export class RetainedStore {
   /** Volume of the broker's `$SYS` topics, which do not count for the limits. */
   readonly #sysVolume: RetainedVolume = { ...noVolume }
   readonly #setTimes = new SetTimes()
+  readonly #searchGaps = new SearchGaps()
   #shares: RetainedShares | undefined = undefined
   readonly #verifiesUsers = (): boolean => this.#shares?.quotas.verifiesUsers() === true
   #bytes = 0
@@ -326,8 +328,10 @@ export class RetainedStore {
     message.owner = this.#shares === undefined || isSysTopic(name) ? undefined : (message.owner ?? defaultOwner(name))
     this.#charge(message, kept, publisher)
     if (this.#tombstones.size > 0) this.removeTombstone(name)
-    if (kept === undefined) this.#messages.insert(message)
-    else {
+    if (kept === undefined) {
+      this.#messages.insert(message)
+      this.#searchGaps.inserted(name)
+    } else {
       this.#expiry.remove(kept)
       kept.packed = message.packed
       kept.expiresAtMs = expiresAtMs
@@ -444,9 +448,8 @@ export class RetainedStore {
     after = '',
     lastSerial = this.#lastSerial,
   ): Generator<Message | undefined, void, void> {
-    const scan = new FilterScan(filter)
     // The state at the time of this call counts, but the body of a generator runs only with its first step.
-    return this.#walk(scan, scan.startAfter(after), nowMs, stride, lastSerial, (kept) => this.#packer.unpack(kept))
+    return this.#walk(filter, after, nowMs, stride, lastSerial, (kept) => this.#packer.unpack(kept))
   }
 
   /**
@@ -459,8 +462,7 @@ export class RetainedStore {
     nowMs: number,
     stride: number,
   ): Generator<PackedRetained | undefined, void, void> {
-    const scan = new FilterScan(filter)
-    return this.#walk(scan, scan.startAfter(after), nowMs, stride, Infinity, (kept) => kept)
+    return this.#walk(filter, after, nowMs, stride, Infinity, (kept) => kept)
   }
 
   unpack(kept: PackedRetained): Message {
@@ -477,6 +479,7 @@ export class RetainedStore {
   tick(nowMs: number): void {
     this.#setTimes.note(this.#lastSerial, nowMs)
     this.removeExpired(nowMs)
+    this.#searchGaps.tick(nowMs)
     this.#shares?.tick()
   }
 
@@ -493,8 +496,8 @@ export class RetainedStore {
   }
 
   *#walk<T>(
-    scan: FilterScan,
-    start: string,
+    filter: TopicFilter,
+    after: string,
     nowMs: number,
     stride: number,
     lastSerialAtStart: number,
@@ -502,27 +505,37 @@ export class RetainedStore {
   ): Generator<T | undefined, void, void> {
     const messages = this.#messages
     const position: ItemPosition = { version: -1, leaf: 0, index: 0 }
-    let kept = messages.seek(position, start)
+    const scan = new FilterScan(filter)
+    // A list includes the topics that are added meanwhile, so it cannot use gaps that they outdate.
+    const progress = new SearchProgress(lastSerialAtStart === Infinity ? undefined : this.#searchGaps, filter, after)
+    let kept = messages.seek(position, scan.startAfter(progress.skip()))
     for (let misses = 0, sinceYield = 1; kept !== undefined; sinceYield++) {
       const { name } = kept
       let nextName: string | undefined = name
-      if (!scan.matches(name)) {
-        if (misses === 0 && !name.startsWith(scan.start)) return
+      const isMatch = scan.matches(name)
+      if (isMatch) progress.matched(name)
+      else progress.reached = name
+      if (!isMatch) {
+        if (misses === 0 && !name.startsWith(scan.start)) break
         if (++misses % maxConsecutiveMisses === 0) nextName = scan.nextCandidate(name)
-        if (nextName === undefined) return
+        if (nextName === undefined) break
       } else if (kept.expiresAtMs !== undefined && kept.expiresAtMs <= nowMs) this.#expireMessage(kept)
       else if (kept.serial <= lastSerialAtStart) {
         misses = 0
         sinceYield = 0
         yield convert(kept)
       }
-      if (sinceYield >= stride) {
+      const pauses = sinceYield >= stride
+      if (pauses) {
+        if (stride >= minGapNames) progress.share(nowMs)
         sinceYield = 0
         yield undefined
       }
+      if ((isMatch || pauses) && progress.skip() > name) nextName = scan.startAfter(progress.reached)
       // After `yield`, the items may have changed, so only the name is used from here on.
       kept = nextName === name ? messages.after(position, name) : messages.seek(position, nextName)
     }
+    progress.endGap()
   }
 
   #notify(kept: PackedRetained, before: Stamp | undefined, stamp: Stamp | undefined): void {
