@@ -22,10 +22,14 @@ export interface FeedTotals {
   heldBytes: number
 }
 
-/** How many retained messages one PUBLISH may queue for all its subscribers together. Other clients wait meanwhile. */
+/** How many retained messages may be queued ahead of live messages in one go. Other clients wait meanwhile. */
 export class CatchUpBudget {
   steps = 0
   bytes = 0
+
+  get isSpent(): boolean {
+    return this.steps <= 0 || this.bytes <= 0
+  }
 
   refill(): this {
     this.steps = 10_000

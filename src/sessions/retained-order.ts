@@ -2,7 +2,7 @@ import type { Message } from '../base/message/message.ts'
 import type { SendBuffer } from '../mqtt/send-buffer.ts'
 import type { Delivery } from '../routing/delivery.ts'
 import { isBacklogged, type Lsn } from '../store/port.ts'
-import { type CatchUpBudget, type Held, heldBytesOf, HeldTraffic } from './held-traffic.ts'
+import { CatchUpBudget, type Held, heldBytesOf, HeldTraffic } from './held-traffic.ts'
 import type { LocalSubscriber } from './local-subscriber.ts'
 import { memoryEntryBytes } from './queue-limits.ts'
 import { type RetainedFeed, RetainedFeeds, stepsPerTurn } from './retained-feeds.ts'
@@ -16,7 +16,7 @@ const searchSteps = 50
  *
  * Later traffic stays behind the retained messages in one of two ways:
  *
- *   QoS 1 or 2 for a session on disk   must be stored now, so `prepareFor` first moves all feeds into the outbox
+ *   QoS 1 or 2 for a session on disk   must be stored now, so `queueAhead` or `prepareFor` first moves all feeds into the outbox
  *   other messages, and UNSUBACK       wait in `HeldTraffic`
  *
  * When either reaches its limit, later traffic overtakes. A topic's retained message is then sent early, just before the first
@@ -26,6 +26,8 @@ export class RetainedOrder extends RetainedFeeds {
   #isScheduled = false
   #held: HeldTraffic | undefined = undefined
   #isOvertaken = false
+  /** How much longer this session may keep publishers waiting. */
+  #allowance: CatchUpBudget | undefined = undefined
   /** Whether the session counts in `FeedTotals.sessions`. */
   #isCounted = false
   /** Topics of retained messages that had to wait in the outbox. */
@@ -114,6 +116,24 @@ export class RetainedOrder extends RetainedFeeds {
     }
     for (const filter of filters) (this.#leaving ??= new Set()).add(filter)
     this.#addBehindFeeds(held)
+  }
+
+  /**
+   * Does the work of `prepareFor` over several turns, for a message whose publisher can wait.
+   * @returns false if only the budget or the store has stopped it, so that it must be called again
+   */
+  queueAhead(message: Message, delivery: Delivery<LocalSubscriber>, budget: CatchUpBudget): boolean {
+    if (this.current !== undefined) return true
+    if (!this.#hasNext || !this.#keepsOrder || !this.#isStored(message, delivery)) return true
+    const allowance = (this.#allowance ??= new CatchUpBudget().refill())
+    const { steps, bytes } = budget
+    const isComplete = this.#catchUp(budget)
+    allowance.steps -= steps - budget.steps
+    allowance.bytes -= bytes - budget.bytes
+    if (!isComplete && !allowance.isSpent && this.#hasRoomToCatchUp) return false
+    this.#allowance = undefined
+    if (!isComplete) this.#overtake(true)
+    return true
   }
 
   /** Call it before a live message is delivered, while no record is open, because it may store retained messages. */
@@ -267,8 +287,7 @@ export class RetainedOrder extends RetainedFeeds {
   #catchUp(budget: CatchUpBudget): boolean {
     const nowMs = this.context.now()
     while (this.#hasNext) {
-      if (budget.steps <= 0 || budget.bytes <= 0 || isBacklogged(this.context.store)) return false
-      if (this.session.outbox?.halfEmpty === false || !this.#traffic.hasRoomFor(0)) return false
+      if (budget.isSpent || isBacklogged(this.context.store) || !this.#hasRoomToCatchUp) return false
       const bytes = this.#step(nowMs)
       budget.steps -= bytes === undefined ? searchSteps : 1
       budget.bytes -= bytes ?? 0
@@ -276,6 +295,10 @@ export class RetainedOrder extends RetainedFeeds {
     }
     this.#awaitQos2()
     return true
+  }
+
+  get #hasRoomToCatchUp(): boolean {
+    return this.session.outbox?.halfEmpty !== false && this.#traffic.hasRoomFor(0)
   }
 
   /** Releases the held traffic, and lets later traffic pass the feeds. @param mayStore no record is open */

@@ -310,6 +310,11 @@ export class Session extends SessionDelivery implements Timed, SessionState {
     else this.retainedFeeds.unsubscribed(filters, send)
   }
 
+  /** See `RetainedOrder.queueAhead`. */
+  queueRetainedAhead(message: Message, delivery: Delivery<LocalSubscriber>, budget: CatchUpBudget): boolean {
+    return this.retainedFeeds?.queueAhead(message, delivery, budget) ?? true
+  }
+
   /** See `RetainedOrder.prepareFor`. */
   prepareFor(message: Message, delivery: Delivery<LocalSubscriber>, budget: CatchUpBudget): void {
     this.retainedFeeds?.prepareFor(message, delivery, budget)

@@ -5,6 +5,7 @@ import { MqttError, Reason, assert, errorOf } from '../../base/message/reason.ts
 import type { Topic } from '../../base/message/topic.ts'
 import type { Client, ClientSession } from '../../clients/connections/client.ts'
 import { clientIdOf } from '../../sessions/client-key.ts'
+import type { FeedTotals } from '../../sessions/held-traffic.ts'
 import { type Lsn, whyFull } from '../../store/port.ts'
 import { type Address, beginsWithDollar, namedRecipient } from './admission/address.ts'
 import { Admission, withoutBrokerProperties, type AdmissionRules } from './admission/admission.ts'
@@ -20,6 +21,7 @@ import { LocalDelivery } from './local-delivery.ts'
 import { MessageRouter, type RouterParts } from './message-router.ts'
 import { PublishBatch } from './publish-batch.ts'
 import { Receipts } from './receipts.ts'
+import { RetainedWaits } from './retained-waits.ts'
 import { whenMatched } from './slow-match.ts'
 import { PublishTransactional } from './transactions/publish-transactional.ts'
 import { isTransactional } from './transactions/topic.ts'
@@ -75,9 +77,11 @@ export class PublishPort {
   readonly #rules: PublishRules
   readonly #delivery: LocalDelivery
   readonly #textCheck: TextCheck
+  readonly #retainedWaits: RetainedWaits
   // These are fields because every PUBLISH reads them.
   #full: boolean
   readonly #clustered: boolean
+  readonly #feedTotals: FeedTotals
   readonly #once: PublishOnce
 
   constructor(parts: PublishParts, rules: PublishRules) {
@@ -87,6 +91,8 @@ export class PublishPort {
     this.router = new MessageRouter(parts, delivery)
     this.sharedBacklogs = new SharedBacklogs(parts, this.router)
     this.#textCheck = new TextCheck(parts.host)
+    this.#retainedWaits = new RetainedWaits(parts)
+    this.#feedTotals = parts.sessions.feedTotals
     this.capacity = new Capacity(parts)
     this.laggingLogs = new LaggingLogs(parts, rules.isPacking)
     this.#full = parts.store.full
@@ -187,8 +193,14 @@ export class PublishPort {
       this.#hasPlainAddress(from, message.topic) &&
       this.#needsOnePermission(message) &&
       !this.#parts.tree.mayBeSlow(message.topic) &&
+      !this.#mayOvertakeRetained(message) &&
       mayPublish(from.session!, message)
     )
+  }
+
+  /** Whether the message may have to be stored for a subscriber that still waits for retained messages. */
+  #mayOvertakeRetained({ qos }: Message): boolean {
+    return qos > 0 && this.#feedTotals.sessions > 0
   }
 
   /** Whether the topic needs no parsing, and cannot be reserved. */
@@ -223,7 +235,13 @@ export class PublishPort {
     else if (address.kind === 'delayed') this.delayed.add(from, message, id, address)
     // A denied message is not worth the match.
     else if (this.#parts.tree.mayBeSlow(message.topic) && mayPublish(from.session!, message))
-      whenMatched(this.#parts, from, message.topic, () => this.#authorize(from, message, id, address))
+      whenMatched(this.#parts, from, message.topic, () => this.#followRetained(from, message, id, address))
+    else this.#followRetained(from, message, id, address)
+  }
+
+  #followRetained(from: Client, message: Message, id: number, address: Address): void {
+    if (this.#mayOvertakeRetained(message) && mayPublish(from.session!, message))
+      this.#retainedWaits.whenQueued(from, message, () => this.#authorize(from, message, id, address))
     else this.#authorize(from, message, id, address)
   }
 
