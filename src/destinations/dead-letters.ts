@@ -141,6 +141,9 @@ const deniedOfUser = { messages: 1000, bytes: 4 * MiB }
 /** A larger one would replace most letters of its user. */
 const maxDeniedBytes = MiB
 
+/** The part that letters may take of the disk space which other data leaves. */
+const diskPart = 1 / 4
+
 const minBytesPerTurn = 2 ** 24
 /** A smaller message that is in memory becomes a letter also in a full turn. */
 const smallBytes = 1024
@@ -209,13 +212,21 @@ export class DeadLetters extends StoredMessages {
     this.exchanges = context.exchanges
     const { quotas, limits } = context.queues
     this.countQuota = quotas.unlisted('deadLetters.messages', () => (this.#policy ?? defaultDeadLetterPolicy).messages)
-    this.bytesQuota = quotas.unlisted('limits.deadLetterBytes', () => limits.deadLetterBytes)
+    this.bytesQuota = quotas.unlisted('limits.deadLetterBytes', () =>
+      Math.min(limits.deadLetterBytes, this.#diskBytes()),
+    )
     this.#pool = new LetterPool(this, (seq) =>
       this.#replace(seq, this.#pool.isExpendable(seq) ? 'expired' : 'dead-letters-full'),
     )
     const partOf = (total: Quota): Quota => quotas.unlisted(total.key, () => Math.ceil(total.limit * deniedPart))
     const denied = { countQuota: partOf(this.countQuota), bytesQuota: partOf(this.bytesQuota), ofOwner: deniedOfUser }
     this.#deniedPool = new LetterPool(denied, (seq) => this.#replace(seq, 'not-allowed'))
+  }
+
+  /** A queue at its quota leaves little of the disk, and its letters must not fill the rest. On a full disk, they stay in memory. */
+  #diskBytes(): number {
+    const { full, spareBytes } = this.context.store
+    return full || spareBytes === undefined ? Infinity : Math.ceil((spareBytes + this.bytesQuota.used) * diskPart)
   }
 
   override restore(session: RecoveredSession): void {

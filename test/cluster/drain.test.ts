@@ -2,6 +2,7 @@ import { describe, expect, test } from 'vitest'
 import type { DrainProgress } from '../../src/cluster/drain.ts'
 import { configOf } from './support/node.ts'
 import { TestCluster } from './support/test-cluster.ts'
+import { missed } from '../support/missed.ts'
 
 const numbers = (count: number, from = 0) => Array.from({ length: count }, (_, i) => String(from + i))
 const persistent = { clean: false, expirySeconds: 10_000 }
@@ -69,7 +70,7 @@ describe('sessions', () => {
     const { broker } = cluster.machine('b')
     expect(broker.pending).toBe(4)
     cluster.run(60_000)
-    expect([broker.pending, broker.ledger.lost.expired]).toEqual([1, 3])
+    expect([broker.pending, missed(broker.ledger, 'expired')]).toEqual([1, 3])
     cluster.audit()
   })
 

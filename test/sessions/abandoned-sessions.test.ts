@@ -6,6 +6,7 @@ import type { Limits } from '../../src/clients/limits/limits.ts'
 import type { SessionOptions } from '../cluster/support/client.ts'
 import { TestCluster, type TestClusterOptions } from '../cluster/support/test-cluster.ts'
 import { machinesOf, startAll } from '../store/golden/whole-state.ts'
+import { missed } from '../support/missed.ts'
 
 const dayMs = 86_400_000
 /** The broker must run during the offline time, so the tests set a limit of seven short periods. */
@@ -170,7 +171,7 @@ test('abandoned queues give way to the messages of a backend, and sessions witho
   cluster.run(1000)
   expect(billing.received.map(({ text }) => text)).toEqual(names('', 40))
   expect(removed()).toEqual(names('app-', 3))
-  expect(parts().ledger.lost['session-ended']).toBeGreaterThan(25)
+  expect(missed(parts().ledger, 'session-ended')).toBeGreaterThan(25)
   cluster.audit()
 })
 
@@ -179,7 +180,7 @@ test('after a leak of sessions, a session that exists resumes, subscribes and qu
   leave(['billing'])
   expect(leave(names('app-', 200), {}, 'site/#').length).toBeLessThan(200)
   cluster.publish(connect('site', {})!, 'site/1', names('x'.repeat(1000), 20))
-  expect(cluster.machine('a').broker.ledger.lost['queue-full']).toBeGreaterThan(0)
+  expect(missed(cluster.machine('a').broker.ledger, 'queue-full')).toBeGreaterThan(0)
   for (const filter of ['a/#', 'b/#', 'meter/#']) expect(leave(['billing'], {}, filter)).toEqual(['billing'])
   cluster.publish(connect('meter', {})!, 'meter/1', names('', 5))
   const billing = connect('billing')!

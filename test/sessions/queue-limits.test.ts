@@ -3,6 +3,7 @@ import { parseFilter } from '../../src/base/message/topic.ts'
 import type { Overflow } from '../../src/sessions/outbox-context.ts'
 import { entryBytes, longQueueMessages } from '../../src/sessions/queue-limits.ts'
 import { TestCluster, type TestClusterOptions } from '../cluster/support/test-cluster.ts'
+import { missed } from '../support/missed.ts'
 
 const mebibyte = 2 ** 20
 const persistent = { clean: false, expirySeconds: 10_000 }
@@ -78,7 +79,7 @@ describe('the messages of a queue that are kept', () => {
       const { offline, send, parts } = setUp(options)
       offline('backend', '#')
       send(topic, numbers(aboveMemory))
-      expect([parts().sessions.get('backend')!.pending, parts().ledger.lost['queue-full']]).toEqual([
+      expect([parts().sessions.get('backend')!.pending, missed(parts().ledger, 'queue-full')]).toEqual([
         kept,
         aboveMemory - kept,
       ])
@@ -106,7 +107,7 @@ test('a message on disk counts with its entry in the memory total, and one queue
   send('x', numbers(200))
   send('y', numbers(5))
   const { memory, disk, size } = parts().sessions.queueQuotas
-  expect([memory.used, memory.refused, parts().ledger.lost['queue-full']]).toEqual([95 * entryBytes, 110, 110])
+  expect([memory.used, memory.refused, missed(parts().ledger, 'queue-full')]).toEqual([95 * entryBytes, 110, 110])
   expect([receive('forgotten'), receive('backend')]).toEqual([numbers(90), numbers(5)])
   expect([memory.used, disk.used, size.used]).toEqual([0, 0, 0])
 })
@@ -125,7 +126,7 @@ for (const overflow of ['drop-newest', 'drop-oldest', 'reject'] as const)
     const { store, sessions, ledger } = parts()
     const { disk } = sessions.queueQuotas
     expect([store.full, disk.used > 20 * mebibyte, disk.refused > 0]).toEqual([false, true, overflow !== 'reject'])
-    expect([[...reasons], ledger.lost['queue-full'] > 0]).toEqual(
+    expect([[...reasons], missed(ledger, 'queue-full') > 0]).toEqual(
       overflow === 'reject' ? [[0, 0x97], false] : [[0], true],
     )
     send('y', numbers(100))
@@ -144,6 +145,6 @@ for (const key of ['queueBytes', 'queueBytesTotal'])
       cluster.machine('a').disk.capacity = 28 * mebibyte
       offline('backend', 'x')
       const reasons = numbers(52).flatMap(() => [...send('x', ['x'.repeat(mebibyte / 2)])])
-      expect([reasons.at(-1), parts().ledger.lost['queue-full']]).toEqual([0x97, 0])
+      expect([reasons.at(-1), missed(parts().ledger, 'queue-full')]).toEqual([0x97, 0])
     },
   )

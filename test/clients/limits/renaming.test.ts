@@ -7,6 +7,7 @@ import { anonymous } from '../../../src/base/quotas/quotas.ts'
 import { Topology } from '../../protocols/amqp/support/bindings.ts'
 import { startAmqp } from '../../protocols/amqp/support/client.ts'
 import { TestCluster } from '../../cluster/support/test-cluster.ts'
+import { missed } from '../../support/missed.ts'
 
 type Naming = (number: number) => string
 
@@ -50,7 +51,7 @@ function runMqtt(seed: number, nameOf: Naming): string[] {
     const { ledger, parts } = cluster.machine('a').broker
     const seen = [client.present, client.granted, client.received.length, client.state]
     client.disconnect()
-    return JSON.stringify([...seen, ledger.lost['queue-full'], ledger.abandonedSessions, parts.delayed.size])
+    return JSON.stringify([...seen, missed(ledger, 'queue-full'), ledger.abandonedSessions, parts.delayed.size])
   })
 }
 

@@ -97,7 +97,7 @@ test.for([true, false])('a kept will does not keep its client from connecting wi
 })
 
 test('the alarm for a message that a stand-in has dropped outlives the stand-in', () => {
-  const limited = { limits: { queueMessages: 1 } }
+  const limited = { limits: { queueMessages: 1 }, deadLetters: { filters: [] } }
   const { site, app, standIns } = start(limited, limited)
   site.subscribe(site.client('c', 'lamp', lampOptions), 'down')
   site.crash('c')

@@ -7,6 +7,7 @@ import type { MessageStream } from '../../../src/destinations/stream/stream.ts'
 import type { SessionOptions, TestClient } from '../../cluster/support/client.ts'
 import { DestinationCluster } from '../../destinations/destination-cluster.ts'
 import { InProcessBroker } from '../../support/in-process-broker.ts'
+import { missed } from '../../support/missed.ts'
 
 const mebibyte = 2 ** 20
 const persistent = { clean: false, expirySeconds: 100_000 }
@@ -193,7 +194,7 @@ const rows: Record<string, Row> = {
   'queues of sessions': {
     limits: { queueBytesTotal: 100_000 },
     take: (user, count) => user.leave(`${count}`, user.name) || user.publish(user.name, kilobyte),
-    isFull: ({ parts }) => parts.ledger.lost['queue-full'] > 0,
+    isFull: ({ parts }) => missed(parts.ledger, 'queue-full') > 0,
     works: queuesWork,
   },
   'messages in flight': {
@@ -202,7 +203,7 @@ const rows: Record<string, Row> = {
       if (count === 0) user.node.subscribe(user.connect('silent', { ...persistent, acks: false }), user.name, 1)
       return user.publish(user.name, kilobyte)
     },
-    isFull: ({ parts }) => parts.ledger.lost['queue-full'] > 0,
+    isFull: ({ parts }) => missed(parts.ledger, 'queue-full') > 0,
     works: queuesWork,
   },
   'dead letters': deadLetterRow({}, 100),
@@ -371,7 +372,7 @@ test('queues, streams and groups that clients have created end when nobody reads
   node.run(20_000)
   expect([...destinations().keys()].sort()).toEqual(['$queue/read', '$queue/unread', '$stream/offset', '$stream/s'])
   expect([...stream().readers].map(({ group }) => group)).toEqual(['operator', 'read'])
-  expect(ann.parts.ledger.lost.expired).toBe(0)
+  expect(missed(ann.parts.ledger, 'expired')).toBe(0)
 })
 
 test('each of very many queues gets its turn in the ticks', { tags: ['slow'] }, () => {
