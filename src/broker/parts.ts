@@ -263,7 +263,7 @@ export function createParts(
     audit: new ClientAudit(access, identities),
     hookRunner: new HookRunner(hooks, wheel, now, limits),
     throttle: new Throttle(options.rates ?? noRates, { wheel, ledger, events, log, tenants, now }),
-    warnings: new LimitWarnings({ log, clock, events, sessions, retained, tenants, memory }),
+    warnings: new LimitWarnings({ log, clock, events, sessions, retained, tenants, memory, denialBy }),
     clientObserver: undefined,
     commandOrdering: undefined,
     sparkplug: undefined,

@@ -1,4 +1,4 @@
-import { resolve } from 'node:path'
+import { absolutePath } from '../base/platform/files/absolute-path.ts'
 import { Audit } from '../clients/access/audit.ts'
 import type { OldPasswords } from '../clients/access/login/old-passwords.ts'
 import { PasswordCheck } from '../clients/access/login/passwords.ts'
@@ -263,8 +263,8 @@ export function accessInUse(
     policies,
     numbered,
     hasListenerAuth: listenerAuth !== undefined,
-    configFile: file && { path: resolve(file.name), written: file.written },
-    usersFile: auth?.users && resolve(auth.users.file),
+    configFile: file && { path: absolutePath(file.name), written: file.written },
+    usersFile: auth?.users && absolutePath(auth.users.file),
     stored,
     tenants,
     reservations: reservationsOf({ presence, formats }),

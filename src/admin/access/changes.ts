@@ -1,4 +1,3 @@
-import { isDeepStrictEqual } from 'node:util'
 import { generatePassword } from '../../clients/access/login/generated-password.ts'
 import { type LineError, parseMosquittoPasswords } from '../../clients/access/login/mosquitto-passwords.ts'
 import { fromStored, hasCredentials, toStored } from '../../clients/access/login/no-password.ts'
@@ -97,7 +96,8 @@ export class AccessAdmin {
       }
       const next = affiliation(given.tenant === null ? undefined : (given.tenant ?? tenant), given.groups ?? groups)
       const after = { ...logIns, ...(!isRepeated && this.#kept(name, user, keepOld)), ...next }
-      return { users: isRepeated && isDeepStrictEqual(after, user) ? [] : [[name, after]] }
+      const changesMore = [given.certificate, given.tenant, given.groups].some((field) => field !== undefined)
+      return { users: isRepeated && !changesMore ? [] : [[name, after]] }
     })
     return { ...result, ...(generates && !dryRun && { password: password! }) }
   }

@@ -1,5 +1,6 @@
 import { pastedArgument } from '../../base/message/pasted-argument.ts'
-import { type Denial, explainDenial, receivingNeeds } from '../../clients/access/rules/denial.ts'
+import type { Denial } from '../../base/message/remedy.ts'
+import { explainDenial, receivingNeeds } from '../../clients/access/rules/denial.ts'
 import { denialBy } from '../../broker/publish/admission/needs.ts'
 import { explain } from '../../clients/access/rules/explain.ts'
 import { ClientPermissions, QueuingPermissions } from '../../clients/access/rules/permissions.ts'

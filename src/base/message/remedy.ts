@@ -5,7 +5,14 @@ import { pastedArgument } from './pasted-argument.ts'
 export type Remedy = string | RemedyTemplate
 
 /** What a client has asked for when the ACL denies it. `republish`: to read a queue, and have its messages passed on. */
-export type Permission = 'publish' | 'retain' | 'will' | 'retainedWill' | 'subscribe' | 'republish'
+export type Permission = 'publish' | 'retain' | 'will' | 'retainedWill' | 'subscribe' | 'receive' | 'republish'
+
+/** Why the ACL denies a request, and what allows it. */
+export interface Denial {
+  /** The deciding rule with its source. Undefined: no rule denies the request, and none allows it. */
+  readonly cause: string | undefined
+  readonly remedy: string
+}
 
 /** What is known about a rejection. A client has chosen most of these values. */
 export interface RemedyValues {

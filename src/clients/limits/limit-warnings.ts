@@ -1,8 +1,7 @@
 import type { Clock, Log } from '../../base/host.ts'
 import { retainedLimitKey } from './retained-limit.ts'
 import type { Message } from '../../base/message/message.ts'
-import { explainDenial, receivingNeeds } from '../access/rules/denial.ts'
-import { ClientPermissions } from '../access/rules/permissions.ts'
+import type { Denial, Permission } from '../../base/message/remedy.ts'
 import { remedies } from '../../base/message/remedies.ts'
 import { LogThrottle } from '../../base/util/log-throttle.ts'
 import type { RetainedStore } from '../../retain/retained.ts'
@@ -15,6 +14,8 @@ import type { Tenants } from './tenants.ts'
 import type { PublisherTenant } from '../../base/message/publisher.ts'
 
 export interface LimitWarningParts {
+  /** Why these rights deny a request. Undefined: that is not known. */
+  readonly denialBy: (rights: Session['rights'], permission: Permission, topic: string) => Denial | undefined
   readonly log: Log
   readonly clock: Pick<Clock, 'now'>
   readonly events: Pick<EventLog, 'limitReached' | 'subscriptionWarning' | 'deliveryWarning' | 'sessionRemoved'>
@@ -89,8 +90,8 @@ export class LimitWarnings {
     const { clientId, rights } = session
     this.#consumers.log(clientId, (more) => {
       // `not-allowed` is also the reason for a message that does not match the consumer's filter, which has its own event.
-      const isDenied = rights instanceof ClientPermissions && !rights.receives(topic)
-      const denial = isDenied ? explainDenial(rights.basis, receivingNeeds(topic.shown)) : undefined
+      const isDenied = rights?.receives(topic) === false
+      const denial = isDenied ? this.#parts.denialBy(rights, 'receive', topic.shown) : undefined
       const remedy = denial?.remedy
       if (remedy !== undefined) {
         const text = 'a consumer has no permission to receive the topic of a message in its queue or stream'

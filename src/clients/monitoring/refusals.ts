@@ -1,7 +1,6 @@
 import type { Client } from '../connections/client.ts'
 import type { Clock, Log, PeerCertificate, RejectedCertificate } from '../../base/host.ts'
-import { filledRemedy, type Permission, type RemedyValues } from '../../base/message/remedy.ts'
-import type { Denial } from '../access/rules/denial.ts'
+import { type Denial, filledRemedy, type Permission, type RemedyValues } from '../../base/message/remedy.ts'
 import { cutText } from '../../base/message/own-text.ts'
 import { MqttError, Reason, reasonName, type Refusal } from '../../base/message/reason.ts'
 import { remedies, remedyFor } from '../../base/message/remedies.ts'

@@ -94,7 +94,7 @@ export class Sender implements ReceiptTaker {
 
   refused({ message, facts }: Refusal): void {
     const why = `a message for ${this.#target.topic.shown} was rejected: ${message}`
-    this.#client.refuse(invalid(facts?.remedy === undefined ? why : `${why}; ${facts.remedy}`), this.#latest)
+    this.#client.refuse(invalid(facts?.remedy === undefined ? why : `${why}; ${String(facts.remedy)}`), this.#latest)
   }
 
   #compare(name: string, { headers }: StompFrame): void {

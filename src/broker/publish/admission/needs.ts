@@ -1,7 +1,7 @@
 import { MqttError, orRefusal } from '../../../base/message/reason.ts'
-import type { Permission } from '../../../base/message/remedy.ts'
+import type { Denial, Permission } from '../../../base/message/remedy.ts'
 import { type ParsedFilter, parseFilter, Topic } from '../../../base/message/topic.ts'
-import { type Denial, explainDenial, type Need, receivingNeeds } from '../../../clients/access/rules/denial.ts'
+import { explainDenial, type Need, receivingNeeds } from '../../../clients/access/rules/denial.ts'
 import { ClientPermissions } from '../../../clients/access/rules/permissions.ts'
 import type { Action } from '../../../clients/access/rules/rules.ts'
 import { parseDestinationFilter } from '../../../destinations/address.ts'
@@ -27,6 +27,7 @@ const topics = { named: (name: string): Topic => new Topic(name, Buffer.from(nam
  */
 export function denialBy(rights: Rights | undefined, permission: Permission, sent: string): Denial | undefined {
   if (!(rights instanceof ClientPermissions)) return undefined
+  if (permission === 'receive') return explainDenial(rights.basis, receivingNeeds(sent))
   const needs = orRefusal(() =>
     permission === 'subscribe' || permission === 'republish'
       ? readingNeeds(parseFilter(sent), permission === 'republish')

@@ -1,5 +1,6 @@
 import { originalOf } from '../../../base/message/dead-letter-topic.ts'
 import { hasOriginal } from '../../../base/message/original-topic.ts'
+import type { Denial } from '../../../base/message/remedy.ts'
 import { hasConditions } from './conditions.ts'
 import { statementText } from './explain.ts'
 import type { RuleBasis } from './permissions.ts'
@@ -28,12 +29,6 @@ export interface Need {
   readonly onlyUndenied?: true
   /** For the address of a queue or stream: the topic that an `acl_file` must let the client read. */
   readonly aclFileTopic?: string
-}
-
-export interface Denial {
-  /** The deciding rule with its source. Undefined: no rule denies the request, and none allows it. */
-  readonly cause: string | undefined
-  readonly remedy: string
 }
 
 /** A dead letter also needs the permission for the lost message. */

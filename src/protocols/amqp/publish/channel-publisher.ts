@@ -83,7 +83,7 @@ export class ChannelPublisher implements ReceiptTaker {
 
   refused({ message, facts }: Refusal, problem: MessageProblem): void {
     const why = `a message for ${this.#target.topic.shown} was rejected: ${message}`
-    const text = facts?.remedy === undefined ? why : `${why}; ${facts.remedy}`
+    const text = facts?.remedy === undefined ? why : `${why}; ${String(facts.remedy)}`
     const hasAnswer = this.#confirms !== undefined || this.#transaction !== undefined
     if (problem === 'not-authorized') this.#fail(new AmqpError('accessRefused', text))
     // Without confirms, only the end of the channel can tell the client that a persistent message is not stored.

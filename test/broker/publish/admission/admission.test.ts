@@ -15,7 +15,8 @@ const willOn = (topic: string) => ({ will: { topic, payload, qos: 1 as const, re
 
 async function subscriber(site: Site, filter = 'door/#'): Promise<RawClient> {
   const door = await site.connect('door')
-  expect(await door.subscribe(filter)).toBe(0)
+  const qos = filter.startsWith('$queue/') ? 1 : 0
+  expect(await door.subscribe(filter, qos)).toBe(qos)
   return door
 }
 
@@ -152,7 +153,10 @@ describe('a full queue', () => {
     const { site, destination, door } = await withFullQueue()
     await site.clock.advance('20s')
     expect([destination.messages, await topicsOf(door)]).toEqual([1, []])
-    await (await site.connect('door', { clientId: 'worker' })).subscribe('$queue/jobs')
+    const worker = await site.connect('door', { clientId: 'worker' })
+    await worker.subscribe('$queue/jobs', 1)
+    worker.send({ cmd: 'puback', messageId: (await worker.expect('publish')).messageId! })
+    await worker.expectQuiet()
     await site.clock.advance('31s')
     expect(await topicsOf(door)).toEqual(['door/later'])
   })
@@ -280,7 +284,7 @@ topic read $dlq/#`
       const { allowed, decisions } = answerOf(policiesOf(site.broker.config), subject, question)
       const possible = { topic, qos: 1, retain: false, size: 1, from: 'eve' } as const
       const why = action === 'pub' ? explainPublish(site.broker.node.broker, undefined, possible).checks : undefined
-      const code = action === 'pub' ? await send(eve, topic) : await eve.subscribe(topic)
+      const code = action === 'pub' ? await send(eve, topic) : await eve.subscribe(topic, 1)
       await received(eve)
       const found = [Number(code) < 0x80, allowed, decisions.every((one) => one.allowed)]
       if (why) found.push(why.every(({ result }) => result !== 'no'))
