@@ -29,16 +29,13 @@ test('prefetch falls to the completions of the last second', () => {
   expect(consumer.take().slice(3)).toHaveLength(3)
 })
 
-test('a consumer with QoS 0 that leaves after one message takes only that one, and is logged', () => {
-  const warnings: unknown[] = []
-  const hand = DestinationBroker.queue()
-  hand.broker.parts.host.log.warn = (fields: unknown) => void warnings.push(fields)
+test('a consumer with QoS 0 that leaves after one message takes only that one', () => {
+  const hand = DestinationBroker.queue({ allowQos0: true })
   const once = hand.consumer('once', { qos: 0 })
   hand.advance(5000)
   hand.fill(100)
   once.client.close()
   expect([once.take(), hand.destination.messages]).toEqual([['0'], 99])
-  expect(warnings).toEqual([{ client: 'once', address: '$queue/q' }])
   const steady = hand.consumer('steady', { qos: 0 })
   const counts = rounds(8, () => {
     const { length } = steady.take()

@@ -17,7 +17,7 @@ test.each([0, 1] as const)(
   'a backlog is packed into segments, and drains in order with QoS %i',
   { tags: ['slow'] },
   (qos) => {
-    const hand = DestinationBroker.queue()
+    const hand = DestinationBroker.queue({ allowQos0: true })
     hand.fill(66_000)
     expect(hand.destination.logs[0]!.segments).toHaveLength(2)
     const consumer = hand.consumer('a', { qos, prefetch: 1000 })
