@@ -10,7 +10,8 @@ import { startPatroni } from './patroni.ts'
 import { binaries, databaseFolder, unprivileged } from './server.ts'
 
 const names = ['a', 'b', 'c']
-const hostOf = (name: string): string => `127.0.0.${names.indexOf(name) + 1}`
+/** Not 127.0.0.1, which Patroni replaces with a name that the certificate lacks. */
+const hostOf = (name: string): string => `127.0.0.1${names.indexOf(name) + 1}`
 
 interface Member {
   readonly name: string
@@ -28,8 +29,10 @@ export class PatroniGuide {
   /** @returns the setting `replica` for the nodes */
   async start(): Promise<object> {
     for (const port of ['2379', '2380', '5432', '8008']) this.#ports.set(port, await freePort())
+    // etcd checks the source address of a peer, which is always this one on loopback.
+    const openssl = this.#example('openssl').replace('subjectAltName=', '$&IP:127.0.0.1,')
     // PostgreSQL accepts a key that its user owns.
-    const issued = await unprivileged('sh', ['-ec', this.#example('openssl')], this.#folder).ended()
+    const issued = await unprivileged('sh', ['-ec', openssl], this.#folder).ended()
     expect(issued.code, issued.err).toBe(0)
     chmodSync(join(this.#folder, 'member.key'), 0o600)
     await Promise.all(names.map((name) => this.switchOn(name)))
@@ -48,7 +51,7 @@ export class PatroniGuide {
     const file = (path: string): string =>
       this.#example(`# ${path}`)
         .replace(/(?<=^ETCD_NAME=|^name: )a$/m, name)
-        .replace(/(?<=URLS=https:\/\/|listen: |connect_address: )127\.0\.0\.1/g, hostOf(name))
+        .replace(/(?<=URLS=https:\/\/|listen: |connect_address: )127\.0\.0\.11/g, hostOf(name))
     const settings = [...file('/etc/default/etcd').matchAll(/^(\w+)=(.*)/gm)]
     const env = Object.fromEntries(settings.map(([, key, value]) => [key!, value!]))
     const etcd = new Program('etcd', [], { cwd: this.#folder, env: { ...env, ETCD_UNSUPPORTED_ARCH: process.arch } })
@@ -109,7 +112,8 @@ export class PatroniGuide {
   #example(beginning: string): string {
     return this.#blocks
       .find((text) => text.startsWith(beginning))!
-      .replaceAll('10.0.0.', '127.0.0.')
+      .replaceAll('10.0.0.0/', '127.0.0.0/')
+      .replaceAll('10.0.0.', '127.0.0.1')
       .replace(/(?<=:)\d{4}\b/g, (port) => String(this.#ports.get(port) ?? port))
       .replaceAll('/etc/database-tls', this.#folder)
   }
