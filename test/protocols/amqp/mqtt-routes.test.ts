@@ -133,6 +133,7 @@ describe.each(['a', 'ab'])('on the nodes %s', (nodes) => {
     const { cluster, amqp, subscriber } = start(nodes)
     cluster.configure('$queue/q', { filter: 't/#', maxMessages: 1, overflow: 'reject' })
     const got = subscriber('t/#')
+    cluster.subscribe(cluster.client('a', 'device', persistent), 't/#', 1)
     amqp.publish('amq.topic', 't.first')
     cluster.run(1000)
     expect(amqp.publish('amq.topic', 't.confirmed')).toBe('nack')

@@ -6,6 +6,7 @@ import { mqttExchange, type Route, topicOfRoute } from '../../../base/message/am
 import { Message } from '../../../base/message/message.ts'
 import { withAmqp } from '../../../base/message/origin.ts'
 import type { QoS, Topic } from '../../../base/message/topic.ts'
+import { InternalSubscriber } from '../../../sessions/local-subscriber.ts'
 import { AmqpError } from '../wire/errors.ts'
 import type { Exchange } from './exchanges.ts'
 import type { QueueModel } from './model.ts'
@@ -82,7 +83,13 @@ export class PublishTarget {
 
   /** A transient message waits for a persistent MQTT session, as in RabbitMQ. That takes QoS 1. */
   keptForSessions(sent: Message): Message {
-    return sent.qos === 0 && this.#context.broker.parts.furtherCopies.mayReachMqtt(sent) ? withQos(sent, 1) : sent
+    if (sent.qos !== 0) return sent
+    const { furtherCopies } = this.#context.broker.parts
+    // Behind another exchange, the message may be delayed, so its recipients are not known yet.
+    const mayWait = this.isMqttExchange
+      ? this.#hasSession(sent.topic) || furtherCopies.of(sent).some(({ message }) => this.#hasSession(message.topic))
+      : furtherCopies.mayReachMqtt(sent)
+    return mayWait ? withQos(sent, 1) : sent
   }
 
   /** For a result of `keptForSessions`. Its publisher expects no answer, so a recipient without space must not stop the others. */
@@ -143,6 +150,15 @@ export class PublishTarget {
     if (!parts.fullQueues.any) return undefined
     // The repetition of a message with an id would count as a duplicate, and never reach the queue that was full.
     return skipFullQueues(parts, destinations, message, !publishing.isDeduplicated(this.#client, message))
+  }
+
+  /** Whether a persistent session may have subscribed. Other nodes announce their queues alike. */
+  #hasSession(topic: Topic): boolean {
+    const { tree, cluster } = this.#context.broker.parts
+    const { deliveries, groups } = tree.match(topic)
+    if (groups.length > 0 || cluster.forwarding.hasGroups(topic)) return true
+    if (cluster.forwarding.subscriptions.hasPersistent(topic)) return true
+    return deliveries.some(({ subscriber }) => subscriber.persistent && !(subscriber instanceof InternalSubscriber))
   }
 
   /** For a message whose own key names no queue. */

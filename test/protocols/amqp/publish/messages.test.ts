@@ -89,7 +89,7 @@ test('an MQTT subscriber gets the mapped properties, and "#" gets nothing of oth
   const mapped = { contentType: 'a/b', correlationData: Buffer.from('c'), messageExpiryInterval: 2 }
   expect(device.takePackets()).toMatchObject([
     { topic: 'a/b', qos: 1, properties: { ...mapped, userProperties: { by: 'ann' } } },
-    { topic: 'c', qos: 1 },
+    { topic: 'c', qos: 0 },
   ])
 })
 
