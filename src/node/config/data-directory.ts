@@ -1,4 +1,4 @@
-import { resolve } from 'node:path'
+import { absolutePath } from '../../base/platform/files/absolute-path.ts'
 import { containsStore } from '../../base/platform/files/data-location.ts'
 import { shellWord } from '../../base/platform/files/remedy.ts'
 import { isSameDirectory } from '../../base/platform/files/same-path.ts'
@@ -40,7 +40,7 @@ export function checkData(file: ParsedFile | undefined, env: Environment, proble
   const [used, configured] = [dataOf(file, env), configuredDataOf(file, env)]
   const isDefault = !file.values.data && !env['GODWIT_DEFAULT_DATA']
   if (isDefault && containsStore(defaultData) && !isSameDirectory(used, defaultData)) {
-    const [old, beside] = [resolve(defaultData), resolve(used)]
+    const [old, beside] = [absolutePath(defaultData), absolutePath(used)]
     const message =
       `the default data directory is ${beside}, beside this file, but ${old} in the working directory has a broker's data. ` +
       `To use that data, add this line to ${file.source}: data: ${JSON.stringify(old)}. Otherwise add: data: godwit-data`

@@ -65,7 +65,7 @@ async function replicated() {
 }
 
 test('classes, an outage and a replacement are reported', slow, async () => {
-  const { postgres, url, folder, env, run, until, retain, broker } = await replicated()
+  const { postgres, folder, env, run, until, retain, broker } = await replicated()
   expect((await retain('a')).properties).toEqual({ userProperties: { durability: 'replicated' } })
   expect((await retain('local')).properties).toEqual({ userProperties: { durability: 'fsync' } })
   expect((await godwit(['why', 'c', 'a', '--from', 'c', '--qos', '1'], { env })).out).toContain('replicated: ')
@@ -94,10 +94,15 @@ test('classes, an outage and a replacement are reported', slow, async () => {
   await until('replicating')
 
   expect(await run('start --data ~/other', 1)).toContain('in use by a running broker')
-  broker.signal('SIGSTOP')
-  const second = await createBroker({ listen: 'tcp://127.0.0.1:0', data: join(folder, 'second'), replica: url })
+  await postgres.query('alter role mqtt nologin')
+  await postgres.query("select pg_terminate_backend(pid) from pg_stat_activity where usename = 'mqtt'")
+  const second = await createBroker({
+    listen: 'tcp://127.0.0.1:0',
+    data: join(folder, 'second'),
+    replica: postgres.url,
+  })
   onTestFinished(() => second.close())
-  broker.signal('SIGCONT')
+  await postgres.query('alter role mqtt login')
   expect(await broker.code).toBe(1)
   expect(broker.err.text).toContain('this broker was replaced: another process has taken over')
 })

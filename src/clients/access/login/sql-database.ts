@@ -1,4 +1,4 @@
-import { isDeepStrictEqual } from 'node:util'
+import { isSameJson } from '../../../base/util/compare.ts'
 import { BusyError, type Clock } from '../../../base/host.ts'
 import {
   ParameterError,
@@ -160,7 +160,7 @@ export class SqlDatabase {
     // A row that was deleted between the two queries proves nothing.
     if (otherCase !== user && other.rows.length === 0 && (await this.#rowsOf(user, clientId)).rows.length > 0)
       this.#isCaseSensitive = true
-    return isDeepStrictEqual(other.rows, rows)
+    return isSameJson(other.rows, rows)
   }
 
   async #rowsOf(user: string, clientId: string): Promise<SqlResult> {
@@ -175,7 +175,7 @@ export class SqlDatabase {
       if (exact.rows.length > 0 || !canonicalUuid.test(user)) return exact
       // MariaDB's type UUID equals no binary text. Unlike a text column, it ignores hyphens.
       const [written, compact] = await Promise.all([asWritten(user), asWritten(user.replaceAll('-', ''))])
-      return isDeepStrictEqual(written.rows, compact.rows) ? written : exact
+      return isSameJson(written.rows, compact.rows) ? written : exact
     } catch (error) {
       if (error instanceof ParameterError) return { columns: [], rows: [] }
       throw error
