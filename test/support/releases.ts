@@ -5,8 +5,11 @@ import { join } from 'node:path'
 import { expect } from 'vitest'
 import { root, run, temporary } from './program.ts'
 
-/** 0.8.0, which writes store format 13. It is the only release from which a rolling upgrade must work. */
-export const previousRelease = '30d1013cf'
+/** 0.9.0, which writes store format 13. It is the only release from which a rolling upgrade must work. */
+export const previousRelease = '20439e492'
+
+/** 0.8.0, which stores rollouts and users in older forms. */
+export const release080 = '30d1013cf'
 
 /** 0.7.0, whose data directories and replicas this release must still open. */
 export const format12Release = '8148f6cd'

@@ -11,7 +11,7 @@ const endings = ['stop', 'kill', 'loss of the disk'] as const
 type Ending = (typeof endings)[number]
 
 // One test for both cases, because the build of the release takes seconds.
-test.skipIf(!hasRelease(previousRelease))('an upgrade from 0.8.0 with a replica loses nothing', async () => {
+test.skipIf(!hasRelease(previousRelease))('an upgrade from 0.9.0 with a replica loses nothing', async () => {
   const [{ url, port }, oldMain] = await Promise.all([startPostgres(), buildRelease(previousRelease)])
   await upgradeSingleBroker(url, oldMain)
   await upgradeCluster(port, oldMain)

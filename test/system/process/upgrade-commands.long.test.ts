@@ -2,7 +2,7 @@ import { connectAsync } from 'mqtt'
 import { expect, onTestFinished, test } from 'vitest'
 import { Cluster, type Node } from '../../support/cluster.ts'
 import { main } from '../../support/program.ts'
-import { buildRelease, format12Release, hasRelease, previousRelease } from '../../support/releases.ts'
+import { buildRelease, format12Release, hasRelease, release080 } from '../../support/releases.ts'
 
 const sleepers = ['sleeper-1', 'sleeper-2', 'sleeper-3']
 const update = {
@@ -73,11 +73,11 @@ test.skipIf(!hasRelease(format12Release))(
   },
 )
 
-test.skipIf(!hasRelease(previousRelease))(
+test.skipIf(!hasRelease(release080))(
   'the rollouts of 0.8.0 survive a rolling upgrade, after which they can be paused',
   { timeout: 300_000 },
   async () => {
-    const place = { host: '127.0.0.1', commandPrefix: [], main: await buildRelease(previousRelease) }
+    const place = { host: '127.0.0.1', commandPrefix: [], main: await buildRelease(release080) }
     const cluster = await Cluster.start(['a', 'b'], () => ({ ...place }))
     const [a, b] = [cluster.node('a'), cluster.node('b')]
     const patient = { timeout: 30_000 }

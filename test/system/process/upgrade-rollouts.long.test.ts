@@ -2,7 +2,7 @@ import { connectAsync } from 'mqtt'
 import { expect, onTestFinished, test } from 'vitest'
 import { Cluster, type Node } from '../../support/cluster.ts'
 import { main } from '../../support/program.ts'
-import { buildRelease, hasRelease, previousRelease } from '../../support/releases.ts'
+import { buildRelease, hasRelease, release080 } from '../../support/releases.ts'
 
 const fleetSize = 40
 const everybody = { devices: Array.from({ length: fleetSize }, (_, at) => `pump-${at}`) }
@@ -10,11 +10,11 @@ const patient = { timeout: 30_000 }
 const jobs = { running: 7, stopped: 8 }
 type Device = Awaited<ReturnType<typeof connect>>
 
-test.skipIf(!hasRelease(previousRelease)).each([[['a']], [['a', 'b', 'c']]])(
+test.skipIf(!hasRelease(release080)).each([[['a']], [['a', 'b', 'c']]])(
   'a running rollout of 0.8.0 finishes after the upgrade, and a stopped one continues with remainingIn: nodes %j',
   { timeout: 300_000 },
   async (names) => {
-    const place = { host: '127.0.0.1', commandPrefix: [], main: await buildRelease(previousRelease) }
+    const place = { host: '127.0.0.1', commandPrefix: [], main: await buildRelease(release080) }
     const cluster = await Cluster.start(names, () => place)
     const { nodes } = cluster
     const first = nodes[0]!

@@ -6,17 +6,17 @@ import { godwit } from '../../cli/godwit.ts'
 import { AuthFiles } from '../../support/auth.ts'
 import { Cluster, type Node } from '../../support/cluster.ts'
 import { main } from '../../support/program.ts'
-import { buildRelease, hasRelease, previousRelease } from '../../support/releases.ts'
+import { buildRelease, hasRelease, release080 } from '../../support/releases.ts'
 
 const digest = createHash('sha256').update('secretsalt').digest()
 const hash = emqxHashText('sha256', 'suffix', Buffer.from('salt'), digest)
 
-test.skipIf(!hasRelease(previousRelease))(
+test.skipIf(!hasRelease(release080))(
   'EMQX hashes are stored only after the last node of 0.8.0 is upgraded',
   { timeout: 300_000 },
   async () => {
     const files = new AuthFiles()
-    const old = await buildRelease(previousRelease)
+    const old = await buildRelease(release080)
     const cluster = await Cluster.start(
       ['a', 'b'],
       (name) => ({ host: '127.0.0.1', commandPrefix: [], main: name === 'a' ? old : main }),

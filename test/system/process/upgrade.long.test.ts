@@ -16,7 +16,7 @@ const hasReleases = hasRelease(tooOld)
 const env = { GODWIT_LIMITS_TRANSACTION_SECONDS: '3600', GODWIT_LIMITS_DEDUPLICATION_SECONDS: '3600' }
 const patient = { timeout: 60_000 }
 
-test.skipIf(!hasReleases)('a rolling upgrade from 0.8.0 under load loses nothing', { timeout: 600_000 }, async () => {
+test.skipIf(!hasReleases)('a rolling upgrade from 0.9.0 under load loses nothing', { timeout: 600_000 }, async () => {
   const place = { host: '127.0.0.1', commandPrefix: [], main: await buildRelease(previousRelease) }
   const cluster = await Cluster.start(['a', 'b', 'c'], () => place, [], env)
   const { nodes } = cluster
@@ -49,7 +49,7 @@ test.skipIf(!hasReleases)('a rolling upgrade from 0.8.0 under load loses nothing
   await expectCommand!()
 })
 
-/** Sends a command to a device on an upgraded node, and to one on a node of 0.8.0. @returns a check for the end of the upgrade */
+/** Sends a command to a device on an upgraded node, and to one on a node of 0.9.0. @returns a check for the end of the upgrade */
 async function sendCommand(upgraded: Node, old: Node): Promise<() => Promise<void>> {
   const received = new Set<string>()
   const subscribe = async ({ url }: Node, clientId: string): Promise<void> => {
@@ -76,7 +76,7 @@ async function sendCommand(upgraded: Node, old: Node): Promise<() => Promise<voi
 }
 
 test.skipIf(!hasReleases)(
-  'outputs and dead letters know the publisher across 0.8.0 and this release',
+  'outputs and dead letters know the publisher across 0.9.0 and this release',
   { timeout: 300_000 },
   async () => {
     const old = await buildRelease(previousRelease)
