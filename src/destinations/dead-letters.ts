@@ -1,7 +1,8 @@
 import type { Clock, Log } from '../base/host.ts'
 import { LogThrottle } from '../base/util/log-throttle.ts'
-import { delayedSource, deniedSource, isDeniedSource } from '../base/message/publisher-source.ts'
-import { Message } from '../base/message/message.ts'
+import { deadLetterLevel } from '../base/message/dead-letter-topic.ts'
+import { delayedSource, deniedSource } from '../base/message/publisher-source.ts'
+import type { Message } from '../base/message/message.ts'
 import {
   decodeMessageProperties,
   encodeMessageProperties,
@@ -15,9 +16,7 @@ import { type Topic, topicMatches, type TopicTable } from '../base/message/topic
 import {
   type FirstArrival,
   isSearchablePublisher,
-  noOrigin,
   type Origin,
-  originAbout,
   type PublisherFacts,
   publisherFactsIn,
   shareUserOf,
@@ -27,12 +26,24 @@ import { clientIdOf } from '../sessions/client-key.ts'
 import { keptLosses, type MessageLoss } from '../sessions/losses.ts'
 import type { Sessions } from '../sessions/sessions.ts'
 import { type Lsn, type RecoveredSession, skipsWaiting } from '../store/port.ts'
-import { anonymous, ownerOf, type Quota, userOfOwner, fitQuotas } from '../base/quotas/quotas.ts'
+import { anonymous, ownerOf, type Quota, fitQuotas } from '../base/quotas/quotas.ts'
 import { MiB } from '../base/util/units.ts'
 import { dropSeconds } from '../store/store-time.ts'
-import { baseAddress, isDestinationKey } from './address.ts'
+import { isDestinationKey } from './address.ts'
 import { LetterCounts } from './letter-counts.ts'
-import { LetterPool, type PoolCharge } from './letter-pool.ts'
+import {
+  canBeLetter,
+  copyOf,
+  factsOf,
+  isDeadLetter,
+  isExpendable,
+  isOfOutput,
+  type LetterFacts,
+  names,
+  publishedLetter,
+  sourceOf,
+} from './letter-message.ts'
+import { LetterPool } from './letter-pool.ts'
 import { type StoredContext, StoredMessages } from '../sessions/stored/stored-messages.ts'
 import { internalQueues } from '../sessions/stored/stored-sessions.ts'
 import { boolean, checkedJson, object, optional, string } from '../coordination/port/wire/shapes.ts'
@@ -148,17 +159,6 @@ const minBytesPerTurn = 2 ** 24
 /** A smaller message that is in memory becomes a letter also in a full turn. */
 const smallBytes = 1024
 
-const deadLetterLevel = '$dlq'
-const names = {
-  reason: 'dlq-reason',
-  topic: 'dlq-topic',
-  client: 'dlq-client',
-  time: 'dlq-time',
-  count: 'dlq-count',
-  source: 'dlq-source',
-  detail: 'dlq-detail',
-  worker: 'dlq-worker',
-} as const
 export const deadLetterProperties: readonly string[] = Object.values(names)
 const ownNames: ReadonlySet<string> = new Set(deadLetterProperties)
 
@@ -602,33 +602,7 @@ export class DeadLetters extends StoredMessages {
   }
 }
 
-/** What the limits and the counts need to know about a letter. */
-interface LetterFacts extends PoolCharge, Pick<DeadLetter, 'client' | 'isOfSource'> {
-  readonly tenantPrefix: string
-  readonly isDenied: boolean
-}
-
 const damagedCharge = { owner: anonymous, holder: '', isExpendable: false }
-
-function factsOf(
-  { properties, topic: { tenantPrefix }, bytes }: Message,
-  { owner, publisher }: Pick<LetterDetails, 'owner' | 'publisher'>,
-): LetterFacts {
-  const values = new Map(decodeMessageProperties(properties)?.userProperties)
-  const client = values.get(names.client) ?? ''
-  const isOfSource = values.has(names.source)
-  const isDenied = isOfSource && isDeniedSource(client)
-  // A client id can look like the address of a queue, but has no null character.
-  const recipient = isOfSource ? `\0${client}` : client
-  const holder = isDenied ? (publisher?.client ?? '') : recipient
-  const expendable = isExpendable(values.get(names.reason), values.get(names.detail))
-  return { owner, holder, bytes, isExpendable: expendable, client, isOfSource, tenantPrefix, isDenied }
-}
-
-/** See `PoolCharge.isExpendable`. A detail tells of a further failure, such as a missing dead-letter exchange. */
-function isExpendable(reason: string | undefined, detail: string | undefined): boolean {
-  return reason === 'expired' && detail === undefined
-}
 
 const letterAnnotation = object<Omit<LetterDetails, 'origin'>>({
   owner: storedField(string),
@@ -655,37 +629,4 @@ export function letterDetailsOf({
   if (annotation?.startsWith('{') !== true) return parseLetterNote(annotation)
   const { owner, seconds, publisher, delayed } = checkedJson(letterAnnotation, annotation)
   return { owner, seconds, origin: message.origin, ...(publisher && { publisher }), ...(delayed && { delayed }) }
-}
-
-/** In the buffer of an output, a letter counts for its owner. If that is no user, it counts as the lost message did. */
-function publishedLetter(letter: Message, owner: string, lost: Message): Message {
-  const published = copyOf(letter, letter.topic, letter.properties, letter.expiresAtMs)
-  published.markKept()
-  published.origin = originAbout(userOfOwner(owner) || shareUserOf(lost.origin))
-  return published
-}
-
-/** Whether this is the origin of a letter whose message an output has rejected. */
-function isOfOutput(origin: Origin): boolean {
-  const isOfExchange = origin.amqp?.properties !== undefined || origin.amqp?.firstExchange !== undefined
-  return isOfExchange ? origin.firstArrival !== undefined : origin !== noOrigin
-}
-
-/** The partition is not named: a replay selects it again by the key. */
-function sourceOf(destination: string): string {
-  return destination.replace(/\$(?:queue|stream)\/[^/]+$/, baseAddress)
-}
-
-function canBeLetter({ qos, topic }: Message): boolean {
-  return qos > 0 && !isDeadLetter(topic)
-}
-
-function isDeadLetter({ shown }: Topic): boolean {
-  return shown.startsWith(`${deadLetterLevel}/`)
-}
-
-/** Not retained, as subscribers get it later than the retained message of its topic. */
-function copyOf(message: Message, topic: Topic, properties: Uint8Array | undefined, expiresAtMs: number): Message {
-  const { qos, source, payloadStart, payloadEnd } = message
-  return new Message(topic, qos, false, source, payloadStart, payloadEnd, properties, expiresAtMs)
 }

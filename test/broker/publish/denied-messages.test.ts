@@ -25,7 +25,9 @@ function configWith(topic: string, more = {}, names = ['meter', 'other', 'backen
   return parseConfig({ auth: { users: '/users.yaml' }, permissions, ...more }, { '/users.yaml': users })
 }
 
-function start({ nodes = ['a'], config = configWith('typo/#'), hooks = {} as Hooks } = {}) {
+function start(options: { nodes?: string[]; config?: Config; hooks?: Hooks } = {}) {
+  const { nodes = ['a'], hooks = {} } = options
+  let config = options.config ?? configWith('typo/#')
   const operator = new SimOperator('a', () => new TestCluster(nodes, { configOf: () => config, hooks }))
   const { cluster, change } = operator
   const parts = (node = 'a') => cluster.machine(node).broker.parts
