@@ -250,3 +250,7 @@ export class SqlDatabase {
     this.#isProbing = false
   }
 }
+
+function areSameRows(one: SqlResult['rows'], other: SqlResult['rows']): boolean {
+  return JSON.stringify(one) === JSON.stringify(other)
+}
