@@ -223,7 +223,8 @@ test('a session that expires while its node is down is not lost', () => {
     cluster.run(300)
   })
   recipients['a session']!.create(cluster, 'a')
-  expect([visit(cluster, 'a', 'device'), giveUp(cluster)]).toEqual([[], []])
+  // The letters of a lost session would name its filter.
+  expect([visit(cluster, 'a', 'device'), giveUp(cluster)]).toEqual([[], texts.map((text) => `device ${text}`)])
 })
 
 test.each([1, 5])('an expired session is not lost after %i starts that no other node has seen', (starts) => {

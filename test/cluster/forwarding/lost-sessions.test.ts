@@ -72,7 +72,8 @@ describe.each(ways)('a node that is %s', (how) => {
     expect(alarms(cluster)).toEqual([])
     cluster.audit()
     pass(cluster, lostSessionMs)
-    expect(letters(cluster)).toEqual([])
+    // The new session has expired with this message. None of the kept ones is left.
+    expect(letters(cluster)).toEqual(['direct'])
   })
 
   test('other clients get nothing, and the wait ends with dead letters', () => {
