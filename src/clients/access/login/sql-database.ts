@@ -250,7 +250,3 @@ export class SqlDatabase {
     this.#isProbing = false
   }
 }
-
-function areSameRows(one: SqlResult['rows'], other: SqlResult['rows']): boolean {
-  return JSON.stringify(one) === JSON.stringify(other)
-}
