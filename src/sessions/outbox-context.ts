@@ -68,6 +68,8 @@ export interface OutboxOwner extends LosingSubscriber {
   readonly number: number
   readonly rights?: Rights | undefined
   readonly online?: boolean
+  /** Undefined: the owner is not a client's session. */
+  readonly persistent?: boolean
   /** Whether a large message may be read from the store. If not, the owner pumps again later. */
   admitsLarge?(): boolean
   sentLarge?(message: Message): void

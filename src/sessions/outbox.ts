@@ -185,7 +185,7 @@ export class Outbox extends DeliveryQueue {
     sender: OutboxSender | undefined,
     isLent = false,
   ): PushResult {
-    const stored = !isLent && this.#isStored(qos, message.persistent)
+    const stored = !isLent && (this.#isStored(qos, message.persistent) || (keep && this.#staysStored(message, qos)))
     if (
       sender === undefined ||
       this.cursor !== this.length ||
@@ -219,7 +219,7 @@ export class Outbox extends DeliveryQueue {
     keep: boolean,
     full: boolean,
   ): PushResult {
-    const stored = this.#isStored(qos, message.persistent)
+    const stored = this.#isStored(qos, message.persistent) || (keep && this.#staysStored(message, qos))
     const share = full ? this.shares?.exhausted(this, stored) : undefined
     share?.quota.countRefusal(share.owner)
     if (full && !this.dropOldestFor(message.bytes, stored)) {
@@ -542,9 +542,9 @@ export class Outbox extends DeliveryQueue {
     if (message === undefined) return false
     const options = copy ?? this.optionsIn(slot)!
     if (copy !== undefined) message.persistent = true
-    const seq = this.enqueue(message, 1, (flags & retainBit) !== 0, options, (flags & sharedBit) !== 0, false)
-    if (seq < 0) return true
-    store.recipient(message, number, seq, flags, options.subscriptionIds, options.shared)
+    const result = this.enqueue(message, 1, (flags & retainBit) !== 0, options, (flags & sharedBit) !== 0, false)
+    if (result !== PushResult.needsRecord) return true
+    store.recipient(message, number, this.newestSeq, flags, options.subscriptionIds, options.shared)
     store.endMessage(message)
     return true
   }
@@ -572,6 +572,15 @@ export class Outbox extends DeliveryQueue {
    */
   #isStored(qos: number, isPersistent: boolean): boolean {
     return this.keepUntilAcked && (isPersistent || (qos === 2 && this.owner.number !== 0))
+  }
+
+  /**
+   * The backlog of a shared subscription stays on disk in a clean session too. After a crash, that session ends and passes it to
+   * the other members, which is not allowed for QoS 2 [MQTT-4.8.2-5].
+   */
+  #staysStored({ origin, persistent }: Message, qos: number): boolean {
+    if (!origin.isBacklog || !persistent || qos !== 1) return false
+    return this.owner.persistent === false && this.owner.number !== 0 && !this.context.store.full
   }
 
   get #canStore(): boolean {

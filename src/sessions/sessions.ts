@@ -193,11 +193,21 @@ export class Sessions implements SessionContext, Pick<StateSource, 'session' | '
         this.#unrecorded.add(session)
         return 0
       }
-      session.number = this.store.newSessionNumber()
-      if (session.number === 0) return 0
-      this.#byNumber.set(session.number, session)
+      if (!this.#assignNumber(session)) return 0
     }
     return this.store.session(session)
+  }
+
+  /** Writes a clean session to the store, so that it can hold the stored backlog of a shared subscription. No record may be open. */
+  recordForBacklog(session: Session): void {
+    if (session.number === 0 && !skipsWaiting(this.store) && this.#assignNumber(session)) this.store.session(session)
+  }
+
+  /** False: the store keeps nothing. */
+  #assignNumber(session: Session): boolean {
+    session.number = this.store.newSessionNumber()
+    if (session.number !== 0) this.#byNumber.set(session.number, session)
+    return session.number !== 0
   }
 
   #recordWills(): void {

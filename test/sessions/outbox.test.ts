@@ -276,6 +276,27 @@ describe('an outbox', () => {
     }
   })
 
+  test('stores a message that it queues again under its new number', () => {
+    const stored = Object.assign(message(1), { persistent: true })
+    const numbers: number[] = []
+    const store = Object.defineProperties(new MemoryStore(), {
+      next: { value: 100 },
+      readNow: { value: () => ({ message: stored }) },
+      recipient: { value: (_: Message, __: number, seq: number) => numbers.push(seq) },
+    })
+    const outbox = new Outbox({ clientId: 'c', number: 1 }, outboxContext({}, new Ledger(), store))
+    const sender = new FakeSender()
+    outbox.keepUntilAcked = true
+    outbox.resume(2, sender)
+    outbox.push(stored, 1, false, terms, false, sender)
+    for (let n = 0; n < 65_533; n++) {
+      outbox.push(message(1), 1, false, terms, false, sender)
+      outbox.puback(sender.sent.pop()!.packetId, 0)
+    }
+    expect(outbox.freePacketIds(sender)).toEqual({ messages: 1, ids: 1 })
+    expect(numbers).toEqual([65_534])
+  })
+
   test('never reuses a packet id that was not acknowledged', () => {
     const ledger = new Ledger()
     const outbox = new Outbox({ clientId: 'c', number: 0 }, outboxContext({}, ledger))

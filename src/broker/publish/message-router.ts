@@ -348,7 +348,10 @@ export class MessageRouter {
     for (const name of groups) {
       const member = this.#memberOf(name, match, forwarded)
       if (member === undefined) onUnserved(name)
-      else outcome |= this.#delivery.toRecipient(message, member, forwarded, false)
+      else {
+        if ((outcome & recorded) === 0) this.#prepareMember(message, member)
+        outcome |= this.#delivery.toRecipient(message, member, forwarded, false)
+      }
     }
 
     // Record.
@@ -531,12 +534,20 @@ export class MessageRouter {
     const member = group.pickFor(message, isPersistent)
     if (member === undefined || message.expiresAtMs <= now()) return undefined
     message.persistent = isPersistent
+    this.#prepareMember(message, member)
     return this.#delivery.inOwnRecord(message, member, durability)
+  }
+
+  /** A member with a clean session needs a record of its own before it can store a backlog, so no record may be open yet. */
+  #prepareMember({ origin, persistent }: Message, { subscriber, qos }: Delivery<LocalSubscriber>): void {
+    if (origin.isBacklog && persistent && qos > 0 && subscriber instanceof Session)
+      this.#parts.sessions.recordForBacklog(subscriber)
   }
 
   /** Gives a member a message from the queue of an offline one. The limits do not apply, because the message must not be lost. */
   deliverMoved(message: Message, member: Delivery<Session>, durability: Durability): void {
     const retain = message.retain && member.retainAsPublished
+    this.#prepareMember(message, member)
     if (member.subscriber.deliverUnfiltered(message, member, retain, false))
       this.#parts.store.endMessage(message, durability)
   }
@@ -564,6 +575,7 @@ export class MessageRouter {
     if (!next && (name === undefined || !cluster.forwarding.move(message, durability, name))) return false
     // The new recipient counts the copy again.
     ledger.copies--
+    if (next) this.#prepareMember(message, next)
     if (next && this.#delivery.toRecipient(message, next, undefined, false) & recorded)
       store.endMessage(message, durability)
     return true

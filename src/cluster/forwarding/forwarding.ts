@@ -436,7 +436,7 @@ export class Forwarding implements ClusterModule, NodeQueueContext, StreamReceiv
     const queue = this.#groupNodes.pickFor(message, name, durabilityCode, tried, false) ?? fallback
     if (queue === undefined || message.expiresAtMs <= this.now()) return false
     message.persistent = this.store.hasDisk && durability !== 'memory'
-    const persists = queue === fallback || this.subscriptions.group(name)!.persists(queue)
+    const persists = queue === fallback || message.origin.isBacklog || this.subscriptions.group(name)!.persists(queue)
     const options = new StreamDeliveryOptions(durabilityCode, false, [name], persists, tried)
     if (message.qos === 0) queue.sendQos0(message, options)
     else if (queue.push(message, options, pendingWait, pendingWait ? 'publisher' : 'record')) {

@@ -235,6 +235,42 @@ describe.each([
     },
   )
 
+  test.each([
+    { how: 'kill', leaves: false, earlier: 0 },
+    { how: 'power', leaves: false, earlier: 30 },
+    { how: 'power', leaves: true, earlier: 0 },
+  ] as const)('a crash loses nothing that a clean session has not acknowledged: %o', ({ how, leaves, earlier }) => {
+    const { cluster, broker, old, live, publish, audit } = setUp(node)
+    old('old').disconnect()
+    publish(numbers(100))
+    const stuck = { acks: false, receiveMaximum: 5 }
+    const first = cluster.client(node, 'first', stuck)
+    let acknowledged = 0
+    first.onPacket = (packet) => {
+      if (packet.cmd === 'publish' && (packet.topic === 'other' || acknowledged++ < 10)) first.answer(packet)
+    }
+    cluster.subscribe(first, 'other', 1)
+    publish(numbers(earlier), 1, 'other')
+    cluster.subscribe(first, group, 1)
+    cluster.run(1000)
+    expect(broker().sessions.get('old')!.pending).toBe(0)
+    if (leaves) {
+      live('second', stuck, 1)
+      first.drop()
+    }
+    cluster.run(3000)
+    audit()
+    cluster.crash(node, how)
+    cluster.restart(node)
+    cluster.run(3000)
+    const member = live('live', {}, 1)
+    cluster.run(3000)
+    // Acknowledgements are not synced, so these may arrive again.
+    expect(sorted(member).filter((text) => Number(text) >= 10)).toEqual(numbers(90, 10))
+    expect(['first', 'second'].map((id) => broker(node).sessions.get(id))).toEqual([undefined, undefined])
+    audit()
+  })
+
   test.each(bySize([1, 2], [1, 2, 3, 4, 5, 6]))(
     'a crash during a move neither loses nor doubles a message with QoS 2: seed %i',
     (seed) => {

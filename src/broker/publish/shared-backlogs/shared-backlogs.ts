@@ -366,8 +366,8 @@ export class SharedBacklogs {
     // The listener of the publisher is not known any more, so a stored message gets the highest durability.
     const durability = isStored ? store.highestDurability : 'memory'
     message.persistent = isStored
-    // The other node selects a member again.
-    if (typeof to === 'string') message.origin = { ...message.origin, isBacklog: true }
+    // Another node selects a member again, and a clean session stores only such messages.
+    if (typeof to === 'string' || !to.subscriber.persistent) message.origin = { ...message.origin, isBacklog: true }
     if (typeof to !== 'string') this.#router.deliverMoved(message, to, durability)
     else if (!cluster.sharedMembers.move(to, message, durability, group!)) return false
     outbox.takeOut(seq, message)
