@@ -1,4 +1,3 @@
-import type { IPublishPacket } from 'mqtt-packet'
 import { expect, onTestFinished, test, vi } from 'vitest'
 import { QueueScheduler } from '../../src/sessions/queue-scheduler.ts'
 import { TestCluster } from '../cluster/support/test-cluster.ts'
@@ -22,8 +21,7 @@ function setUp(nodes: string[], retained: string[], filters: string[], bytes = 1
   for (const reader of readers) {
     reader.subscribe('marker', 2)
     reader.onPacket = (packet) => {
-      if (packet.cmd === 'publish' && packet.qos > 0 && !reader.acks)
-        unanswered.push(() => reader.answer(packet as IPublishPacket))
+      if (packet.cmd === 'publish' && packet.qos > 0 && !reader.acks) unanswered.push(() => reader.answer(packet))
     }
   }
   cluster.run(500)

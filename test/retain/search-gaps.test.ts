@@ -42,29 +42,31 @@ test('interleaved searches find exactly the topics that existed when they began'
     { weight: 4, arbitrary: fc.record({ step: fc.nat() }) },
   )
   const store = storeWith(4500)
-  const property = fc.property(fc.array(action, { maxLength: 60, size: 'max' }), (actions) => {
-    const names = new Set<string>()
-    const searches: { messages: Generator<Message | undefined>; found: string[]; expected: string[] }[] = []
-    for (const next of actions) {
-      if ('add' in next) {
-        const name = nameOf(next.add, 'config')
-        if (!names.has(name)) retain(store, name)
-        names.add(name)
-      } else if ('stride' in next) {
-        const after = next.from === null ? '' : nameOf(next.from, 'config')
-        const expected = [...names].filter((name) => name > after).toSorted()
-        searches.push({ messages: store.matching(filter, 0, next.stride, after), found: [], expected })
-      } else {
-        const search = searches[next.step % searches.length]
-        const message = search?.messages.next().value as Message | undefined
-        if (message !== undefined) search!.found.push(message.topic.name)
+  fc.assert(
+    fc.property(fc.array(action, { maxLength: 60, size: 'max' }), (actions) => {
+      const names = new Set<string>()
+      const searches: { messages: Generator<Message | undefined>; found: string[]; expected: string[] }[] = []
+      for (const next of actions) {
+        if ('add' in next) {
+          const name = nameOf(next.add, 'config')
+          if (!names.has(name)) retain(store, name)
+          names.add(name)
+        } else if ('stride' in next) {
+          const after = next.from === null ? '' : nameOf(next.from, 'config')
+          const expected = [...names].filter((name) => name > after).toSorted()
+          searches.push({ messages: store.matching(filter, 0, next.stride, after), found: [], expected })
+        } else {
+          const search = searches[next.step % searches.length]
+          const message = search?.messages.next().value as Message | undefined
+          if (message !== undefined) search!.found.push(message.topic.name)
+        }
       }
-    }
-    for (const { messages, found, expected } of searches) {
-      for (const message of messages) if (message !== undefined) found.push(message.topic.name)
-      expect(found).toEqual(expected)
-    }
-    for (const name of names) store.clear({ name })
-  })
-  fc.assert(property, { seed: 1, numRuns: 100 })
+      for (const { messages, found, expected } of searches) {
+        for (const message of messages) if (message !== undefined) found.push(message.topic.name)
+        expect(found).toEqual(expected)
+      }
+      for (const name of names) store.clear({ name })
+    }),
+    { seed: 1, numRuns: 100 },
+  )
 })
