@@ -34,7 +34,7 @@ test('a search skips the names that an earlier one has examined, until a matchin
   expect(pausesOf(store)).toBe(5)
 })
 
-test('interleaved searches find exactly the topics that existed when they began', () => {
+test('interleaved searches find exactly the topics that existed when they began', async () => {
   const device = fc.integer({ min: 0, max: 4499 })
   const action = fc.oneof(
     fc.record({ add: device }),
@@ -42,7 +42,7 @@ test('interleaved searches find exactly the topics that existed when they began'
     { weight: 4, arbitrary: fc.record({ step: fc.nat() }) },
   )
   const store = storeWith(4500)
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(action, { maxLength: 60, size: 'max' }), (actions) => {
       const names = new Set<string>()
       const searches: { messages: Generator<Message | undefined>; found: string[]; expected: string[] }[] = []
