@@ -23,7 +23,7 @@ const mutants: readonly (readonly [
   profile: Partial<LoadProfile>,
   insert: () => () => void,
 ])[] = [
-  ['the disk only pretends to sync', /lost/, 22, { crash: 25, publish: 70 }, skipSyncs],
+  ['the disk only pretends to sync', /lost/, 94, { crash: 25, publish: 70 }, skipSyncs],
   [
     'the store does not record subscriptions',
     /lost|rest/,
@@ -92,7 +92,7 @@ const mutants: readonly (readonly [
   [
     'a forwarded copy does not replace the correction',
     /retained twice|exactly once/,
-    84,
+    273,
     { retains: 60, subscribe: 25, partition: 4 },
     () => patch(RetainedCorrections.prototype, 'forwarded', () => () => {}),
   ],
