@@ -1,4 +1,11 @@
-import type { AppliedChanges, FileChange, ReloadReport, RemovedUsers, Setting } from './api/configuration.ts'
+import type {
+  AppliedChanges,
+  FileChange,
+  ReloadReport,
+  MissingSelection,
+  RemovedUsers,
+  Setting,
+} from './api/configuration.ts'
 
 /** The configuration of a running node. */
 export interface ConfigurationControl {
@@ -13,6 +20,6 @@ export interface ConfigurationControl {
   reloadBySignal(): Promise<void>
   /** Reads only these parts again. @throws AdminProblem; nothing has changed then */
   apply(changes: readonly FileChange[]): Promise<AppliedChanges>
-  /** Deletes a user who has disappeared from the files, or all such users. */
-  deleteMissingUsers(name: string | undefined, dryRun: boolean): Promise<RemovedUsers>
+  /** Deletes users who have disappeared from the files. */
+  deleteMissingUsers(which: MissingSelection, dryRun: boolean): Promise<RemovedUsers>
 }

@@ -3,7 +3,7 @@ import type { Hooks } from '../clients/connections/hooks.ts'
 import type { Authenticator } from '../clients/access/identity.ts'
 import type { StoredUser } from '../clients/access/stored-access.ts'
 import type { MissingUsers } from '../admin/alarms/missing-users.ts'
-import type { Deletions, RemovedUsers } from '../admin/api/configuration.ts'
+import type { Deletions, MissingSelection, RemovedUsers } from '../admin/api/configuration.ts'
 import type { BrokerServices } from '../clients/broker-services.ts'
 import type { Collection } from '../coordination/collections/collections.ts'
 import type { Config } from './config/config.ts'
@@ -164,16 +164,23 @@ export class FileUsers {
     return users.size === 0 ? undefined : { ...(yield* this.#summaryOf(users)), disabled: users.size - replaced }
   }
 
-  /** Ends the accounts of missing users at once. @param name undefined: all of them */
-  async delete(name: string | undefined, dryRun: boolean): Promise<RemovedUsers> {
+  /** Ends the accounts of missing users at once. */
+  async delete(which: MissingSelection, dryRun: boolean): Promise<RemovedUsers> {
     // The reload that has removed the user may still be comparing.
     await new Promise<void>((resolve) => this.#run(calling(resolve)))
     await this.#lookUps
-    const names = name === undefined ? this.#missing.keys() : [name].filter((user) => this.#missing.has(user))
-    const users = new Set(names)
+    const users = new Set(this.#selected(which))
     const summary = await inSlices(this.#summaryOf(users), this.#clock)
     if (!dryRun) await inSlices(this.#endAll(users), this.#clock)
-    return summary
+    return typeof which === 'object' ? { ...summary, names: [...users] } : summary
+  }
+
+  #selected(which: MissingSelection): Iterable<string> {
+    if (which === undefined) return this.#missing.keys()
+    if (typeof which === 'string') return this.#missing.has(which) ? [which] : []
+    return which
+      .filter(({ name, hashes }) => this.#missing.has(name) && !overlap(this.#rowOf(name).secrets, hashes))
+      .map(({ name }) => name)
   }
 
   /** Call it when the start has succeeded, and the node has the deletions of the other nodes. */

@@ -9,7 +9,7 @@ import type { AdminApi } from '../admin/http/api.ts'
 import type { ConfigurationControl } from '../admin/configuration.ts'
 import type { LogLevels } from '../admin/log-levels.ts'
 import { untilStored } from '../admin/full-disk.ts'
-import type { Deletions, RemovedUsers } from '../admin/api/configuration.ts'
+import type { Deletions, MissingSelection, RemovedUsers } from '../admin/api/configuration.ts'
 import type { FleetBroker } from '../fleet/fleet-broker.ts'
 import type { Observer } from '../clients/monitoring/observer.ts'
 import type { ReloadEffects } from '../broker/reload-effects.ts'
@@ -355,9 +355,9 @@ export class RunningNode {
     return inSlices(this.#assembly.fileUsers.deletionsOf(next), this.#host.clock)
   }
 
-  async deleteMissingUsers(name: string | undefined, dryRun: boolean): Promise<RemovedUsers> {
+  async deleteMissingUsers(which: MissingSelection, dryRun: boolean): Promise<RemovedUsers> {
     const { parts } = this.broker
-    const deleted = await this.#assembly.fileUsers.delete(name, dryRun)
+    const deleted = await this.#assembly.fileUsers.delete(which, dryRun)
     if (dryRun || deleted.users === 0) return deleted
     await untilStored(parts, (done) => parts.collections.whenConfirmed(done))
     return deleted

@@ -6,6 +6,7 @@ import type {
   Deletions,
   FileChange,
   ReloadReport,
+  MissingSelection,
   RemovedUsers,
   Setting,
 } from '../admin/api/configuration.ts'
@@ -53,7 +54,7 @@ interface ReloadedNode {
   tlsReloadFailed(why: string): void
   effectsOf(config: Config, withListeners?: boolean): Promise<ReloadEffects>
   deletionsOf(config: Config): Promise<Deletions | undefined>
-  deleteMissingUsers(name: string | undefined, dryRun: boolean): Promise<RemovedUsers>
+  deleteMissingUsers(which: MissingSelection, dryRun: boolean): Promise<RemovedUsers>
 }
 
 /** Reads the configuration of a running node again, one reload at a time. */
@@ -133,8 +134,8 @@ export class Reloads implements ConfigurationControl {
     })
   }
 
-  deleteMissingUsers(name: string | undefined, dryRun: boolean): Promise<RemovedUsers> {
-    return this.#inTurn(() => this.#node.deleteMissingUsers(name, dryRun))
+  deleteMissingUsers(which: MissingSelection, dryRun: boolean): Promise<RemovedUsers> {
+    return this.#inTurn(() => this.#node.deleteMissingUsers(which, dryRun))
   }
 
   #inTurn<T>(work: () => Promise<T>): Promise<T> {

@@ -2,8 +2,12 @@ import { readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { connectAsync } from 'mqtt'
 import { describe, expect, test } from 'vitest'
+import { api } from '../../src/admin/api/index.ts'
+import { readUsers } from '../../src/cli/commands/users/file.ts'
+import { AdminClient } from '../../src/cli/support/admin/client.ts'
 import { Exit } from '../../src/cli/support/io.ts'
 import { AuthFiles } from '../support/auth.ts'
+import { hash } from '../support/stored-access.ts'
 import { godwit } from './godwit.ts'
 import { hashInProcess, started } from './started.ts'
 
@@ -73,6 +77,18 @@ describe.for([true, false])('with --config: %s', (namesConfig) => {
     expect(readFileSync(usersFile, 'utf8')).not.toContain('lamp')
   })
 
+  test('repeating users rm does not remove the stored user that the user of the file has hidden', async () => {
+    const { ok, run, logsIn, files, usersFile, file } = await site(namesConfig)
+    await files.users({ ann: { password: 'secret' }, lamp: { password: 'other' } })
+    await godwit(['config', 'reload', '--data', join(file, '..', 'data')])
+    const { code, err } = await run('users rm lamp --yes')
+    expect([code, err]).toEqual([Exit.refused, expect.stringContaining('--file FILE or --stored')])
+    expect(await logsIn('lamp', 'other')).toBe(true)
+    await ok(`users rm lamp --yes --file ${usersFile}`)
+    expect((await run(`users rm lamp --yes --file ${usersFile}`)).code).toBe(Exit.notFound)
+    expect([await logsIn('lamp', 'other'), await logsIn('lamp', 'secret')]).toEqual([false, true])
+  })
+
   test('acl set and rm find a rule by its number or ID', async () => {
     const { ok, run, file } = await site(namesConfig)
     await ok(`acl rm ${(await ok('acl ls --search valves --no-headers')).split('\t')[0]} --yes`)
@@ -99,8 +115,11 @@ test('acl test does not take the result for another file from the broker, and gi
   expect([failed.code === 0, failed.out]).toEqual([false, ''])
 })
 
-test('a new user does not replace one that has disappeared from the file with queued messages', async () => {
-  const { ok, run, connect, files, file } = await site()
+/** `ann` has disappeared from the file, and has one queued message. */
+async function withMissingAnn() {
+  const broker = await site()
+  const { run, connect, files, file, usersFile } = broker
+  const ownHash = readUsers(usersFile).get('ann')!.password!.text
   const ann = await connect('ann', 'secret', false)
   await ann.subscribeAsync('lamps/#', { qos: 1 })
   await ann.endAsync()
@@ -109,10 +128,44 @@ test('a new user does not replace one that has disappeared from the file with qu
   await lamp.endAsync()
   expect((await run('users rm ann --dry-run')).err).toContain('1 queued message would be deleted')
   await files.users({ bob: { password: 'secret' } })
-  await godwit(['config', 'reload', '--data', join(file, '..', 'data')])
+  const data = join(file, '..', 'data')
+  await godwit(['config', 'reload', '--data', data])
+  const definitions = (section: string, password: string): string =>
+    files.write(`${section}.json`, JSON.stringify({ schemaVersion: 1, [section]: { ann: { password } } }))
+  const hashImports = (password: string) => ({
+    passwords: `users import ${files.write('passwd', `ann:${password}`)}`,
+    storedPasswords: `users import ${join(files.folder, 'passwd')} --stored`,
+    usersFile: `users import ${files.write('copy.yaml', `users:\n  ann: { password: '${password}' }\n`)} --stored`,
+    definitions: `defs import ${definitions('users', password)}`,
+    storedDefinitions: `defs import ${definitions('storedUsers', password)} --stored`,
+  })
+  return { ...broker, ownHash, hashImports, admin: await AdminClient.of({ data }, {}) }
+}
+
+test.for(['passwords', 'storedPasswords', 'usersFile', 'definitions', 'storedDefinitions'] as const)(
+  'an import of %s with the hash of a missing user brings it back with its messages',
+  async (kind) => {
+    const { ok, logsIn, ownHash, hashImports, admin } = await withMissingAnn()
+    await ok(hashImports(ownHash)[kind])
+    const { nodes } = await admin.call(api.sessions.deleteAll, { user: 'ann', dryRun: true })
+    expect(nodes).toMatchObject([{ messages: 1 }])
+    expect(await logsIn('ann', 'secret')).toBe(true)
+  },
+)
+
+test('a new user does not replace one that has disappeared from the file with queued messages', async () => {
+  const { ok, run, files, hashImports, admin } = await withMissingAnn()
+  for (const dryRun of [true, false])
+    for (const request of [
+      () => admin.call(api.access.apply, { users: [{ name: 'ann', user: { password: hash } }], dryRun }),
+      () => admin.call(api.access.importUsers, { lines: [`ann:${hash}`], dryRun }),
+      () => admin.call(api.userCsv.import, { users: [{ line: 2, name: 'ann', user: { password: 'other' } }], dryRun }),
+    ])
+      await expect(request()).rejects.toMatchObject({ error: 'deletes-messages' })
   const sheet = files.write('a.csv', 'name,password\nann,other')
-  for (const line of ['add ann', 'add ann --stored', `import ${sheet}`, `import ${sheet} --stored --yes`]) {
-    const { code, err } = await run(`users ${line}`, 'other')
+  const lines = ['add ann', 'add ann --stored', `import ${sheet}`, `import ${sheet} --stored --yes`]
+  for (const line of [...lines.map((rest) => `users ${rest}`), ...Object.values(hashImports(hash))]) {
+    const { code, err } = await run(line, 'other')
     expect([code, err], line).toEqual([Exit.refused, expect.stringContaining('would delete its 1 queued message')])
   }
   expect((await run('users rm ann --yes')).err).toContain('1 session and 1 queued message')

@@ -10,14 +10,18 @@ import type { AdministeredBroker } from './administered.ts'
 export async function failingProxy(
   { data }: AdministeredBroker,
   fails: (url: string, body: Record<string, unknown>) => boolean,
+  loses: 'request' | 'answer' = 'request',
 ): Promise<string> {
   const target = new URL((await readAdminUrl(data))!)
   const server = createServer((incoming, response) => {
     const { url = '', method, headers } = incoming
     void text(incoming).then((body) => {
-      if (fails(url, JSON.parse(body || '{}') as Record<string, unknown>)) return void response.destroy()
+      const isCut = fails(url, JSON.parse(body || '{}') as Record<string, unknown>)
+      if (isCut && loses === 'request') return void response.destroy()
       request(new URL(url, target), { method, headers: { ...headers, host: target.host } }, (answer) =>
-        answer.pipe(response.writeHead(answer.statusCode!, answer.headers)),
+        isCut
+          ? answer.resume().on('end', () => response.destroy())
+          : answer.pipe(response.writeHead(answer.statusCode!, answer.headers)),
       ).end(body)
     })
   })

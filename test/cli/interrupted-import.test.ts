@@ -98,6 +98,22 @@ test('repeating the rotation of one user keeps the old password', async () => {
   await connect('lamp', 'secret')
 })
 
+test.for(['request', 'answer'] as const)(
+  'a rotation of one user whose %s is lost is finished with the password that it has printed',
+  async (lost) => {
+    const broker = await storingBroker()
+    const { run, connect } = broker
+    await run(['users', 'add', 'lamp', '--stored'], { input: 'secret' })
+    const admin = await failingProxy(broker, (_, body) => 'keepOld' in body && !body.dryRun, lost)
+    const command = ['users', 'passwd', 'lamp', '--stored', '--keep-old', '7d']
+    const { code, out, err } = await run([...command, '--generate', '--admin', admin])
+    expect([code, err]).toEqual([Exit.failure, expect.stringContaining('repeat it without --generate')])
+    if (lost === 'answer') expect(await run([...command, '--generate'])).toMatchObject({ code: Exit.refused, out: '' })
+    expect((await run(command, { input: out })).code).toBe(0)
+    for (const password of ['secret', out.trim()]) await (await connect('lamp', password)).disconnect()
+  },
+)
+
 test('bans rm removes nothing when it cannot count the bans', async () => {
   const broker = await storingBroker()
   for (const client of ['a', 'b']) await broker.run(['bans', 'add', '--user', 'ann', '--client', client])

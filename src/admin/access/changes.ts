@@ -1,4 +1,4 @@
-import { generatePassword } from '../../clients/access/login/generated-password.ts'
+import { generatePassword, isGeneratedPassword } from '../../clients/access/login/generated-password.ts'
 import { type LineError, parseMosquittoPasswords } from '../../clients/access/login/mosquitto-passwords.ts'
 import { fromStored, hasCredentials, toStored } from '../../clients/access/login/no-password.ts'
 import { keepOldFault, keptPassword, untilAfter, withoutOldPassword } from '../../clients/access/login/old-password.ts'
@@ -18,10 +18,10 @@ import { keepOldSeconds } from '../api/keep-old.ts'
 import type { Clock, PasswordHasher, Random } from '../../base/host.ts'
 import { definedOnly } from '../../base/util/defined-only.ts'
 import { isPasswordOf } from '../../fleet/devices/csv/plan.ts'
-import { messagesOfMissing } from '../api/missing-user.ts'
 import { AdminProblem, malformed, missing } from '../http/problem.ts'
 import type { RouteHandling } from '../http/route.ts'
 import type { AccessInUse } from '../routes/access.ts'
+import { messagesOfMissing } from './missing-users.ts'
 
 type Contract = typeof accessContract
 type Request<Name extends keyof Contract> = Parameters<RouteHandling<Contract[Name]>['handle']>[0]
@@ -70,22 +70,26 @@ export class AccessAdmin {
     const generated = generates ? generatePassword(this.#random) : undefined
     const password = body.password ?? generated
     this.#checkWritable(name)
-    await checkNotMissing(call, name)
     const secrets = password === undefined ? {} : await this.#secretsOf(password, generated !== undefined)
-    await this.#inTurn(() => {
+    const users: UserChange[] = [[name, { ...secrets, ...flagged(certificate), ...affiliation(tenant, groups) }]]
+    await this.#inTurn(async () => {
       if (this.#stored.users.has(name)) throw exists(name)
-      return this.#change({ users: [[name, { ...secrets, ...flagged(certificate), ...affiliation(tenant, groups) }]] })
+      await this.#checkNoneMissing(users, call)
+      await this.#change({ users })
     })
     return { name, ...(generated !== undefined && { password: generated }) }
   }
 
   async updateUser(request: Request<'updateUser'>): Promise<Changed & { password?: string }> {
-    const { name, generatePassword: generates, keepOld, endOld, dryRun, ...given } = request.body
+    const { name, generatePassword: generates, generated, keepOld, endOld, dryRun, ...given } = request.body
     if (generates && given.password !== undefined) throw malformed('password: cannot be combined with generatePassword')
+    if (generated && !isGeneratedPassword(given.password ?? undefined))
+      throw malformed('generated: requires a password in the format of a generated one')
     const password = generates ? generatePassword(this.#random) : given.password
     if (keepOld !== undefined && typeof password !== 'string')
       throw malformed('keepOld: requires password or generatePassword')
-    const secrets = typeof password === 'string' ? await this.#secretsOf(password, generates === true) : undefined
+    const secrets =
+      typeof password === 'string' ? await this.#secretsOf(password, generates || generated === true) : undefined
     const isRepeated = keepOld !== undefined && !endOld && (await this.#hasRotatedTo(name, password!))
     const result = await this.#run(request, () => {
       const user: StoredUser = endOld ? withoutOldPassword(this.#user(name)) : this.#user(name)
@@ -210,6 +214,7 @@ export class AccessAdmin {
     const { users = [], rules = [] } = changes
     const changed = users.length + rules.length
     this.#check(changes)
+    await this.#checkNoneMissing(users, request.call)
     if (!request.body.dryRun) {
       const removed = users.flatMap(([name, user]) => (user === undefined ? { name } : []))
       const { queuedMessages } = removed.length > 0 ? await request.call(api.access.preview, { users: removed }) : {}
@@ -239,6 +244,14 @@ export class AccessAdmin {
       const why = this.#stored.upgradeFault(name, user)
       if (why !== undefined) throw new AdminProblem(409, 'not-possible', why)
     }
+  }
+
+  async #checkNoneMissing(users: readonly UserChange[], call: ApiCall): Promise<void> {
+    const added = users.flatMap(([name, user]) =>
+      user && !this.#stored.users.has(name) ? [[name, user] as const] : [],
+    )
+    const fault = await messagesOfMissing(call, added)
+    if (fault !== undefined) throw new AdminProblem(409, 'deletes-messages', fault)
   }
 
   #change(changes: AccessChanges): Promise<void> {
@@ -293,11 +306,6 @@ export class AccessAdmin {
   #checkRule(id: string): void {
     if (!this.#stored.rules.has(id)) throw missing('rule', id)
   }
-}
-
-async function checkNotMissing(call: ApiCall, name: string): Promise<void> {
-  const fault = await messagesOfMissing(call, name)
-  if (fault !== undefined) throw new AdminProblem(409, 'deletes-messages', fault)
 }
 
 function changesOf({ users, rules }: EntryChanges) {

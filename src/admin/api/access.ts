@@ -238,6 +238,10 @@ export const accessContract = contractOf(paths.access, () => ({
       password: password.nullable().optional().describe('Null removes the password, which requires `certificate`.'),
       certificate,
       generatePassword: z.boolean().default(false),
+      generated: z
+        .boolean()
+        .optional()
+        .describe('The caller has generated `password` at random, so it gets a fast hash.'),
       keepOld,
       endOld: z.boolean().optional().describe('Invalidates the old password that an earlier change kept.'),
       tenant: name.nullable().optional().describe('Null: none.'),

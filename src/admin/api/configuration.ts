@@ -29,6 +29,16 @@ const removedSchema = z.object({
 })
 export type RemovedUsers = Readonly<z.output<typeof removedSchema>>
 
+const newUserSchema = z.strictObject({
+  name: z.string(),
+  hashes: z
+    .array(z.string())
+    .max(2)
+    .describe('For each of its password hashes, the first 16 bytes of the SHA-256 in base64url.'),
+})
+/** Selects among the users that have disappeared from the files: one by its name, those that new users would replace, or all. */
+export type MissingSelection = string | readonly Readonly<z.output<typeof newUserSchema>>[] | undefined
+
 const deletionsSchema = removedSchema.extend({
   disabled: int
     .optional()
@@ -134,6 +144,11 @@ export const configContract = contractOf(paths.config, () => ({
     slow: true,
     body: z.strictObject({
       name: z.string().optional().describe('Only this user. Default: all that are missing.'),
+      replacedBy: z
+        .array(newUserSchema)
+        .max(1000)
+        .optional()
+        .describe('Instead of `name`: only those that these new users would replace. The answer has all their names.'),
       dryRun: z.boolean().default(false).describe('Only count the matches.'),
     }),
     answer: removedSchema,

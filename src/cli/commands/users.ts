@@ -249,10 +249,29 @@ async function removeUsers(name: string | undefined, flags: RemoveUserFlags, io:
   const { fileOf, hasUsersFile } = await import('./users/file.ts')
   const file = !namesStore(flags) && hasUsersFile(flags, io.env) ? fileOf(flags, io) : undefined
   if (name === undefined) return removeAllMissing(file, flags, io)
-  await changeUser('remove', name, flags, io).catch(async (error: unknown) => {
+  await removeUser(name, flags, io).catch(async (error: unknown) => {
     const isUnknown = error instanceof CliError && error.exit === Exit.notFound
     if (!isUnknown || !(await removeIfMissing(name, file, flags, io))) throw error
   })
+}
+
+/** A repetition must not reach a stored user that the user of a file has hidden, so such a name needs a flag that selects one place. */
+async function removeUser(name: string, given: FileFlags, io: Io): Promise<void> {
+  const { placeOf, isAlsoStored } = await place()
+  const namesFile = given.file !== undefined && !namesStore(given)
+  const { isStored: isInStore, flags } = namesFile
+    ? { isStored: false, flags: given }
+    : await placeOf([name], given, io)
+  if (isInStore) return (await stored()).remove(name, flags, io)
+  const hides = await isAlsoStored(name, flags, io)
+  if (hides && !namesFile) {
+    const file = (await import('./users/file.ts')).fileOf(flags, io)
+    const text = `both ${file} and the built-in database have a user ${name}: select one with --file FILE or --stored`
+    throw new CliError(Exit.refused, escapeControls(text))
+  }
+  if (hides)
+    note(io, `the built-in database has a user ${escapeControls(name)}, which is not removed: --stored selects it`)
+  await (await import('./users/actions.ts')).remove(name, flags, io)
 }
 
 function listCommand(io: Io): Command {
@@ -273,7 +292,7 @@ async function listUsers(flags: ListUsersFlags, io: Io): Promise<void> {
 }
 
 async function changeUser(
-  action: 'passwd' | 'dropPassword' | 'endOld' | 'remove',
+  action: 'passwd' | 'dropPassword' | 'endOld',
   name: string,
   given: FileFlags,
   io: Io,

@@ -1,4 +1,5 @@
 import { existsSync, statSync } from 'node:fs'
+import type { NewUser } from '../../../admin/access/missing-users.ts'
 import { affectsClients } from '../../../admin/api/access-changes.ts'
 import type { ApiCall } from '../../../admin/api/index.ts'
 import { changeOwned } from '../../../base/platform/files/owned-file.ts'
@@ -11,6 +12,7 @@ import type { DefsFlags } from '../defs.ts'
 import { CliError, Exit, note, usageError, type Io } from '../../support/io.ts'
 import { plural } from '../../support/text.ts'
 import { escapeControls, escapeControlsInLines } from '../../support/terminal.ts'
+import { checkNoneMissing } from '../users/missing.ts'
 import { changeUsers } from '../users/file.ts'
 import { proofsOfBroker, proofsOfConfig, warnOfProofs } from '../users/proofs.ts'
 import { type DefinitionChange, detailOf } from './definitions.ts'
@@ -58,6 +60,11 @@ export async function importDefinitions(file: string, flags: DefsFlags, io: Io):
     return note(io, 'nothing to change')
   }
   const write = ofFiles.length > 0 ? prepareChanges(files!, ofFiles) : undefined
+  if (files?.usersFile !== undefined) {
+    const added = ofFiles.filter(({ section, action }) => section === 'users' && action === 'add')
+    const users = added.map(({ name, after }) => [name, after] as NewUser)
+    await checkNoneMissing(users, { ...flags, file: files.usersFile }, io)
+  }
   const preview = call && (await changeStored(call, ofStore, true, io))
   if (call) await changeExchanges(call, ofStore, true, io)
   const isFelt = preview !== undefined && affectsClients(preview)

@@ -11,7 +11,6 @@ import { digests } from '../../../base/platform/passwords/digests.ts'
 import { blockingHasher } from '../../../base/platform/passwords/password-work.ts'
 import { definedOnly } from '../../../base/util/defined-only.ts'
 import { isPasswordOf } from '../../../fleet/devices/csv/plan.ts'
-import { messagesOfMissing } from '../../../admin/api/missing-user.ts'
 import { api } from '../../../admin/api/index.ts'
 import { storedItems } from '../../support/access/running.ts'
 import { applyChanges, usersChange } from '../../support/admin/apply.ts'
@@ -24,10 +23,10 @@ import type { AddUserFlags, FileFlags, ImportUsersFlags, ListUsersFlags, PasswdF
 import { changeUsers, checkName, fileOf, owningConfig, readUsers, userMissing } from './file.ts'
 import { checkNotStored } from './hidden.ts'
 import { type ImportedFile, importQuestion, reportLines } from './import.ts'
-import { deleteRemoved, noteDelayedOf } from './missing.ts'
+import { checkNoneMissing, deleteRemoved, noteDelayedOf } from './missing.ts'
 import { checkKeepOld, noOldPassword, noteKept, untilOf, withValidOldPasswords } from './old-passwords.ts'
 import { askOwner } from './place.ts'
-import { getsPassword, newPassword, showGenerated, warnOfNoCertificates } from './password.ts'
+import { getsPassword, newPassword, showBeforeRotation, showGenerated, warnOfNoCertificates } from './password.ts'
 import { noteFingerprintsOfFile, proofsOfConfig, proofsOfFile, warnOfProofs } from './proofs.ts'
 
 /** `godwit users ls`. */
@@ -75,8 +74,7 @@ export async function add(name: string, flags: AddUserFlags, io: Io): Promise<vo
   // Checked before the user types a password, and again when the file is written.
   if (readUsers(file, true).has(name)) throw userExists(name, file)
   await checkNotStored([name], flags, io)
-  const fault = await askOwner(flags, io, (call) => messagesOfMissing(call, name))
-  if (fault !== undefined) throw new CliError(Exit.refused, escapeControls(fault))
+  await checkNoneMissing([[name, getsPassword(flags) ? {} : { certificate: true }]], flags, io)
   const generated = flags.generate && generatePassword(random)
   const secrets =
     getsPassword(flags) &&
@@ -111,6 +109,7 @@ export async function passwd(name: string, flags: PasswdFlags, io: Io): Promise<
   const scram = flags.scram ?? user.scram !== undefined
   const secrets = await secretsOf(password, scram, flags.generate)
   const until = untilOf(flags)
+  if (until !== undefined) showBeforeRotation(generated, io)
   await changeUsers(file, (users) => {
     const current = users.users.get(name)
     if (!current) throw userMissing(name, file)
@@ -119,7 +118,7 @@ export async function passwd(name: string, flags: PasswdFlags, io: Io): Promise<
   })
   note(io, `the password of ${escapeControls(name)} was changed`)
   noteKept('the', until, user.scram !== undefined, io)
-  showGenerated(generated, io)
+  if (until === undefined) showGenerated(generated, io)
   await applyChanges([usersChange(file, [name])], flags, io)
   if (!user.disabled) warnOfProofs(await proofsOfFile(flags, io), 'password', [name], io)
 }
@@ -218,6 +217,11 @@ export async function importUsers(from: ImportedFile, flags: ImportUsersFlags, i
   let changed = changedIn(before)
   const added = changed.filter((name) => !before.has(name))
   await checkNotStored(added, flags, io)
+  await checkNoneMissing(
+    added.map((name) => [name, { password: found.get(name)!.password.text }]),
+    flags,
+    io,
+  )
   const replacedUsers = new Map(changed.flatMap((name) => (before.has(name) ? [[name, before.get(name)!]] : [])))
   if (flags.keepOld !== undefined) checkKeepOld(await withValidOldPasswords(replacedUsers, flags, io))
   const until = untilOf(flags)

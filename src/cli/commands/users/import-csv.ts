@@ -54,10 +54,9 @@ export interface UsersTarget {
   /**
    * Tries the change, and asks if it affects clients or existing users.
    * @param locksOut it affects devices even if none is connected
-   * @param withNewHash the users whose rows do not have a hash
    * @throws CliError
    */
-  check(users: UsersByName, locksOut?: boolean, withNewHash?: ReadonlySet<string>): Promise<void>
+  check(users: UsersByName, locksOut?: boolean): Promise<void>
   /** @throws CliError, also if one of these users is no longer as in `users` */
   store(users: UsersByName): Promise<void>
   /** Makes stored users take effect. */
@@ -122,7 +121,6 @@ export async function importUsers(
   await target.check(
     new Map(planned.map((user) => entryOf(user, givenHash(user) ?? placeholder, until))),
     lockedOut > 0,
-    new Set(planned.filter((user) => !givenHash(user)).map(({ row }) => row.name)),
   )
   const compared = await importAttributes(rows, target.attributes, true)
 

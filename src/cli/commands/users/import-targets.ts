@@ -17,7 +17,6 @@ import { changeStored } from '../defs/stored.ts'
 import { CliError, Exit, type Io, usageError } from '../../support/io.ts'
 import { plural } from '../../support/text.ts'
 import { checkNoneMissing, warnOfMissing } from './missing.ts'
-import { askOwner } from './place.ts'
 import type { ImportUsersFlags } from '../users.ts'
 import { changeUsers, fileOf, readUsers, tenantProblems } from './file.ts'
 import { checkNotStored } from './hidden.ts'
@@ -39,15 +38,16 @@ export async function fileTarget(names: ReadonlySet<string>, flags: ImportUsersF
     proofs: await proofsOfFile(flags, io),
     users: await withValidOldPasswords(before, flags, io),
     attributes: { connect: () => brokerOfFile(flags, io), isOptional: true },
-    async check(users, _locksOut, withNewHash = new Set()) {
+    async check(users) {
       const problems = tenantProblems(users, flags, io)
       if (problems.length > 0) throw new ConfigError(problems)
       const added = [...users.keys()].filter((name) => !before.has(name))
       await checkNotStored(added, flags, io)
-      // A missing user returns if its hash is copied.
-      const others = withNewHash.intersection(new Set(added))
-      const call = others.size > 0 ? await askOwner(flags, io, (found) => Promise.resolve(found)) : undefined
-      if (call) await checkNoneMissing(others, call)
+      await checkNoneMissing(
+        [...users].filter(([name]) => !before.has(name)),
+        flags,
+        io,
+      )
       await confirmReplacing(users, before, flags, io)
     },
     store: (users) =>

@@ -1,7 +1,7 @@
 import { api, type ApiCall } from '../../../admin/api/index.ts'
 import { countDelayed, delayedLine, queuedLine } from '../../../admin/api/access-changes.ts'
 import type { RemovedUsers } from '../../../admin/api/configuration.ts'
-import { messagesOfMissing } from '../../../admin/api/missing-user.ts'
+import { messagesOfMissing, type NewUser } from '../../../admin/access/missing-users.ts'
 import { sum } from '../../../admin/api/units.ts'
 import type { AdminClient } from '../../support/admin/client.ts'
 import { confirm, confirmOnTerminal } from '../../support/confirm.ts'
@@ -10,6 +10,7 @@ import { escapeControls } from '../../support/terminal.ts'
 import { plural } from '../../support/text.ts'
 import type { FileFlags } from '../users.ts'
 import { brokerOf, limitMs } from './broker.ts'
+import { askOwner } from './place.ts'
 import { proofsOfBroker, warnOfProofs } from './proofs.ts'
 
 // `godwit users rm` for users who have disappeared from a file. A broker keeps their sessions for a week.
@@ -88,18 +89,13 @@ export async function warnOfMissing(
     io,
     `warning: the broker has ${summaryText(found)}. A stored user with the same name counts as a new user, and its first authentication deletes these sessions. To keep them, import the original entries from the users file instead`,
   )
-  await checkNoneMissing(names, call)
   if (!flags.dryRun) await confirmOnTerminal(io, 'Import them as new users?', flags.yes)
 }
 
-/** @throws CliError if a new user with one of these names would delete the queued messages of a missing one */
-export async function checkNoneMissing(names: ReadonlySet<string>, call: ApiCall): Promise<void> {
-  const found = await call(api.config.deleteMissingUsers, { dryRun: true }).catch(() => undefined)
-  if (!found?.messages) return
-  for (const name of found.names.length === found.users ? found.names.filter((one) => names.has(one)) : names) {
-    const fault = await messagesOfMissing(call, name)
-    if (fault !== undefined) throw new CliError(Exit.refused, escapeControls(fault))
-  }
+/** Call it before the users file gets new users. @throws CliError if one would delete the queued messages of a missing user */
+export async function checkNoneMissing(users: readonly NewUser[], flags: FileFlags, io: Io): Promise<void> {
+  const fault = users.length > 0 ? await askOwner(flags, io, (call) => messagesOfMissing(call, users)) : undefined
+  if (fault !== undefined) throw new CliError(Exit.refused, escapeControls(fault))
 }
 
 async function confirmAndDelete(

@@ -39,6 +39,13 @@ export function showGenerated(password: string | undefined, io: Io): void {
   io.stdout.write(`${password}\n`)
 }
 
+/** A rotation cannot be replaced without locking out devices, so it must never begin with a password that nobody has seen. */
+export function showBeforeRotation(password: string | undefined, io: Io): void {
+  if (password === undefined) return
+  showGenerated(password, io)
+  note(io, 'if this command is interrupted, repeat it without --generate, and enter this password')
+}
+
 async function readPassword({ passwordFile }: PasswordFlags, io: Io): Promise<string> {
   if (passwordFile !== undefined) return oneLine(readFile(passwordFile))
   if (!io.stdin.isTTY) return oneLine(textOf(await wholeInput(io.stdin)))

@@ -1,5 +1,7 @@
 import { affectsClients, importPasswordFile } from '../../../admin/api/access-changes.ts'
 import { api, type ApiCall, type InputOf } from '../../../admin/api/index.ts'
+import { random } from '../../../base/platform/host.ts'
+import { generatePassword } from '../../../clients/access/login/generated-password.ts'
 import { located, previewed, showPreview, storeCalls } from '../../support/access/store.ts'
 import { AdminRefusal } from '../../support/admin/client.ts'
 import { type ListFlags, showList } from '../../support/admin/list.ts'
@@ -14,7 +16,7 @@ import { allOf } from '../../support/admin/all-items.ts'
 import { columns, passwordFileUsers } from './actions.ts'
 import type { ImportedFile } from './import.ts'
 import { noteKept, untilOf } from './old-passwords.ts'
-import { getsPassword, newPassword, showGenerated, warnOfNoCertificates } from './password.ts'
+import { getsPassword, newPassword, showBeforeRotation, showGenerated, warnOfNoCertificates } from './password.ts'
 import { noteFingerprints, proofsOfBroker, warnOfProofs } from './proofs.ts'
 
 // The commands of `godwit users` for the store of a running broker.
@@ -47,13 +49,21 @@ export async function add(name: string, flags: AddUserFlags, io: Io): Promise<vo
 }
 
 export async function passwd(name: string, flags: PasswdFlags, io: Io): Promise<void> {
-  const secret = flags.generate ? { generatePassword: true } : { password: await newPassword(flags, io) }
+  const secret = await secretOf(flags, io)
   const { keepOld } = flags
   const hasScram = keepOld !== undefined && (await listed(name, flags, io))?.scram === true
   const changed = await update({ name, ...secret, keepOld }, `the password of ${name}`, flags, io).catch(withEndOldHint)
   if (changed === 0) return note(io, `${escapeControls(name)} already has this password`)
   noteKept('the', untilOf(flags), hasScram, io)
   warnOfProofs(await proofsOfBroker(await storeCalls(flags, io)), 'password', [name], io)
+}
+
+async function secretOf(flags: PasswdFlags, io: Io) {
+  if (!flags.generate) return { password: await newPassword(flags, io) }
+  // The answer of the broker can be lost, see `showBeforeRotation`.
+  return flags.keepOld === undefined
+    ? { generatePassword: true }
+    : { password: generatePassword(random), generated: true }
 }
 
 export async function dropPassword(name: string, flags: FileFlags, io: Io): Promise<void> {
@@ -91,7 +101,10 @@ function withEndOldHint(error: unknown): never {
 
 export async function update(fields: InputOf<typeof api.access.updateUser>, what: string, flags: FileFlags, io: Io) {
   const call = await storeCalls(flags, io)
-  const change = (dryRun: boolean) => call(api.access.updateUser, { ...fields, dryRun })
+  const change = (dryRun: boolean) => {
+    if (fields.generated && !dryRun) showBeforeRotation(fields.password!, io)
+    return call(api.access.updateUser, { ...fields, dryRun })
+  }
   const done = await previewed(change, { question: `Change ${what}?`, asks: 'if-affected' }, flags, io)
   if (done?.changed) note(io, `${escapeControls(what)} was changed`)
   showGenerated(done?.password, io)

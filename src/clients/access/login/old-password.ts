@@ -88,7 +88,7 @@ export function keepOldFault(name: string, { password, oldPasswordUntil }: UserH
   if (password === undefined)
     return `${user} has no password that can be kept, as it authenticates only with SCRAM or a certificate`
   if (oldPasswordUntil === undefined) return undefined
-  return `${user} already has an old password, which is valid until ${untilText(oldPasswordUntil)}. Another change would lock out the devices that still use it. To finish an interrupted import, repeat it with the same files. Otherwise wait until all devices have switched, and only then end the old password`
+  return `${user} already has an old password, which is valid until ${untilText(oldPasswordUntil)}. Another change would lock out the devices that still use it. To finish an interrupted import, repeat it with the same files. To finish an interrupted change of one password, repeat it with the password that it used or printed. Otherwise wait until all devices have switched, and only then end the old password`
 }
 
 /** The fields that keep the present password of a user after a change. @param until undefined: it is not kept */
