@@ -14,12 +14,13 @@ type Extras = { readonly [Name in 'hooks' | 'observer']?: BrokerCoreOptions[Name
 /** Only a `Broker` and its listeners. The result has those members of a node that the conformance tests use. */
 export async function startNode(config: Config, log: Log, { hooks = {}, observer = {} }: Extras): Promise<RunningNode> {
   const host = nodeHost(log)
-  const { limits, growsWindow } = config
+  const { limits, growsWindow, temporaryRefusals } = config
   const store = new MemoryStore()
   const broker = new Broker({
     host,
     limits,
     growsWindow,
+    temporaryRefusals,
     store,
     cluster: alone,
     hooks,

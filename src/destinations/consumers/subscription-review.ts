@@ -53,8 +53,10 @@ class Review {
 
   /** Whether one of `filters` matches the topic, and no other subscription does. */
   matchesOnly({ name }: Topic, filters: Pick<Set<string>, 'has'>): boolean {
-    const matches = ([filter, topicFilter]: [string, string]) => filters.has(filter) && topicMatches(topicFilter, name)
-    if (!this.topicFilters.entries().some(matches)) return false
+    let isMatched = false
+    for (const [filter, topicFilter] of this.topicFilters)
+      isMatched ||= filters.has(filter) && topicMatches(topicFilter, name)
+    if (!isMatched) return false
     for (const filter of this.session.subscriptions.keys()) {
       const topicFilter = filters.has(filter) ? undefined : topicFilterOf(filter)
       if (topicFilter !== undefined && topicMatches(topicFilter, name)) return false

@@ -29,7 +29,7 @@ async function startSite() {
     addresses,
     link,
     addressInReplica: async (node: string) =>
-      (await query(`select address from godwit.replica_copies where node = '${node}'`))[0]?.['address'] as unknown,
+      (await query(`select address from godwit.replica_copies where node = '${node}'`))[0]?.['address'],
     second: machine('b', 3),
     alarms: async (): Promise<NodeAlarm[]> =>
       alarmsOf(await status()).filter(({ alarm }) => alarm === 'node-displaced'),
