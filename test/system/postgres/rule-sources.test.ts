@@ -190,9 +190,7 @@ test('a client that no source of rules covers is denied, whatever its method', {
       for (const user of usersOf(method)) {
         const entry = await entryOf(user)
         const at = Object.keys(listeners).indexOf(entry.listener ?? 'plain')
-        // Tokens have no effect on a listener with its own `auth`.
-        const isOpen = !source.covers || (method === 'hook' && source.claims !== undefined)
-        const topics = isOpen ? 'a,b' : source.covers?.includes(method) && user.endsWith('-in') ? 'a' : ''
+        const topics = !source.covers ? 'a,b' : source.covers.includes(method) && user.endsWith('-in') ? 'a' : ''
         const cell = `${name}, ${user}`
         actual[cell] = await accessOf(Number(new URL(node.listeners[at]!.url).port), entry).catch(String)
         wanted[cell] = `publishes [${topics}], receives [${topics}], wills [${topics}]`

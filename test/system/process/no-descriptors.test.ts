@@ -10,6 +10,7 @@ const configuration = `
 listeners: [{ url: 'tcp://127.0.0.1:0', allowAnonymous: true }]
 admin: { listen: '127.0.0.1:0' }
 auth: { mosquitto: { password_file: passwd } }
+temporaryRefusals: code
 store: { segmentBytes: 1048576, checkpointBytes: 1048576, cacheBytes: 1048576 }
 `
 
