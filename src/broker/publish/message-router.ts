@@ -571,6 +571,8 @@ export class MessageRouter {
       group.strategy !== 'balanced' &&
       cluster.forwarding.rankIn(group.name, message, durability) > group.rankFor(message, message.persistent, from)
     const next = isElsewhere ? undefined : group?.pickFor(message, message.persistent, from)
+    // As a dead letter, it can still be replayed for a member that acknowledges it.
+    if (next?.qos === 0 && from.persistent) return false
     const name = filter ?? group?.name
     if (!next && (name === undefined || !cluster.forwarding.move(message, durability, name))) return false
     // The new recipient counts the copy again.

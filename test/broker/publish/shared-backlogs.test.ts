@@ -294,6 +294,17 @@ describe.each([
   )
 })
 
+test('the backlog of an ending session becomes dead letters if only a member with QoS 0 is left', () => {
+  const { cluster, broker, old, live, publish, audit } = setUp('a')
+  old('old').disconnect()
+  publish(numbers(100))
+  const careless = live('careless', {}, 0)
+  cluster.client('a', 'old')
+  cluster.run(2000)
+  expect([careless.texts, broker().ledger.deadLetters['session-ended']]).toEqual([[], 100])
+  audit()
+})
+
 test('a message with QoS 2 on disk waits for a member with a persistent session', () => {
   const { cluster, old, live, publish } = setUp('a')
   old('old').disconnect()
