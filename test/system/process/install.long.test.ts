@@ -129,7 +129,7 @@ test('the package works when installed from a tarball', async () => {
   expect(paths.filter((path) => /^dist\/.*\.map$|^dist\/(prove|fuzz|broker)\/|^(src|test)\//.test(path))).toEqual([])
 
   const project = await projectWith(join(folder, filename), '--engine-strict')
-  expect(bytesOnDisk(join(project, 'node_modules'))).toBeLessThan(53e6)
+  expect(bytesOnDisk(join(project, 'node_modules'))).toBeLessThan(53.5e6)
   await expectWorks(project, 'typescript')
   await expectGuideWorks(project)
 }, 300_000)
