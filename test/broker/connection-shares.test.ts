@@ -12,7 +12,7 @@ async function start(yaml: string, tenant?: string) {
   const files = new AuthFiles()
   const user = { password: 'pw', ...(tenant !== undefined && { tenant }) }
   await files.users({ eve: user, ann: user })
-  const node = await nodeOf(files, yaml)
+  const node = await nodeOf(files, `${yaml}\ntemporaryRefusals: code`)
   const held: RawClient[] = []
   const connect = async (name: string | undefined, clientId: string): Promise<number> => {
     const [client, code] = await logInAt(node.ports[0]!, { clientId, ...(name !== undefined && as(name, 'pw')) })

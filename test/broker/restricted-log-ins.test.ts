@@ -26,7 +26,7 @@ async function logIn(claims: object = {}) {
 test.for(['#', '$share/g/#', '$queue/q/#', '$stream/s/#'])('%s delivers no denied message', async (filter) => {
   const broker = await start()
   const [lamp, other] = [await join(broker, 'lamp', 5, await logIn({ acl })), await join(broker, 'o', 5, await logIn())]
-  expect(await lamp.subscribe(filter)).toBe(0)
+  expect(await lamp.subscribe(filter, 1)).toBe(1)
   for (const topic of ['secret/a', 'open']) await send(other, topic)
   expect((await lamp.expect('publish')).topic).toBe('open')
 })

@@ -28,7 +28,7 @@ async function start(engine: string, yaml: string) {
   onTestFinished(() => void vi.unstubAllEnvs())
   const files = new AuthFiles()
   await files.users({ eve: { password: 'pw' }, ann: { password: 'pw' } })
-  return nodeOf(files, `auth: { users: users.yaml }\nlimits: { sharePercent: 50 }\n${yaml}`)
+  return nodeOf(files, `auth: { users: users.yaml }\nlimits: { sharePercent: 50 }\ntemporaryRefusals: code\n${yaml}`)
 }
 
 const url = "url: 'tcp://127.0.0.1:0'"

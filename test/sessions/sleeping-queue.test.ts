@@ -67,5 +67,9 @@ test.each([
 test('the end of a session frees the shares of its sleeping queue', () => {
   const { broker, session, totals } = setUp()
   broker().sessions.end(session())
+  const { deadLetters } = broker().parts
+  const letters = [...deadLetters.numbers()]
+  expect(letters).toHaveLength(2)
+  for (const letter of letters) deadLetters.remove(letter)
   expect(totals()).toEqual([0, 0, 0, 0, 0])
 })

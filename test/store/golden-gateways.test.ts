@@ -61,10 +61,12 @@ describe.each(readdirSync(here).filter((name) => existsSync(join(here, name, 'ga
 
   test('commands have their conditions, their stop and their outcomes', () => {
     const { broker } = start()
+    // The older samples have the stop as a final result. A rollout that can be resumed shows why its device would wait now.
+    const reason = ['state-12', 'state-13'].includes(name) ? 'not-subscribed' : 'offline'
     expect(broker.commands.stopped).toMatchObject([draft])
     expect(broker.commands.latest(2).map((command) => shown(broker, command))).toEqual([
       ['acknowledged gateway-acknowledged unconfirmed', 'waiting offline open'],
-      ['answered error-answer failed', 'cancelled not-subscribed failed'],
+      ['answered error-answer failed', `cancelled ${reason} failed`],
     ])
   })
 

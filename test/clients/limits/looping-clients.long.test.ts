@@ -44,7 +44,10 @@ function launch(mebibytes: number, args: readonly string[]): Program {
 async function start(mebibytes: number, hasLogIns: boolean): Promise<Container> {
   const files = new AuthFiles()
   await files.users({ fleet: { password: 'secret' } })
-  const config = files.write('godwit.yaml', hasLogIns ? 'auth: { users: users.yaml }' : '{}')
+  const config = files.write(
+    'godwit.yaml',
+    `temporaryRefusals: code\n${hasLogIns ? 'auth: { users: users.yaml }' : ''}`,
+  )
   const [data, admin] = [join(files.folder, 'data'), `127.0.0.1:${await freePort()}`]
   const args = ['start', '--config', config, '--data', data, '--listen', 'tcp://127.0.0.1:0', '--admin', admin]
   const program = launch(mebibytes, args)

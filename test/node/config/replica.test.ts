@@ -101,7 +101,7 @@ test.each([
 
 test('a reload keeps the replica of the start, and its default class', () => {
   const reload = (config: Config, text: string): Config =>
-    loadConfig({ flags: { config: 'f' }, env: {}, readFile: () => text, running: { config, open: [] } })
+    loadConfig({ flags: { config: 'etc/godwit.yaml' }, env: {}, readFile: () => text, running: { config, open: [] } })
   const fsync = 'durability: fsync'
   const [plain, replicated] = [load({}), load({ file: replica })]
   expect(reload(reload(plain, replica), replica + fsync)).toMatchObject({ durability: 'fsync', replica: undefined })

@@ -5,7 +5,7 @@ import { startBroker, temporaryFolder } from '../../support/broker.ts'
 import { Client, told } from './kit.ts'
 
 const destinations = new Map<string, Definition>([
-  ['$queue/jobs', { ...queueDefaults, filter: 'job/#', retrySeconds: 0 }],
+  ['$queue/jobs', { ...queueDefaults, filter: 'job/#', retrySeconds: 0, allowQos0: true }],
   ['$stream/history', { ...streamDefaults, filter: 'job/#' }],
 ])
 const texts = (messages: IPublishPacket[]) => messages.map(({ payload }) => payload.toString())

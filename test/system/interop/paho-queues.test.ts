@@ -8,7 +8,7 @@ import { succeeds } from './kit.ts'
 const script = fileURLToPath(new URL('paho_queues.py', import.meta.url))
 const configuration = `
 listeners: [{ url: 'tcp://127.0.0.1:0' }]
-queues: { jobs: { filter: 'job/#' } }
+queues: { jobs: { filter: 'job/#', allowQos0: true } }
 streams: { history: { filter: 'job/#', maxAge: 7d } }
 `
 
