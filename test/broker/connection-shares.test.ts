@@ -7,12 +7,13 @@ import type { RawClient } from '../support/raw.ts'
 
 const shared = 'auth: { users: users.yaml }\nlimits: { sharePercent: 50 }'
 const listener = (more = ''): string => `listeners: [{ url: 'tcp://127.0.0.1:0', ${more} }]`
+const withCodes = (yaml: string): string => `${yaml}\ntemporaryRefusals: code`
 
 async function start(yaml: string, tenant?: string) {
   const files = new AuthFiles()
   const user = { password: 'pw', ...(tenant !== undefined && { tenant }) }
   await files.users({ eve: user, ann: user })
-  const node = await nodeOf(files, `${yaml}\ntemporaryRefusals: code`)
+  const node = await nodeOf(files, withCodes(yaml))
   const held: RawClient[] = []
   const connect = async (name: string | undefined, clientId: string): Promise<number> => {
     const [client, code] = await logInAt(node.ports[0]!, { clientId, ...(name !== undefined && as(name, 'pw')) })
@@ -25,7 +26,7 @@ async function start(yaml: string, tenant?: string) {
     while (held.length - before < max && (await connect(name, `${name}-${held.length}`)) === 0);
     return held.length - before
   }
-  return { ...node, held, connect, fill }
+  return { ...node, reload: (text: string) => node.reload(withCodes(text)), held, connect, fill }
 }
 
 test.for([
