@@ -38,7 +38,6 @@ export const wholeNodes = [
 
 /** The tests that list all routes, commands, metrics, bundles or pages. A change in any folder can outdate them. */
 export const listTests = [
-  'test/admin/api/releases.test.ts',
   'test/admin/body.test.ts',
   'test/admin/contract.test.ts',
   'test/admin/people/access.test.ts',
