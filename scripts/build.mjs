@@ -5,7 +5,6 @@ import { createHash } from 'node:crypto'
 import { existsSync, mkdirSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { createRequire } from 'node:module'
 import { dirname, join, relative, sep } from 'node:path'
-import { deflateRawSync } from 'node:zlib'
 
 process.chdir(join(import.meta.dirname, '..'))
 
@@ -44,7 +43,6 @@ function build() {
     return
   }
   copyPublicTypes()
-  writeArchive()
   writeFileSync(stamp, sources)
 }
 
@@ -70,29 +68,6 @@ function copyPublicTypes() {
     const imports = text.matchAll(/(?:from |import[ (])['"](\.[^'"]*)\.[jt]s['"]/g)
     for (const [, path] of imports) needed.add(join(file, '..', `${path}.d.ts`))
   }
-}
-
-/** What a running broker reads after an update has replaced its files. src/base/platform/process/program-files.ts has the format. */
-function writeArchive() {
-  const { files } = JSON.parse(readFileSync('package.json', 'utf8'))
-  const paths = [
-    ...files.filter((path) => /^dist\/.*\.js$/.test(path)),
-    'dist/base/platform/process/archive-hooks.js',
-    ...filesBelow('dist/command'),
-    ...filesBelow('dist/dashboard'),
-  ]
-  const index = {}
-  let end = 0
-  const contents = paths.map((path) => {
-    const content = deflateRawSync(readFileSync(path))
-    index[relative('dist', path).replaceAll(sep, '/')] = [end, content.length]
-    end += content.length
-    return content
-  })
-  const text = Buffer.from(JSON.stringify(index))
-  const length = Buffer.alloc(4)
-  length.writeUInt32LE(text.length)
-  writeFileSync('dist/command/program.archive', Buffer.concat([length, text, ...contents]))
 }
 
 function filesBelow(folder) {

@@ -35,7 +35,6 @@ import { nodeMemory } from '../base/platform/process/memory.ts'
 import { PendingConnections } from '../base/platform/net/pending-connections.ts'
 import { hashingThreads, PasswordPool } from '../base/platform/passwords/password-pool.ts'
 import { freeAfterRestore, heapBytes, maxSockets } from '../base/platform/process/process.ts'
-import { holdProgramFiles } from '../base/platform/process/program-files.ts'
 import type { StartStandIn } from './replication.ts'
 
 export { ListenError, loadAdminRoutes }
@@ -72,7 +71,6 @@ export interface NodeOptions {
 export async function startNode(config: Config, log: Log, options: NodeOptions = {}): Promise<RunningNode> {
   const { hasher = passwordPoolOf(config), restored = freeAfterRestore, logLevels } = options
   const hostOf: HostOf = (component) => nodeHost(logLevels?.of(component) ?? log)
-  holdProgramFiles()
   const hooks = await loadHooks(config, options.hooks)
   if (!options.defersAdminRoutes || config.cluster) await loadAdminRoutes()
   const parts = await openParts(config, hostOf, hasher, undefined, options.importsDamaged)

@@ -36,9 +36,6 @@ test('builds again when the sources have changed, and says so', async () => {
       `import('node:fs').then((fs) => fs.mkdirSync('dist/${name === 'rolldown' ? 'command' : name}', { recursive: true }))\n`,
     )
   }
-  // The build reads the output of these tools for its archive.
-  for (const name of ['base/platform/process', 'dashboard']) mkdirSync(join(folder, 'dist', name), { recursive: true })
-  writeFileSync(join(folder, 'dist/base/platform/process/archive-hooks.js'), '')
   const built = async (): Promise<string> => {
     const { code, err } = await run(process.execPath, ['scripts/build.mjs'], { cwd: folder })
     expect(code).toBe(0)
@@ -46,15 +43,7 @@ test('builds again when the sources have changed, and says so', async () => {
   }
   writeFileSync(join(folder, 'src/a.ts'), 'export const a = 1\n')
   expect(await built()).toBe('Building dist/ …\n')
-  expect(readdirSync(join(folder, 'dist')).sort()).toEqual([
-    '.sources',
-    'base',
-    'command',
-    'dashboard',
-    'typescript',
-    'vite',
-  ])
-  expect(readdirSync(join(folder, 'dist/command'))).toEqual(['program.archive'])
+  expect(readdirSync(join(folder, 'dist')).sort()).toEqual(['.sources', 'command', 'typescript', 'vite'])
   expect(await built()).toBe('')
   writeFileSync(join(folder, 'src/a.ts'), 'export const a = 2\n')
   expect(await built()).toBe('The sources have changed: building dist/ …\n')

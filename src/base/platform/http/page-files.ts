@@ -2,7 +2,6 @@ import { existsSync, readdirSync, readFileSync } from 'node:fs'
 import { extname, join, sep } from 'node:path'
 import { fileURLToPath } from 'node:url'
 import type { Bytes } from '../../host.ts'
-import { replacedFilesIn } from '../process/program-files.ts'
 
 export interface PageFile {
   readonly type: string
@@ -21,20 +20,14 @@ const types = new Map([
 /** The same from `src` and from `dist`. */
 const builtFolder = (): string => fileURLToPath(new URL('../../../../dist/dashboard', import.meta.url))
 
-/** The files of the dashboard of the running version, by the paths of their URLs; none if it is not built. */
-export function readPageFiles(folder?: string): ReadonlyMap<string, PageFile> {
-  const replaced = folder === undefined ? replacedFilesIn('dashboard') : undefined
+/** The files of the dashboard by the paths of their URLs; none if it is not built. */
+export function readPageFiles(folder = builtFolder()): ReadonlyMap<string, PageFile> {
   const files = new Map<string, PageFile>()
-  for (const [name, body] of replaced ?? filesIn(folder ?? builtFolder())) {
+  if (!existsSync(folder)) return files
+  for (const name of readdirSync(folder, { recursive: true, encoding: 'utf8' })) {
     const type = types.get(extname(name))
-    if (type !== undefined) files.set(name === 'index.html' ? '/' : `/${name}`, { type, body })
+    const path = name === 'index.html' ? '/' : `/${name.replaceAll(sep, '/')}`
+    if (type !== undefined) files.set(path, { type, body: readFileSync(join(folder, name)) })
   }
   return files
-}
-
-function filesIn(folder: string): [string, Bytes][] {
-  if (!existsSync(folder)) return []
-  return readdirSync(folder, { recursive: true, encoding: 'utf8' })
-    .filter((name) => types.has(extname(name)))
-    .map((name) => [name.replaceAll(sep, '/'), readFileSync(join(folder, name))])
 }

@@ -1,8 +1,7 @@
 import { availableParallelism } from 'node:os'
-import type { Worker } from 'node:worker_threads'
+import { Worker } from 'node:worker_threads'
 import { BusyError, type Bytes, type PasswordHasher, type PasswordWork } from '../../host.ts'
 import { MiB } from '../../util/units.ts'
-import { startWorker } from '../process/program-files.ts'
 
 export interface PasswordPoolOptions {
   /** Most hashes at the same time; default: `hashingThreads` without a memory limit. */
@@ -108,7 +107,7 @@ export class PasswordPool implements PasswordHasher {
   }
 
   #start(): Worker {
-    const worker = startWorker(this.#script, { execArgv: [] })
+    const worker = new Worker(this.#script, { execArgv: [] })
     let error = new Error('the password verification thread has exited')
     worker.on('message', (answers: readonly HashAnswer[]) => {
       const jobs = this.#busy.get(worker)

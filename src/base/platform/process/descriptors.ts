@@ -1,7 +1,6 @@
 import { closeSync, openSync } from 'node:fs'
 import { devNull } from 'node:os'
 import { attempt } from '../../util/attempt.ts'
-import { prepareImport } from './program-files.ts'
 
 let spare: number | undefined
 
@@ -39,7 +38,7 @@ const descriptorsOfImport = 16
 
 /**
  * For an `import()` in a running broker. Node.js remembers a failed import until the process ends, so it is not tried while
- * descriptors are lacking. After an update of godwit, it still gives the module of the running version.
+ * descriptors are lacking.
  * @returns a function that gives the module, or rejects with the system's error
  */
 export function lazyModule<T>(load: () => Promise<T>): () => Promise<T> {
@@ -47,7 +46,6 @@ export function lazyModule<T>(load: () => Promise<T>): () => Promise<T> {
   return async () => {
     if (loaded) return loaded
     checkDescriptors()
-    prepareImport()
     return (loaded = load())
   }
 }

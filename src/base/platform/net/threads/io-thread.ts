@@ -1,5 +1,4 @@
-import type { Worker } from 'node:worker_threads'
-import { startWorker } from '../../process/program-files.ts'
+import { Worker } from 'node:worker_threads'
 import { isTuned } from '../../process/tuning.ts'
 import type { Bytes } from '../../../host.ts'
 import { chunkOf, countReceived } from '../chunks.ts'
@@ -67,7 +66,7 @@ export class IoThread extends RingChannel {
     super(engine, data.toCore, data.toThread, framesPerTurn)
     // The thread's objects are small and short-lived.
     const resourceLimits = isTuned ? { maxYoungGenerationSizeMb: 3 } : {}
-    this.worker = startWorker(script, { workerData: data, execArgv: [], resourceLimits })
+    this.worker = new Worker(script, { workerData: data, execArgv: [], resourceLimits })
   }
 
   /** Gives an accepted socket to the thread. @param first bytes that the core has read */
