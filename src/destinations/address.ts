@@ -181,9 +181,13 @@ export function filtersOf(address: string, definition: Definition): readonly str
   return [partitionTopic(address)]
 }
 
-/** For a queue or stream that the file does not have. @param address omitted for the remedy of an alarm, which has no names */
-export function keptUntilDeleted(kind: Definition['kind'], address?: string): string {
-  const name = address?.slice(address.indexOf('/') + 1) ?? 'NAME'
+/** `jobs` for `$queue/jobs`. */
+export function nameOfAddress(address: string): string {
+  return address.slice(address.indexOf('/') + 1)
+}
+
+/** For a queue or stream that the file does not have. */
+export function keptUntilDeleted(kind: Definition['kind'], name: string): string {
   return `the ${kind} is not in the configuration, but remains and keeps collecting messages until you delete it (godwit ${kind}s rm ${name})`
 }
 

@@ -12,7 +12,7 @@ import type {
 } from '../admin/api/configuration.ts'
 import type { Broker } from '../broker/broker.ts'
 import type { ReloadEffects } from '../broker/reload-effects.ts'
-import { keptUntilDeleted } from '../destinations/address.ts'
+import { keptUntilDeleted, nameOfAddress } from '../destinations/address.ts'
 import type { Config } from './config/config.ts'
 import { clusterWarnings } from './config/cluster.ts'
 import { enabledUsersWarning } from './listed-users.ts'
@@ -226,7 +226,7 @@ export class Reloads implements ConfigurationControl {
     }
     for (const [address, { kind }] of this.#current.destinations ?? [])
       if (!next.destinations?.has(address))
-        problems.unshift({ source: keyOf(address), message: keptUntilDeleted(kind, address) })
+        problems.unshift({ source: keyOf(address), message: keptUntilDeleted(kind, nameOfAddress(address)) })
     if (next.hooks && this.#first.hooks && next.hooks.digest !== this.#first.hooks.digest)
       problems.unshift({ source: 'hooks', message: 'the module has changed; the change takes effect after a restart' })
     const enabled = enabledUsersWarning(this.#current, next)

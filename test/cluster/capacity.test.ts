@@ -1,5 +1,6 @@
 // @run slow
 import { expect, test } from 'vitest'
+import type { AlarmCause } from '../../src/admin/alarms/alarm.ts'
 import { LimitAlarms } from '../../src/admin/alarms/limits.ts'
 import { clusterControl } from '../../src/admin/cluster/cluster-control.ts'
 import { clusterRoutes } from '../../src/admin/routes/cluster.ts'
@@ -105,7 +106,7 @@ class Fleet {
     return this.cluster.machine(node).broker.sessions.clusterRoom.lastRefusal
   }
 
-  alarms(node: string): { reason?: string | undefined; text: string; remedy: string }[] {
+  alarms(node: string): AlarmCause[] {
     const { broker, process } = this.cluster.machine(node)
     const all = [...new LimitAlarms(adminServices(broker)).problems(process.now())]
     return all.filter(({ reason }) => reason?.startsWith('cluster-'))

@@ -2,6 +2,7 @@ import type { AlarmKind } from '../api/alarm-kinds.ts'
 import type { AlarmNames } from '../api/status.ts'
 import { clientIdOf } from '../../sessions/client-key.ts'
 import { clientFields } from '../messages/accounting.ts'
+import type { AlarmRemedy } from './remedy.ts'
 
 /** What a check has found. While kind, reason and names stay the same, it is the same alarm. */
 export interface AlarmCause {
@@ -9,7 +10,7 @@ export interface AlarmCause {
   readonly text: string
   readonly reason?: string
   readonly names?: AlarmNames
-  readonly remedy: string
+  readonly remedy: AlarmRemedy
 }
 
 /** Further alarms of a kind are combined into one. */

@@ -24,7 +24,6 @@ import { displacementAlarm } from './displacements.ts'
 import { failedDrainAlarms } from './failed-drain.ts'
 import { InheritedAlarms } from './inherited.ts'
 import { LimitAlarms } from './limits.ts'
-import { filledAlarmRemedy } from '../api/alarm-remedy.ts'
 import { HookAlarms } from './hooks.ts'
 import { logInDatabaseAlarms } from './log-in-database.ts'
 import { LossAlarms } from './losses.ts'
@@ -33,6 +32,7 @@ import { type MissingUsers, missingUsersAlarms } from './missing-users.ts'
 import { NodeAlarms } from './node.ts'
 import { offlineOwnerAlarms } from './offline-owners.ts'
 import { OutputAlarms } from './outputs.ts'
+import { remedyText } from './remedy.ts'
 import { type ComparedNodes, kafkaAddressAlarms, type KafkaNodes, settingsAlarms } from './settings.ts'
 import { SlowReplicaAlarm } from './slow-replica.ts'
 import { TakeoverRoomAlarm } from './takeover-room.ts'
@@ -145,7 +145,8 @@ export class Alarms {
     for (const problem of this.#problems()) {
       const id = JSON.stringify([problem.alarm, problem.reason, problem.names])
       const { severity } = alarmKinds[problem.alarm]
-      this.#active.set(id, { ...problem, severity, since: before.get(id)?.since ?? now })
+      const remedy = remedyText(problem.remedy, problem.names)
+      this.#active.set(id, { ...problem, remedy, severity, since: before.get(id)?.since ?? now })
     }
     for (const [id, { alarm, reason, names, since }] of before)
       if (!this.#active.has(id))
@@ -156,12 +157,7 @@ export class Alarms {
       if (!before.has(id))
         this.#throttles
           .get(alarm)!
-          .log(id, (more) =>
-            log.warn(
-              { alarm, reason, ...names, text, remedy: remedy && filledAlarmRemedy(remedy, names), ...more },
-              'alarm raised',
-            ),
-          )
+          .log(id, (more) => log.warn({ alarm, reason, ...names, text, remedy, ...more }, 'alarm raised'))
     return [...this.#active.values()]
   }
 

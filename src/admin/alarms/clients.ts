@@ -50,7 +50,7 @@ export class ClientAlarms {
         alarm: 'stalled',
         names,
         text: `${namesText(names)} has acknowledged nothing for ${seconds} s, with ${inFlight} in flight`,
-        remedy: 'restart the client, or disconnect it (godwit sessions kick ID)',
+        remedy: ({ client }) => `restart the client, or disconnect it (godwit sessions kick ${client})`,
       }
     }
   }

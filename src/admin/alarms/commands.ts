@@ -3,6 +3,7 @@ import type { Commands } from '../../fleet/commands/commands.ts'
 import { failureLimitOf } from '../../fleet/commands/drafts.ts'
 import type { Stall } from '../../fleet/commands/silences.ts'
 import { type AlarmCause, counted, maxPerKind } from './alarm.ts'
+import type { AlarmRemedy } from './remedy.ts'
 
 export function commandAlarms(commands: Pick<Commands, 'stopped' | 'countsOf'>): AlarmCause[] {
   return commands.stopped.slice(0, maxPerKind + 2).map((command) => ({
@@ -13,27 +14,30 @@ export function commandAlarms(commands: Pick<Commands, 'stopped' | 'countsOf'>):
       (commands.countsOf(command).statuses.failed > 0
         ? `: see godwit commands show ${command.id} --status failed`
         : `, but those devices have answered since: see godwit commands show ${command.id}`),
-    remedy: command.control?.isRevocable
-      ? 'fix the cause and run godwit commands resume ID, or end the rollout with godwit commands cancel ID'
-      : 'fix the cause, and continue with godwit commands send --remaining-in ID --topic TOPIC -m MESSAGE; godwit commands cancel ID only clears the alarm',
+    remedy: ({ command: id }) =>
+      command.control?.isRevocable
+        ? `fix the cause and run godwit commands resume ${id}, or end the rollout with godwit commands cancel ${id}`
+        : `fix the cause, and continue with godwit commands send --remaining-in ${id} --topic TOPIC -m MESSAGE; godwit commands cancel ${id} only clears the alarm`,
   }))
 }
 
-const stallTexts: Record<Stall['cause'], (command: Command) => [why: string, remedy: string]> = {
+const stallTexts: Record<Stall['cause'], (command: Command) => [why: string, remedy: AlarmRemedy]> = {
   majority: () => [
     'this node cannot reach a majority of the cluster',
     'it continues when the other nodes are reachable again, or are evicted',
   ],
   unknown: ({ id }) => [
     `failures and devices with an unknown outcome have reached its failure limit: see godwit commands show ${id}`,
-    'it continues when those devices succeed; to continue without them, run godwit commands resume ID',
+    ({ command }) =>
+      `it continues when those devices succeed; to continue without them, run godwit commands resume ${command}`,
   ],
   stage: ({ id, failsIf }) => [
     `devices in its current stage have not answered${failsIf === undefined ? '' : ' or only repeat a progress report'}: see godwit commands show ${id}`,
-    'it continues when they answer or time out, which takes 10 minutes without --answer-within' +
+    ({ command }) =>
+      'it continues when they answer or time out, which takes 10 minutes without --answer-within' +
       (failsIf === undefined
         ? ''
-        : `; a device that keeps reporting never times out, so fix it, or cancel the rollout and send it again with --remaining-in ${id}`),
+        : `; a device that keeps reporting never times out, so fix it, or cancel the rollout and send it again with --remaining-in ${command}`),
   ],
 }
 

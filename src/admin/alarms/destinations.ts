@@ -11,18 +11,19 @@ import { isUnreachable } from '../cluster/control.ts'
 import { type AlarmCause, clientNames, counted, namesText, shortened } from './alarm.ts'
 import { graceMs } from './node.ts'
 import { Increases, Lasting, RecentEvents } from './recent.ts'
+import type { AlarmRemedy, RemedyArguments } from './remedy.ts'
 
-const retentionRemedy =
+const retentionRemedy: AlarmRemedy = ({ consumerGroup }) =>
   "start or speed up the reader, raise the stream's maxAge, maxMessages or maxBytes, or remove a consumer group that " +
-  'nobody uses (godwit streams rm NAME --group GROUP)'
+  `nobody uses (godwit streams rm ${consumerGroup})`
 const fullQueueRemedies = {
-  ownLimit: "add consumers, or raise the queue's maxMessages and maxBytes",
+  ownLimit: () => "add consumers, or raise the queue's maxMessages and maxBytes",
   share: 'consume or delete its messages, or add disk space',
 }
 /** Reading frees no space in a stream. */
 const fullStreamRemedies = {
-  ownLimit:
-    "raise or remove the stream's maxBytes (godwit streams add NAME --unset max-bytes), or delete keys with tombstones",
+  ownLimit: ({ stream }: RemedyArguments) =>
+    `raise or remove the stream's maxBytes (godwit streams add ${stream} --unset max-bytes), or delete keys with tombstones`,
   share:
     'delete messages (godwit streams trim) or streams (godwit streams rm), set maxAge or maxBytes, or add disk space',
 }
@@ -124,14 +125,17 @@ export class DestinationAlarms {
 function full({ destination, stream, shares: { usedUp }, state }: HostedDestination): AlarmCause {
   const { address: source, rejects } = destination
   const remedies = stream ? fullStreamRemedies : fullQueueRemedies
-  const remedy = rejects || usedUp === undefined ? remedies.ownLimit : `${usedUp}: ${remedies.share}`
+  const kind = stream ? 'stream' : 'queue'
   return {
     alarm: 'limit',
     reason: 'queue-full',
     names: { source },
     text: `${source} is full and is rejecting messages`,
-    // One that was removed from the file has this origin too.
-    remedy: state.origin === 'api' ? `${remedy}; ${keptUntilDeleted(state.definition.kind)}` : remedy,
+    remedy: (values) => {
+      const makeRoom = rejects || usedUp === undefined ? remedies.ownLimit(values) : `${usedUp}: ${remedies.share}`
+      // One that was removed from the file has this origin too.
+      return state.origin === 'api' ? `${makeRoom}; ${keptUntilDeleted(kind, values[kind])}` : makeRoom
+    },
   }
 }
 
@@ -151,7 +155,8 @@ function silentConsumer({ request, inFlight }: Member, source: string): AlarmCau
     alarm: 'stalled',
     names,
     text: `${namesText(names)} holds ${counted(inFlight, 'message')} and has not acknowledged any`,
-    remedy: 'make the consumer set a prefetch and acknowledge each message, or disconnect it (godwit sessions kick ID)',
+    remedy: ({ client }) =>
+      `make the consumer set a prefetch and acknowledge each message, or disconnect it (godwit sessions kick ${client})`,
   }
 }
 
@@ -168,8 +173,8 @@ function* stalled({ members }: Dispatcher, source: string, group: string | undef
       alarm: 'stalled',
       names,
       text: `${namesText(names)} has not acknowledged a message in time, and has not responded since`,
-      remedy:
-        'restart the consumer or disconnect it (godwit sessions kick ID); if it needs more time, raise ackSeconds',
+      remedy: ({ client }) =>
+        `restart the consumer or disconnect it (godwit sessions kick ${client}); if it needs more time, raise ackSeconds`,
     }
   }
 }

@@ -11,6 +11,7 @@ import type { AdminServices } from '../services.ts'
 import { type AlarmCause, clientNames, counted, namesText, shortened } from './alarm.ts'
 import type { WatchedNode } from './alarms.ts'
 import { Increases, RecentEvents } from './recent.ts'
+import type { AlarmRemedy } from './remedy.ts'
 
 type Loss = MessageLoss | 'withdrawn'
 
@@ -18,34 +19,34 @@ const checkDisk =
   'check the disk (smartctl, dmesg); the damaged data is in the quarantine subdirectory of the data directory'
 
 /** Undefined: the publisher, the subscriber or an operator has asked for it, so it raises no alarm. */
-const remedies: Readonly<Record<Loss, string | undefined> & Record<LossOfKind<'lasting-shortage'>, string>> = {
-  // These two are deliveries with QoS 0.
-  offline: undefined,
-  congested: undefined,
-  expired: undefined,
-  purged: undefined,
-  'not-allowed':
-    'they were queued before an ACL rule denied them, and were not kept as dead letters: if the rule is a mistake, correct it ' +
-    'and publish them again',
-  'queue-full':
-    'reconnect or speed up the client, raise the limit shown by godwit events --type limit, or delete its session ' +
-    '(godwit sessions rm ID)',
-  'too-large': "raise the client's Maximum Packet Size, or publish smaller messages",
-  'refused-by-client': 'the client responded with an error code: see its log',
-  'output-rejected': 'an output could not convert it, or its target rejected it: see godwit dlq show',
-  'session-ended':
-    'unless the session was deleted on purpose or removed at a limit, make the client connect without Clean Start and with a longer session ' +
-    'expiry (at most limits.sessionExpirySeconds)',
-  damaged: checkDisk,
-  withdrawn: 'its publisher was banned: if that was a mistake, remove the ban, and publish the message again',
-  'dead-letters-full':
-    'new dead letters have replaced old ones: replay or remove some (godwit dlq ls), or raise deadLetters.messages and limits.deadLetterBytes',
-  'too-many-attempts': "check the consumers' logs for the cause, or raise ackSeconds or maxDeliveries",
-}
+const remedies: Readonly<Record<Loss, AlarmRemedy | undefined> & Record<LossOfKind<'lasting-shortage'>, AlarmRemedy>> =
+  {
+    // These two are deliveries with QoS 0.
+    offline: undefined,
+    congested: undefined,
+    expired: undefined,
+    purged: undefined,
+    'not-allowed':
+      'they were queued before an ACL rule denied them, and were not kept as dead letters: if the rule is a mistake, correct it ' +
+      'and publish them again',
+    'queue-full': ({ client }) =>
+      'reconnect or speed up the client, raise the limit shown by godwit events --type limit, or delete its session ' +
+      `(godwit sessions rm ${client})`,
+    'too-large': "raise the client's Maximum Packet Size, or publish smaller messages",
+    'refused-by-client': 'the client responded with an error code: see its log',
+    'output-rejected': 'an output could not convert it, or its target rejected it: see godwit dlq show',
+    'session-ended':
+      'unless the session was deleted on purpose or removed at a limit, make the client connect without Clean Start and with a longer session ' +
+      'expiry (at most limits.sessionExpirySeconds)',
+    damaged: checkDisk,
+    withdrawn: 'its publisher was banned: if that was a mistake, remove the ban, and publish the message again',
+    'dead-letters-full':
+      'new dead letters have replaced old ones: replay or remove some (godwit dlq ls), or raise deadLetters.messages and limits.deadLetterBytes',
+    'too-many-attempts': "check the consumers' logs for the cause, or raise ackSeconds or maxDeliveries",
+  }
 const fullQueueRemedy = "add consumers, raise the queue's maxMessages and maxBytes, or set its overflow to reject"
 const shareRemedy = "consume or delete the queue's messages, or raise the limit named in the alarm"
 const abandonedRemedy = 'nobody had read the queue: raise its x-expires'
-const replayRemedy = 'list them with godwit dlq ls, fix the cause, and then use godwit dlq replay or godwit dlq rm'
 const deniedRemedy =
   'MQTT 3 cannot report a denial: allow the topic and use godwit dlq replay --reason publish-denied, ' +
   'or correct the client and use godwit dlq rm --reason publish-denied'
@@ -53,8 +54,8 @@ const largeDeniedRemedy = 'MQTT 3 cannot report a denial: allow the topic, or co
 const mismatchRemedy = 'give all nodes the same ACL rules and users, and reload them'
 const mismatchReplayRemedy = `${mismatchRemedy}; then use godwit dlq replay --reason not-allowed, or godwit dlq rm if the denial was intended`
 /** An output that reads a stream has no buffer to which a dead letter could return. */
-const rewindRemedy =
-  'list them with godwit dlq ls --output NAME, fix the cause, resend the messages with godwit outputs rewind NAME, ' +
+const rewindRemedy: AlarmRemedy = ({ output }) =>
+  `list them with godwit dlq ls --output ${output}, fix the cause, resend the messages with godwit outputs rewind ${output}, ` +
   'and then use godwit dlq rm'
 
 /** The last part of a dead letter's time, in which it raises an alarm again. */
@@ -74,7 +75,7 @@ export class LossAlarms {
     const waiting = this.#deadLetters.waiting()
     if (waiting === 0) return undefined
     const text = `${counted(count, 'new dead letter')} for other recipients, ${waiting} waiting in total`
-    return { alarm: 'dead-letters', text, remedy: replayRemedy }
+    return { alarm: 'dead-letters', text, remedy: replayRemedy() }
   })
 
   constructor(node: WatchedNode, { ledger, deadLetters }: Pick<AdminServices, 'ledger' | 'deadLetters'>) {
@@ -109,7 +110,7 @@ export class LossAlarms {
     const hours = Math.max(1, Math.ceil(seconds / 3600))
     const time = hours > 48 ? counted(Math.ceil(hours / 24), 'day') : counted(hours, 'hour')
     const text = `the oldest dead letter will be deleted within ${time}, ${this.#deadLetters.waiting()} waiting in total`
-    yield { alarm: 'dead-letters', reason: 'expiring', text, remedy: replayRemedy }
+    yield { alarm: 'dead-letters', reason: 'expiring', text, remedy: replayRemedy() }
   }
 
   #lost(loss: Loss, subscriber: LosingSubscriber, message: Message | undefined, share?: string): void {
@@ -197,10 +198,10 @@ export class LossAlarms {
     })
   }
 
-  #letterRemedy(names: AlarmNames): string {
+  #letterRemedy(names: AlarmNames): AlarmRemedy {
     const output = outputOfAddress(names.source ?? '')
     if (output !== undefined && this.#node.outputs.configured.get(output)?.stream !== undefined) return rewindRemedy
-    return replayRemedy.replace('dlq ls', () => `dlq ls${listFlag(names)}`)
+    return replayRemedy(names)
   }
 
   #waitingFor(key: string, isOfSource: boolean): number {
@@ -211,10 +212,10 @@ export class LossAlarms {
   }
 }
 
-/** A remedy has no names: `filledAlarmRemedy` inserts them for display. */
-function listFlag({ source = '' }: AlarmNames): string {
-  const [, kind] = /^\$(queue|stream|output)\//.exec(source) ?? []
-  return kind === undefined ? '' : ` --${kind} NAME`
+function replayRemedy({ source }: AlarmNames = {}): AlarmRemedy {
+  const kind = (['queue', 'stream', 'output'] as const).find((one) => source?.startsWith(`$${one}/`))
+  return (values) =>
+    `list them with godwit dlq ls${kind ? ` --${kind} ${values[kind]}` : ''}, fix the cause, and then use godwit dlq replay or godwit dlq rm`
 }
 
 function destinationRemedy(loss: Loss, message: Message | undefined, share: string | undefined): string | undefined {
@@ -233,7 +234,7 @@ function expiredLetters(count: number): AlarmCause {
 }
 
 /** @param key of the publisher; empty if it is not known */
-function withdrawn(key: string, remedy: string) {
+function withdrawn(key: string, remedy: AlarmRemedy) {
   const names = clientIdOf(key) === '' ? {} : clientNames(key)
   const publisher = namesText(names) || 'a publisher'
   return (count: number): AlarmCause => ({
@@ -245,7 +246,7 @@ function withdrawn(key: string, remedy: string) {
   })
 }
 
-function dropped(reason: string, names: AlarmNames, remedy: string, recipient = namesText(names)) {
+function dropped(reason: string, names: AlarmNames, remedy: AlarmRemedy, recipient = namesText(names)) {
   return (count: number): AlarmCause => ({
     alarm: 'dropped',
     reason,

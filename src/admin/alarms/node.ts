@@ -8,6 +8,7 @@ import { copyAdvice } from '../cluster/copy-advice.ts'
 import { counted, type AlarmCause } from './alarm.ts'
 import type { WatchedNode } from './alarms.ts'
 import { Lasting } from './recent.ts'
+import type { AlarmRemedy } from './remedy.ts'
 import type { AdminServices } from '../services.ts'
 
 type NodeServices = Pick<AdminServices, 'store' | 'memory' | 'cluster'>
@@ -55,7 +56,8 @@ export class NodeAlarms {
           alarm: 'stand-in',
           names: { node },
           text: `node ${node} has failed and has not returned; the other nodes have taken over its data`,
-          remedy: 'start or replace that node; if the cluster is to stay smaller: godwit cluster evict NODE',
+          remedy: (values) =>
+            `start or replace that node; if the cluster is to stay smaller: godwit cluster evict ${values.node}`,
         }
   }
 
@@ -67,8 +69,8 @@ export class NodeAlarms {
         alarm: 'node-down',
         names: { node },
         text: `this node was started without its cluster, so subscribers on node ${node} miss its messages`,
-        remedy:
-          'restart it with its cluster options; to run it as a single node, first remove the others with godwit cluster evict NODE',
+        remedy: (values) =>
+          `restart it with its cluster options; to run it as a single node, first remove the others with godwit cluster evict ${values.node}`,
       }
     const unreachable = nodes.filter(isUnreachable)
     const lasting = this.#withoutLink.of(
@@ -91,9 +93,10 @@ export class NodeAlarms {
       const advice = copyAdvice(node, copy)
       return { alarm: 'node-down', names: { node }, text: `${text}; ${advice.text}`, remedy: advice.remedy }
     }
-    const remedy = this.#services.cluster.isIsolated
-      ? 'this node was started without its cluster: restart it with its cluster options; to run it as a single node: godwit cluster evict NODE'
-      : 'start it, or check the network; if it will not come back: godwit cluster evict NODE'
+    const remedy: AlarmRemedy = (values) =>
+      this.#services.cluster.isIsolated
+        ? `this node was started without its cluster: restart it with its cluster options; to run it as a single node: godwit cluster evict ${values.node}`
+        : `start it, or check the network; if it will not come back: godwit cluster evict ${values.node}`
     const cause: AlarmCause = { alarm: 'node-down', names: { node }, text, remedy }
     return withWaitingDevices(cause, node, this.#services.cluster)
   }
@@ -122,10 +125,10 @@ function withWaitingDevices(cause: AlarmCause, node: string, cluster: Cluster): 
   if (devices) {
     text += `; ${counted(devices, 'device')} with a persistent session on it cannot connect without a clean start`
     if (!isIsolated)
-      remedy =
+      remedy = (values) =>
         'start it, or check the network; if its devices must connect in the meantime and can tolerate reordered and repeated ' +
         'messages, set cluster.absentOwner: fresh on the other nodes and run godwit config reload; only if it will not come ' +
-        'back: godwit cluster evict NODE, which discards its sessions'
+        `back: godwit cluster evict ${values.node}, which discards its sessions`
   }
   if (wills) text += `; ${counted(wills, 'last will')} cannot be published until it returns`
   return { ...cause, text, remedy }

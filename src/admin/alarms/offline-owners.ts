@@ -11,9 +11,9 @@ export function* offlineOwnerAlarms(groups: Iterable<OfflineOwners>): Generator<
         alarm: 'owner-offline',
         names,
         text: `${namesText(names)} is offline with ${counted(pending, 'message')} waiting, which its hash strategy gives to no other member`,
-        remedy:
+        remedy: ({ client }) =>
           'start the worker with the same client ID; if it will not return, delete its session to pass its messages ' +
-          'to the other members (godwit sessions rm ID)',
+          `to the other members (godwit sessions rm ${client})`,
       }
     }
 }

@@ -2,12 +2,14 @@ import type { OutputControl, OutputStats } from '../../outputs/control.ts'
 import { absentWarning } from '../../payloads/expressions/fields.ts'
 import { type AlarmCause, counted } from './alarm.ts'
 import { RecentEvents } from './recent.ts'
+import type { AlarmRemedy } from './remedy.ts'
 
 /** A restart of the target usually takes less. */
 const failingMs = 60_000
 const nearlyFull = 0.8
 
-const spaceRemedy = 'fix or resume the output (godwit outputs show NAME), or raise its maxBytes and reload'
+const spaceRemedy: AlarmRemedy = ({ output }) =>
+  `fix or resume the output (godwit outputs show ${output}), or raise its maxBytes and reload`
 
 /** Alarms for the outputs and bridges that run on this node. */
 export class OutputAlarms {
@@ -51,7 +53,8 @@ function* causesOf(stats: OutputStats): Generator<AlarmCause, void, void> {
     return yield {
       alarm: 'output-removed',
       text: `output ${name} is no longer configured, but still has ${waiting} to send`,
-      remedy: 'configure it again to send them, or delete them with godwit outputs rm NAME --delete-messages',
+      remedy: ({ output }) =>
+        `configure it again to send them, or delete them with godwit outputs rm ${output} --delete-messages`,
     }
   if (state === 'blocked')
     yield {
@@ -59,7 +62,8 @@ function* causesOf(stats: OutputStats): Generator<AlarmCause, void, void> {
       text: `output ${name} is blocked, with ${waiting} waiting: ${problem}`,
       remedy: stats.isHeldBack
         ? 'the output resumes automatically once the cause is fixed; godwit cluster status shows the nodes'
-        : 'fix the target, or fix the configuration and reload; godwit outputs resume NAME retries immediately',
+        : ({ output }) =>
+            `fix the target, or fix the configuration and reload; godwit outputs resume ${output} retries immediately`,
     }
   else if (state !== 'paused' && stats.failingMs >= failingMs)
     yield {
@@ -68,15 +72,17 @@ function* causesOf(stats: OutputStats): Generator<AlarmCause, void, void> {
       remedy: 'start the target, or check the network; the output resumes automatically',
     }
   const { degradation } = stats
-  const resend = stats.stream === undefined ? 'godwit dlq replay --output NAME' : 'godwit outputs rewind NAME'
+  const resend = stats.stream === undefined ? 'godwit dlq replay --output' : 'godwit outputs rewind'
   if (degradation !== undefined && state !== 'paused' && state !== 'blocked')
     yield {
       alarm: 'output-degraded',
       reason: degradation.hasLetters ? 'output-rejected' : 'skipped',
       text: `output ${name} is degraded: ${degradation.summary}${degradation.hasLetters ? `; see godwit dlq ls --output ${name}` : ''}`,
       remedy: degradation.hasLetters
-        ? `godwit outputs show NAME shows the last error; fix the cause, and use ${resend}`
-        : 'godwit outputs test NAME --from earliest shows why; fix the output, reload, and rewind it',
+        ? ({ output }) =>
+            `godwit outputs show ${output} shows the last error; fix the cause, and use ${resend} ${output}`
+        : ({ output }) =>
+            `godwit outputs test ${output} --from earliest shows why; fix the output, reload, and rewind it`,
     }
   const absent = absentWarning(name, stats.missingFields)
   if (absent !== undefined)

@@ -30,8 +30,8 @@ function alarmOf({ owner, id, first }: OpenTransaction, source: string): AlarmCa
     text:
       `Kafka transaction ${JSON.stringify(transaction)} of ${shortened(ownerText(owner))} has been open for over ${longSeconds} s ` +
       `and is blocking readers of ${source} at offset ${first}`,
-    remedy:
-      'restart its producer, or abort it (godwit streams abort ID --user NAME); if godwit streams transactions does not ' +
+    remedy: (values) =>
+      `restart its producer, or abort it (godwit streams abort ${values.transaction}); if godwit streams transactions does not ` +
       'list it as open, check that all nodes run with a Kafka listener',
   }
 }

@@ -1,5 +1,4 @@
 // The dashboard uses this file too, so it imports nothing that needs Node.js.
-import { filledAlarmRemedy, type RemedyNames } from './alarm-remedy.ts'
 
 type Severity = 'warning' | 'critical'
 
@@ -70,18 +69,22 @@ export type AlarmKind = keyof typeof alarmKinds
 /** The most urgent first. */
 export const kindNames = Object.keys(alarmKinds) as [AlarmKind, ...AlarmKind[]]
 
+type ReportedNames = {
+  readonly [Name in 'client' | 'command' | 'tenant' | 'group' | 'source' | 'node' | 'output']?: string | undefined
+}
+
 /** Nodes of newer releases can have other kinds. */
 interface Reported {
   readonly alarm: string
   readonly text: string
   readonly severity?: Severity | undefined
   readonly reason?: string | undefined
-  readonly names?: RemedyNames | undefined
+  readonly names?: ReportedNames | undefined
   readonly remedy?: string | undefined
   readonly since?: string | undefined
 }
 
-/** An alarm, and the node that has it. Its remedy contains the names. */
+/** An alarm, and the node that has it. */
 export interface NodeAlarm extends Reported {
   readonly node: string
   readonly severity: Severity
@@ -121,6 +124,5 @@ export function alarmsOf(status: {
 function ofNode(node: string, alarm: Reported): NodeAlarm {
   const kind = Object.hasOwn(alarmKinds, alarm.alarm) ? alarmKinds[alarm.alarm as AlarmKind] : undefined
   const severity = alarm.severity ?? kind?.severity ?? 'warning'
-  const remedy = alarm.remedy && filledAlarmRemedy(alarm.remedy, alarm.names)
-  return { ...alarm, ...(remedy && { remedy }), node, severity, summary: kind?.summary ?? alarm.alarm }
+  return { ...alarm, node, severity, summary: kind?.summary ?? alarm.alarm }
 }

@@ -79,8 +79,8 @@ const alarm = z.object({
   text: z.string().describe('What happened, including names.'),
   severity: z.enum(['warning', 'critical']).optional(),
   reason: z.string().optional().describe('The reason for a loss or a missing link, or the key of a limit.'),
-  names: names.optional().describe('Only this field and `text` contain names.'),
-  remedy: z.string().optional(),
+  names: names.optional().describe('What the alarm is about.'),
+  remedy: z.string().optional().describe('What to do. Its commands contain the names that are safe to paste.'),
   since: z.iso.datetime().optional(),
 })
 export type Alarm = z.infer<typeof alarm>

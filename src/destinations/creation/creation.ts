@@ -2,7 +2,7 @@ import { MqttError, Reason } from '../../base/message/reason.ts'
 import { anonymous } from '../../base/quotas/quotas.ts'
 import { rankedNodes } from '../../base/util/hash.ts'
 import type { Channel } from '../../coordination/port/channel.ts'
-import { keptUntilDeleted, noSuchDestination, outputOfAddress, partitionIndex } from '../address.ts'
+import { keptUntilDeleted, nameOfAddress, noSuchDestination, outputOfAddress, partitionIndex } from '../address.ts'
 import { clientDefinition } from '../client-definition.ts'
 import type { AttachRequest } from '../consumer.ts'
 import type { DestinationParts } from '../context.ts'
@@ -165,7 +165,7 @@ export class Creation {
     if (definition !== undefined) hosted.update({ definition, ...this.#own.partitions.originOf(address) })
     else if (wasInFile) hosted.update({ origin: 'api' })
     if (wasInFile && hosted.state.origin !== origin && partitionIndex(address) === 0)
-      this.#parts.host.log.warn({ address }, keptUntilDeleted(hosted.state.definition.kind, address))
+      this.#parts.host.log.warn({ address }, keptUntilDeleted(hosted.state.definition.kind, nameOfAddress(address)))
   }
 
   #declareConfigured(address: string, definition: Definition): void {

@@ -10,7 +10,6 @@ import { SlowReplicaAlarm } from '../../../src/admin/alarms/slow-replica.ts'
 import { TakeoverRoomAlarm } from '../../../src/admin/alarms/takeover-room.ts'
 import type { ReplicaControl } from '../../../src/admin/routes/replica.ts'
 import { type AlarmKind, alarmKinds, alarmsOf, kindNames } from '../../../src/admin/api/alarm-kinds.ts'
-import { filledAlarmRemedy } from '../../../src/admin/api/alarm-remedy.ts'
 import type { AlarmNames, BrokerStatus } from '../../../src/admin/api/status.ts'
 import { AdminClient } from '../../../src/cli/support/admin/client.ts'
 import { nodeFindings } from '../../../src/cli/commands/doctor/checks.ts'
@@ -356,31 +355,30 @@ test.each(kindNames)(
     const { severity } = alarmKinds[kind]
     expect([alarm!.names, alarm!.severity, remedy === '']).toEqual([names, severity, false])
     const isCritical = severity === 'critical'
-    const filled = filledAlarmRemedy(remedy, names)
     // These two commands take a name that the alarm does not have.
-    expect(filled.replace(/users (check|passwd) NAME/, '')).not.toMatch(/godwit [a-z -]+ (ID|NAME|NODE)\b/)
+    expect(remedy.replace(/users (check|passwd) NAME/, '')).not.toMatch(/godwit [a-z -]+ (ID|NAME|NODE)\b/)
 
     // A terminal wraps long lines.
-    expect((await run('status')).out.replace(/\s+/g, ' ')).toContain(`: ${text} what to do: ${filled} `)
+    expect((await run('status')).out.replace(/\s+/g, ' ')).toContain(`: ${text} what to do: ${remedy} `)
 
     const check = await run('check', 'alarms')
-    expect([check.code, check.out]).toEqual([isCritical ? 2 : 1, expect.stringContaining(`: ${text}; ${filled}\n`)])
+    expect([check.code, check.out]).toEqual([isCritical ? 2 : 1, expect.stringContaining(`: ${text}; ${remedy}\n`)])
     expect((await run('check', 'alarms', '--ignore', kind)).code).toBe(0)
 
     // The whole command takes a second, as it measures the disk.
     const findings = await nodeFindings(await AdminClient.of({ data }, {}))
     const ofAlarms = findings.filter(({ subject }) => subject.startsWith('alarm'))
-    const finding = { level: isCritical ? 'error' : 'warning', subject: `alarm ${kind}`, advice: filled }
+    const finding = { level: isCritical ? 'error' : 'warning', subject: `alarm ${kind}`, advice: remedy }
     const ofBothNodes = [{ ...finding, message: `on node node-a: ${text}` }, finding]
     expect(ofAlarms).toMatchObject(isOnBothNodes ? ofBothNodes : [{ ...finding, message: text }])
     const inBundle = ofAlarms[0]!.redacted!
     for (const name of Object.values(names ?? {}))
-      expect([text, inBundle, remedy].map((one) => one.includes(name!))).toEqual([true, false, false])
+      expect([text, inBundle].map((one) => one.includes(name!))).toEqual([true, false])
 
     const { url, cookie } = await openLink(broker.node.dashboardLink()!)
     for await (const nodes of liveEvents(url, cookie)) {
       expect(alarmsOf({ nodes: nodes.map((one) => ({ ...one, node: '' })) })).toMatchObject([
-        { ...alarm, remedy: filled },
+        alarm,
         ...(isOnBothNodes ? [{ alarm: kind }] : []),
       ])
       break
@@ -397,7 +395,7 @@ test.each(kindNames)(
     await end()
     await expect.poll(kinds, patient).toEqual([])
     expect(broker.alarmLog.filter(({ fields }) => fields['alarm'] === kind)).toMatchObject([
-      { level: 'warn', message: 'alarm raised', fields: { ...names, remedy: filled } },
+      { level: 'warn', message: 'alarm raised', fields: { ...names, remedy } },
       { level: 'info', message: 'alarm cleared', fields: { ...names } },
     ])
   },

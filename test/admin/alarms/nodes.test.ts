@@ -3,6 +3,7 @@ import type { WatchedNode } from '../../../src/admin/alarms/alarms.ts'
 import { failedDrainAlarms } from '../../../src/admin/alarms/failed-drain.ts'
 import { LossAlarms } from '../../../src/admin/alarms/losses.ts'
 import { NodeAlarms } from '../../../src/admin/alarms/node.ts'
+import { remedyText } from '../../../src/admin/alarms/remedy.ts'
 import { clusterControl } from '../../../src/admin/cluster/cluster-control.ts'
 import type { ReplicaControl } from '../../../src/admin/routes/replica.ts'
 import { linkFault } from '../../../src/base/util/link-fault.ts'
@@ -77,7 +78,9 @@ test.each([
     expect(alarm!.text).toBe(
       `node b is unreachable, with 0 messages waiting for it${devices}; 1 last will cannot be published until it returns`,
     )
-    expect(/reordered and repeated.*absentOwner: fresh.*evict NODE/.test(alarm!.remedy)).toBe(devices !== '')
+    expect(/reordered and repeated.*absentOwner: fresh.*evict b,/.test(remedyText(alarm!.remedy, alarm!.names))).toBe(
+      devices !== '',
+    )
   },
 )
 

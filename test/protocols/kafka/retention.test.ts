@@ -1,5 +1,6 @@
 import { describe, expect, test } from 'vitest'
 import { DestinationAlarms } from '../../../src/admin/alarms/destinations.ts'
+import { remedyText } from '../../../src/admin/alarms/remedy.ts'
 import { DestinationAdmin } from '../../../src/admin/destinations/destination-admin.ts'
 import { adminServices } from '../../../src/admin/services.ts'
 import { type StreamDefinition, streamDefaults } from '../../../src/destinations/definition.ts'
@@ -235,7 +236,9 @@ describe('the share of a user', () => {
     disk.capacity = 11 * MiB
     started.cluster.run(2000)
     const remedies = (): string[] =>
-      Array.from(new DestinationAlarms(broker.destinations).problems(0, []), ({ remedy }) => remedy)
+      Array.from(new DestinationAlarms(broker.destinations).problems(0, []), ({ remedy, names }) =>
+        remedyText(remedy, names),
+      )
     return { ...started, remedies }
   }
 
