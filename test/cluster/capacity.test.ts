@@ -143,7 +143,9 @@ test('a full cluster refuses new devices, serves the known ones, starts again, a
   expect(fleet.estimate('b')!.devices).toBeLessThan(5)
   expect(fleet.connect('a', 'new').reason).toBe(Reason.quotaExceeded)
   expect(fleet.alarms('a').map(({ text }) => text)).toContainEqual(
-    expect.stringMatching(/rejected \d+ times?, because the cluster is full: memory\.limitBytes of node . is reached/),
+    expect.stringMatching(
+      /rejected [\d,]+ times?, because the cluster is full: memory\.limitBytes of node . is reached/,
+    ),
   )
 
   for (const [at, id] of fleet.enrolled.slice(0, 6).entries()) fleet.expectServed(id, 'abc'[at % 2]!, 'c')

@@ -6,6 +6,7 @@ import { batchLength } from '../api/access-changes.ts'
 import type { RemovedUsers } from '../api/configuration.ts'
 import { api, type ApiCall, type InputOf } from '../api/index.ts'
 import { sum } from '../api/units.ts'
+import { plural } from '../../base/util/quantities.ts'
 
 /** An entry without a hash stands for one that will get a new password. */
 export type NewUser = readonly [name: string, user: StoredUser]
@@ -35,7 +36,7 @@ function hashesOf(user: StoredUser): string[] {
 }
 
 function faultText(name: string, count: number): string {
-  const messages = `${count} queued message${count === 1 ? '' : 's'}`
+  const messages = plural(count, 'queued message')
   const advice = `restore its entry to keep them, or first delete them with godwit users rm ${pastedArgument(name) ?? 'USER'}`
   return `a user ${JSON.stringify(name)} has disappeared from a file, and a new one would delete its ${messages}: ${advice}`
 }

@@ -2,7 +2,8 @@ import type { LostGateway, Outage } from '../../fleet/devices/census.ts'
 import type { ListGap } from '../../fleet/devices/device.ts'
 import { definedOnly } from '../../base/util/defined-only.ts'
 import { connectedText, gapRemedy, gapSubject } from '../devices/gaps.ts'
-import { type AlarmCause, counted, maxPerKind, namesText, shortened } from './alarm.ts'
+import { type AlarmCause, maxPerKind, namesText, shortened } from './alarm.ts'
+import { plural } from '../../base/util/quantities.ts'
 
 const remedy =
   'check what they have in common (godwit devices summary --state silent --by ATTRIBUTE); ' +
@@ -37,7 +38,7 @@ export function gatewayAlarms(gateways: readonly LostGateway[]): AlarmCause[] {
       alarm: 'devices-silent',
       reason: 'gateway',
       names,
-      text: `${namesText(names)} is the gateway for ${counted(silent, 'silent device')}, and is not connected${why}`,
+      text: `${namesText(names)} is the gateway for ${plural(silent, 'silent device')}, and is not connected${why}`,
       remedy:
         'check the gateway and its network; godwit events --type refused shows whether it is locked out; ' +
         'if it now connects as a different user, remove its devices with godwit devices rm',
@@ -61,7 +62,7 @@ export function deviceCertificateAlarms(devices: number): AlarmCause[] {
   return [
     {
       alarm: 'device-certificates',
-      text: `${counted(devices, 'device')} last connected with a certificate that expires soon or has expired`,
+      text: `${plural(devices, 'device')} last connected with a certificate that expires soon or has expired`,
       remedy:
         'list them with godwit devices ls --certificate-expiring, and renew their certificates; ' +
         'a renewal appears when the device reconnects; remove retired devices with godwit devices rm',

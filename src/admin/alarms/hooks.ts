@@ -1,8 +1,9 @@
 import type { HookFault } from '../../clients/connections/hook-results.ts'
 import type { HookRunner } from '../../clients/connections/hook-runner.ts'
 import type { HookName } from '../../clients/connections/hooks.ts'
-import { type AlarmCause, counted, shortened } from './alarm.ts'
+import { type AlarmCause, shortened } from './alarm.ts'
 import { RecentEvents } from './recent.ts'
+import { plural } from '../../base/util/quantities.ts'
 
 const remedies: Readonly<Record<HookFault['kind'], string>> = {
   'no-result': 'return true from the hook to allow a request, and false to deny it',
@@ -32,7 +33,7 @@ function causeOf(hook: HookName, { kind, message }: HookFault, count: number): A
   return {
     alarm: 'hook-faulty',
     reason: `${hook} (${kind})`,
-    text: `${counted(count, 'request')} could not be allowed, because ${shortened(what)}`,
+    text: `${plural(count, 'request')} could not be allowed, because ${shortened(what)}`,
     remedy: remedies[kind],
   }
 }

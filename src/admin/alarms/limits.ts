@@ -1,10 +1,11 @@
 import { remedies } from '../../base/message/remedies.ts'
 import { ownerText, type Quota } from '../../base/quotas/quotas.ts'
 import { inSlices } from '../../base/util/steps.ts'
-import { counted, type AlarmCause, shortened } from './alarm.ts'
+import { type AlarmCause, shortened } from './alarm.ts'
 import { largestClients } from './largest-clients.ts'
 import { Increases, RecentEvents } from './recent.ts'
 import type { AdminServices } from '../services.ts'
+import { bytesText, plural } from '../../base/util/quantities.ts'
 
 type LimitServices = Pick<AdminServices, 'clock' | 'sessions' | 'ledger' | 'retained' | 'cluster' | 'destinations'>
 
@@ -34,7 +35,7 @@ export class LimitAlarms {
   readonly #clients = new Map<Quota, LargestClients>()
   readonly #refusals = new RecentEvents((count) => ({
     alarm: 'limit',
-    text: `other users reached limits ${counted(count, 'time')}, so requests were rejected`,
+    text: `other users reached limits ${plural(count, 'time')}, so requests were rejected`,
     remedy: limitRemedy,
   }))
 
@@ -58,7 +59,7 @@ export class LimitAlarms {
     this.#refusals.add('retained', this.#increases.of(ledger, ledger.notRetained), (count) => ({
       alarm: 'limit',
       reason: 'retained-full',
-      text: `${counted(count, 'message')} not retained, because a limit was reached, so their topics have no value`,
+      text: `${plural(count, 'message')} not retained, because a limit was reached, so their topics have no value`,
       remedy: store.full
         ? remedies.diskFull
         : 'raise the limit shown by godwit events --type limit, or delete retained messages (godwit retained rm)',
@@ -66,14 +67,14 @@ export class LimitAlarms {
     this.#refusals.add('abandoned', this.#increases.of(sessions.abandoned, ledger.abandonedSessions), (count) => ({
       alarm: 'limit',
       reason: 'sessions-removed',
-      text: `${counted(count, 'abandoned session')} removed, because a limit was reached`,
+      text: `${plural(count, 'abandoned session')} removed, because a limit was reached`,
       remedy: 'raise the limit shown by godwit events --type session-removed, or fix the clients that abandon sessions',
     }))
     const dropped = this.#increases.of(retained, retained.droppedTombstones)
     this.#refusals.add('tombstones', cluster.retained.hasAllOf(0) ? 0 : dropped, (count) => ({
       alarm: 'limit',
       reason: 'tombstones-full',
-      text: `${counted(count, 'deletion')} of retained messages forgotten, so a node that was offline can bring the messages back`,
+      text: `${plural(count, 'deletion')} of retained messages forgotten, so a node that was offline can bring the messages back`,
       remedy: 'start or evict the missing node, then check the retained messages (godwit retained ls)',
     }))
     yield* this.#refusals.problems(nowMs)
@@ -85,7 +86,7 @@ export class LimitAlarms {
     this.#refusals.add('cluster', this.#increases.of(clusterRoom, clusterRoom.refused), (count) => ({
       alarm: 'limit',
       reason: 'cluster-full',
-      text: `new sessions, subscriptions or retained topics were rejected ${counted(count, 'time')}, because ${clusterRoom.lastRefusal}`,
+      text: `new sessions, subscriptions or retained topics were rejected ${plural(count, 'time')}, because ${clusterRoom.lastRefusal}`,
       remedy: 'raise that limit on the named node, or delete the devices that are no longer needed',
     }))
     const fill = this.#services.cluster.capacity?.fill
@@ -108,7 +109,7 @@ export class LimitAlarms {
       reason: key,
       names: { owner },
       remedy: separateUserRemedy,
-      text: `${owner} reached ${key} or a fair-share quota of it ${counted(count, 'time')}, so requests were rejected${this.#clientsText(quota)}`,
+      text: `${owner} reached ${key} or a fair-share quota of it ${plural(count, 'time')}, so requests were rejected${this.#clientsText(quota)}`,
     }))
   }
 
@@ -136,7 +137,7 @@ export class LimitAlarms {
     for (const { destination } of this.#services.destinations.hosted.values())
       if (destination.bytes > largest.bytes) largest = destination
     const { address: source, bytes } = largest
-    const size = `${(bytes / 2 ** 20).toFixed(1)} MiB`
+    const size = bytesText(bytes)
     return {
       alarm: 'disk-filling',
       reason: diskKey,

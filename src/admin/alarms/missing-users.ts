@@ -1,5 +1,6 @@
 import { timeText } from '../../base/platform/host.ts'
-import { type AlarmCause, counted, shortened } from './alarm.ts'
+import { type AlarmCause, shortened } from './alarm.ts'
+import { plural } from '../../base/util/quantities.ts'
 
 /** The users that have disappeared from the files of a node, and are not deleted yet. */
 export interface MissingUsers {
@@ -32,7 +33,7 @@ export function missingUsersAlarms(missing: MissingUsers | undefined): AlarmCaus
   if (missing === undefined) return []
   const { count, example, files, deletionMs, proofs } = missing
   const name = JSON.stringify(shortened(example))
-  const who = count === 1 ? `user ${name} is` : `${counted(count, 'user')}, such as ${name}, are`
+  const who = count === 1 ? `user ${name} is` : `${plural(count, 'user')}, such as ${name}, are`
   const where = files.map(shortened).join(' or ') || 'a former users file'
   const outcome =
     deletionMs === undefined

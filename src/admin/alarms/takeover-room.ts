@@ -1,4 +1,4 @@
-import { bytesText } from '../api/units.ts'
+import { bytesText } from '../../base/util/quantities.ts'
 import type { Shortage } from '../../cluster/failover/takeover-room.ts'
 import type { AlarmCause } from './alarm.ts'
 import { Lasting } from './recent.ts'

@@ -1,5 +1,6 @@
 import type { AccessPreview } from './access.ts'
 import { type AnswerOf, api, type ApiCall } from './index.ts'
+import { plural } from '../../base/util/quantities.ts'
 
 // What the commands, the library and the dashboard share for changes of stored users and rules.
 
@@ -37,7 +38,7 @@ export function sumOfPreviews(previews: readonly (AccessPreview | undefined)[]):
 export function previewLines(preview: AccessPreview): string[] {
   const { disconnected, clients, subscriptions, restricted, delayedMessages = 0, unreachable = [] } = preview
   const line = (count: number, noun: string, effect: string, ids: readonly string[]): string[] =>
-    count === 0 ? [] : [`${count} ${noun}${count === 1 ? '' : 's'} would be ${effect} ${ids.join(', ')}`]
+    count === 0 ? [] : [`${plural(count, noun)} would be ${effect} ${ids.join(', ')}`]
   const effects = [
     ...line(disconnected, 'client', disconnected > clients.length ? 'disconnected, such as' : 'disconnected:', clients),
     ...line(subscriptions, 'subscription', 'no longer allowed, of clients such as', restricted),
@@ -57,7 +58,7 @@ export function lockOutLine(users: number): string {
 }
 
 export function queuedLine(count: number): string {
-  return `${count} queued message${count === 1 ? '' : 's'} would be deleted`
+  return `${plural(count, 'queued message')} would be deleted`
 }
 
 /** What the removal of a user does to its delayed messages. */

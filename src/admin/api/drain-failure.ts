@@ -1,4 +1,5 @@
 import type { DrainReport } from './cluster.ts'
+import { plural } from '../../base/util/quantities.ts'
 
 /** What the operator can do after a failed drain. The commands and the alarm give the same advice. */
 export const failedDrainRemedy =
@@ -6,11 +7,9 @@ export const failedDrainRemedy =
 
 /** What a drain has left on its node. Empty: the drain has succeeded. */
 export function leftByDrain({ remaining, waiting, unmoved = [] }: DrainReport): string[] {
-  const counted = (count: number, noun: string): string =>
-    `${count.toLocaleString('en-US')} ${noun}${count === 1 ? '' : 's'}`
   return [
-    ...(remaining > 0 ? [`${counted(remaining, 'session')} could not be moved`] : []),
-    ...waiting.map(({ node, messages }) => `${counted(messages, 'message')} for ${node} could not be delivered`),
+    ...(remaining > 0 ? [`${plural(remaining, 'session')} could not be moved`] : []),
+    ...waiting.map(({ node, messages }) => `${plural(messages, 'message')} for ${node} could not be delivered`),
     ...unmoved.map((text) => `this could not be moved: ${text}`),
   ]
 }

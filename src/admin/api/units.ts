@@ -1,5 +1,8 @@
 // Times and sizes with units, as flags, the configuration and the admin API take them.
 
+// For the dashboard, which imports only from this directory.
+export { bytesText, durationText, plural } from '../../base/util/quantities.ts'
+
 /** What a plain number counts. */
 export type Unit = SizeUnit | TimeUnit
 export type SizeUnit = 'bytes' | 'bytes per second'
@@ -30,7 +33,7 @@ export function parseAmount(text: string, unit: Unit): number {
   if (/^[0-9]{1,16}$/.test(text)) return Number(text)
   if (unit === 'bytes') return parseSize(text)
   if (unit === 'bytes per second') return parseSize(text.replace(/\/s$/, ''))
-  return parseMilliseconds(text) / unitMs[unit]
+  return unambiguousMs(text) / unitMs[unit]
 }
 
 /** The inverse of `parseAmount`, with the largest unit that gives a whole number. */
@@ -46,7 +49,7 @@ export function formatAmount(amount: number, unit: Unit): string {
 
 /** A time such as 90s, 10m, 1.5h or 7d, in whole seconds. NaN for any other text. */
 export function parseDuration(text: string): number {
-  const seconds = parseMilliseconds(text) / unitMs.seconds
+  const seconds = unambiguousMs(text) / unitMs.seconds
   return Number.isInteger(seconds) ? seconds : NaN
 }
 
@@ -55,11 +58,14 @@ export function formatDuration(seconds: number): string {
   return formatAmount(seconds, 'seconds')
 }
 
-/** A time such as 500ms, 30 s or 1h30m. */
-function parseMilliseconds(text: string): number {
-  if (!/^([0-9]{1,13}(\.[0-9]{1,6})? ?[a-z]{1,12} ?){1,5}$/i.test(text)) return NaN
-  // `M` is a size or a month, and `1.500s` is 1500 seconds in many languages.
-  if (/[0-9] ?M(?![a-zA-Z])|^[1-9][0-9]{0,2}\.[0-9]{2}0(?![0-9])/.test(text)) return NaN
+/** `M` is a size or a month, and `1.500s` is 1500 seconds in many languages. */
+function unambiguousMs(text: string): number {
+  return /[0-9] ?M(?![a-zA-Z])|^[1-9][0-9]{0,2}\.[0-9]{2}0(?![0-9])/.test(text) ? NaN : parseMilliseconds(text)
+}
+
+/** A time such as 500ms, 30 s or 1h30m. NaN for any other text. */
+export function parseMilliseconds(text: string): number {
+  if (!/^([0-9]{1,13}(\.[0-9]{1,20})? ?[a-z]{1,12} ?){1,5}$/i.test(text)) return NaN
   const parts = [...text.matchAll(/([0-9]+)\.?([0-9]*) ?([a-z]+)/gi)]
   return sum(parts, ([, whole = '', fraction = '', name = '']) => {
     const size = timeUnits.find(([, , names]) => names.test(name))?.[1] ?? NaN
@@ -74,13 +80,6 @@ export function parseSize(text: string): number {
   // `10.000` is not 10 bytes.
   if (unit === '' && count?.includes('.')) return NaN
   return Math.round(Number(count) * 1024 ** sizeUnits.indexOf(unit.toUpperCase()))
-}
-
-/** A readable size: `12.4 MiB`. */
-export function bytesText(bytes: number): string {
-  if (bytes < 1024) return `${bytes} B`
-  const power = Math.min(4, Math.floor(Math.log2(bytes) / 10))
-  return `${(bytes / 1024 ** power).toFixed(1)} ${['KiB', 'MiB', 'GiB', 'TiB'][power - 1]!}`
 }
 
 /** One spelling for equal values of the key `name`. Other values stay as they are. */

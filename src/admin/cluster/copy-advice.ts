@@ -1,5 +1,5 @@
 import type { CopyAdvice } from '../api/replica.ts'
-import { bytesText } from '../api/units.ts'
+import { bytesText } from '../../base/util/quantities.ts'
 import type { AbsentCopy } from '../../cluster/failover/absent-copies.ts'
 import type { CopyCondition } from '../../cluster/failover/copy-condition.ts'
 

@@ -5,9 +5,9 @@ import { isRemaining } from '../../fleet/commands/outcomes.ts'
 import type { DeviceName } from '../../fleet/devices/device.ts'
 import { ShardedMap } from '../../base/util/sharded-map.ts'
 import type { Steps } from '../../base/util/steps.ts'
-import { counted } from '../alarms/alarm.ts'
 import { AdminProblem } from '../http/problem.ts'
 import { commandBy, labelOf } from './names.ts'
+import { plural } from '../../base/util/quantities.ts'
 
 // A command that selects with `remainingIn` or `failedIn` continues another one. Commands that are linked in this way,
 // directly or not, are related, and each device should get their update from only one of them.
@@ -91,7 +91,7 @@ export class Continuation {
   get skipped(): string[] {
     if (this.#skippedFor === undefined) return []
     return [
-      `Skipped ${counted(this.#skipped, 'device')} that a related command, such as ${labelOf(this.#skippedFor)}, has already reached or will still reach.`,
+      `Skipped ${plural(this.#skipped, 'device')} that a related command, such as ${labelOf(this.#skippedFor)}, has already reached or will still reach.`,
     ]
   }
 
@@ -105,7 +105,7 @@ export class Continuation {
       .filter(([command, { left }]) => left > 0 && this.#replaced.has(command))
       .map(
         ([command, { left }]) =>
-          `This command ends the stopped rollout ${labelOf(command)} and clears its alarm, but leaves out ${counted(left, 'device')} that the rollout did not reach. To reach the rest, send another command with --remaining-in ${command.id} (remainingIn).`,
+          `This command ends the stopped rollout ${labelOf(command)} and clears its alarm, but leaves out ${plural(left, 'device')} that the rollout did not reach. To reach the rest, send another command with --remaining-in ${command.id} (remainingIn).`,
       )
   }
 

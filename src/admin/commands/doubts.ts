@@ -1,7 +1,7 @@
 import type { CommandDraft } from '../../fleet/commands/command.ts'
 import type { Device, ListGap } from '../../fleet/devices/device.ts'
-import { counted } from '../alarms/alarm.ts'
 import { GapTexts, quotedName } from '../devices/gaps.ts'
+import { plural } from '../../base/util/quantities.ts'
 
 export type SelectionDoubts = Pick<CommandDraft, 'incomplete' | 'isMissingDevices'>
 
@@ -17,7 +17,7 @@ class Examples {
 
   /** For example `"pump" and 2 further devices`. */
   get text(): string {
-    const others = this.count > 1 ? ` and ${counted(this.count - 1, 'further device')}` : ''
+    const others = this.count > 1 ? ` and ${plural(this.count - 1, 'further device')}` : ''
     return quotedName(this.first!.id) + others
   }
 }

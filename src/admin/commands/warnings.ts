@@ -2,8 +2,8 @@ import type { Admissions } from '../../fleet/commands/admissions.ts'
 import type { Command, CommandDraft } from '../../fleet/commands/command.ts'
 import { isBounded } from '../../fleet/commands/drafts.ts'
 import type { HeldDevices } from '../../fleet/commands/holds.ts'
-import { counted } from '../alarms/alarm.ts'
 import { labelOf } from './names.ts'
+import { plural } from '../../base/util/quantities.ts'
 
 /** Why the stages of a command may not protect the devices. */
 export function warningsOf(command: CommandDraft, { nodesWithoutStages }: Admissions): string[] {
@@ -24,7 +24,7 @@ export function holdWarnings({ counts, isPartial }: HeldDevices): string[] {
       const remedy = earlier.control?.isPaused
         ? 'Resume or cancel that command'
         : 'To avoid the wait, cancel that command'
-      return `${isPartial ? 'At least ' : ''}${counted(count, 'device')} must wait for ${holdText(earlier)}, because a device receives the commands on one topic in order. ${remedy}, or use another topic for this one.`
+      return `${isPartial ? 'At least ' : ''}${plural(count, 'device')} must wait for ${holdText(earlier)}, because a device receives the commands on one topic in order. ${remedy}, or use another topic for this one.`
     })
 }
 
@@ -38,6 +38,6 @@ export function holdText(earlier: Command): string {
 export function pauseWarnings({ topic }: Command, waiting: number): string[] {
   if (waiting === 0) return []
   return [
-    `While this command is paused, it holds back all later commands on ${topic} for the ${counted(waiting, 'device')} that it has not reached. Resume or cancel it, or send those commands on another topic.`,
+    `While this command is paused, it holds back all later commands on ${topic} for the ${plural(waiting, 'device')} that it has not reached. Resume or cancel it, or send those commands on another topic.`,
   ]
 }

@@ -2,8 +2,8 @@ import type { ClientDefinition } from '../../destinations/definition.ts'
 import type { SourceDetails } from '../api/destinations.ts'
 import { api, type ApiCall } from '../api/index.ts'
 import { AdminProblem } from '../http/problem.ts'
-import { counted } from '../alarms/alarm.ts'
 import type { DestinationAdmin } from './destination-admin.ts'
+import { plural } from '../../base/util/quantities.ts'
 
 /** The settings under which a queue or stream deletes messages by itself. */
 interface Retention {
@@ -41,7 +41,7 @@ export async function checkDeletions(
     messages += Math.max(excessOf(details, tighter), old)
   }
   if (messages === 0 || isAccepted) return messages
-  const amount = `${tighter.compactedBy === undefined ? 'about' : 'up to'} ${counted(messages, 'message')}`
+  const amount = `${tighter.compactedBy === undefined ? 'about' : 'up to'} ${plural(messages, 'message')}`
   const detail = `nothing was changed, because these settings would delete ${amount} of the ${admin.kind} ${name}`
   throw new AdminProblem(409, 'deletes-messages', `${detail}: confirm that with deleteMessages (--delete-messages)`)
 }

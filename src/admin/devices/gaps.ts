@@ -1,8 +1,8 @@
 import type { DeviceFilter } from '../api/devices.ts'
 import type { ListGap } from '../../fleet/devices/device.ts'
 import { cutText } from '../../base/message/own-text.ts'
-import { counted } from '../alarms/alarm.ts'
 import { deviceTest } from './selection.ts'
+import { plural } from '../../base/util/quantities.ts'
 
 // Says what the list of devices cannot tell, and which setting would settle it.
 
@@ -70,6 +70,6 @@ export class GapTexts {
     const shown = this.#first.slice(0, this.#count > maxListed ? maxListed - 1 : maxListed)
     const texts = shown.map((gap) => gapText(gap, subject))
     const others = this.#count - shown.length
-    return others === 0 ? texts : [...texts, `The same applies to ${counted(others, 'other user')}.`]
+    return others === 0 ? texts : [...texts, `The same applies to ${plural(others, 'other user')}.`]
   }
 }

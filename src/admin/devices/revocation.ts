@@ -3,7 +3,6 @@ import type { DeviceChoice, Revocation, RevocationRequest } from '../api/devices
 import { api, type ApiCall } from '../api/index.ts'
 import type { Device } from '../../fleet/devices/device.ts'
 import { noPasswordHash } from '../../clients/access/login/no-password.ts'
-import { counted } from '../alarms/alarm.ts'
 import { AdminProblem } from '../http/problem.ts'
 import { unlessMissing } from '../http/requests.ts'
 import type { AccessInUse } from '../routes/access.ts'
@@ -11,6 +10,7 @@ import type { AdminServices } from '../services.ts'
 import type { DeviceAdmin } from './device-admin.ts'
 import type { DeviceScans } from './scans.ts'
 import { certificatesText, usedCertificatesOf } from './used-certificates.ts'
+import { plural } from '../../base/util/quantities.ts'
 
 export interface RevocationParts extends Pick<AdminServices, 'collections'> {
   readonly devices: DeviceAdmin
@@ -162,6 +162,6 @@ async function sharingOf({ id, user, tenant }: Device, fingerprint: string, scan
   })
   if (count === 0) return []
   return [
-    `The revocation also affects ${counted(count, 'other device')} with the same certificate, such as ${JSON.stringify(example)}.`,
+    `The revocation also affects ${plural(count, 'other device')} with the same certificate, such as ${JSON.stringify(example)}.`,
   ]
 }

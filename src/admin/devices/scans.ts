@@ -3,7 +3,7 @@ import type { Devices } from '../../fleet/devices/devices.ts'
 import type { WantedTimes } from '../../fleet/devices/row-calls.ts'
 import { inSlices, serial, type SliceClock, type Steps } from '../../base/util/steps.ts'
 import type { DeviceFilter } from '../api/devices.ts'
-import { counted } from '../alarms/alarm.ts'
+import { plural } from '../../base/util/quantities.ts'
 
 /** What one request does in a scan. */
 export interface DeviceReader {
@@ -41,7 +41,7 @@ export class DeviceScans {
   async complete(): Promise<string[]> {
     const silent = await new Promise<readonly string[]>((resolve) => this.#list.fetchConnections(resolve))
     return [
-      ...(silent.length > 0 ? [`${counted(silent.length, 'node')} did not respond, such as ${silent[0]}`] : []),
+      ...(silent.length > 0 ? [`${plural(silent.length, 'node')} did not respond, such as ${silent[0]}`] : []),
       ...(this.#list.isFull ? ['the device registry is full, so raise memory.limitBytes'] : []),
     ]
   }

@@ -30,12 +30,12 @@ import type { Session } from '../../sessions/session.ts'
 import { Entry } from '../../store/port.ts'
 import { anonymous, ownerText } from '../../base/quotas/quotas.ts'
 import { type Steps, visitInSteps } from '../../base/util/steps.ts'
-import { counted } from '../alarms/alarm.ts'
 import { missing, parseField } from '../http/problem.ts'
 import { subscriptionOptions } from '../sessions/sessions.ts'
 import { consumerCheck } from '../destinations/why.ts'
 import { hasOriginal } from '../../base/message/original-topic.ts'
 import { clientOfPublisher } from '../../clients/connections/client.ts'
+import { plural } from '../../base/util/quantities.ts'
 
 /** A message that might be published. */
 export interface PossibleMessage {
@@ -339,7 +339,7 @@ function banChecks(
 }
 
 function sessionCheck(broker: Broker, { connection, endDueMs, expirySeconds, subscriptions }: Session): Check {
-  const count = counted(subscriptions.size, 'subscription')
+  const count = plural(subscriptions.size, 'subscription')
   if (connection) {
     const found = `online from ${connection.remote}, ${count}`
     if (!lacksExpiry(connection.version, connection.cleanStart, expirySeconds))

@@ -5,8 +5,8 @@ import type { ConfiguredOutput, OutputStats } from '../../outputs/control.ts'
 import type { OutputRecord } from '../../payloads/expressions/record.ts'
 import type { Sink } from '../../outputs/sink.ts'
 import type { SliceClock } from '../../base/util/steps.ts'
-import { counted } from '../alarms/alarm.ts'
 import { Preview, whyNoMatch } from './preview.ts'
+import { plural } from '../../base/util/quantities.ts'
 
 interface KnownOutput {
   readonly output: ConfiguredOutput
@@ -68,7 +68,7 @@ export async function explainOutput(
   if (stats.state === 'degraded')
     return { answer: 'yes', text: `it is sent to ${stats.to}${condition}, but ${stats.problem!}` }
   const cause = stats.problem === undefined ? '' : ` (${stats.problem})`
-  const place = `it waits behind ${counted(stats.lagMessages, 'message')}${condition}`
+  const place = `it waits behind ${plural(stats.lagMessages, 'message')}${condition}`
   return { answer: 'queued', text: `the output is ${stats.state}${cause}: ${place}` }
 }
 

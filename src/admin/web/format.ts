@@ -1,6 +1,8 @@
 import type { SourceSummary } from '../api/destinations.ts'
 import type { ShownContent } from '../api/messages.ts'
 
+export { bytesText, durationText, plural, sum } from '../api/units.ts'
+
 const decimal = new Intl.NumberFormat('en', { maximumFractionDigits: 1 })
 
 export function number(value: number): string {
@@ -15,21 +17,6 @@ export function atLeast(total: number, isIncomplete: boolean): string {
 /** Whether a queue or stream has parts that its total does not count. */
 export function lacksMessages({ partitions = [], partitionCount = 0, earlierParts }: SourceSummary): boolean {
   return partitions.length < partitionCount || earlierParts !== undefined
-}
-
-export function many(count: number, noun: string): string {
-  return `${number(count)} ${noun}${count === 1 ? '' : 's'}`
-}
-
-export function bytes(value: number): string {
-  const power = Math.min(4, Math.floor(Math.log2(Math.max(1, value)) / 10))
-  return `${number(value / 1024 ** power)} ${['B', 'KiB', 'MiB', 'GiB', 'TiB'][power]}`
-}
-
-export function duration(seconds: number): string {
-  if (seconds < 120) return `${Math.round(seconds)} s`
-  if (seconds < 7200) return `${Math.round(seconds / 60)} min`
-  return seconds < 172_800 ? `${Math.round(seconds / 3600)} h` : `${Math.round(seconds / 86_400)} days`
 }
 
 /** Local time, with the date unless it is today. */
@@ -78,10 +65,6 @@ export function payloadText({
 
 export function offsetText({ partition, offset }: { partition?: number | undefined; offset: number }): string {
   return partition === undefined ? String(offset) : `${partition}:${offset}`
-}
-
-export function sum<Item>(items: readonly Item[], value: (item: Item) => number): number {
-  return items.reduce((total, item) => total + value(item), 0)
 }
 
 /** Several as JSON, which the form of a queue accepts. A filter can contain any separator. */

@@ -8,7 +8,7 @@ import { distinctAlarms } from './components/alarms.tsx'
 import { Empty, Problem } from './components/display.tsx'
 import { Icon } from './components/icon.tsx'
 import { onDemand } from './components/on-demand.tsx'
-import { many, visible } from './format.ts'
+import { plural, visible } from './format.ts'
 import { useHasCluster, useHasExchanges } from './in-use.ts'
 import { useLive } from './live.tsx'
 import { useLogin, useScope } from './login.tsx'
@@ -222,7 +222,7 @@ function Connection(): VNode {
           href={linkTo('')}
           tabIndex={-1}
         >
-          {many(alarms.length, 'alarm')}
+          {plural(alarms.length, 'alarm')}
         </a>
       )}
       <span class={`badge ${isLost ? 'bad' : 'good'}`} aria-live="polite">

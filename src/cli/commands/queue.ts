@@ -17,7 +17,7 @@ import {
 import { withTemporaryFile } from '../support/messages/source.ts'
 import { type Column, numbers, printRows, shortened, type ShowFlags, showFlags } from '../support/output.ts'
 import { escapeControls } from '../support/terminal.ts'
-import { ageText, bytesText, plural } from '../support/text.ts'
+import { bytesText, durationText, plural } from '../support/text.ts'
 
 /** `godwit sessions queue`: shows and changes the messages that wait for a client. */
 export function queueCommand(io: Io): Command {
@@ -101,7 +101,7 @@ const columns: readonly Column<QueueItem>[] = [
   shortened('TOPIC', ({ topic }) => topic),
   'qos',
   numbers('BYTES', ({ bytes }) => bytes, bytesText),
-  numbers('AGE', ({ ageSeconds }) => ageSeconds, ageText),
+  numbers('AGE', ({ ageSeconds }) => ageSeconds, durationText),
   { head: 'EXPIRES', plain: ({ expiresAt }) => expiresAt ?? '-' },
 ]
 

@@ -15,7 +15,7 @@ import { importFlags, type ImportFlags, importMessages, type ImportTarget } from
 import { type Column, numbers, printJson, shortened } from '../support/output.ts'
 import { withProgress } from '../support/progress.ts'
 import { escapeControls, escapeControlsInLines } from '../support/terminal.ts'
-import { ageText, bytesText, countText, plural } from '../support/text.ts'
+import { bytesText, countText, durationText, plural } from '../support/text.ts'
 
 /** `godwit retained`: shows and changes retained messages. */
 export function retainedCommand(io: Io): Command {
@@ -83,7 +83,7 @@ async function recordTenants(filter: string, flags: SearchFlags, io: Io): Promis
 const columns: readonly Column<RetainedItem>[] = [
   numbers('BYTES', ({ bytes }) => bytes, bytesText),
   'qos',
-  numbers('AGE', ({ ageSeconds }) => ageSeconds, ageText),
+  numbers('AGE', ({ ageSeconds }) => ageSeconds, durationText),
   { head: 'EXPIRES', plain: ({ expiresAt }) => expiresAt ?? '-' },
   shortened('CLIENT', ({ client }) => client),
 ]

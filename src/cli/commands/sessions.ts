@@ -22,7 +22,7 @@ import { CliError, Exit, interruptible, note, usageError, type Io } from '../sup
 import { numbers, printJson, printRecord, rowsText, shortened, type Column, pairColumns } from '../support/output.ts'
 import { withProgress } from '../support/progress.ts'
 import { escapeControls } from '../support/terminal.ts'
-import { ageText, bytesText, countText, plural, sum } from '../support/text.ts'
+import { bytesText, countText, durationText, plural, sum } from '../support/text.ts'
 import { queueCommand } from './queue.ts'
 
 /** `godwit sessions`: shows and changes the sessions of clients. */
@@ -91,7 +91,7 @@ const columns: readonly Column<SessionSummary>[] = [
   {
     head: 'SINCE',
     plain: ({ since }) => since,
-    shown: ({ since }) => ageText(Math.max(0, (Date.now() - Date.parse(since)) / 1000)),
+    shown: ({ since }) => durationText(Math.max(0, (Date.now() - Date.parse(since)) / 1000)),
   },
   shortened('USER', ({ user }) => user),
   { head: 'TENANT', plain: ({ tenant }) => tenant ?? '-' },

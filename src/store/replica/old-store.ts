@@ -7,6 +7,7 @@ import { attempt } from '../../base/util/attempt.ts'
 import { bytesOf, type Copy, ReplicaError } from './database.ts'
 import { type SealedList, sealedOf } from './sealed-files.ts'
 import { firstLsnOf, type WatchedDisk } from './watched-disk.ts'
+import { bytesText } from '../../base/util/quantities.ts'
 
 /**
  * The files that a restore must move aside instead of deleting them. If the store has data of its own, these are all files, so
@@ -38,14 +39,10 @@ export function filesToReuse(disk: WatchedDisk, copy: Copy, sharedEnd: Lsn): Sea
 
 /** @param keptBytes the size of the files that cannot be deleted for the copy */
 export function noSpaceError({ node, files }: Copy, availableBytes: number, keptBytes = 0): ReplicaError {
-  const sizes = `it needs ${sizeText(bytesOf(files))}, and ${sizeText(availableBytes)} are available`
+  const sizes = `it needs ${bytesText(bytesOf(files))}, and ${bytesText(Math.max(0, availableBytes))} are available`
   const kept =
-    keptBytes > 0 ? ` in addition to ${sizeText(keptBytes)} of old data with writes that the replica may lack` : ''
+    keptBytes > 0 ? ` in addition to ${bytesText(keptBytes)} of old data with writes that the replica may lack` : ''
   const remedy =
     'Free up space on that volume, or enlarge it. A "replaced" subdirectory of the data directory can be deleted'
   return new ReplicaError(`the replica of "${node}" does not fit into the data directory: ${sizes}${kept}. ${remedy}`)
-}
-
-function sizeText(bytes: number): string {
-  return `${(Math.max(0, bytes) / 2 ** 20).toFixed(1)} MiB`
 }

@@ -62,7 +62,9 @@ test('a node without space for its copy names the sizes, and leaves the copy to 
   site.crash('b')
   const { epoch } = site.database.rows.get('a')!
   a.disk.capacity = storeBytes / 4
-  expect(site.boot('a').exits).toEqual([expect.stringMatching(/needs 0\.1 MiB, and 0\.0 MiB are available\. Free/)])
+  expect(site.boot('a').exits).toEqual([
+    expect.stringMatching(/needs [\d.]+ KiB, and [\d.]+ (Ki)?B are available\. Free/),
+  ])
   expect([site.database.rows.get('a')!.epoch, a.folder.marker]).toEqual([epoch, undefined])
   site.boot('b')
   expect(receivedCount(site, 'b')).toBe(50)

@@ -1,7 +1,7 @@
 import type { VNode } from 'preact'
 import type { CommandItem } from '../../api/commands.ts'
 import { Card } from '../components/display.tsx'
-import { many, number, sum } from '../format.ts'
+import { number, plural, sum } from '../format.ts'
 import { statusCounts, statuses } from '../pages/commands.tsx'
 import { reachedIn, stageRows } from './stage-rows.ts'
 
@@ -12,7 +12,7 @@ export function Stages({ command: { stages = [], total, finished } }: { command:
   const largest = Math.max(...rows.map(({ size }) => size))
   const reached = (
     <span class="total">
-      {number(sum(rows, reachedIn))} of {many(total, 'device')} reached
+      {number(sum(rows, reachedIn))} of {plural(total, 'device')} reached
     </span>
   )
   return (
@@ -21,7 +21,7 @@ export function Stages({ command: { stages = [], total, finished } }: { command:
         {rows.map((row) => (
           <li key={row.label} aria-current={row.isLatest && !finished ? 'step' : undefined}>
             <b>{row.label}</b>
-            <span class="size">{many(row.size, 'device')}</span>
+            <span class="size">{plural(row.size, 'device')}</span>
             <div class="share" style={{ width: `${(100 * row.size) / largest}%` }}>
               {statuses
                 .filter((status) => row.statuses[status] > 0)

@@ -2,7 +2,7 @@ import type { ComponentChildren, VNode } from 'preact'
 import { useLayoutEffect, useRef, useState } from 'preact/hooks'
 import uPlot from 'uplot'
 import 'uplot/dist/uPlot.min.css'
-import { bytes, number, time, visible } from '../format.ts'
+import { bytesText, number, time, visible } from '../format.ts'
 import '../styles/charts.css'
 import { Card } from './display.tsx'
 
@@ -134,7 +134,7 @@ function optionsOf(
         ...axis,
         size: (_plot, labels: string[] | null) => 20 + 6 * Math.max(3, ...(labels ?? []).map(({ length }) => length)),
         space: 22,
-        incrs: format === bytes ? binarySteps : decimalSteps,
+        incrs: format === bytesText ? binarySteps : decimalSteps,
         values: (_plot, ticks) => ticks.map((value) => format(value)),
       },
     ],

@@ -3,7 +3,7 @@ import type { DestinationKind } from '../../api/destination-settings.ts'
 import type { SourceDetails } from '../../api/destinations.ts'
 import { api } from '../../api/index.ts'
 import { call } from '../api.ts'
-import { many, withLocalZone, words } from '../format.ts'
+import { plural, withLocalZone, words } from '../format.ts'
 import { useHasCluster } from '../in-use.ts'
 import { goTo, linkTo } from '../router.ts'
 import { Action } from './action.tsx'
@@ -148,8 +148,9 @@ export const positions = 'A position is earliest, latest, an offset or a local t
 
 export function DestinationActions({ kind, of }: { kind: DestinationKind; of: SourceDetails }): VNode {
   const { name } = of
-  const messages = many(of.messages, 'message')
-  const deleted = (answer: { messages: number }): string => `${many(answer.messages, 'message')} deleted from ${name}.`
+  const messages = plural(of.messages, 'message')
+  const deleted = (answer: { messages: number }): string =>
+    `${plural(answer.messages, 'message')} deleted from ${name}.`
   const change = async (values: Values): Promise<string> => {
     const { node } = await save(kind, name, values, of.settings.filter)
     const moves = values.node !== undefined && values.node !== node && node !== 'alone'
@@ -158,7 +159,7 @@ export function DestinationActions({ kind, of }: { kind: DestinationKind; of: So
   const remove = async (): Promise<string> => {
     const answer = await call(api[`${kind}s`].delete, { name })
     await goTo(linkTo('queues'))
-    return `The ${kind} ${name} was deleted with ${many(answer.messages, 'message')}.`
+    return `The ${kind} ${name} was deleted with ${plural(answer.messages, 'message')}.`
   }
   const isChangeable = of.origin !== 'configuration'
   return (

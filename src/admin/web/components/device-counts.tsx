@@ -1,7 +1,7 @@
 import type { VNode } from 'preact'
 import type { DeviceItem, DeviceSummary } from '../../api/devices.ts'
 import { api } from '../../api/index.ts'
-import { many, number, visible } from '../format.ts'
+import { number, plural, visible } from '../format.ts'
 import { useAnswer } from '../polling.ts'
 import { linkTo } from '../router.ts'
 import { Card, Empty, Loaded } from './display.tsx'
@@ -35,7 +35,7 @@ export function DeviceCounts({ title, filter, current, children }: CountsProps):
   const linkOf = (state?: DeviceState): string => linkTo('devices', { ...filter, state })
   const total = data && (
     <span class="total">
-      {many(data.total, 'device')}, {number(data.connected)} connected
+      {plural(data.total, 'device')}, {number(data.connected)} connected
     </span>
   )
   return (

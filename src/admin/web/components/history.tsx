@@ -1,13 +1,13 @@
 import type { VNode } from 'preact'
 import { useEffect, useState } from 'preact/hooks'
 import { api } from '../../api/index.ts'
-import { bytes, duration, time } from '../format.ts'
+import { bytesText, durationText, time } from '../format.ts'
 import { useAnswer } from '../polling.ts'
 import { Chart } from './chart.tsx'
 import { Problem } from './display.tsx'
 
 /** @param lines figures of `api.history.read`, by the name of their line */
-export type Panel = readonly [title: string, lines: Readonly<Record<string, string>>, format?: typeof bytes]
+export type Panel = readonly [title: string, lines: Readonly<Record<string, string>>, format?: typeof bytesText]
 
 const presets = new Map(Object.entries({ '5m': 300, '15m': 900, '1h': 3600, '6h': 21_600, '24h': 86_400 }))
 
@@ -24,7 +24,7 @@ export function History({ panels, source }: { panels: readonly Panel[]; source?:
     <>
       <div class="ranges">
         <span>
-          {time((last - seconds) * 1000)} to {time(last * 1000)} · a value each {duration(stepSeconds)}
+          {time((last - seconds) * 1000)} to {time(last * 1000)} · a value each {durationText(stepSeconds)}
           {unreachable ? ` · no history from node ${unreachable.join(', ')}` : ' · drag in a chart to zoom'}
         </span>
         <div role="group" aria-label="Time range">
@@ -77,7 +77,7 @@ function useRange(): [{ seconds: number; until?: number }, (fields: Record<strin
 
 const flow: Panel = ['Messages / s', { received: 'received', acknowledged: 'acknowledged', redelivered: 'redelivered' }]
 const consumers: Panel = ['Connected consumers', { consumers: 'consumers' }]
-const size: Panel = ['Stored size', { messages: 'bytes' }, bytes]
+const size: Panel = ['Stored size', { messages: 'bytes' }, bytesText]
 const sourcePanels = {
   queue: [flow, ['Backlog', { messages: 'messages', 'in flight': 'inFlight' }], consumers, size],
   stream: [flow, ['Backlog', { messages: 'messages', 'max consumer group lag': 'lag' }], consumers, size],

@@ -4,7 +4,7 @@ import { api } from '../../api/index.ts'
 import type { DeadLetterItem, WaitingLetters } from '../../api/stored-messages.ts'
 import { call } from '../api.ts'
 import { type Payload, plainText, readable } from '../explorer/payload.ts'
-import { bytes, many, visible } from '../format.ts'
+import { bytesText, plural, visible } from '../format.ts'
 import { useScope } from '../login.tsx'
 import type { Polled } from '../polling.ts'
 import { linkTo } from '../router.ts'
@@ -17,7 +17,7 @@ interface LinkProps {
 
 /** How many dead letters of a queue, a stream or an output wait, as a link to them. */
 export function LettersLink({ kind, of: { name, waitingLetters = 0, uncountedNodes } }: LinkProps): VNode {
-  const count = many(waitingLetters, 'letter')
+  const count = plural(waitingLetters, 'letter')
   return <a href={linkTo('dead-letters', { [kind]: name })}>{uncountedNodes ? `at least ${count}` : count}</a>
 }
 
@@ -41,9 +41,9 @@ export function LetterPayload({ letter: { id, node, bytes: size } }: { letter: D
   }, [isWanted, id, node])
   if (size === undefined) return <>–</>
   if (size === 0) return <span class="muted">empty</span>
-  if (!isAllowed) return <span class="muted">{bytes(size)}, requires the inspect scope</span>
+  if (!isAllowed) return <span class="muted">{bytesText(size)}, requires the inspect scope</span>
   if (error !== undefined) return <span class="muted">{visible(error)}</span>
-  if (!isWanted) return <button onClick={() => setShowsAll(true)}>Show {bytes(size)}</button>
+  if (!isWanted) return <button onClick={() => setShowsAll(true)}>Show {bytesText(size)}</button>
   if (data === undefined) return <span aria-busy="true">Loading…</span>
   const { payload = '', encoding } = readable(data)
   // The slice is longer than what is shown, so that the cut is marked, and a multiple of 4, as Base64 needs.

@@ -2,7 +2,7 @@ import type { ComponentChildren, VNode } from 'preact'
 import type { LiveEvent, LiveNode } from '../../api/dashboard.ts'
 import { naturalOrder } from '../../api/natural-order.ts'
 import { shownState } from '../../api/node-state.ts'
-import { bytes, duration } from '../format.ts'
+import { bytesText, durationText } from '../format.ts'
 import '../styles/overview.css'
 import { Badge, Card, Code } from './display.tsx'
 import { type Column, Table } from './table.tsx'
@@ -26,9 +26,9 @@ export const listenerColumn: Column<LiveNode> = {
 
 const shared: Column<LiveNode>[] = [
   { head: 'Version', cell: (row) => row.version },
-  { head: 'Uptime', cell: (row) => duration(row.uptimeSeconds), right: true },
+  { head: 'Uptime', cell: (row) => durationText(row.uptimeSeconds), right: true },
   { head: 'Clients', cell: (row) => row.clients, right: true },
-  { head: 'Memory', cell: (row) => bytes(row.residentBytes), right: true },
+  { head: 'Memory', cell: (row) => bytesText(row.residentBytes), right: true },
   { head: 'Disk', cell: ({ disk }) => disk && <Disk {...disk} /> },
 ]
 
@@ -88,7 +88,7 @@ function Disk({ freeBytes, totalBytes }: NonNullable<LiveNode['disk']>): VNode {
           <i style={{ width: `${100 * used}%`, background: used > 0.9 ? '#d64b3f' : undefined }} />
         </span>
       )}
-      {bytes(freeBytes)} free{totalBytes !== undefined && ` of ${bytes(totalBytes)}`}
+      {bytesText(freeBytes)} free{totalBytes !== undefined && ` of ${bytesText(totalBytes)}`}
     </span>
   )
 }

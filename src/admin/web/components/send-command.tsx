@@ -4,7 +4,7 @@ import type { CommandItem } from '../../api/commands.ts'
 import { api, type InputOf } from '../../api/index.ts'
 import { formatDuration } from '../../api/units.ts'
 import { call } from '../api.ts'
-import { many, number, visible } from '../format.ts'
+import { number, plural, visible } from '../format.ts'
 import { goTo, linkTo } from '../router.ts'
 import { Action } from './action.tsx'
 import { secondsOf } from './bulk.tsx'
@@ -52,7 +52,7 @@ export function SendCommand({ to, whom, earlier, label = 'Send command' }: SendP
     return (
       <>
         <p class="notice warn">
-          The command goes to <b>{many(total, 'device')}</b> ({number(connected)} connected). The topic for{' '}
+          The command goes to <b>{plural(total, 'device')}</b> ({number(connected)} connected). The topic for{' '}
           {visible(example.id, 120)} is <Code text={example.topic} />.
         </p>
         <Incomplete sentences={[...warnings, ...incomplete]} />
@@ -68,7 +68,7 @@ export function SendCommand({ to, whom, earlier, label = 'Send command' }: SendP
       throw new Error('The command was already sent with your earlier input. You can find it under Commands.')
     })
     await goTo(linkTo('command', { id, name }))
-    return [`The command for ${many(total, 'device')} was accepted.`, ...warnings].join(' ')
+    return [`The command for ${plural(total, 'device')} was accepted.`, ...warnings].join(' ')
   }
   return (
     <Action

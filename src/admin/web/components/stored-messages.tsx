@@ -3,7 +3,7 @@ import { useState } from 'preact/hooks'
 import type { DestinationKind } from '../../api/destination-settings.ts'
 import type { DestinationItem } from '../../api/destinations.ts'
 import { api } from '../../api/index.ts'
-import { bytes, offsetText, payloadText, time, withLocalZone } from '../format.ts'
+import { bytesText, offsetText, payloadText, time, withLocalZone } from '../format.ts'
 import { useScope } from '../login.tsx'
 import { Card, Code } from './display.tsx'
 import { Field, Form, type Values } from './form.tsx'
@@ -15,7 +15,7 @@ const columns: Column<DestinationItem>[] = [
   { head: 'Topic', cell: (row) => <Code text={row.topic} /> },
   { head: 'Payload', cell: (row) => <Code text={payloadText(row)} /> },
   { head: 'Publisher', cell: (row) => row.publisher?.client, wide: true },
-  { head: 'Size', cell: (row) => bytes(row.bytes), right: true },
+  { head: 'Size', cell: (row) => bytesText(row.bytes), right: true },
 ]
 
 interface MessagesProps {

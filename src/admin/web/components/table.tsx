@@ -2,7 +2,7 @@ import type { ComponentChildren, VNode } from 'preact'
 import { useState } from 'preact/hooks'
 import type { ApiRoute } from '../../api/index.ts'
 import type { SearchReport } from '../../api/pages.ts'
-import { many, number, visible } from '../format.ts'
+import { number, plural, visible } from '../format.ts'
 import { type Pace, useAnswer } from '../polling.ts'
 import { Empty, isOnlyNode, Loaded, shown } from './display.tsx'
 
@@ -164,11 +164,11 @@ function Untested({ unknownPublisher, unreadable, problem = '' }: SearchReport):
   return (
     <>
       {unknownPublisher > 0 && (
-        <p class="notice warn">Omitted: {many(unknownPublisher, 'message')} with an unknown publisher.</p>
+        <p class="notice warn">Omitted: {plural(unknownPublisher, 'message')} with an unknown publisher.</p>
       )}
       {unreadable > 0 && (
         <p class="notice warn">
-          Omitted: {many(unreadable, 'message')} that could not be evaluated: {visible(problem)}
+          Omitted: {plural(unreadable, 'message')} that could not be evaluated: {visible(problem)}
         </p>
       )}
     </>

@@ -4,7 +4,7 @@ import type { DeviceSummary } from '../../api/devices.ts'
 import { deviceStates } from '../components/device-counts.tsx'
 import { Select, type Values } from '../components/form.tsx'
 import { type Column, Table } from '../components/table.tsx'
-import { many, number, visible, words } from '../format.ts'
+import { number, plural, visible, words } from '../format.ts'
 import { useHasTenants } from '../in-use.ts'
 import { goTo, linkTo } from '../router.ts'
 
@@ -52,7 +52,7 @@ export function Breakdown({ query, attributes, summary: { by: rows, otherValues 
           No device matches.
         </Table>
       )}
-      {otherValues ? <p class="hint">Not shown: {many(otherValues, 'less common value')}.</p> : null}
+      {otherValues ? <p class="hint">Not shown: {plural(otherValues, 'less common value')}.</p> : null}
     </div>
   )
 }

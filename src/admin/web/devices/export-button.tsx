@@ -2,7 +2,7 @@ import type { VNode } from 'preact'
 import { useState } from 'preact/hooks'
 import type { api, InputOf } from '../../api/index.ts'
 import { toast } from '../components/toast.tsx'
-import { many, number } from '../format.ts'
+import { number, plural } from '../format.ts'
 
 export function ExportCsv({ search }: { search: InputOf<typeof api.devices.list> }): VNode {
   const [fetched, setFetched] = useState<number>()
@@ -11,7 +11,7 @@ export function ExportCsv({ search }: { search: InputOf<typeof api.devices.list>
     setFetched(0)
     try {
       const { count, incomplete } = await (await import('./csv-export.ts')).exportDevices(search, setFetched)
-      const text = [`Exported ${many(count, 'device')} to devices.csv.`, ...incomplete].join(' ')
+      const text = [`Exported ${plural(count, 'device')} to devices.csv.`, ...incomplete].join(' ')
       toast(text, incomplete.length > 0 ? 'warn' : 'good')
     } catch (fault) {
       toast(`The export failed. ${(fault as Error).message}`, 'bad')

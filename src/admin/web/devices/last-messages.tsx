@@ -10,7 +10,7 @@ import { Card, Code, Loaded, TopicLink } from '../components/display.tsx'
 import { Field, type Values } from '../components/form.tsx'
 import { Incomplete } from '../components/send-command.tsx'
 import { type Column, Table } from '../components/table.tsx'
-import { bytes, filtersText, payloadText, time } from '../format.ts'
+import { bytesText, filtersText, payloadText, time } from '../format.ts'
 import { useScope } from '../login.tsx'
 import type { Polled } from '../polling.ts'
 import { linkTo } from '../router.ts'
@@ -43,7 +43,7 @@ export function LastMessages({ device }: { device: DeviceItem }): VNode {
     { head: 'Topic', cell: (row) => <TopicLink topic={row.topic} tenant={device.tenant} /> },
     payload
       ? { head: 'Payload', cell: (row) => <Code text={payloadText(row)} /> }
-      : { head: 'Size', cell: (row) => bytes(row.bytes) },
+      : { head: 'Size', cell: (row) => bytesText(row.bytes) },
     { head: 'Publisher', cell: (row) => row.publisher?.client },
     { head: 'Stream', cell: ({ stream }) => <a href={linkTo('stream', { name: stream })}>{stream}</a> },
   ]

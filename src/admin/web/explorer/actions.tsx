@@ -4,7 +4,7 @@ import { call } from '../api.ts'
 import { Action } from '../components/action.tsx'
 import { Field, Select, type Values } from '../components/form.tsx'
 import { contentOf, PayloadFields } from '../components/payload-fields.tsx'
-import { many, visible } from '../format.ts'
+import { plural, visible } from '../format.ts'
 
 /** A topic as the clients of its tenant write it. */
 interface Named {
@@ -36,13 +36,13 @@ export function Publish({ topic, tenant, text }: Partial<Named> & { text?: strin
 export function DeleteRetained({ label, filter, tenant }: { label: string; filter: string; tenant?: string }): VNode {
   const preview = async (): Promise<string> => {
     const { total = 0 } = await call(api.retained.list, { filter, tenant, limit: 1 })
-    return `This deletes ${many(total, 'retained message')}.`
+    return `This deletes ${plural(total, 'retained message')}.`
   }
   const run = async (): Promise<string> => {
     let count = 0
     for await (const page of pagesOf((cursor?: string) => call(api.retained.deleteAll, { filter, tenant, cursor })))
       count += page.deleted
-    return `Deleted ${many(count, 'retained message')}.`
+    return `Deleted ${plural(count, 'retained message')}.`
   }
   const question = `Delete the retained messages that match ${filter}${ofTenant(tenant)}? Subscribers receive an empty message for each topic.`
   return <Action label={label} question={question} danger preview={preview} run={run} />

@@ -1,5 +1,5 @@
 import type { VNode } from 'preact'
-import { bytes, visible } from '../format.ts'
+import { bytesText, visible } from '../format.ts'
 import {
   changesOf,
   hexDump,
@@ -18,7 +18,7 @@ type Sized = Payload & { readonly bytes: number }
 /** A payload in one line. */
 export function Preview({ value }: { value: Sized }): VNode {
   if (value.payload === undefined || value.bytes === 0)
-    return <span class="muted">{value.bytes === 0 ? 'empty' : `(${bytes(value.bytes)})`}</span>
+    return <span class="muted">{value.bytes === 0 ? 'empty' : `(${bytesText(value.bytes)})`}</span>
   const { payload = '', encoding } = readable(value)
   const start = { encoding, payload: (metricsText(value) ?? payload).slice(0, 256) }
   return (
@@ -52,7 +52,7 @@ export function Formatted({ value, ...charting }: Charting & { value: Sized }): 
         <code>{payload === '' ? <span class="muted">empty</span> : lines}</code>
       </div>
       {(truncated === true || lines.length === mostLines) && (
-        <p class="notice warn">Only the start of the {bytes(value.bytes)} is shown.</p>
+        <p class="notice warn">Only the start of the {bytesText(value.bytes)} is shown.</p>
       )}
     </>
   )

@@ -8,7 +8,7 @@ import { call } from '../api.ts'
 import { Card, Empty, Loaded, Problem } from '../components/display.tsx'
 import { Field, Form, Select, singleFilter, TextArea, type Values } from '../components/form.tsx'
 import { toast } from '../components/toast.tsx'
-import { many, visible } from '../format.ts'
+import { plural, visible } from '../format.ts'
 import { useDebounced } from '../polling.ts'
 import { goTo, linkTo } from '../router.ts'
 import '../styles/outputs.css'
@@ -191,7 +191,7 @@ export function Editor({ draft, onChange, sampled, stored, removed }: EditorProp
             <p class="hint">
               {isMissing
                 ? 'The table does not exist yet.'
-                : `The table is missing ${many(missingColumns.length, 'column')}.`}{' '}
+                : `The table is missing ${plural(missingColumns.length, 'column')}.`}{' '}
               Saving runs this statement:
               <code class="lines">{visible(table.data.statement, 20_000)}</code>
               {isMissing &&
@@ -221,7 +221,7 @@ export function Editor({ draft, onChange, sampled, stored, removed }: EditorProp
               type="checkbox"
               name="resume"
               required
-              label={`Also send the ${many(removed.lagMessages, 'message')} of the removed output`}
+              label={`Also send the ${plural(removed.lagMessages, 'message')} of the removed output`}
             />
           )}
         </Form>

@@ -2,7 +2,7 @@ import type { VNode } from 'preact'
 import type { DraftPreview } from '../../api/stored-outputs.ts'
 import { Card, Empty } from '../components/display.tsx'
 import { verbatim } from '../components/form.tsx'
-import { many, visible } from '../format.ts'
+import { plural, visible } from '../format.ts'
 import { misfitOf, type PreviewRow, readsField, rowOf, typeIn } from './cells.ts'
 import { columnTypes, type DraftColumn, type Setting } from './draft.ts'
 
@@ -108,5 +108,5 @@ function missingNote(expression: string, messages: DraftPreview['messages']): st
   if (missing.length === 0) return undefined
   const { suggestion } = missing[0]!
   const advice = suggestion && missing.length === messages.length ? ` Did you mean ${suggestion}?` : ''
-  return `Missing in ${missing.length} of ${many(messages.length, 'message')}.${advice}`
+  return `Missing in ${missing.length} of ${plural(messages.length, 'message')}.${advice}`
 }

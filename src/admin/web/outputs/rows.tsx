@@ -6,7 +6,7 @@ import type { OutputSummary } from '../../api/outputs.ts'
 import type { DraftPreview } from '../../api/stored-outputs.ts'
 import { Card, Empty, Problem } from '../components/display.tsx'
 import { Table } from '../components/table.tsx'
-import { many, sum, visible } from '../format.ts'
+import { plural, sum, visible } from '../format.ts'
 import { useDebounced } from '../polling.ts'
 import { misfitOf, type PreviewRow, rowOf, typeIn } from './cells.ts'
 
@@ -85,14 +85,14 @@ export function DraftRows({ kind, columns, messages: converted }: DraftRowsProps
   return (
     <>
       <p class="hint">
-        {many(total, kind === 'postgres' ? 'row' : 'result')} from {many(messages.length, 'recent message')} of{' '}
-        {topics > 1 ? many(topics, 'topic') : <code>{visible(messages[0]!.topic)}</code>}
+        {plural(total, kind === 'postgres' ? 'row' : 'result')} from {plural(messages.length, 'recent message')} of{' '}
+        {topics > 1 ? plural(topics, 'topic') : <code>{visible(messages[0]!.topic)}</code>}
         {total > mostRows && `; ${mostRows} are shown`}.
         {kind !== 'bridge' && ' The output receives only messages that arrive after it is created.'}
       </p>
       {[...reasons].slice(0, mostReasons).map(([reason, count]) => (
         <p class="notice warn">
-          {many(count, 'message')} {visible(reason)}
+          {plural(count, 'message')} {visible(reason)}
         </p>
       ))}
       <Rows kind={kind} texts={messages.flatMap(({ preview }) => preview)} />
@@ -134,7 +134,7 @@ export function LatestRows({ output, follows }: { output: OutputSummary; follows
         <Empty>Waiting for the first message that the target confirms.</Empty>
       ) : (
         <p class="hint">
-          The target has confirmed {many(sent, 'message')}.
+          The target has confirmed {plural(sent, 'message')}.
           {texts.length > 0 &&
             ` ${left > 0 ? 'These are the latest, converted with the current settings.' : 'The list is no longer updated.'}`}
         </p>

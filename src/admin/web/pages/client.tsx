@@ -11,7 +11,7 @@ import { Badge, Card, Code, Facts, Loaded } from '../components/display.tsx'
 import { Events } from '../components/events.tsx'
 import { Field, Form, Select, type Values } from '../components/form.tsx'
 import { type Column, PagedTable, Table } from '../components/table.tsx'
-import { bytes, duration, many, number, payloadText, time, visible, words } from '../format.ts'
+import { bytesText, durationText, number, payloadText, plural, time, visible, words } from '../format.ts'
 import { useScope } from '../login.tsx'
 import { useAnswer } from '../polling.ts'
 import { linkTo, type PageProps } from '../router.ts'
@@ -36,7 +36,7 @@ const messageColumns: Column<QueueItem>[] = [
   { head: 'Topic', cell: (row) => <Code text={row.topic} /> },
   { head: 'Payload', cell: (row) => <Code text={payloadText(row)} /> },
   { head: 'QoS', cell: (row) => row.qos, right: true },
-  { head: 'Size', cell: (row) => (row.bytes !== undefined ? bytes(row.bytes) : undefined), right: true },
+  { head: 'Size', cell: (row) => (row.bytes !== undefined ? bytesText(row.bytes) : undefined), right: true },
 ]
 
 const checkColumns: Column<Check>[] = [
@@ -123,8 +123,8 @@ function Summary({ session, isOnDevicePage }: SessionProps): VNode {
     Address: session.address,
     Fingerprint: session.fingerprint,
     Protocol: connection && `MQTT ${connection.protocol}, ${connection.transport}`,
-    'Keep alive': connection && duration(connection.keepAliveSeconds),
-    'Session expiry': expirySeconds === null ? 'never' : duration(expirySeconds),
+    'Keep alive': connection && durationText(connection.keepAliveSeconds),
+    'Session expiry': expirySeconds === null ? 'never' : durationText(expirySeconds),
     Will: session.will?.topic,
     'In flight': `${number(session.inflight)} of ${number(limits.inflight)}`,
     Queued: queueUseText(session.queued, limits, 'queueMessages', number),
@@ -165,7 +165,7 @@ function Purge({ client: id, tenant, user }: SessionSummary): VNode {
       from = answer.next
     }
     return {
-      items: many(purged, 'queued message') + (inflight > 0 ? `, but not the ${number(inflight)} in flight,` : ''),
+      items: plural(purged, 'queued message') + (inflight > 0 ? `, but not the ${number(inflight)} in flight,` : ''),
     }
   }
   return (

@@ -8,7 +8,7 @@ import { Bulk, secondsOf } from '../components/bulk.tsx'
 import { Badge, Card, ClientLink } from '../components/display.tsx'
 import { Field, Form, patternOf, Select, type Values } from '../components/form.tsx'
 import { type Column, type Order, PagedTable } from '../components/table.tsx'
-import { bytes, many, sum, time } from '../format.ts'
+import { bytesText, plural, sum, time } from '../format.ts'
 import { goTo, linkTo } from '../router.ts'
 
 const columns: Column<SessionSummary>[] = [
@@ -21,7 +21,7 @@ const columns: Column<SessionSummary>[] = [
   { head: 'Subscriptions', cell: (row) => row.subscriptions, sort: 'subscriptions', right: true, wide: true },
   { head: 'In flight', cell: (row) => row.inflight, sort: 'inflight', right: true, wide: true },
   { head: 'Queued', cell: (row) => row.queued, sort: 'queued', right: true },
-  { head: 'Size', cell: (row) => bytes(row.totalBytes ?? row.bytes), sort: 'bytes', right: true, wide: true },
+  { head: 'Size', cell: (row) => bytesText(row.totalBytes ?? row.bytes), sort: 'bytes', right: true, wide: true },
   {
     head: 'Action',
     cell: (row) => (row.state === 'online' ? <Disconnect {...row} /> : <DeleteSession {...row} />),
@@ -82,7 +82,7 @@ export function DeleteSession({ client, tenant, user, state, stays }: SessionSum
   const run = async (): Promise<string> => {
     const { queued, inflight } = await call(api.sessions.delete, { id: client, tenant, user })
     if (!stays) await goTo(linkTo('clients'))
-    return `The session of ${client} was deleted with ${many(queued + inflight, 'message')}.`
+    return `The session of ${client} was deleted with ${plural(queued + inflight, 'message')}.`
   }
   const effect = state === 'online' ? 'The client is disconnected. ' : ''
   const question = `Delete the session of ${client}, including its subscriptions and messages? ${effect}This cannot be undone.`
@@ -93,7 +93,7 @@ function ManySessions(): VNode {
   const disconnect = async ({ client = '*', user }: Values, dryRun: boolean) => {
     const { nodes, unreachable } = await call(api.sessions.disconnectAll, { client, user, dryRun })
     return {
-      items: many(
+      items: plural(
         sum(nodes, (node) => node.sessions),
         'client',
       ),
@@ -109,7 +109,7 @@ function ManySessions(): VNode {
     } as const
     const { nodes, unreachable } = await call(api.sessions.deleteAll, { ...filters, dryRun })
     const [sessions, messages] = [sum(nodes, (node) => node.sessions), sum(nodes, (node) => node.messages)]
-    return { items: `${many(sessions, 'session')} with ${many(messages, 'message')}`, unreachable }
+    return { items: `${plural(sessions, 'session')} with ${plural(messages, 'message')}`, unreachable }
   }
   const fields = (
     <>

@@ -9,7 +9,7 @@ import { Badge, Card, Loaded } from '../components/display.tsx'
 import { Field, type Values } from '../components/form.tsx'
 import { Nodes } from '../components/nodes.tsx'
 import { type Column, Table } from '../components/table.tsx'
-import { bytes, many, sum, visible } from '../format.ts'
+import { bytesText, plural, sum, visible } from '../format.ts'
 import { useLive } from '../live.tsx'
 import { useAnswer } from '../polling.ts'
 import type { PageProps } from '../router.ts'
@@ -29,7 +29,7 @@ const linkColumns: Column<LiveLink & { from: string }>[] = [
   { head: 'Connected', cell: (row) => row.up },
   { head: 'Messages / s', cell: (row) => row.messagesOut, right: true },
   { head: 'Lag, messages', cell: (row) => row.queueMessages, right: true },
-  { head: 'Lag, size', cell: (row) => bytes(row.queueBytes), right: true },
+  { head: 'Lag, size', cell: (row) => bytesText(row.queueBytes), right: true },
 ]
 
 const replicaColumns: Column<ReplicaReport & { node: string }>[] = [
@@ -38,7 +38,7 @@ const replicaColumns: Column<ReplicaReport & { node: string }>[] = [
   { head: 'Stands in for', cell: (row) => row.standIns.join(', ') },
   { head: 'Last error', cell: (row) => row.lastFault },
   { head: 'Commits', cell: (row) => row.commits, right: true },
-  { head: 'Lag', cell: (row) => bytes(row.missingBytes), right: true },
+  { head: 'Lag', cell: (row) => bytesText(row.missingBytes), right: true },
   { head: 'Action', cell: ({ node }) => <Rebuild node={node} />, right: true },
 ]
 
@@ -95,7 +95,7 @@ function Unbalanced(): VNode {
     <>
       {unbalanced.map(({ node, partitions }) => (
         <div key={node} class="notice warn">
-          Node {node} has {many(partitions, 'partition')} fewer than its fair share. Run{' '}
+          Node {node} has {plural(partitions, 'partition')} fewer than its fair share. Run{' '}
           <code>godwit cluster rebalance</code>.
         </div>
       ))}
@@ -106,7 +106,7 @@ function Unbalanced(): VNode {
 function Evict({ node }: { node: string }): VNode {
   const run = async (): Promise<string> => {
     const { lost, kept = 0 } = await call(api.cluster.evict, { node })
-    return `Node ${node} was evicted, and its data was abandoned. This node kept ${many(kept, 'message')} for its subscribers, and dropped ${many(lost.messages, 'message')}; the alarm "dropped" also counts the losses of the other nodes.`
+    return `Node ${node} was evicted, and its data was abandoned. This node kept ${plural(kept, 'message')} for its subscribers, and dropped ${plural(lost.messages, 'message')}; the alarm "dropped" also counts the losses of the other nodes.`
   }
   const question = `Permanently remove node ${node} from the cluster? Messages queued for it on other nodes are kept until their recipients return, or become dead letters.`
   const preview = async (): Promise<VNode> => {
@@ -144,8 +144,9 @@ function Drain({ node }: { node: string }): VNode {
       unmoved = sources,
     } = await call(api.cluster.drain, { clientsPerSecond: Number(rate), node })
     const messages = sum(waiting, (queue) => queue.messages)
-    if (remaining + messages + unmoved.length === 0) return `Node ${node} was drained: ${many(moved, 'session')} moved.`
-    const rest = [many(remaining, 'session'), `${many(messages, 'message')} for other nodes`, ...unmoved]
+    if (remaining + messages + unmoved.length === 0)
+      return `Node ${node} was drained: ${plural(moved, 'session')} moved.`
+    const rest = [plural(remaining, 'session'), `${plural(messages, 'message')} for other nodes`, ...unmoved]
     throw new Error(`Node ${node} has not left the cluster. It still holds ${rest.join(', ')}.`)
   }
   return (

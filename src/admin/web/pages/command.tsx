@@ -10,7 +10,7 @@ import { Badge, Card, Code, Facts, Loaded } from '../components/display.tsx'
 import { Incomplete, SendCommand } from '../components/send-command.tsx'
 import { StateBar } from '../components/state-bar.tsx'
 import { type Column, PagedTable } from '../components/table.tsx'
-import { many, number, payloadText, time, visible, words } from '../format.ts'
+import { number, payloadText, plural, time, visible, words } from '../format.ts'
 import { useLive } from '../live.tsx'
 import { useAnswer } from '../polling.ts'
 import { linkTo, type PageProps } from '../router.ts'
@@ -71,7 +71,7 @@ function Summary({ command }: { command: CommandItem }): VNode {
           primary
           question={
             stopped
-              ? `This rollout stopped after ${many(command.statuses.failed, 'failure')}. Resume it with the same settings? Failed devices are not retried.`
+              ? `This rollout stopped after ${plural(command.statuses.failed, 'failure')}. Resume it with the same settings? Failed devices are not retried.`
               : paused
                 ? 'Resume sending to the remaining devices?'
                 : 'Continue without waiting for the devices whose outcome is unknown? The update may have broken them.'
@@ -130,7 +130,7 @@ function Summary({ command }: { command: CommandItem }): VNode {
           submit="Stop sending"
           scope="command"
           danger
-          question={`Cancel the command for ${many(results.open, 'open recipient')}? A device that already has it can still execute it.`}
+          question={`Cancel the command for ${plural(results.open, 'open recipient')}? A device that already has it can still execute it.`}
           run={() => call(api.commands.cancel, { id }).then(() => 'The command was cancelled.')}
         />
       )}

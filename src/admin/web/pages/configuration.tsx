@@ -7,7 +7,7 @@ import { Action } from '../components/action.tsx'
 import { Card, Code, Loaded } from '../components/display.tsx'
 import { Field, Form } from '../components/form.tsx'
 import { type Column, Table } from '../components/table.tsx'
-import { bytes, duration, many, visible } from '../format.ts'
+import { bytesText, durationText, plural, visible } from '../format.ts'
 import { useAnswer } from '../polling.ts'
 import type { PageProps } from '../router.ts'
 
@@ -80,8 +80,8 @@ function valueOf(key: string, value: unknown): VNode {
 function withUnit(key: string, value: number): string {
   const name = key.slice(key.lastIndexOf('.') + 1)
   const rate = /perSecond$/i.test(name) ? '/s' : ''
-  if (/bytes/i.test(name)) return bytes(value) + rate
-  if (/seconds$/i.test(name)) return value < 120 ? `${value} s` : `${value} s (${duration(value)})`
+  if (/bytes/i.test(name)) return bytesText(value) + rate
+  if (/seconds$/i.test(name)) return value < 120 ? `${value} s` : `${value} s (${durationText(value)})`
   if (name.endsWith('Ms')) return `${value} ms`
   return /percent$/i.test(name) ? `${value} %` : value + rate
 }
@@ -103,13 +103,13 @@ async function preview(): Promise<VNode> {
       ))}
       {deleted && (
         <p class="notice warn">
-          A reload removes {many(deleted.users, 'user')}, with {many(deleted.sessions, 'session')} on this node:{' '}
+          A reload removes {plural(deleted.users, 'user')}, with {plural(deleted.sessions, 'session')} on this node:{' '}
           {deleted.names.join(', ')}. Users who return within a week with the same password hash keep their sessions.
         </p>
       )}
       {disconnected + subscriptions > 0 && (
         <p class="notice warn">
-          A reload disconnects {many(disconnected, 'client')} and ends {many(subscriptions, 'subscription')}.
+          A reload disconnects {plural(disconnected, 'client')} and ends {plural(subscriptions, 'subscription')}.
         </p>
       )}
       <Table columns={changeColumns} rows={rows}>
@@ -121,7 +121,7 @@ async function preview(): Promise<VNode> {
 
 async function reload(): Promise<string> {
   const { changes, restart, disconnected, deleted, warnings = [] } = await call(api.config.reload, {})
-  const users = deleted ? `, ${many(deleted.users, 'user')} removed` : ''
+  const users = deleted ? `, ${plural(deleted.users, 'user')} removed` : ''
   const rest = restart.length > 0 ? ` A restart is required for ${restart.map(({ key }) => key).join(', ')}.` : ''
-  return `Reloaded: ${many(changes.length, 'setting')} changed${users}, ${many(disconnected, 'client')} disconnected.${rest}${warnings.map((one) => ` Warning: ${one}.`).join('')}`
+  return `Reloaded: ${plural(changes.length, 'setting')} changed${users}, ${plural(disconnected, 'client')} disconnected.${rest}${warnings.map((one) => ` Warning: ${one}.`).join('')}`
 }

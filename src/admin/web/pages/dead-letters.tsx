@@ -9,7 +9,7 @@ import { Card, ClientLink, TopicLink } from '../components/display.tsx'
 import { Field, Form, Select, type Values } from '../components/form.tsx'
 import { LetterPayload } from '../components/letters.tsx'
 import { type Column, PagedTable } from '../components/table.tsx'
-import { many, number, time, visible, words } from '../format.ts'
+import { number, plural, time, visible, words } from '../format.ts'
 import { useAnswer } from '../polling.ts'
 import { goTo, linkTo, type PageProps } from '../router.ts'
 import { isUnpublished, replayOne } from '../../api/resend.ts'
@@ -104,7 +104,7 @@ function queryOf({ source = '', ...others }: Values): Values {
 }
 
 function waitingText({ waiting, sources }: LetterTotals, query: Values): string {
-  const total = `${many(waiting, 'dead letter')} ${waiting === 1 ? 'is' : 'are'} waiting`
+  const total = `${plural(waiting, 'dead letter')} ${waiting === 1 ? 'is' : 'are'} waiting`
   const chosen = sources.find(({ source }) => source === sourceOf(query))
   return chosen ? `${total} in total, ${number(chosen.waiting)} of them for ${chosen.source}.` : `${total} in total.`
 }
@@ -154,14 +154,14 @@ function ManyLetters({ filterFields }: { filterFields: VNode }): VNode {
       dryRun,
     })
     return {
-      items: many(messages, 'dead letter'),
+      items: plural(messages, 'dead letter'),
       unreachable,
       problem: remaining > 0 ? `${remaining} could not be sent and were kept: ${problem}` : undefined,
     }
   }
   const removeAll = async (values: Values, dryRun: boolean) => {
     const { messages, unreachable } = await call(api.deadLetters.deleteAll, { ...selected(values), dryRun })
-    return { items: many(messages, 'dead letter'), unreachable }
+    return { items: plural(messages, 'dead letter'), unreachable }
   }
   const fields = (
     <>

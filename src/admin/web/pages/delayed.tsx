@@ -7,7 +7,7 @@ import { Bulk, secondsOf, selection } from '../components/bulk.tsx'
 import { Card, Code } from '../components/display.tsx'
 import { Field, TextArea, type Values } from '../components/form.tsx'
 import { type Column, PagedTable } from '../components/table.tsx'
-import { bytes, many, time } from '../format.ts'
+import { bytesText, plural, time } from '../format.ts'
 
 const columns: Column<DelayedItem>[] = [
   { head: 'Topic', cell: (row) => <Code text={row.topic} /> },
@@ -15,7 +15,7 @@ const columns: Column<DelayedItem>[] = [
   { head: 'Node', cell: (row) => row.node },
   { head: 'Retain', cell: (row) => row.retain, wide: true },
   { head: 'QoS', cell: (row) => row.qos, right: true, wide: true },
-  { head: 'Size', cell: (row) => (row.bytes !== undefined ? bytes(row.bytes) : undefined), right: true },
+  { head: 'Size', cell: (row) => (row.bytes !== undefined ? bytesText(row.bytes) : undefined), right: true },
   {
     head: 'Action',
     right: true,
@@ -65,7 +65,7 @@ export function Delayed(): VNode {
 
 async function removeAll({ filter, client }: Values, dryRun: boolean) {
   const { messages, unreachable } = await call(api.delayed.deleteAll, { ...selection({ filter, client }), dryRun })
-  return { items: many(messages, 'delayed message'), unreachable }
+  return { items: plural(messages, 'delayed message'), unreachable }
 }
 
 async function schedule({ topic, delay, payload = '' }: Values): Promise<string> {

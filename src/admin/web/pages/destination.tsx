@@ -18,7 +18,7 @@ import { SourceCharts } from '../components/history.tsx'
 import { LettersLink } from '../components/letters.tsx'
 import { StoredMessages } from '../components/stored-messages.tsx'
 import { type Column, PagedTable, Table } from '../components/table.tsx'
-import { atLeast, bytes, lacksMessages, many, offsetText, withLocalZone, filtersText } from '../format.ts'
+import { atLeast, bytesText, filtersText, lacksMessages, offsetText, plural, withLocalZone } from '../format.ts'
 import { useAnswer } from '../polling.ts'
 import type { PageProps } from '../router.ts'
 
@@ -117,7 +117,7 @@ function Summary({ kind, amqp, ...destination }: SourceSummary & { kind: Destina
       ...(amqp.policy && { Policy: <Code text={JSON.stringify(amqp.policy)} /> }),
     }),
     Messages: atLeast(destination.messages, lacksMessages(destination)),
-    Size: bytes(destination.bytes),
+    Size: bytesText(destination.bytes),
     Received: destination.received,
     'Acknowledged since start or move': destination.acknowledged,
     'Redelivered since start or move': destination.redelivered,
@@ -129,10 +129,10 @@ function Summary({ kind, amqp, ...destination }: SourceSummary & { kind: Destina
 function Replay({ name }: { name: string }): VNode {
   const run = async ({ client = '', since = '' }: Values): Promise<string> => {
     const { messages, problem } = await call(api.streams.replay, { name, client, since: withLocalZone(since) })
-    if (problem !== undefined) throw new Error(`The replay stopped after ${many(messages, 'message')}: ${problem}`)
+    if (problem !== undefined) throw new Error(`The replay stopped after ${plural(messages, 'message')}: ${problem}`)
     if (messages === 0)
       return `Nothing was replayed: no message from that position onward matches a subscription of ${client}.`
-    return `Replayed ${many(messages, 'message')} to ${client}.`
+    return `Replayed ${plural(messages, 'message')} to ${client}.`
   }
   return (
     <Action

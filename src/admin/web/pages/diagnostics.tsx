@@ -11,7 +11,7 @@ import { Badge, Card, ClientLink, Code, Loaded } from '../components/display.tsx
 import { Events } from '../components/events.tsx'
 import { Field, Form, Select, type Values } from '../components/form.tsx'
 import { type Column, PagedTable, Table } from '../components/table.tsx'
-import { bytes, duration, time, words } from '../format.ts'
+import { bytesText, durationText, time, words } from '../format.ts'
 import { usePolling } from '../polling.ts'
 import type { PageProps } from '../router.ts'
 
@@ -26,10 +26,10 @@ const stepColumns: Column<TraceStepRecord>[] = [
 
 const slowColumns: Column<SlowClient>[] = [
   { head: 'Client', cell: (row) => <ClientLink {...row} /> },
-  { head: 'Unacknowledged for', cell: (row) => duration(row.unacknowledgedSeconds), right: true },
+  { head: 'Unacknowledged for', cell: (row) => durationText(row.unacknowledgedSeconds), right: true },
   { head: 'In flight', cell: (row) => `${row.inFlight} of ${row.window}`, right: true },
   { head: 'Queued', cell: (row) => row.queued, right: true },
-  { head: 'Unsent', cell: (row) => bytes(row.unsentBytes), right: true },
+  { head: 'Unsent', cell: (row) => bytesText(row.unsentBytes), right: true },
 ]
 
 type Target = Pick<InputOf<typeof api.traces.start>, 'kind' | 'value'>

@@ -11,7 +11,7 @@ import { Field, type Values } from '../components/form.tsx'
 import { SourceCharts } from '../components/history.tsx'
 import { LettersLink } from '../components/letters.tsx'
 import { type Column, PagedTable, Table } from '../components/table.tsx'
-import { bytes, duration, many, visible, withLocalZone, words, filtersText } from '../format.ts'
+import { bytesText, durationText, filtersText, plural, visible, withLocalZone, words } from '../format.ts'
 import { useScope } from '../login.tsx'
 import { NewFields } from '../outputs/new-fields.tsx'
 import { LatestRows } from '../outputs/rows.tsx'
@@ -93,8 +93,8 @@ function factsOf(output: OutputSummary) {
     'Defined in':
       output.state === 'removed' ? undefined : output.isStored ? 'the built-in database' : 'a file (read-only)',
     Offset: String(output.offset),
-    Lag: many(output.lagMessages, 'message'),
-    Size: bytes(output.lagBytes) + (maxBytes === undefined ? '' : ` of ${bytes(maxBytes)}`),
+    Lag: plural(output.lagMessages, 'message'),
+    Size: bytesText(output.lagBytes) + (maxBytes === undefined ? '' : ` of ${bytesText(maxBytes)}`),
     Oldest: oldest(output),
     Sent: output.sent,
     Skipped: output.skipped,
@@ -116,7 +116,7 @@ function State({ state, isFull }: OutputSummary): VNode {
 }
 
 function oldest({ lagMessages, lagSeconds }: OutputSummary): string | undefined {
-  return lagMessages === 0 ? undefined : duration(lagSeconds)
+  return lagMessages === 0 ? undefined : durationText(lagSeconds)
 }
 
 /** A time does not show whether it is before or after the oldest unsent message. */
@@ -138,7 +138,7 @@ function Controls({ name, state, stream, isStored }: OutputSummary): VNode {
     const position = withLocalZone(to)
     if (!/^(earliest|latest|\d+)$/i.test(to.trim())) await refuseSkipping(name, position)
     const { offset, skippedUnsent } = await call(api.outputs.rewind, { name, to: position })
-    return `${name} resumes at offset ${offset}.${skippedUnsent ? ` It has skipped ${many(skippedUnsent, 'unsent message')}.` : ''}`
+    return `${name} resumes at offset ${offset}.${skippedUnsent ? ` It has skipped ${plural(skippedUnsent, 'unsent message')}.` : ''}`
   }
   return (
     <>
@@ -173,7 +173,7 @@ function RewindPosition({ name }: { name: string }): VNode {
   return (
     <>
       <Field label="Position" name="to" required onInput={({ currentTarget }) => setTo(currentTarget.value.trim())} />
-      <div aria-live="polite">{data && !isPending && <p class="notice warn">{rewindText(data, many)}</p>}</div>
+      <div aria-live="polite">{data && !isPending && <p class="notice warn">{rewindText(data, plural)}</p>}</div>
     </>
   )
 }
@@ -183,7 +183,7 @@ function RemoveStored({ name }: { name: string }): VNode {
     // This page would ask for an output that is gone.
     await goTo(linkTo('outputs'))
     const { unsent, warning } = await call(api.storedOutputs.remove, { name })
-    const kept = unsent > 0 ? ` It keeps ${many(unsent, 'unsent message')} until you delete it.` : ''
+    const kept = unsent > 0 ? ` It keeps ${plural(unsent, 'unsent message')} until you delete it.` : ''
     return `${name} was removed.${kept}${warning === undefined ? '' : ` Warning: ${warning}`}`
   }
   const question = `Remove ${name}? It stops receiving messages. Data that it already sent remains at the target.`
@@ -194,8 +194,8 @@ function DeleteBuffer({ name, lagMessages }: OutputSummary): VNode {
   const remove = async (): Promise<string> => {
     const { messages } = await call(api.outputs.delete, { name })
     await goTo(linkTo('outputs'))
-    return `${name} was deleted with ${many(messages, 'unsent message')}.`
+    return `${name} was deleted with ${plural(messages, 'unsent message')}.`
   }
-  const question = `Delete ${name} with ${many(lagMessages, 'unsent message')}? This cannot be undone.`
+  const question = `Delete ${name} with ${plural(lagMessages, 'unsent message')}? This cannot be undone.`
   return <Action label="Delete" danger question={question} run={remove} />
 }

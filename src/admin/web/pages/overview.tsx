@@ -7,7 +7,7 @@ import { Card, Facts, Loaded } from '../components/display.tsx'
 import { History, type Panel } from '../components/history.tsx'
 import { listenerColumn, Nodes } from '../components/nodes.tsx'
 import { type Column, Table } from '../components/table.tsx'
-import { bytes, many, number, sum, words } from '../format.ts'
+import { bytesText, number, plural, sum, words } from '../format.ts'
 import { useLive } from '../live.tsx'
 import { linkTo } from '../router.ts'
 import '../styles/overview.css'
@@ -19,11 +19,11 @@ const panels: readonly Panel[] = [
   ['Messages / s', { in: 'messagesIn', out: 'messagesOut' }],
   ['Drops / s', { 'dropped copies': 'dropped', 'rejected messages': 'refused' }],
   ['Connections', { clients: 'clients', sessions: 'sessions' }],
-  ['Traffic / s', { in: 'bytesIn', out: 'bytesOut' }, bytes],
+  ['Traffic / s', { in: 'bytesIn', out: 'bytesOut' }, bytesText],
   ['Queued for clients', { messages: 'queued' }],
   ['Commit latency, ms', { mean: 'commitMeanMs', p99: 'commitP99Ms' }],
   ['Event loop delay, ms', { max: 'delayMaxMs' }],
-  ['Memory', { resident: 'residentBytes' }, bytes],
+  ['Memory', { resident: 'residentBytes' }, bytesText],
 ]
 
 export function Overview(): VNode {
@@ -78,8 +78,8 @@ function Letters({ nodes }: OfNodes): VNode | null {
   const waiting = sum(nodes, (node) => node.waitingLetters ?? 0)
   return waiting === 0 ? null : (
     <p class="notice warn">
-      <a href={linkTo('dead-letters')}>{many(waiting, 'dead letter')}</a> {waiting === 1 ? 'waits' : 'wait'} for replay
-      or removal.
+      <a href={linkTo('dead-letters')}>{plural(waiting, 'dead letter')}</a> {waiting === 1 ? 'waits' : 'wait'} for
+      replay or removal.
     </p>
   )
 }
@@ -89,8 +89,8 @@ function Forwarding({ nodes }: OfNodes): VNode | null {
   const waiting = sum(nodes, ({ forwarding }) => forwarding?.waiting ?? 0)
   const dropped = sum(nodes, ({ forwarding }) => forwarding?.dropped ?? 0)
   const counts = [
-    ...(waiting > 0 ? [`${many(waiting, 'message')} waiting for unreachable nodes`] : []),
-    ...(dropped > 0 ? [`${many(dropped, 'message')} for other nodes dropped since the start`] : []),
+    ...(waiting > 0 ? [`${plural(waiting, 'message')} waiting for unreachable nodes`] : []),
+    ...(dropped > 0 ? [`${plural(dropped, 'message')} for other nodes dropped since the start`] : []),
   ]
   return counts.length === 0 ? null : <p class="notice warn">Not included: {counts.join(', and ')}.</p>
 }

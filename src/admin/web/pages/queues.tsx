@@ -6,7 +6,7 @@ import { Create } from '../components/destination-actions.tsx'
 import { Badge, Card, Code } from '../components/display.tsx'
 import { LettersLink } from '../components/letters.tsx'
 import { type Column, PagedTable } from '../components/table.tsx'
-import { atLeast, bytes, lacksMessages, many, visible, filtersText } from '../format.ts'
+import { atLeast, bytesText, filtersText, lacksMessages, plural, visible } from '../format.ts'
 import { linkTo } from '../router.ts'
 
 const destinationColumns = (kind: DestinationKind): Column<SourceSummary>[] => [
@@ -20,13 +20,13 @@ const destinationColumns = (kind: DestinationKind): Column<SourceSummary>[] => [
   {
     head: 'Filter',
     cell: (row) =>
-      row.bindingCount ? many(row.bindingCount, 'binding') : <Code text={filtersText(row.filters ?? [row.filter])} />,
+      row.bindingCount ? plural(row.bindingCount, 'binding') : <Code text={filtersText(row.filters ?? [row.filter])} />,
   },
   { head: 'Node', cell: (row) => (row.hasOneCopy ? `${row.node} (one copy, no replica)` : row.node) },
   { head: 'Consumers', cell: (row) => row.consumers, right: true },
   { head: 'In flight', cell: (row) => row.inFlight, right: true, wide: true },
   { head: 'Messages', cell: (row) => atLeast(row.messages, lacksMessages(row)), right: true },
-  { head: 'Size', cell: (row) => bytes(row.bytes), right: true },
+  { head: 'Size', cell: (row) => bytesText(row.bytes), right: true },
   { head: 'Dead letters', cell: (row) => <LettersLink kind={kind} of={row} />, right: true },
 ]
 

@@ -7,7 +7,7 @@ import { type Column, PagedTable } from '../components/table.tsx'
 import { TenantField } from '../components/tenant-field.tsx'
 import { DeleteRetained } from '../explorer/actions.tsx'
 import { Preview } from '../explorer/value-view.tsx'
-import { bytes, duration } from '../format.ts'
+import { bytesText, durationText } from '../format.ts'
 import { useScope } from '../login.tsx'
 import { goTo, linkTo, type PageProps } from '../router.ts'
 import '../styles/explorer.css'
@@ -16,9 +16,9 @@ const columns: Column<RetainedItem>[] = [
   { head: 'Topic', cell: ({ topic, tenant }) => <TopicLink topic={topic} tenant={tenant} /> },
   { head: 'Payload', cell: (row) => <Preview value={row} /> },
   { head: 'Publisher', cell: ({ client = '', tenant }) => <ClientLink client={client} tenant={tenant} />, wide: true },
-  { head: 'Age', cell: (row) => duration(row.ageSeconds), right: true },
+  { head: 'Age', cell: (row) => durationText(row.ageSeconds), right: true },
   { head: 'QoS', cell: (row) => row.qos, right: true, wide: true },
-  { head: 'Size', cell: (row) => bytes(row.bytes), right: true },
+  { head: 'Size', cell: (row) => bytesText(row.bytes), right: true },
   {
     head: 'Action',
     cell: ({ topic, tenant }) => <DeleteRetained label="Delete" filter={topic} tenant={tenant} />,

@@ -19,7 +19,7 @@ import {
   useStored,
   type Value,
 } from '../explorer/values.ts'
-import { bytes, duration, many, time, visible } from '../format.ts'
+import { bytesText, durationText, plural, time, visible } from '../format.ts'
 import { useScope } from '../login.tsx'
 import { useAnswer, usePolling } from '../polling.ts'
 import { linkTo, type PageProps } from '../router.ts'
@@ -93,7 +93,7 @@ function Explored({ name, query }: PageProps & { name: string }): VNode {
           </Card>
           {retained && !value?.retain && (
             <Card title="Retained message" actions={<button onClick={() => select(retained)}>Show</button>}>
-              <Facts of={{ Value: <Preview value={retained} />, Age: duration(retained.ageSeconds) }} />
+              <Facts of={{ Value: <Preview value={retained} />, Age: durationText(retained.ageSeconds) }} />
             </Card>
           )}
           <Card title="Publishers">
@@ -118,7 +118,7 @@ function Explored({ name, query }: PageProps & { name: string }): VNode {
           >
             {stream !== undefined && (
               <p class="hint">
-                {many(values.length, 'value')}, with history from the stream{' '}
+                {plural(values.length, 'value')}, with history from the stream{' '}
                 <a href={linkTo('stream', { name: stream })}>{visible(stream)}</a>.
               </p>
             )}
@@ -145,7 +145,7 @@ function factsOf({ at, client, qos, retain, format, bytes: size, properties = {}
     Time: time(at),
     Publisher: client && <ClientLink client={client} tenant={tenant} />,
     Delivery: `QoS ${qos}${retain ? ', retained' : ''}`,
-    Size: bytes(size),
+    Size: bytesText(size),
     ...(format && { Format: format }),
     ...(contentType && { 'Content type': contentType }),
     ...(responseTopic && { 'Response topic': responseTopic }),

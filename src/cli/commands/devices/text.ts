@@ -3,12 +3,12 @@ import type { DeviceItem, DeviceSummary } from '../../../admin/api/devices.ts'
 import { whyOf } from '../../../admin/api/device-csv.ts'
 import { type DeviceState, deviceStates } from '../../../fleet/devices/states.ts'
 import { type Column, identifiers, numbers, shortened } from '../../support/output.ts'
-import { ageText, plural } from '../../support/text.ts'
+import { durationText, plural } from '../../support/text.ts'
 
 // How `godwit devices` shows devices and their counts.
 
 function agoText(time: string): string {
-  return `${ageText(Math.max(0, (Date.now() - Date.parse(time)) / 1000))} ago`
+  return `${durationText(Math.max(0, (Date.now() - Date.parse(time)) / 1000))} ago`
 }
 
 function attributesOf({ attributes }: DeviceItem): [name: string, value: string][] {

@@ -9,6 +9,7 @@ import { type BatchCall, batchCodec, TransferAnswer, type TransferBatch, transfe
 import { BatchReceiver, type TransferParts } from './batch-receiver.ts'
 import { movableHoldings, MovableKind, type MovableState, type MovableItem } from './movable.ts'
 import { writing } from '../wire/fields.ts'
+import { plural } from '../../../base/util/quantities.ts'
 
 /** Where one kind of state goes. */
 interface TransferRoute {
@@ -120,9 +121,10 @@ export class StateTransfer implements Drainable {
   describe(): string[] {
     const open = this.#open
     const texts = [...this.#kinds].flatMap(([kind, movable]) =>
-      movable.left() === 0 ? [] : [counted(movable.left(), movable) + this.#whyLeft(kind)],
+      movable.left() === 0 ? [] : [plural(movable.left(), ...movable.nouns) + this.#whyLeft(kind)],
     )
-    if (open) texts.push(`${counted(open.count, this.#kinds.get(open.kind)!)} (node ${open.to} has not confirmed them)`)
+    if (open)
+      texts.push(`${plural(open.count, ...this.#kinds.get(open.kind)!.nouns)} (node ${open.to} has not confirmed them)`)
     for (const node of this.#receiver.openSenders())
       texts.push(`a confirmation for node ${node}, which has moved state here (start that node, or evict it)`)
     return texts
@@ -248,7 +250,10 @@ export class StateTransfer implements Drainable {
       this.#batches.delete(openKey)
       movable.read(new RecordReader().over(bytes, 0, bytes.length), 0).add()
     })
-    host.log.warn({ node: to, why, state: counted(count, movable) }, 'took back state that was sent to another node')
+    host.log.warn(
+      { node: to, why, state: plural(count, ...movable.nouns) },
+      'took back state that was sent to another node',
+    )
   }
 
   /** Selects the next target. @returns the reason */
@@ -283,10 +288,6 @@ export class StateTransfer implements Drainable {
   #storeMs(): number {
     return this.#parts.clock.now() + this.#parts.store.offsetMs
   }
-}
-
-function counted(count: number, { nouns }: MovableState): string {
-  return `${count} ${nouns[count === 1 ? 0 : 1]}`
 }
 
 function refusalText(code: number | undefined, { limits }: MovableState): string {

@@ -7,7 +7,7 @@ import type { CsvDeviceRow, CsvUserOutcome, CsvUserRow, LineProblem } from '../.
 import { call } from '../../api.ts'
 import type { Values } from '../../components/form.tsx'
 import { download } from '../../download.ts'
-import { many, visible } from '../../format.ts'
+import { plural, visible } from '../../format.ts'
 import { proofNotice } from './shared.tsx'
 
 //   file ─▶ rows, read by the broker ─▶ dry run ─▶ preview ─▶ file of passwords ─▶ import of the changed rows
@@ -51,7 +51,7 @@ export async function preview({ file, replace, generate, rotate, keepOld }: Valu
     if (tried.unknownDevices === read.devices.length)
       throw new Error('The file is a device registry export, but none of its devices are in this registry.')
     if (turn === previews) previewed = { rows: [], devices: read.devices }
-    const text = `Changes the attributes of ${many(tried.changedDevices.length, 'device')}.`
+    const text = `Changes the attributes of ${plural(tried.changedDevices.length, 'device')}.`
     return (
       <>
         {warnings(tried.warnings)}
@@ -92,13 +92,15 @@ export async function preview({ file, replace, generate, rotate, keepOld }: Valu
   const generated = rows.filter(({ user }) => user.generated).length
   const names = rows.flatMap(({ name, change }) => (change === 'attributes' ? [] : name))
   const skipped = userRows.length - rows.length
-  const ofDevices = `Changes the attributes of ${many(inventory.changedDevices.length, 'device')} behind gateways.`
+  const ofDevices = `Changes the attributes of ${plural(inventory.changedDevices.length, 'device')} behind gateways.`
   return (
     <>
       {warnings(inventory.warnings)}
       {inventory.devices.length > 0 && <p class="notice good">{ofDevices}</p>}
       <Notices kind="good" texts={changeTexts(rows, skipped, read.attributes)} />
-      {generated > 0 && <p class="notice good">The import saves {many(generated, 'generated password')} as a file.</p>}
+      {generated > 0 && (
+        <p class="notice good">The import saves {plural(generated, 'generated password')} as a file.</p>
+      )}
       {lockedOut > 0 && <p class="notice warn">{lockOutLine(lockedOut)}.</p>}
       {(affectsClients(effects) || lockedOut === 0) && (
         <Notices
@@ -117,10 +119,10 @@ export async function run({ replace, keepOld }: Values): Promise<string | VNode>
   const { rows, devices, behindGateways = [] } = plan
   if (devices) {
     const { changedDevices } = await importDeviceRows(call, devices, false)
-    return `Changed the attributes of ${many(changedDevices.length, 'device')}.`
+    return `Changed the attributes of ${plural(changedDevices.length, 'device')}.`
   }
   const { changedDevices } = await importDeviceRows(call, behindGateways, false, true)
-  const ofDevices = `Changed the attributes of ${many(changedDevices.length, 'device')} behind gateways.`
+  const ofDevices = `Changed the attributes of ${plural(changedDevices.length, 'device')} behind gateways.`
   const passwords = rows.flatMap(({ name, user }) =>
     user.generated ? [{ ...user, name, password: user.password! }] : [],
   )
@@ -140,11 +142,11 @@ export async function run({ replace, keepOld }: Values): Promise<string | VNode>
         ? ', or later import passwords.csv with the same options, and then your file without generating passwords'
         : ''
     throw new Error(
-      `The import stopped after ${many(done, 'user')}: ${message.replace(/\.$/, '')}. Choose Import to continue${remedy}.`,
+      `The import stopped after ${plural(done, 'user')}: ${message.replace(/\.$/, '')}. Choose Import to continue${remedy}.`,
     )
   })
   const advice = ' If each user is one device without a fixed client ID, set devices.identifyBy: user.'
-  const text = `${behindGateways.length > 0 ? `${ofDevices} ` : ''}Imported ${many(rows.length, 'user')}.${rows.some(({ change }) => change === 'new') ? advice : ''}`
+  const text = `${behindGateways.length > 0 ? `${ofDevices} ` : ''}Imported ${plural(rows.length, 'user')}.${rows.some(({ change }) => change === 'new') ? advice : ''}`
   if (passwords.length === 0) return text
   return (
     <>
@@ -168,11 +170,11 @@ function changeTexts(rows: readonly CheckedRow[], skipped: number, attributes: r
   const changes = Object.entries(verbs).flatMap(([kind, verb]) => {
     const names = rows.filter(({ change }) => change === kind).map(({ name }) => name)
     const listed = names.slice(0, maxListed).join(', ') + (names.length > maxListed ? ' …' : '.')
-    return names.length === 0 ? [] : [`${verb} ${many(names.length, 'user')}: ${listed}`]
+    return names.length === 0 ? [] : [`${verb} ${plural(names.length, 'user')}: ${listed}`]
   })
   return [
     ...changes,
-    ...(skipped > 0 ? [`Skips ${many(skipped, 'unchanged user')}.`] : []),
+    ...(skipped > 0 ? [`Skips ${plural(skipped, 'unchanged user')}.`] : []),
     ...(attributes.length > 0 ? [`Attributes in the file: ${attributes.join(', ')}.`] : []),
   ]
 }
@@ -193,7 +195,7 @@ function linesText(problems: readonly LineProblem[]): string[] {
 }
 
 function refuse(faults: readonly LineProblem[]): void {
-  const lines = many(new Set(faults.map(({ line }) => line)).size, 'line')
+  const lines = plural(new Set(faults.map(({ line }) => line)).size, 'line')
   if (faults.length > 0)
     throw new Error([`Nothing was imported because ${lines} cannot be used.`, ...linesText(faults)].join(' '))
 }

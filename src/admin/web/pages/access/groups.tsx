@@ -6,7 +6,7 @@ import { call } from '../../api.ts'
 import { Card } from '../../components/display.tsx'
 import { Field, Form, type Values } from '../../components/form.tsx'
 import { type Column, PagedTable } from '../../components/table.tsx'
-import { many } from '../../format.ts'
+import { plural } from '../../format.ts'
 import { Change, namesOf, ReadOnly } from './shared.tsx'
 
 const columns: Column<GroupPage['items'][number]>[] = [
@@ -23,9 +23,9 @@ const columns: Column<GroupPage['items'][number]>[] = [
         <Change
           label="Remove"
           danger
-          question={`Remove ${many(users - readOnlyUsers, 'stored user')} from the group ${name}? The users are kept.`}
+          question={`Remove ${plural(users - readOnlyUsers, 'stored user')} from the group ${name}? The users are kept.`}
           send={(_, dryRun) => call(api.access.deleteGroup, { name, dryRun })}
-          done={({ changed }) => `Removed ${many(changed, 'user')} from ${name}.`}
+          done={({ changed }) => `Removed ${plural(changed, 'user')} from ${name}.`}
         />
       ),
   },
@@ -42,7 +42,7 @@ export function Groups({ isCheap }: { isCheap: boolean }): VNode {
       send={({ name = '', add, remove }, dryRun) =>
         call(api.access.updateGroup, { name, add: namesOf(add), remove: namesOf(remove), dryRun })
       }
-      done={({ changed }) => `Changed the groups of ${many(changed, 'user')}.`}
+      done={({ changed }) => `Changed the groups of ${plural(changed, 'user')}.`}
     >
       <Field label="Group" name="name" required />
       <Field label="Add users" name="add" />

@@ -9,7 +9,7 @@ import { Card } from '../../components/display.tsx'
 import { Field, Form, type Values } from '../../components/form.tsx'
 import { type Column, PagedTable } from '../../components/table.tsx'
 import { TenantField } from '../../components/tenant-field.tsx'
-import { many, visible } from '../../format.ts'
+import { plural, visible } from '../../format.ts'
 import { linkTo } from '../../router.ts'
 import { untilText } from '../devices.tsx'
 import { ImportCsv } from './csv-button.tsx'
@@ -178,7 +178,7 @@ function Import(): VNode {
       question="Imports users from a Mosquitto password_file. All lines are checked first."
       send={importFile}
       notice={(_, { changed }) => proofNotice('listed', changed)}
-      done={({ changed }) => `Imported ${many(changed, 'user')}.`}
+      done={({ changed }) => `Imported ${plural(changed, 'user')}.`}
     >
       <Field label="File" name="file" type="file" required />
       <Field label="Replace the passwords of existing users" name="replace" type="checkbox" />
