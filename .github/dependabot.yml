@@ -10,6 +10,11 @@ updates:
       # These are devDependencies, but users run their code. scripts/sbom.mjs has the same list.
       bundled:
         patterns:
+          - '@opentelemetry/api'
+          - '@opentelemetry/core'
+          - '@opentelemetry/otlp-transformer'
+          - '@opentelemetry/resources'
+          - '@opentelemetry/sdk-trace'
           - '@peculiar/x509'
           - commander
           - csv-parse
@@ -19,6 +24,7 @@ updates:
           - prom-client
           - reflect-metadata
           - socks
+          - undici
           - uplot
           - yaml
           - zod

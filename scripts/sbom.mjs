@@ -5,6 +5,11 @@ import { fileURLToPath } from 'node:url'
 
 /** Development dependencies whose code is part of dist/dashboard or dist/command. */
 const bundled = [
+  '@opentelemetry/api',
+  '@opentelemetry/core',
+  '@opentelemetry/otlp-transformer',
+  '@opentelemetry/resources',
+  '@opentelemetry/sdk-trace',
   '@peculiar/x509',
   'commander',
   'csv-parse',
@@ -14,6 +19,7 @@ const bundled = [
   'prom-client',
   'reflect-metadata',
   'socks',
+  'undici',
   'uplot',
   'yaml',
   'zod',
