@@ -34,7 +34,3 @@ export function namesText({ client, tenant, group, source, node }: AlarmNames): 
   )
   return [...labeled, ...(source === undefined ? [] : [source])].join(' of ')
 }
-
-export function counted(count: number, noun: string): string {
-  return `${count} ${noun}${count === 1 ? '' : 's'}`
-}

@@ -4,8 +4,9 @@ import type { BrokerParts } from '../../broker/parts.ts'
 import { consumes } from '../../destinations/address.ts'
 import type { Session } from '../../sessions/session.ts'
 import { unacknowledgedSeconds } from '../sessions/slow.ts'
-import { clientNames, counted, maxPerKind, namesText, type AlarmCause, shortened } from './alarm.ts'
+import { clientNames, maxPerKind, namesText, type AlarmCause, shortened } from './alarm.ts'
 import type { Client } from '../../clients/connections/client.ts'
+import { plural } from '../../base/util/quantities.ts'
 
 const stalledSeconds = 30
 /** Connections that one search visits, so that its time does not grow with their number. */
@@ -34,7 +35,7 @@ export class ClientAlarms {
     if (full > 0)
       yield {
         alarm: 'slow-clients',
-        text: `${counted(full, 'client')} cannot keep up with incoming messages: see godwit top`,
+        text: `${plural(full, 'client')} cannot keep up with incoming messages: see godwit top`,
         remedy: 'speed up the slow clients, or spread the load with a shared subscription',
       }
   }
@@ -45,7 +46,7 @@ export class ClientAlarms {
     for (const session of this.#stalled) {
       const names = clientNames(session.clientId)
       const seconds = unacknowledgedSeconds(session, this.#parts.sessions.seconds)
-      const inFlight = counted(session.outbox!.unacked, 'message')
+      const inFlight = plural(session.outbox!.unacked, 'message')
       yield {
         alarm: 'stalled',
         names,

@@ -2,15 +2,16 @@ import type { Command } from '../../fleet/commands/command.ts'
 import type { Commands } from '../../fleet/commands/commands.ts'
 import { failureLimitOf } from '../../fleet/commands/drafts.ts'
 import type { Stall } from '../../fleet/commands/silences.ts'
-import { type AlarmCause, counted, maxPerKind } from './alarm.ts'
+import { type AlarmCause, maxPerKind } from './alarm.ts'
 import type { AlarmRemedy } from './remedy.ts'
+import { plural } from '../../base/util/quantities.ts'
 
 export function commandAlarms(commands: Pick<Commands, 'stopped' | 'countsOf'>): AlarmCause[] {
   return commands.stopped.slice(0, maxPerKind + 2).map((command) => ({
     alarm: 'command-stopped',
     names: { command: command.id },
     text:
-      `a command for ${counted(command.size, 'device')} has stopped after ${counted(failureLimitOf(command)!, command.control?.failed ? 'further failure' : 'failure')}` +
+      `a command for ${plural(command.size, 'device')} has stopped after ${plural(failureLimitOf(command)!, command.control?.failed ? 'further failure' : 'failure')}` +
       (commands.countsOf(command).statuses.failed > 0
         ? `: see godwit commands show ${command.id} --status failed`
         : `, but those devices have answered since: see godwit commands show ${command.id}`),
@@ -44,7 +45,7 @@ const stallTexts: Record<Stall['cause'], (command: Command) => [why: string, rem
 export function stallAlarms(stalls: readonly Stall[]): AlarmCause[] {
   return stalls.slice(0, maxPerKind + 2).map(({ command, cause }) => {
     const [why, remedy] = stallTexts[cause](command)
-    const text = `a command for ${counted(command.size, 'device')} is stalled because ${why}`
+    const text = `a command for ${plural(command.size, 'device')} is stalled because ${why}`
     return { alarm: 'command-stalled', names: { command: command.id }, text, remedy }
   })
 }

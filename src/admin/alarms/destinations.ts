@@ -8,10 +8,11 @@ import type { Member } from '../../destinations/dispatch/member.ts'
 import type { HostedDestination } from '../../destinations/hosted-destination.ts'
 import type { StreamReader } from '../../destinations/stream/reader.ts'
 import { isUnreachable } from '../cluster/control.ts'
-import { type AlarmCause, clientNames, counted, namesText, shortened } from './alarm.ts'
+import { type AlarmCause, clientNames, namesText, shortened } from './alarm.ts'
 import { graceMs } from './node.ts'
 import { Increases, Lasting, RecentEvents } from './recent.ts'
 import type { AlarmRemedy, RemedyArguments } from './remedy.ts'
+import { plural } from '../../base/util/quantities.ts'
 
 const retentionRemedy: AlarmRemedy = ({ consumerGroup }) =>
   "start or speed up the reader, raise the stream's maxAge, maxMessages or maxBytes, or remove a consumer group that " +
@@ -41,7 +42,7 @@ export class DestinationAlarms {
   readonly #uncopied = new Lasting(graceMs)
   readonly #overtaken = new RecentEvents((count) => ({
     alarm: 'overtaken',
-    text: `retention has removed ${counted(count, 'message')} that other readers had not read`,
+    text: `retention has removed ${plural(count, 'message')} that other readers had not read`,
     remedy: retentionRemedy,
   }))
 
@@ -92,7 +93,7 @@ export class DestinationAlarms {
       alarm: 'overtaken',
       names,
       remedy: retentionRemedy,
-      text: `retention has removed ${counted(count, 'message')} from ${source} that ${namesText(who)} had not read`,
+      text: `retention has removed ${plural(count, 'message')} from ${source} that ${namesText(who)} had not read`,
     }))
   }
 
@@ -154,7 +155,7 @@ function silentConsumer({ request, inFlight }: Member, source: string): AlarmCau
   return {
     alarm: 'stalled',
     names,
-    text: `${namesText(names)} holds ${counted(inFlight, 'message')} and has not acknowledged any`,
+    text: `${namesText(names)} holds ${plural(inFlight, 'message')} and has not acknowledged any`,
     remedy: ({ client }) =>
       `make the consumer set a prefetch and acknowledge each message, or disconnect it (godwit sessions kick ${client})`,
   }

@@ -8,10 +8,11 @@ import { clientIdOf, tenantOf } from '../../sessions/client-key.ts'
 import { endsCleanSession, type LosingSubscriber, type MessageLoss } from '../../sessions/ledger.ts'
 import type { LossOfKind } from '../../sessions/losses.ts'
 import type { AdminServices } from '../services.ts'
-import { type AlarmCause, clientNames, counted, namesText, shortened } from './alarm.ts'
+import { type AlarmCause, clientNames, namesText, shortened } from './alarm.ts'
 import type { WatchedNode } from './alarms.ts'
 import { Increases, RecentEvents } from './recent.ts'
 import type { AlarmRemedy } from './remedy.ts'
+import { plural } from '../../base/util/quantities.ts'
 
 type Loss = MessageLoss | 'withdrawn'
 
@@ -68,13 +69,13 @@ export class LossAlarms {
   readonly #increases = new Increases()
   readonly #dropped = new RecentEvents((count) => ({
     alarm: 'dropped',
-    text: `${counted(count, 'acknowledged message')} dropped for other recipients`,
+    text: `${plural(count, 'acknowledged message')} dropped for other recipients`,
     remedy: 'list them with godwit events --type dropped',
   }))
   readonly #letters = new RecentEvents((count) => {
     const waiting = this.#deadLetters.waiting()
     if (waiting === 0) return undefined
-    const text = `${counted(count, 'new dead letter')} for other recipients, ${waiting} waiting in total`
+    const text = `${plural(count, 'new dead letter')} for other recipients, ${waiting} waiting in total`
     return { alarm: 'dead-letters', text, remedy: replayRemedy() }
   })
 
@@ -108,7 +109,7 @@ export class LossAlarms {
     const seconds = this.#deadLetters.secondsToExpiry()
     if (seconds === undefined || seconds > this.#deadLetters.lifetimeSeconds * expiringPart) return
     const hours = Math.max(1, Math.ceil(seconds / 3600))
-    const time = hours > 48 ? counted(Math.ceil(hours / 24), 'day') : counted(hours, 'hour')
+    const time = hours > 48 ? plural(Math.ceil(hours / 24), 'day') : plural(hours, 'hour')
     const text = `the oldest dead letter will be deleted within ${time}, ${this.#deadLetters.waiting()} waiting in total`
     yield { alarm: 'dead-letters', reason: 'expiring', text, remedy: replayRemedy() }
   }
@@ -174,7 +175,7 @@ export class LossAlarms {
         reason,
         names,
         remedy: mismatch === undefined ? this.#letterRemedy(names) : mismatchReplayRemedy,
-        text: `${counted(count, 'new dead letter')} for ${namesText(names)} (${reason}), ${waiting} waiting${mismatch === undefined ? '' : `: ${mismatch}`}`,
+        text: `${plural(count, 'new dead letter')} for ${namesText(names)} (${reason}), ${waiting} waiting${mismatch === undefined ? '' : `: ${mismatch}`}`,
       }
     })
   }
@@ -188,12 +189,12 @@ export class LossAlarms {
     const cause = { reason: 'publish-denied', names }
     const first = shortened(topic.shown)
     events.begin(id, 1, (count) => {
-      const text = `${counted(count, 'acknowledged message')} from ${namesText(names)} denied (publish-denied), the first to ${first}`
+      const text = `${plural(count, 'acknowledged message')} from ${namesText(names)} denied (publish-denied), the first to ${first}`
       if (source === undefined)
         return { ...cause, alarm: 'dropped', remedy: largeDeniedRemedy, text: `${text}; too large for a dead letter` }
       const waiting = this.#deadLetters.counts().ofSource(source)
       if (waiting === 0) return undefined
-      const kept = `${counted(waiting, 'dead letter')} of its user waiting`
+      const kept = `${plural(waiting, 'dead letter')} of its user waiting`
       return { ...cause, alarm: 'dead-letters', remedy: deniedRemedy, text: `${text}; ${kept}` }
     })
   }
@@ -229,7 +230,7 @@ function expiredLetters(count: number): AlarmCause {
     alarm: 'dropped',
     reason: 'expired',
     remedy: 'replay or remove dead letters in time (godwit dlq ls), or raise deadLetters.days',
-    text: `${counted(count, 'dead letter')} expired without being replayed`,
+    text: `${plural(count, 'dead letter')} expired without being replayed`,
   }
 }
 
@@ -242,7 +243,7 @@ function withdrawn(key: string, remedy: AlarmRemedy) {
     reason: 'withdrawn',
     names,
     remedy,
-    text: `${counted(count, 'delayed message')} from ${publisher} rejected when due (withdrawn)`,
+    text: `${plural(count, 'delayed message')} from ${publisher} rejected when due (withdrawn)`,
   })
 }
 
@@ -252,7 +253,7 @@ function dropped(reason: string, names: AlarmNames, remedy: AlarmRemedy, recipie
     reason,
     names,
     remedy,
-    text: `${counted(count, 'acknowledged message')} dropped for ${recipient} (${reason})`,
+    text: `${plural(count, 'acknowledged message')} dropped for ${recipient} (${reason})`,
   })
 }
 

@@ -5,11 +5,12 @@ import type { Cluster } from '../../coordination/port/cluster-port.ts'
 import type { ReplicaControl } from '../routes/replica.ts'
 import { isUnreachable } from '../cluster/control.ts'
 import { copyAdvice } from '../cluster/copy-advice.ts'
-import { counted, type AlarmCause } from './alarm.ts'
+import type { AlarmCause } from './alarm.ts'
 import type { WatchedNode } from './alarms.ts'
 import { Lasting } from './recent.ts'
 import type { AlarmRemedy } from './remedy.ts'
 import type { AdminServices } from '../services.ts'
+import { plural } from '../../base/util/quantities.ts'
 
 type NodeServices = Pick<AdminServices, 'store' | 'memory' | 'cluster'>
 
@@ -81,10 +82,10 @@ export class NodeAlarms {
   }
 
   #nodeDown({ node, queueMessages, linkFault }: NodeStatus): AlarmCause {
-    const text = `node ${node} is unreachable, with ${counted(queueMessages, 'message')} waiting for it`
+    const text = `node ${node} is unreachable, with ${plural(queueMessages, 'message')} waiting for it`
     if (linkFault) {
       const { reason, remedy } = linkFault
-      const why = `no link to node ${node}: ${linkFault.text}; ${counted(queueMessages, 'message')} waiting for it`
+      const why = `no link to node ${node}: ${linkFault.text}; ${plural(queueMessages, 'message')} waiting for it`
       const cause: AlarmCause = { alarm: 'node-down', names: { node }, reason, text: why, remedy }
       return { ...withWaitingDevices(cause, node, this.#services.cluster), remedy }
     }
@@ -123,14 +124,14 @@ function withWaitingDevices(cause: AlarmCause, node: string, cluster: Cluster): 
   const wills = counts.get('wills')
   let { text, remedy } = cause
   if (devices) {
-    text += `; ${counted(devices, 'device')} with a persistent session on it cannot connect without a clean start`
+    text += `; ${plural(devices, 'device')} with a persistent session on it cannot connect without a clean start`
     if (!isIsolated)
       remedy = (values) =>
         'start it, or check the network; if its devices must connect in the meantime and can tolerate reordered and repeated ' +
         'messages, set cluster.absentOwner: fresh on the other nodes and run godwit config reload; only if it will not come ' +
         `back: godwit cluster evict ${values.node}, which discards its sessions`
   }
-  if (wills) text += `; ${counted(wills, 'last will')} cannot be published until it returns`
+  if (wills) text += `; ${plural(wills, 'last will')} cannot be published until it returns`
   return { ...cause, text, remedy }
 }
 

@@ -1,8 +1,9 @@
 import type { OutputControl, OutputStats } from '../../outputs/control.ts'
 import { absentWarning } from '../../payloads/expressions/fields.ts'
-import { type AlarmCause, counted } from './alarm.ts'
+import type { AlarmCause } from './alarm.ts'
 import { RecentEvents } from './recent.ts'
 import type { AlarmRemedy } from './remedy.ts'
+import { plural } from '../../base/util/quantities.ts'
 
 /** A restart of the target usually takes less. */
 const failingMs = 60_000
@@ -19,7 +20,7 @@ export class OutputAlarms {
   readonly #dropped = new RecentEvents((count) => ({
     alarm: 'overtaken',
     remedy: spaceRemedy,
-    text: `${counted(count, 'message')} removed that other outputs had not sent`,
+    text: `${plural(count, 'message')} removed that other outputs had not sent`,
   }))
 
   constructor(outputs: OutputControl) {
@@ -39,7 +40,7 @@ export class OutputAlarms {
         alarm: 'overtaken',
         names,
         remedy: spaceRemedy,
-        text: `${counted(count, 'message')} dropped that output ${name} had not sent, or that its target has lost`,
+        text: `${plural(count, 'message')} dropped that output ${name} had not sent, or that its target has lost`,
       }))
     }
     yield* this.#dropped.problems(nowMs)
@@ -48,7 +49,7 @@ export class OutputAlarms {
 
 function* causesOf(stats: OutputStats): Generator<AlarmCause, void, void> {
   const { name, state, problem = 'no answer', lagBytes, maxBytes = Infinity } = stats
-  const waiting = counted(stats.lagMessages, 'message')
+  const waiting = plural(stats.lagMessages, 'message')
   if (state === 'removed')
     return yield {
       alarm: 'output-removed',
