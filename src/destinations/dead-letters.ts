@@ -172,7 +172,7 @@ const keptReasons: ReadonlySet<string> = new Set(keptLosses)
  */
 export class DeadLetters extends StoredMessages {
   /** Called for each new dead letter, unless its message has only expired. @param key a session key, the address of a queue, or `$share/GROUP/ADDRESS` */
-  onLetter: ((loss: string, key: string, isOfSource: boolean) => void) | undefined = undefined
+  onLetter: ((loss: string, key: string, isOfSource: boolean, message: Message) => void) | undefined = undefined
   /** Called for a letter that nobody has replayed or removed in its time, unless its message had expired too. */
   onExpired: (() => void) | undefined = undefined
   /** Called for each denied message that `wants` has selected. @param key the session key of its publisher @param source undefined: it is too large to keep */
@@ -291,7 +291,7 @@ export class DeadLetters extends StoredMessages {
     // ACL rules that narrow a wide subscription deny messages all the time. Those must not replace other letters.
     if ((!isWanted || isExpendable(loss, detail)) && !this.#hasRoomFor(owner, message)) return false
     const letter = this.#letter(loss, clientIdOf(key), message, undefined, { detail })
-    if (!isExpendable(loss, detail)) this.onLetter?.(loss, key, false)
+    if (!isExpendable(loss, detail)) this.onLetter?.(loss, key, false, message)
     // The filters of the policy decide which messages the subscribers of `$dlq/#` may see.
     this.#addInDelivery(letter, owner, message, isWanted)
     return true
@@ -304,7 +304,7 @@ export class DeadLetters extends StoredMessages {
   missed(address: string, message: Message, detail: string | undefined): boolean {
     if (!this.wants(message) || (message.bytes >= smallBytes && this.#isTurnFull())) return false
     const source = sourceOf(address)
-    this.onLetter?.('queue-full', source, true)
+    this.onLetter?.('queue-full', source, true, message)
     const letter = this.#letter('queue-full', source, message, 0, { detail })
     this.#addInDelivery(letter, this.ownerOfDestination(address), message, true)
     return true
@@ -374,7 +374,7 @@ export class DeadLetters extends StoredMessages {
 
   /** As `addJob`, for a message whose session or shared subscription was lost with a node. @param filter stands for the client id */
   addOrphan(filter: string, message: Message, detail: string): void {
-    this.onLetter?.('session-ended', filter, false)
+    this.onLetter?.('session-ended', filter, false, message)
     const letter = this.#letter('session-ended', filter, message, undefined, { detail })
     this.#keep([letter, anonymous, message.origin])
     if (!isDeadLetter(message.topic)) this.#context.publish(publishedLetter(letter, anonymous, message))
@@ -383,7 +383,7 @@ export class DeadLetters extends StoredMessages {
   /** Records the letter of a delayed message that is refused. It is not published, because nobody may get the message. */
   addDelayed(message: Message, detail: string, { owner, publisher, delayed }: UnpublishedDetails): void {
     const source = delayedSource(asPropertyText(publisher.user))
-    this.onLetter?.('withdrawn', source, true)
+    this.onLetter?.('withdrawn', source, true, message)
     this.#keep([this.#letter('withdrawn', source, message, 1, { detail }), owner, publisher, delayed])
   }
 
@@ -410,7 +410,7 @@ export class DeadLetters extends StoredMessages {
     isRejected: boolean,
   ): void {
     const source = sourceOf(destination)
-    if (!isExpendable(loss, cause.detail)) this.onLetter?.(loss, source, true)
+    if (!isExpendable(loss, cause.detail)) this.onLetter?.(loss, source, true, message)
     const letter = this.#letter(loss, source, message, failures, cause)
     const owner = isRejected ? this.#ownerOfRejected(destination, message) : this.ownerOfDestination(destination)
     if (isRejected) letter.origin = message.origin

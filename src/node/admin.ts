@@ -7,7 +7,7 @@ import { clusterControl } from '../admin/cluster/cluster-control.ts'
 import type { ClusterControl } from '../admin/cluster/control.ts'
 import type { ConfigurationControl } from '../admin/configuration.ts'
 import { createDashboard, type Dashboard } from '../admin/dashboard/dashboard.ts'
-import { browserUrl, logInLink } from '../admin/dashboard/link.ts'
+import { browserUrl, dashboardUrl, logInLink } from '../admin/dashboard/link.ts'
 import { type AdminOptions, type OpenAdmin, openAdmin } from '../admin/http/listener.ts'
 import { RequestWaits } from '../admin/http/waits.ts'
 import { LoopDelays } from '../admin/metrics/loop-delays.ts'
@@ -62,6 +62,7 @@ export class NodeAdmin {
   #listener: OpenAdmin | undefined
   #api: AdminApi | undefined
   #dashboard: Dashboard | undefined
+  #dashboardUrl: string | undefined
   #control: ClusterControl | undefined
 
   constructor(node: AdministeredNode) {
@@ -75,6 +76,13 @@ export class NodeAdmin {
   /** Undefined: there is no listener. */
   get url(): string | undefined {
     return this.#listener?.url
+  }
+
+  /** Where a browser finds the dashboard. Undefined: there is no listener. */
+  get dashboardUrl(): string | undefined {
+    return (
+      this.#listener && (this.#dashboardUrl ??= dashboardUrl(browserUrl(this.#listener.url, this.#node.config.admin)))
+    )
   }
 
   /** As in the response to `/ready`. Only a node without a cluster can lack the API, and such a node always serves. */

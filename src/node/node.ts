@@ -195,8 +195,11 @@ export class RunningNode {
     this.broker = broker
     this.stored = assembly.stored
     this.#clientListeners = listeners
+    const nodes = cluster ? otherNodes(cluster, broker.parts) : noOtherNodes
     this.#alarms = new Alarms({
+      name: nodes.self,
       broker,
+      dashboard: () => this.#admin.dashboardUrl,
       outputs,
       log: host.log,
       store: parts.storeStats,
@@ -212,7 +215,7 @@ export class RunningNode {
     this.configuration =
       configuration && new Reloads(this, configuration, config, adminLog, access.access.audit, parts.storedOutputs)
     this.#admin = new NodeAdmin({
-      otherNodes: cluster ? otherNodes(cluster, broker.parts) : noOtherNodes,
+      otherNodes: nodes,
       config,
       host,
       log: adminLog,

@@ -19,8 +19,9 @@ import { certificateAlarms, type NodeCertificates } from './certificates.ts'
 import { ClientAlarms } from './clients.ts'
 import { ClockAlarms } from './clocks.ts'
 import { commandAlarms, stallAlarms } from './commands.ts'
-import { deviceAlarms, deviceCertificateAlarms, gatewayAlarms, namelessAlarms } from './devices.ts'
+import { deviceAlarms, deviceCertificateAlarms, gatewayAlarms, namelessAlarms, valueAlarms } from './devices.ts'
 import { displacementAlarm } from './displacements.ts'
+import { AlarmEvents } from './events.ts'
 import { failedDrainAlarms } from './failed-drain.ts'
 import { InheritedAlarms } from './inherited.ts'
 import { LimitAlarms } from './limits.ts'
@@ -40,7 +41,10 @@ import { transactionAlarms } from './transactions.ts'
 import { DestinationAlarms } from './destinations.ts'
 
 export interface WatchedNode {
+  readonly name: string
   readonly broker: FleetBroker
+  /** The URL for browsers. Undefined: there is no admin listener. */
+  readonly dashboard?: () => string | undefined
   readonly log: Log
   /** Undefined: nothing is stored. */
   readonly store: (() => StoreStats) | undefined
@@ -61,12 +65,15 @@ export interface WatchedNode {
     | undefined
 }
 
+/** After a start, some alarms begin only when their cause has lasted for a minute. */
+const warmUpMs = 70_000
+
 interface AlarmCheck {
   problems(nowMs: number, nodes: readonly NodeStatus[]): Iterable<AlarmCause>
 }
 
 /**
- * The alarms of a node. The commands, the dashboard, the metrics and the log all have them from here.
+ * The alarms of a node. The commands, the dashboard, the metrics, the events and the log all have them from here.
  *
  *   checks ──each second, and for each request──▶ problems ──compared with the last ones──▶ alarms that begin and end
  */
@@ -78,6 +85,7 @@ export class Alarms {
   readonly #checks: readonly AlarmCheck[]
   /** One for each kind, so that many alarms of clients do not hide another one. */
   readonly #throttles: ReadonlyMap<AlarmKind, LogThrottle>
+  readonly #events: AlarmEvents
   readonly #inherited = new InheritedAlarms()
   #onStop = (): void => {}
   #active = new Map<string, Alarm>()
@@ -88,6 +96,7 @@ export class Alarms {
     const { clock, destinations } = services
     this.#node = node
     this.#clock = clock
+    this.#events = new AlarmEvents(services, node.name)
     this.census = new Census(clock)
     node.broker.devices.observe(this.census)
     this.#checks = [
@@ -109,6 +118,7 @@ export class Alarms {
       { problems: () => transactionAlarms(destinations, clock.wall()) },
       { problems: () => deviceAlarms(this.census.outages) },
       { problems: () => gatewayAlarms(this.census.lostGateways) },
+      { problems: () => valueAlarms(this.census.valueOutages) },
       { problems: () => namelessAlarms(this.census.overdue) },
       { problems: () => deviceCertificateAlarms(this.census.expiringCertificates) },
       { problems: () => commandAlarms(node.broker.commands) },
@@ -123,7 +133,14 @@ export class Alarms {
   }
 
   start(): void {
-    this.#stopTimer = this.#clock.every(1000, () => void this.read())
+    const startMs = this.#clock.now()
+    this.#stopTimer = this.#clock.every(1000, () =>
+      this.#events.update({
+        alarms: this.read(),
+        isComplete: this.#clock.now() - startMs >= warmUpMs && this.census.counts !== undefined,
+        dashboard: this.#node.dashboard?.(),
+      }),
+    )
   }
 
   stop(): void {

@@ -1,5 +1,8 @@
 import type { LostGateway, Outage } from '../../fleet/devices/census.ts'
-import type { ListGap } from '../../fleet/devices/device.ts'
+import type { AttributeValue, ListGap } from '../../fleet/devices/device.ts'
+import type { ValueOutage } from '../../fleet/devices/value-outages.ts'
+import { pastedArgument } from '../../base/message/pasted-argument.ts'
+import { equalsCondition } from '../api/attribute-conditions.ts'
 import { definedOnly } from '../../base/util/defined-only.ts'
 import { connectedText, gapRemedy, gapSubject } from '../devices/gaps.ts'
 import { type AlarmCause, maxPerKind, namesText, shortened } from './alarm.ts'
@@ -30,15 +33,38 @@ export function deviceAlarms(outages: readonly Outage[]): AlarmCause[] {
   })
 }
 
+export function valueAlarms(outages: readonly ValueOutage[]): AlarmCause[] {
+  return outages.slice(0, maxPerKind + 2).map((outage) => {
+    const { attribute, value, tenant, silent, of } = outage
+    const where = pastedArgument(equalsCondition(attribute, value)) ?? 'NAME=VALUE'
+    const [place, flag] = tenant === undefined ? ['', ''] : [` of ${namesText({ tenant })}`, ` --tenant ${tenant}`]
+    return {
+      alarm: 'devices-silent',
+      reason: 'attribute',
+      names: definedOnly({ attribute, value, tenant }),
+      text: `${silent} of ${plural(of, 'device')} with ${valueText(outage)}${place} ${silent === 1 ? 'is' : 'are'} silent`,
+      remedy:
+        `check their power and network; godwit devices ls --state silent --where ${where}${flag} lists them; ` +
+        'remove retired devices with godwit devices rm',
+    }
+  })
+}
+
+/** Devices choose their values, so the quotes keep one from posing as part of the message. */
+function valueText({ attribute, value }: AttributeValue): string {
+  return `${attribute} ${JSON.stringify(value)}`
+}
+
 export function gatewayAlarms(gateways: readonly LostGateway[]): AlarmCause[] {
-  return gateways.slice(0, maxPerKind + 2).map(({ client, user, tenant, reason, silent }) => {
+  return gateways.slice(0, maxPerKind + 2).map(({ client, user, tenant, reason, silent, values }) => {
     const names = definedOnly({ client: shortened(client), user: user && shortened(user), tenant })
+    const shared = values.length === 0 ? '' : ` with ${values.map(valueText).join(' and ')}`
     const why = reason === undefined ? '' : ` (${reason})`
     return {
       alarm: 'devices-silent',
       reason: 'gateway',
       names,
-      text: `${namesText(names)} is the gateway for ${plural(silent, 'silent device')}, and is not connected${why}`,
+      text: `${namesText(names)} is the gateway for ${plural(silent, 'silent device')}${shared}, and is not connected${why}`,
       remedy:
         'check the gateway and its network; godwit events --type refused shows whether it is locked out; ' +
         'if it now connects as a different user, remove its devices with godwit devices rm',

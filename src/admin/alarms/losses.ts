@@ -1,6 +1,7 @@
 import type { AlarmNames } from '../api/status.ts'
 import { internalQueues, internalSessionText } from '../../sessions/stored/stored-sessions.ts'
 import { isAboutDeadLetters } from '../../base/message/dead-letter-topic.ts'
+import { alarmEventPrefix } from '../../base/message/event-topic.ts'
 import type { Message } from '../../base/message/message.ts'
 import { isDestinationKey, outputOfAddress } from '../../destinations/address.ts'
 import { TenantTopicPrefix } from '../../mqtt/tenant-topic-prefix.ts'
@@ -59,6 +60,8 @@ const rewindRemedy: AlarmRemedy = ({ output }) =>
   `list them with godwit dlq ls --output ${output}, fix the cause, resend the messages with godwit outputs rewind ${output}, ` +
   'and then use godwit dlq rm'
 
+const lossEventTopics = new Set(['dropped', 'dead-letters', 'overtaken'].map((kind) => alarmEventPrefix + kind))
+
 /** The last part of a dead letter's time, in which it raises an alarm again. */
 const expiringPart = 1 / 4
 
@@ -83,7 +86,9 @@ export class LossAlarms {
     this.#node = node
     this.#deadLetters = deadLetters
     ledger.onLoss = (loss, subscriber, message, share) => this.#lost(loss, subscriber, message, share)
-    deadLetters.onLetter = (loss, key, isOfSource) => this.#deadLetter(loss, key, isOfSource)
+    deadLetters.onLetter = (loss, key, isOfSource, message) => {
+      if (!reportsLoss(message)) this.#deadLetter(loss, key, isOfSource)
+    }
     deadLetters.onDenied = (key, message, source) => this.#denied(key, message, source)
     deadLetters.onExpired = () => this.#dropped.add('expired letters', 1, expiredLetters)
     if (node.cluster) node.cluster.forwarding.ledger.onLoss = (loss, { clientId }) => this.#notForwarded(loss, clientId)
@@ -116,7 +121,7 @@ export class LossAlarms {
 
   #lost(loss: Loss, subscriber: LosingSubscriber, message: Message | undefined, share?: string): void {
     const key = subscriber.clientId
-    if (message?.qos === 0) return
+    if (message !== undefined && (message.qos === 0 || reportsLoss(message))) return
     const mismatch = this.#mismatchOf(loss)
     // A reader has skipped the message, which stays in its stream.
     if (loss === 'not-allowed' && message === undefined && mismatch === undefined) return
@@ -217,6 +222,11 @@ function replayRemedy({ source }: AlarmNames = {}): AlarmRemedy {
   const kind = (['queue', 'stream', 'output'] as const).find((one) => source?.startsWith(`$${one}/`))
   return (values) =>
     `list them with godwit dlq ls${kind ? ` --${kind} ${values[kind]}` : ''}, fix the cause, and then use godwit dlq replay or godwit dlq rm`
+}
+
+/** The loss of such an event raises no alarm, because the event of that alarm would be lost too, and so on. */
+function reportsLoss({ topic }: Message): boolean {
+  return lossEventTopics.has(topic.name)
 }
 
 function destinationRemedy(loss: Loss, message: Message | undefined, share: string | undefined): string | undefined {

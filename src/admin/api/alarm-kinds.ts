@@ -70,7 +70,8 @@ export type AlarmKind = keyof typeof alarmKinds
 export const kindNames = Object.keys(alarmKinds) as [AlarmKind, ...AlarmKind[]]
 
 type ReportedNames = {
-  readonly [Name in 'client' | 'command' | 'tenant' | 'group' | 'source' | 'node' | 'output']?: string | undefined
+  readonly [Name in 'client' | 'command' | 'tenant' | 'group' | 'source' | 'node' | 'output' | 'attribute' | 'value']?:
+    string | undefined
 }
 
 /** Nodes of newer releases can have other kinds. */

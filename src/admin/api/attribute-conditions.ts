@@ -12,6 +12,11 @@ export function conditionTexts(where: string): string[] {
   return (where.match(/(\\[\\,]|[^,])+/g) ?? []).map((text) => text.replace(/\\([\\,])/g, '$1'))
 }
 
+/** The `where` that selects one value. */
+export function equalsCondition(name: string, value: string): string {
+  return `${name}=${value}`.replace(/[\\,]/g, '\\$&')
+}
+
 /** The name before `=` or `!=` may contain `<` and `>`. Undefined: the text is no condition. */
 export function parseCondition(text: string): AttributeCondition | undefined {
   const found = /[!<>]?=/.exec(text) ?? /[<>]/.exec(text)

@@ -65,6 +65,8 @@ const names = z.object({
   tenant: z.string().optional(),
   source: z.string().optional().describe('`$queue/NAME` or `$stream/NAME`.'),
   group: z.string().optional().describe('A consumer group of the stream, or a device group.'),
+  attribute: z.string().optional().describe('An attribute in `devices.alarmBy`.'),
+  value: z.string().optional().describe('The value of that attribute.'),
   node: z.string().optional(),
   output: z.string().optional().describe('An output or bridge.'),
   command: z.string().optional().describe('The ID of a device command.'),

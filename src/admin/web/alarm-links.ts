@@ -1,4 +1,5 @@
 import type { AlarmKind, NodeAlarm } from '../api/alarm-kinds.ts'
+import { equalsCondition } from '../api/attribute-conditions.ts'
 
 export interface AlarmLink {
   /** It names a button only if the page is certain to have that button. */
@@ -84,9 +85,10 @@ const linksOfKinds: Readonly<Record<AlarmKind, LinksOf>> = {
   'no-failover': toOwnNode,
   'sessions-lost': toOwnNode,
   'stand-in': ({ names }) => [node(names?.node)],
-  'devices-silent': ({ names: { group, tenant } = {} }) => [
-    { text: 'Silent devices', page: 'devices', query: { state: 'silent', group, tenant } },
-  ],
+  'devices-silent': ({ names: { group, tenant, attribute, value = '' } = {} }) => {
+    const where = attribute && equalsCondition(attribute, value)
+    return [{ text: 'Silent devices', page: 'devices', query: { state: 'silent', group, tenant, where } }]
+  },
   'device-certificates': () => [
     { text: 'Devices with expiring certificates', page: 'devices', query: { certificateExpiring: 'true' } },
   ],

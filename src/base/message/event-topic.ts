@@ -2,11 +2,14 @@ import { hiddenPrefixLength } from './tenant-name.ts'
 
 // Presence is published to `$events/connected/CLIENT` and `$events/disconnected/CLIENT`.
 // The list of devices publishes to `$events/silent/ID` and `$events/active/ID`, and commands to `$events/command/ID`.
+// Alarms are published to `$events/alarm/KIND`, outside all tenants.
 
 export const eventLevel = '$events'
 export const presenceEvents: readonly string[] = ['connected', 'disconnected']
 export const deviceEvents: readonly string[] = ['silent', 'active', 'command']
 const deviceEventPrefixes = deviceEvents.map((event) => `${eventLevel}/${event}/`)
+
+export const alarmEventPrefix = `${eventLevel}/alarm/`
 
 /** Whether a topic, without the prefix of a tenant, is that of an event about a device. */
 export function isDeviceEvent(topic: string): boolean {

@@ -1,4 +1,4 @@
-import { type Channel, ChannelKind, type OpenChannel } from './channel.ts'
+import { type Channel, ChannelKind, type ChannelMember, type OpenChannel } from './channel.ts'
 
 const releaseKey = 'release'
 
@@ -26,5 +26,10 @@ export class Releases {
   /** The other nodes, reachable or not, that are not known to run this release. Announcements are stored, so they survive a restart. */
   olderNodes(): string[] {
     return this.#channel.members().flatMap(({ node }) => (this.#upgraded.has(node) ? [] : [node]))
+  }
+
+  /** The other nodes, reachable or not, that are known to run this release. */
+  upgradedNodes(): ChannelMember[] {
+    return this.#channel.members().filter(({ node }) => this.#upgraded.has(node))
   }
 }

@@ -1,10 +1,19 @@
 import type { Clock } from '../../base/host.ts'
 import { MultiMap } from '../../base/util/multi-map.ts'
 import { isExpiring } from './certificates.ts'
-import type { Device, DeviceObserver, DeviceOwner, ListGap, Standing } from './device.ts'
+import {
+  type AttributeValue,
+  type Device,
+  type DeviceObserver,
+  type DeviceOwner,
+  type ListGap,
+  noValues,
+  type Standing,
+} from './device.ts'
 import { gatewayKey, userDeviceKey } from './keys.ts'
 import { earlierPeriods, isRecentlySilent, periodOf } from './standing.ts'
 import { type DeviceState, deviceStates } from './states.ts'
+import { countedValuesOf, isSameValue, ValueCensus, type ValueOutage } from './value-outages.ts'
 
 export type StateCounts = Record<DeviceState, number>
 
@@ -32,6 +41,8 @@ export interface LostGateway extends DeviceOwner {
   readonly client: string
   readonly reason: string | undefined
   silent: number
+  /** The values in `devices.alarmBy` that all its silent devices have. */
+  values: readonly AttributeValue[]
 }
 
 /** Each has four time series. */
@@ -64,9 +75,13 @@ class Tally {
     else if (period !== undefined) this.silent[period]! += count
   }
 
-  /** @param isKnown the last scan has found an outage; it then lasts down to half the threshold, so that it does not flap */
-  outage(isKnown: boolean): Omit<Outage, 'isOfAll'> | undefined {
-    const [silent = 0, ...earlier] = this.silent
+  /**
+   * @param isKnown the last scan has found an outage; it then lasts down to half the threshold, so that it does not flap
+   * @param explained the silent devices that another alarm is about
+   */
+  outage(isKnown: boolean, explained = 0): Omit<Outage, 'isOfAll'> | undefined {
+    const [latest = 0, ...earlier] = this.silent
+    const silent = latest - explained
     const of = this.reporting + silent
     // A fleet that retires many devices in every period has as many in each earlier one. A past outage fills at most two.
     const threshold = Math.max(2 + unusualShare * of, 2 * Math.min(...earlier))
@@ -86,6 +101,8 @@ export class Census implements DeviceObserver {
   counts: DeviceCounts | undefined = undefined
   /** Of the last complete scan, the largest first. */
   outages: readonly Outage[] = []
+  /** Of the last complete scan, the largest first. Their devices make no other outage, so that one failure is one alarm. */
+  valueOutages: readonly ValueOutage[] = []
   /** The first users of the last complete scan that have fewer nameless clients than they had. */
   overdue: readonly ListGap[] = []
   /** Of the last complete scan, the largest first. Their devices make no outage, so that one failure is one alarm. */
@@ -96,6 +113,7 @@ export class Census implements DeviceObserver {
   readonly #lostGateways = new Map<string, LostGateway>()
   readonly #clock: Pick<Clock, 'wall'>
   #all = new Tally()
+  #values = new ValueCensus<Tally>()
   #overdue: ListGap[] = []
   /** By tenant and group. */
   #tallies = new Map<string | undefined, Map<string | undefined, Tally>>()
@@ -109,9 +127,11 @@ export class Census implements DeviceObserver {
   visited(device: Device): void {
     const { state, tenant, groups } = device
     const nowMs = (this.#scanMs ??= this.#clock.wall())
-    const period = this.#addToGateway(device, nowMs) ? undefined : periodOf(device, nowMs)
+    const isExplained = this.#addToGateway(device, nowMs)
+    const period = isExplained ? undefined : periodOf(device, nowMs)
+    const values = isExplained ? noValues : countedValuesOf(device)
     const isCertificateExpiring = isExpiring(device.expiryNotice, nowMs)
-    this.counted({ tenant, groups, state, period, isCertificateExpiring }, 1)
+    this.counted({ tenant, groups, state, period, isCertificateExpiring, values }, 1)
   }
 
   counted(standing: Standing, count: number): void {
@@ -120,6 +140,9 @@ export class Census implements DeviceObserver {
     if (standing.isCertificateExpiring) this.#expiringCertificates += count
     if (groups.length === 0) this.#tallyOf(undefined, tenant)?.add(standing, count)
     for (const group of groups.length > 1 ? new Set(groups) : groups) this.#tallyOf(group, tenant)?.add(standing, count)
+    if (standing.values.length === 0) return
+    const names = groups.length === 0 ? [undefined] : [...new Set(groups)]
+    this.#values.add(standing, count, [this.#all, ...names.flatMap((group) => this.#tallyOf(group, tenant) ?? [])])
   }
 
   /** Clients without a user come and go on any broker. */
@@ -136,7 +159,10 @@ export class Census implements DeviceObserver {
     this.#overdue = []
     const tallies = [...this.#tallies.values()].flatMap((byGroup) => [...byGroup.values()])
     this.counts = { all: this.#all.states, groups: largestGroups(tallies) }
-    this.outages = this.#outagesOf(tallies)
+    const { outages, explained } = this.#values.result()
+    this.valueOutages = outages
+    this.#values = new ValueCensus()
+    this.outages = this.#outagesOf(tallies, explained)
     this.expiringCertificates = this.#expiringCertificates
     this.#expiringCertificates = 0
     this.#all = new Tally()
@@ -155,9 +181,11 @@ export class Census implements DeviceObserver {
     const { atMs = 0, reason } = device.lastDisconnect ?? {}
     if (silentSinceMs < atMs || !isRecentlySilent(device, nowMs)) return false
     const key = gatewayKey(device, gateway.client)
-    const lost = this.#lostGateways.get(key) ?? { client: gateway.client, user, tenant, reason, silent: 0 }
+    const values = countedValuesOf(device)
+    const lost = this.#lostGateways.get(key) ?? { client: gateway.client, user, tenant, reason, silent: 0, values }
     this.#lostGateways.set(key, lost)
     lost.silent++
+    lost.values = lost.values.filter((one) => values.some((other) => isSameValue(one, other)))
     return true
   }
 
@@ -171,14 +199,14 @@ export class Census implements DeviceObserver {
     return tally
   }
 
-  #outagesOf(tallies: readonly Tally[]): Outage[] {
+  #outagesOf(tallies: readonly Tally[], explained: ReadonlyMap<Tally, number>): Outage[] {
     const known = new Set(
       this.outages.map(({ isOfAll, tenant, group }) => (isOfAll ? undefined : this.#tallies.get(tenant)?.get(group))),
     )
-    const ofGroups = tallies.flatMap((tally) => tally.outage(known.has(tally)) ?? [])
+    const ofGroups = tallies.flatMap((tally) => tally.outage(known.has(tally), explained.get(tally)) ?? [])
     if (ofGroups.length > 0)
       return ofGroups.map((outage) => ({ ...outage, isOfAll: false })).sort((a, b) => b.silent - a.silent)
-    const ofAll = this.#all.outage(this.outages[0]?.isOfAll === true)
+    const ofAll = this.#all.outage(this.outages[0]?.isOfAll === true, explained.get(this.#all))
     return ofAll ? [{ ...ofAll, isOfAll: true }] : []
   }
 }

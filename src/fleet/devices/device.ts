@@ -77,10 +77,17 @@ export interface DeviceRefusal extends DeviceDisconnect {
 /** How many periods ago a device fell silent, as `Census` explains. Undefined: it does not count for outages. */
 export type Period = number | 'reporting' | undefined
 
+/** The value of an attribute in `devices.alarmBy`. */
+export interface AttributeValue {
+  readonly attribute: string
+  readonly value: string
+}
+
 /** How a device is counted. */
 export interface Standing extends Pick<Device, 'tenant' | 'groups' | 'state'> {
   readonly period: Period
   readonly isCertificateExpiring: boolean
+  readonly values: readonly AttributeValue[]
 }
 
 /** Undefined removes an attribute. */
@@ -107,6 +114,7 @@ interface Circumstances {
 
 /** A device that reports daily, with a limit of one day, is often a few minutes late. */
 export const graceShare = 0.05
+export const noValues: readonly AttributeValue[] = []
 /** So many other ids of a user are compared with that of a device. */
 const maxComparedIds = 16
 
@@ -333,6 +341,16 @@ export class Device implements DeviceName {
   /** One of `attributes`, which is faster to read. */
   attribute(name: string): string | undefined {
     return this.#row.attribute(name) ?? this.#inheritedAttributes()?.get(name)
+  }
+
+  /** Its values of the attributes in `devices.alarmBy`. */
+  get alarmValues(): readonly AttributeValue[] {
+    const { alarmBy } = this.#context.settings
+    if (alarmBy.length === 0) return noValues
+    return alarmBy.flatMap((attribute) => {
+      const value = this.attribute(attribute)
+      return value ? { attribute, value } : []
+    })
   }
 
   /** Its own row, or that of its gateway, which the scan in the background needs only for silent devices. */

@@ -27,6 +27,8 @@ export interface DeviceSettings extends Omit<GroupSettings, 'isListed' | 'isBrid
   readonly attributes: readonly PayloadAttribute[]
   /** The first entry that matches a topic applies. */
   readonly topics: readonly DeviceTopic[]
+  /** The attributes for whose values an outage raises an alarm. */
+  readonly alarmBy: readonly string[]
 }
 
 export const defaultDeviceSettings: DeviceSettings = {
@@ -35,4 +37,5 @@ export const defaultDeviceSettings: DeviceSettings = {
   groups: new Map(),
   attributes: [],
   topics: [],
+  alarmBy: [],
 }

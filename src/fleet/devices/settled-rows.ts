@@ -110,6 +110,8 @@ export class SettledRows {
   }
 
   #changed(key: string, before: string | undefined): void {
+    // The devices of a user inherit its attributes.
+    if (this.#context.settings.alarmBy.length > 0 && kindOf(key) === 'user') this.reset()
     const summary = this.#summaries[Math.floor((bucketOf(key) * this.#summaries.length) / bucketCount)]!
     if (summary.unsettled?.has(key)) return
     const nowMs = this.#context.clock.wall()

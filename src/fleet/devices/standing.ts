@@ -1,5 +1,6 @@
 import { isExpiring, noticeChangeOf } from './certificates.ts'
 import { type Device, graceShare, type Period, type Standing } from './device.ts'
+import { countedValuesOf, isSameValue } from './value-outages.ts'
 
 /** A gateway counts as lost for at least this time after the last of its devices has fallen silent. */
 const lostGatewayMs = 86_400_000
@@ -20,15 +21,17 @@ export class Standings {
     const { tenant, groups, state } = device
     const period = periodOf(device, nowMs)
     const isCertificateExpiring = isExpiring(device.expiryNotice, nowMs)
+    const values = countedValuesOf(device)
     for (const one of this.#recent) {
       const isAlike =
         one.state === state && one.period === period && one.isCertificateExpiring === isCertificateExpiring
-      if (isAlike && one.tenant === tenant && areEqual(one.groups, groups)) return one
+      if (!isAlike || one.tenant !== tenant || !areEqual(one.groups, groups, Object.is)) continue
+      if (areEqual(one.values, values, isSameValue)) return one
     }
-    const key = JSON.stringify([tenant, groups, state, period, isCertificateExpiring])
+    const key = JSON.stringify([tenant, groups, state, period, isCertificateExpiring, values])
     let standing = this.#all.get(key)
     if (standing === undefined && this.#all.size < maxStandings)
-      this.#all.set(key, (standing = { tenant, groups, state, period, isCertificateExpiring }))
+      this.#all.set(key, (standing = { tenant, groups, state, period, isCertificateExpiring, values }))
     if (standing !== undefined && this.#recent.unshift(standing) > recentStandings) this.#recent.pop()
     return standing
   }
@@ -72,6 +75,6 @@ function periodsOf(device: Device, silentSinceMs: number): { fromMs: number; len
   return { fromMs: silentSinceMs + graceShare * limitMs, lengthMs: Math.max(minPeriodMs, limitMs) }
 }
 
-function areEqual(some: readonly string[], others: readonly string[]): boolean {
-  return some.length === others.length && some.every((one, at) => one === others[at])
+function areEqual<T>(some: readonly T[], others: readonly T[], isSame: (one: T, other: T) => boolean): boolean {
+  return some.length === others.length && some.every((one, at) => isSame(one, others[at]!))
 }

@@ -1,7 +1,7 @@
 import type { Steps } from '../../base/util/steps.ts'
 import type { BucketSummary } from './bucket-summary.ts'
 import { type DeviceContext, type DirectoryUser, hasEnded } from './context.ts'
-import { Device, type DeviceName, type DeviceNaming, type ListGap, type Standing } from './device.ts'
+import { Device, type DeviceName, type DeviceNaming, type ListGap, noValues, type Standing } from './device.ts'
 import { entryFor } from './gateways/device-topic.ts'
 import { settingsFor, silenceOf } from './groups.ts'
 import { boundedName, kindOf, nameOf, userDeviceKey } from './keys.ts'
@@ -238,7 +238,10 @@ export class DeviceView {
     for (const [listed, count] of counts) {
       const { tenant, groups = [] } = listed
       if (context.users.isPerson?.(listed) || !settingsFor(context.settings, groups).isListed) continue
-      visitor.counted({ tenant, groups, state: 'never-seen', period: undefined, isCertificateExpiring: false }, count)
+      visitor.counted(
+        { tenant, groups, state: 'never-seen', period: undefined, isCertificateExpiring: false, values: noValues },
+        count,
+      )
     }
   }
 

@@ -104,6 +104,9 @@ function byName<Entry extends z.ZodType>(what: string, maxChars: number, entry: 
   return z.record(z.string().min(1).max(maxChars), entry, { error })
 }
 
+const attributeNameRule = `must be a name of 1 to ${attributeLimits.nameChars} characters`
+const maxAlarmAttributes = 4
+
 export const devicesSchema = object(
   {
     silentAfter: silentAfter
@@ -133,8 +136,18 @@ export const devicesSchema = object(
           '`except` (levels that are never part of a name), `group` and `silentAfter`. The first match ' +
           'applies, within each tenant.',
       ),
+    alarmBy: z
+      .array(
+        z.string(attributeNameRule).min(1, attributeNameRule).max(attributeLimits.nameChars, attributeNameRule),
+        'must be a list of attributes, like [site]',
+      )
+      .max(maxAlarmAttributes, `must have at most ${maxAlarmAttributes} attributes`)
+      .optional()
+      .describe(
+        'Attributes such as `site`. The alarm `devices-silent` is raised for each value of which most devices are silent, within each tenant.',
+      ),
   },
-  'a map with silentAfter, identifyBy, groups, attributes or topics',
+  'a map with silentAfter, identifyBy, groups, attributes, alarmBy or topics',
 )
 
 /** Adds mistakes to `problems`. */
@@ -167,6 +180,7 @@ export function devicesOf(
     groups: new Map(groups),
     attributes,
     topics: values.topics?.map(topicOf) ?? [],
+    alarmBy: [...new Set(values.alarmBy)],
   }
 }
 

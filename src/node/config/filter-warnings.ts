@@ -60,10 +60,11 @@ function eventWarnings(written: unknown): [KeyPath, string][] {
     if (filter.split('/')[0] !== eventLevel) return []
     const matches = (events: readonly string[]): boolean =>
       events.some((event) => filtersOverlap(filter, `${eventLevel}/${event}/+`))
-    if (matches(deviceEvents)) return []
+    const alwaysPublished = [...deviceEvents, 'alarm']
+    if (matches(alwaysPublished)) return []
     if (matches(presenceEvents))
       return presence === false ? [[path, 'the broker publishes these events only with presence: true']] : []
-    const known = [...presenceEvents, ...deviceEvents].map((event) => `${eventLevel}/${event}/#`).join(', ')
+    const known = [...presenceEvents, ...alwaysPublished].map((event) => `${eventLevel}/${event}/#`).join(', ')
     return [[path, `it matches none of the broker's events: ${known} (the first two need presence: true)`]]
   })
 }

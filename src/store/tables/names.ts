@@ -107,6 +107,8 @@ export const tableNumbers = {
   commands: 152,
   /** Who is logged in to the dashboard. */
   'dashboard-log-ins': 153,
+  /** The last event that was published for each alarm. */
+  'alarm-events': 170,
   /** The changes of passwords whose new password has been used, which has ended the old one. */
   'used-passwords': 154,
   /** The names that have logged in with a certificate while they were listed as users. */

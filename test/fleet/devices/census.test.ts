@@ -3,7 +3,7 @@ import { deviceAlarms } from '../../../src/admin/alarms/devices.ts'
 import { deviceMetrics } from '../../../src/admin/metrics/device-metrics.ts'
 import { MetricsText } from '../../../src/admin/metrics/registry.ts'
 import { Census, maxCountedGroups } from '../../../src/fleet/devices/census.ts'
-import type { Device } from '../../../src/fleet/devices/device.ts'
+import { type Device, noValues } from '../../../src/fleet/devices/device.ts'
 
 const hourMs = 3_600_000
 
@@ -26,7 +26,14 @@ function fleet() {
         const isSilent = nowMs >= lastMessageMs + 24 * hourMs
         const silentSinceMs = isSilent ? lastMessageMs + 24 * hourMs : undefined
         const state = isSilent ? 'silent' : 'active'
-        const usual = { state, groups: ['meters'], isEstablished: true, lastMessageMs, silentSinceMs }
+        const usual = {
+          state,
+          groups: ['meters'],
+          isEstablished: true,
+          lastMessageMs,
+          silentSinceMs,
+          alarmValues: noValues,
+        }
         census.visited({ ...usual, ...fields } as Device)
       }
     census.scanEnded()

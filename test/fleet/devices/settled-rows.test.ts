@@ -15,10 +15,10 @@ const users = { ann: { groups: ['a'] }, bob: { groups: ['a', 'b'] }, eve: {}, jo
 const owners = ['ann', 'bob', 'eve', 'joe']
 const topics = [new DeviceTopic('z/%d', 'sensors')]
 const variants: Partial<DeviceSettings>[] = [
-  { topics, silentAfterMs: hourMs },
+  { topics, silentAfterMs: hourMs, alarmBy: ['site'] },
   { topics, silentAfterMs: dayMs, groups: new Map([['b', { silentAfterMs: 2 * hourMs }]]) },
   { topics, silentAfterMs: hourMs, groups: new Map([['b', { isListed: false }]]) },
-  { silentAfterMs: 5 * hourMs, groups: new Map([['a', { identifyBy: 'user' }]]) },
+  { silentAfterMs: 5 * hourMs, alarmBy: ['site'], groups: new Map([['a', { identifyBy: 'user' }]]) },
 ]
 
 const certificates = await Promise.all([1, 4, 12, 30].map((days) => peerCertificate(1000, days * dayMs)))
@@ -32,7 +32,7 @@ class DetailedCensus extends Census {
 
   override counted(standing: Standing, count: number): void {
     super.counted(standing, count)
-    const key = `${standing.groups.join()} ${standing.state} ${standing.period} ${standing.isCertificateExpiring}`
+    const key = `${standing.groups.join()} ${standing.state} ${standing.period} ${standing.isCertificateExpiring} ${JSON.stringify(standing.values)}`
     this.#next[key] = (this.#next[key] ?? 0) + count
   }
 

@@ -22,12 +22,16 @@ test('an empty section has the defaults, and a group only what it sets', () => {
     ]),
     attributes: [],
     topics: [],
+    alarmBy: [],
   })
 })
 
 test.for<[string, string]>([
   ['devices: { silentAfter: 0s }', 'devices.silentAfter: "0s": must be a time like'],
   ['devices: { identifyBy: name }', 'devices.identifyBy: must be client or user'],
+  ['devices: { alarmBy: site }', 'devices.alarmBy: '],
+  ['devices: { alarmBy: [a, b, c, d, e] }', 'must have at most 4 attributes'],
+  ["devices: { alarmBy: [''] }", 'must be a name of 1 to 64 characters'],
   ['devices: { groups: [a] }', 'devices.groups: must be a map of groups by name'],
   ['devices: { groups: { a: { listed: 3 } } }', 'devices.groups.a.listed: must be true or false'],
   ['devices: { groups: { __proto__: {} } }', 'devices.groups.__proto__: is reserved'],

@@ -57,7 +57,16 @@ function alarmsOf(broker: FleetBroker): Alarms {
   const { outputs } = assemblyOf(broker)
   const certificates = () => ({ listeners: { expiries: [], renewalFaults: [], lostChains: [] }, cluster: [] })
   const { log } = broker.parts.host
-  return new Alarms({ broker, outputs, log, certificates, store: undefined, replica: undefined, cluster: undefined })
+  return new Alarms({
+    name: 'a',
+    broker,
+    outputs,
+    log,
+    certificates,
+    store: undefined,
+    replica: undefined,
+    cluster: undefined,
+  })
 }
 
 const ownListener = { url: 'tcp://127.0.0.1:1884', name: 'own', auth: { mosquitto: { password_file: '/passwd' } } }

@@ -1,6 +1,6 @@
 import { Act } from '../../../clients/access/rules/rules.ts'
 import type { FormatRule } from '../../../payloads/formats/formats.ts'
-import { isAboutEvents, isDeviceEvent } from '../../../base/message/event-topic.ts'
+import { alarmEventPrefix, isAboutEvents, isDeviceEvent } from '../../../base/message/event-topic.ts'
 import { isAboutCertificates } from '../../../base/message/original-topic.ts'
 import { MqttError, Reason } from '../../../base/message/reason.ts'
 import { remedies } from '../../../base/message/remedies.ts'
@@ -36,7 +36,8 @@ export function reservationsOf(config: {
 
 export function isReservedBy(reservations: Reservations, { topic }: Address): boolean {
   if (isAboutCertificates(topic.shown)) return reservations.reservesCertificates()
-  return isAboutEvents(topic.shown) && (reservations.reservesEvents() || isDeviceEvent(topic.shown))
+  if (!isAboutEvents(topic.shown)) return false
+  return reservations.reservesEvents() || isDeviceEvent(topic.shown) || topic.shown.startsWith(alarmEventPrefix)
 }
 
 /** The bits of `Act` that a message needs. */

@@ -10,6 +10,8 @@ export interface OutputSections {
 export interface DeviceOptions extends Omit<DeviceGroupOptions, 'listed'> {
   readonly groups?: Readonly<Record<string, DeviceGroupOptions>>
   readonly attributes?: Readonly<Record<string, { readonly filter: string; readonly value: string }>>
+  /** Attributes such as `site`. An alarm names each value of which most devices are silent. */
+  readonly alarmBy?: readonly string[]
   /** Topic filters in which the level `%d` names a device. */
   readonly topics?: readonly (
     string | { readonly topic: string; readonly group?: string; readonly silentAfter?: string }

@@ -1,0 +1,74 @@
+import { type AttributeValue, type Device, noValues, type Standing } from './device.ts'
+
+/** Most devices with one value are silent. */
+export interface ValueOutage extends AttributeValue {
+  readonly tenant: string | undefined
+  readonly silent: number
+  /** The established devices with this value. */
+  readonly of: number
+}
+
+interface ValueTally<Group> extends AttributeValue {
+  readonly tenant: string | undefined
+  silent: number
+  of: number
+  /** How many of the silent devices count towards an outage of each group. */
+  inGroups: Map<Group, number> | undefined
+}
+
+/** Further values raise no alarm. */
+const maxValues = 100_000
+/** If more values fail together, they have a common cause, which the alarm of their group shows. */
+const maxSeparateOutages = 5
+
+/** The values for which a device counts: it must be established, and must have connected or reported. */
+export function countedValuesOf(device: Device): readonly AttributeValue[] {
+  return device.isEstablished && device.state !== 'never-seen' ? device.alarmValues : noValues
+}
+
+export function isSameValue(one: AttributeValue, other: AttributeValue): boolean {
+  return one.attribute === other.attribute && one.value === other.value
+}
+
+/**
+ * Counts the devices of one scan by their values. Unlike the outage of a group, that of a value does not end with time, because its
+ * end tells an operator that the site is back.
+ */
+export class ValueCensus<Group> {
+  readonly #tallies = new Map<string, ValueTally<Group>>()
+
+  /** @param groups those in which the devices count */
+  add({ tenant, values, period }: Standing, count: number, groups: readonly Group[]): void {
+    for (const { attribute, value } of values) {
+      const key = JSON.stringify([tenant, attribute, value])
+      if (this.#tallies.size === maxValues && !this.#tallies.has(key)) continue
+      const empty = { attribute, value, tenant, silent: 0, of: 0, inGroups: undefined }
+      const tally = this.#tallies.getOrInsert(key, empty)
+      tally.of += count
+      if (period !== 'reporting') tally.silent += count
+      if (period !== 0) continue
+      const inGroups = (tally.inGroups ??= new Map<Group, number>())
+      for (const group of groups) inGroups.set(group, (inGroups.get(group) ?? 0) + count)
+    }
+  }
+
+  /** @returns the outages, the largest first, and how many recently silent devices of each group they explain */
+  result(): { outages: ValueOutage[]; explained: ReadonlyMap<Group, number> } {
+    const failed = this.#tallies
+      .values()
+      .filter(({ silent, of }) => silent > of / 2)
+      .toArray()
+      .sort((one, other) => other.silent - one.silent)
+    const explained = new Map<Group, number>()
+    // A device has one value of each attribute, so only the counts of one attribute add up.
+    for (const tallies of Map.groupBy(failed, ({ attribute }) => attribute).values()) {
+      const recent = tallies.filter(({ inGroups }) => inGroups !== undefined)
+      if (recent.length > maxSeparateOutages) continue
+      const sums = new Map<Group, number>()
+      for (const [group, count] of recent.flatMap(({ inGroups }) => [...inGroups!]))
+        sums.set(group, (sums.get(group) ?? 0) + count)
+      for (const [group, sum] of sums) explained.set(group, Math.max(sum, explained.get(group) ?? 0))
+    }
+    return { outages: failed, explained }
+  }
+}
