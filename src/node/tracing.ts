@@ -1,3 +1,5 @@
+import { resourceFromAttributes } from '@opentelemetry/resources'
+import { type SpanProcessor, TracerProvider } from '@opentelemetry/sdk-trace'
 import { SpanExporter } from '../clients/monitoring/tracing/exporter.ts'
 import { SpanTracing } from '../broker/traced-events.ts'
 import { Tracer } from '../clients/monitoring/tracing/tracer.ts'
@@ -22,14 +24,21 @@ export function openTracing(
   node: string | undefined,
 ): OpenTracing {
   const collector = new HttpClient({ url, headers, timeoutMs, sockets: 1 })
-  const resource = {
+  const resource = resourceFromAttributes({
     'service.name': 'godwit',
     'service.version': version,
     ...(node !== undefined && { 'service.instance.id': node }),
+  })
+  const exporter = new SpanExporter({ collector, clock, random, log })
+  const processor: SpanProcessor = {
+    onStart() {},
+    onEnd: (span) => exporter.add(span),
+    forceFlush: () => exporter.flush(),
+    shutdown: () => exporter.close(),
   }
-  const exporter = new SpanExporter({ collector, clock, random, log, resource })
+  const spans = new TracerProvider({ resource, spanProcessors: [processor] }).getTracer('godwit')
   return {
-    tracing: new SpanTracing(new Tracer({ clock, random, exporter, sampleRatio })),
+    tracing: new SpanTracing(new Tracer({ clock, random, spans, sampleRatio })),
     async close() {
       await exporter.close()
       collector.close()

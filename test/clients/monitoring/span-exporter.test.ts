@@ -1,8 +1,11 @@
+import { type ReadableSpan, TracerProvider } from '@opentelemetry/sdk-trace'
 import { expect, test } from 'vitest'
-import { maxWaitingSpans, type Span, SpanExporter } from '../../../src/clients/monitoring/tracing/exporter.ts'
+import { maxWaitingSpans, SpanExporter } from '../../../src/clients/monitoring/tracing/exporter.ts'
 import type { Log } from '../../../src/base/host.ts'
 
 type Answer = Error | { status: number; retryAfterMs?: number; text?: string }
+
+const span = new TracerProvider().getTracer('test').startSpan('publish') as unknown as ReadableSpan
 
 /** An exporter whose collector gives `answers`, and then 200. */
 function exporterWith(...answers: Answer[]) {
@@ -22,10 +25,9 @@ function exporterWith(...answers: Answer[]) {
     clock: { now: () => nowMs, wall: () => nowMs, every: (_, run) => ((tick = run), () => {}), endOfTurn() {} },
     random: { below: () => 0, bytes: (count) => new Uint8Array(count) },
     log: { warn: (fields: object) => void warnings.push(fields) } as unknown as Log,
-    resource: {},
   })
   const add = (count: number): void => {
-    for (let i = 0; i < count; i++) exporter.add({ spanId: '1', startMs: 0, endMs: 0, attributes: {} } as Span)
+    for (let i = 0; i < count; i++) exporter.add(span)
   }
   const pass = async (seconds: number): Promise<void> => {
     for (let i = 0; i < seconds; i++) {

@@ -13,8 +13,8 @@ interface ReceivedSpan {
   readonly name: string
   readonly startTimeUnixNano: string
   readonly endTimeUnixNano: string
-  readonly attributes: readonly { key: string; value: { stringValue?: string; intValue?: string } }[]
-  readonly status?: { code: number; message: string }
+  readonly attributes: readonly { key: string; value: { stringValue?: string; intValue?: number } }[]
+  readonly status: { code?: number; message?: string }
 }
 
 interface ExportRequest {
@@ -92,7 +92,7 @@ test('a message with trace context: spans for publish, route and each delivery, 
   )
   expect(deliveries.map((span) => attribute(span, 'messaging.client.id')).sort()).toEqual(['old', 'subscriber'])
   expect(spans.map((span) => [span.traceId, span.traceState, span.status])).toEqual(
-    spans.map(() => [traceId, 'vendor=1', undefined]),
+    spans.map(() => [traceId, 'vendor=1', {}]),
   )
   expect([publish, route, ...deliveries].map((span) => span?.parentSpanId)).toEqual([
     parentId,
@@ -151,8 +151,8 @@ test('a refused message, and one without an acknowledgement, have an error', asy
   publisher.publish('$SYS/a', '', { qos: 1, messageId: 1 }).publish('a', '', { qos: 1, messageId: 2 })
   await subscriber.expect('publish')
   await subscriber.drop()
-  const failed = (await collector.until(4)).filter(({ status }) => status !== undefined)
-  expect(failed.map(({ name, status }) => `${name}: ${status!.message}`)).toEqual([
+  const failed = (await collector.until(4)).filter(({ status }) => status.code === 2)
+  expect(failed.map(({ name, status }) => `${name}: ${status.message}`)).toEqual([
     'publish: notAuthorized',
     'deliver: the connection was closed before the acknowledgement',
   ])

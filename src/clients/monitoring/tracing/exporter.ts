@@ -1,34 +1,17 @@
+// The OpenTelemetry SDK encodes the spans. Its own exporter is not used, because it discards a batch after five retries: of the
+// spans of a collector outage of 30 s, half were lost.
+
+import { JsonTraceSerializer } from '@opentelemetry/otlp-transformer'
+import type { ReadableSpan } from '@opentelemetry/sdk-trace'
 import type { Bytes, Clock, HttpSender, Log, Random } from '../../../base/host.ts'
+import { attempt } from '../../../base/util/attempt.ts'
 import { backOff } from '../../../base/util/back-off.ts'
-
-/** A finished span. Times are monotonic milliseconds. */
-export interface Span {
-  readonly traceId: string
-  readonly spanId: string
-  readonly parentId: string | undefined
-  readonly state: string | undefined
-  readonly name: string
-  readonly kind: SpanKind
-  readonly startMs: number
-  readonly endMs: number
-  readonly attributes: Attributes
-  /** Why it failed. */
-  readonly error: string | undefined
-}
-
-export type Attributes = Readonly<Record<string, string | number>>
-
-/** Numbers of OTLP. */
-export const SpanKind = { internal: 1, server: 2, producer: 4 } as const
-export type SpanKind = (typeof SpanKind)[keyof typeof SpanKind]
 
 export interface ExporterOptions {
   readonly collector: HttpSender
   readonly clock: Clock
   readonly random: Random
   readonly log: Log
-  /** Describes this node. */
-  readonly resource: Attributes
 }
 
 const periodMs = 1000
@@ -43,7 +26,7 @@ export const maxWaitingSpans = 8192
 export class SpanExporter {
   readonly #options: ExporterOptions
   readonly #stopTimer: () => void
-  #waiting: Span[] = []
+  #waiting: ReadableSpan[] = []
   #sending: Promise<void> | undefined
   #dropped = 0
   /** Requests in a row that have failed. */
@@ -58,7 +41,7 @@ export class SpanExporter {
     })
   }
 
-  add(span: Span): void {
+  add(span: ReadableSpan): void {
     if (this.#waiting.length < maxWaitingSpans) this.#waiting.push(span)
     else this.#dropped++
   }
@@ -81,7 +64,7 @@ export class SpanExporter {
     while (this.#waiting.length > 0) {
       const batch = this.#waiting.slice(0, batchSpans)
       const answer = await collector
-        .send(Buffer.from(this.#encode(batch)), { 'content-type': 'application/json' })
+        .send(JsonTraceSerializer.serializeRequest(batch)!, { 'content-type': 'application/json' })
         .catch((error: Error) => error.message)
       const isAnswered = typeof answer !== 'string'
       if (isAnswered && answer.status >= 200 && answer.status < 300) {
@@ -106,7 +89,9 @@ export class SpanExporter {
   #accepted(body: Bytes): void {
     this.#failures = 0
     // These spans must not be sent again. Only the first of a series of such answers is logged.
-    const { rejected, reason } = partialSuccessOf(body)
+    const partial = attempt(() => JsonTraceSerializer.deserializeResponse(body).partialSuccess)
+    const rejected = Number(partial?.rejectedSpans ?? 0)
+    const reason = typeof partial?.errorMessage === 'string' ? partial.errorMessage.slice(0, 200) : undefined
     if (rejected > 0 && !this.#isRejectingSome)
       this.#options.log.warn({ rejected, reason }, 'the trace collector has rejected some spans')
     this.#isRejectingSome = rejected > 0
@@ -119,52 +104,4 @@ export class SpanExporter {
     if (dropped > 0)
       this.#options.log.warn({ dropped }, 'spans were dropped because the trace collector did not accept them')
   }
-
-  #encode(spans: readonly Span[]): string {
-    const { clock, resource } = this.#options
-    const offsetMs = clock.wall() - clock.now()
-    const nanoseconds = (atMs: number) => BigInt(Math.round((atMs + offsetMs) * 1000)) * 1000n
-    return JSON.stringify({
-      resourceSpans: [
-        {
-          resource: { attributes: attributesOf(resource) },
-          scopeSpans: [
-            {
-              scope: { name: 'godwit' },
-              spans: spans.map((span) => ({
-                traceId: span.traceId,
-                spanId: span.spanId,
-                parentSpanId: span.parentId,
-                traceState: span.state,
-                name: span.name,
-                kind: span.kind,
-                startTimeUnixNano: String(nanoseconds(span.startMs)),
-                endTimeUnixNano: String(nanoseconds(span.endMs)),
-                attributes: attributesOf(span.attributes),
-                ...(span.error !== undefined && { status: { code: 2, message: span.error } }),
-              })),
-            },
-          ],
-        },
-      ],
-    })
-  }
-}
-
-function partialSuccessOf(body: Bytes): { rejected: number; reason?: string | undefined } {
-  try {
-    const { partialSuccess } = JSON.parse(Buffer.from(body).toString()) as {
-      partialSuccess?: { rejectedSpans?: number | string; errorMessage?: string }
-    }
-    return { rejected: Number(partialSuccess?.rejectedSpans ?? 0), reason: partialSuccess?.errorMessage?.slice(0, 200) }
-  } catch {
-    return { rejected: 0 }
-  }
-}
-
-function attributesOf(attributes: Attributes): object[] {
-  return Object.entries(attributes).map(([key, value]) => ({
-    key,
-    value: typeof value === 'number' ? { intValue: String(value) } : { stringValue: value },
-  }))
 }

@@ -1,14 +1,24 @@
+import {
+  type Attributes,
+  type HrTime,
+  ROOT_CONTEXT,
+  type Span,
+  type SpanContext,
+  SpanKind,
+  SpanStatusCode,
+  trace as api,
+  TraceFlags,
+  type Tracer as SpanFactory,
+} from '@opentelemetry/api'
+import { millisToHrTime, parseTraceParent, TraceState } from '@opentelemetry/core'
 import type { Clock, Random } from '../../../base/host.ts'
 import type { Message } from '../../../base/message/message.ts'
 import { reasonName } from '../../../base/message/reason.ts'
-import { type Attributes, type Span, SpanKind, type SpanExporter } from './exporter.ts'
-import { traceContextOf } from './trace-context.ts'
+import { userPropertyOf } from '../../../base/message/user-properties.ts'
 import { cutText } from '../../../base/message/own-text.ts'
 
-type Parent = Pick<Span, 'traceId' | 'spanId' | 'state'>
-
 /** A span that has not ended. */
-export type OpenSpan = Omit<Span, 'endMs' | 'error'>
+export type OpenSpan = Span
 
 /** The spans of a message that is traced. */
 interface OpenTrace {
@@ -20,7 +30,7 @@ interface OpenTrace {
 export interface TracerOptions {
   readonly clock: Clock
   readonly random: Random
-  readonly exporter: Pick<SpanExporter, 'add'>
+  readonly spans: SpanFactory
   /** Share of the messages without trace context that are traced, 0 to 1. */
   readonly sampleRatio: number
 }
@@ -36,6 +46,7 @@ export class Tracer {
   readonly #traces = new WeakMap<Message, OpenTrace>()
   /** Messages without trace context before the next one that is traced. */
   #untraced: number
+  #wallOffsetMs = 0
 
   constructor(options: TracerOptions) {
     this.#options = options
@@ -44,9 +55,9 @@ export class Tracer {
 
   /** A client has sent a message. @returns whether it is traced */
   published(message: Message, clientId: string): boolean {
-    const parent = traceContextOf(message.properties)
-    if (!(parent?.isSampled ?? this.#isSampled())) return false
-    const publish = this.#begin('publish', SpanKind.server, parent, attributesOf(message, clientId))
+    const parent = traceContextOf(message)
+    if (!(parent ? isSampled(parent) : this.#isSampled())) return false
+    const publish = this.#begin('publish', SpanKind.SERVER, parent, attributesOf(message, clientId))
     this.#traces.set(message, { publish, route: undefined, isRouted: false })
     return true
   }
@@ -55,7 +66,7 @@ export class Tracer {
   routing(message: Message): void {
     const trace = this.#traces.get(message)
     if (trace === undefined) return
-    trace.route = this.#begin('route', SpanKind.internal, trace.publish, {})
+    trace.route = this.#begin('route', SpanKind.INTERNAL, trace.publish.spanContext(), {})
     // If a hook has delayed the message, nobody calls `routed`. This runs when the message has been routed.
     void Promise.resolve().then(() => this.routed(message))
   }
@@ -79,19 +90,28 @@ export class Tracer {
   /** A message goes to a subscriber. @returns undefined when it is not traced */
   sent(message: Message, clientId: string, isRetained: boolean): OpenSpan | undefined {
     const trace = this.#traces.get(message)
-    const parent = trace?.route ?? trace?.publish ?? (isRetained ? undefined : sampledContextOf(message))
-    return parent && this.#begin('deliver', SpanKind.producer, parent, attributesOf(message, clientId))
+    const parent =
+      (trace?.route ?? trace?.publish)?.spanContext() ?? (isRetained ? undefined : sampledContextOf(message))
+    return parent && this.#begin('deliver', SpanKind.PRODUCER, parent, attributesOf(message, clientId))
   }
 
   end(span: OpenSpan, error?: string): void {
-    const { clock, exporter } = this.#options
-    exporter.add({ ...span, endMs: clock.now(), error })
+    if (error !== undefined) span.setStatus({ code: SpanStatusCode.ERROR, message: error })
+    span.end(this.#time())
   }
 
-  #begin(name: string, kind: SpanKind, parent: Parent | undefined, attributes: Attributes): OpenSpan {
+  #begin(name: string, kind: SpanKind, parent: SpanContext | undefined, attributes: Attributes): OpenSpan {
+    const context = parent ? api.setSpanContext(ROOT_CONTEXT, parent) : ROOT_CONTEXT
+    return this.#options.spans.startSpan(name, { kind, attributes, startTime: this.#time() }, context)
+  }
+
+  /** The SDK would round the start of a span to a millisecond, which is longer than most spans. */
+  #time(): HrTime {
     const { clock } = this.#options
-    const { traceId = this.#id(16), spanId: parentId, state } = parent ?? {}
-    return { traceId, spanId: this.#id(8), parentId, state, name, kind, startMs: clock.now(), attributes }
+    const nowMs = clock.now()
+    const offsetMs = clock.wall() - nowMs
+    if (Math.abs(offsetMs - this.#wallOffsetMs) > maxClockDriftMs) this.#wallOffsetMs = offsetMs
+    return millisToHrTime(nowMs + this.#wallOffsetMs)
   }
 
   #isSampled(): boolean {
@@ -107,22 +127,35 @@ export class Tracer {
     const uniform = (random.below(randomSteps) + 0.5) / randomSteps
     return Math.floor(Math.log(uniform) / Math.log(1 - sampleRatio))
   }
-
-  #id(bytes: number): string {
-    return Buffer.from(this.#options.random.bytes(bytes)).toString('hex')
-  }
 }
 
 const randomSteps = 0x1_0000_0000
+const maxClockDriftMs = 10
 
 /** The error that the reason code of an acknowledgement stands for. */
 export function errorOf(reason: number): string | undefined {
   return reason >= 0x80 ? reasonName(reason) : undefined
 }
 
-function sampledContextOf({ properties }: Message): Parent | undefined {
-  const context = traceContextOf(properties)
-  return context?.isSampled ? context : undefined
+const parentName = Buffer.from('traceparent')
+const stateName = Buffer.from('tracestate')
+
+/** The W3C Trace Context in the user properties. Undefined: there is no valid one. */
+function traceContextOf({ properties }: Message): SpanContext | undefined {
+  const text = userPropertyOf(properties, parentName)
+  const parent = text && parseTraceParent(text)
+  if (!parent) return undefined
+  const state = userPropertyOf(properties, stateName)
+  return { ...parent, isRemote: true, ...(state && { traceState: new TraceState(state) }) }
+}
+
+function isSampled({ traceFlags }: SpanContext): boolean {
+  return (traceFlags & TraceFlags.SAMPLED) !== 0
+}
+
+function sampledContextOf(message: Message): SpanContext | undefined {
+  const context = traceContextOf(message)
+  return context && isSampled(context) ? context : undefined
 }
 
 /** Thousands of spans may wait for the collector. */
