@@ -10,6 +10,7 @@ updates:
       # These are devDependencies, but users run their code. scripts/sbom.mjs has the same list.
       bundled:
         patterns:
+          - '@exodus/bytes'
           - '@opentelemetry/api'
           - '@opentelemetry/core'
           - '@opentelemetry/otlp-transformer'
@@ -17,13 +18,17 @@ updates:
           - '@opentelemetry/sdk-trace'
           - '@peculiar/x509'
           - commander
+          - cookie
           - csv-parse
+          - damerau-levenshtein
+          - fast-string-width
           - find-my-way
           - pino
           - preact
           - prom-client
           - reflect-metadata
           - socks
+          - strftime
           - undici
           - uplot
           - yaml

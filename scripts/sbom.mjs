@@ -5,6 +5,7 @@ import { fileURLToPath } from 'node:url'
 
 /** Development dependencies whose code is part of dist/dashboard or dist/command. */
 const bundled = [
+  '@exodus/bytes',
   '@opentelemetry/api',
   '@opentelemetry/core',
   '@opentelemetry/otlp-transformer',
@@ -12,13 +13,17 @@ const bundled = [
   '@opentelemetry/sdk-trace',
   '@peculiar/x509',
   'commander',
+  'cookie',
   'csv-parse',
+  'damerau-levenshtein',
+  'fast-string-width',
   'find-my-way',
   'pino',
   'preact',
   'prom-client',
   'reflect-metadata',
   'socks',
+  'strftime',
   'undici',
   'uplot',
   'yaml',
