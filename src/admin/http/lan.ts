@@ -1,22 +1,24 @@
-import { AddressRange } from '../../clients/access/address-range.ts'
 import { machine } from '../../base/platform/machine.ts'
+import { AddressRanges } from '../../base/platform/net/address-ranges.ts'
+import { hostOf } from '../../clients/connections/address.ts'
 import { AdminProblem } from './problem.ts'
 
 // The addresses of `admin.listen: lan`, none of which is routed on the Internet.
 
 /** In the order in which a link prefers them: private (RFC 1918), shared (RFC 6598) and link-local (RFC 3927). */
 const networks = [['192.168.0.0/16', '10.0.0.0/8', '172.16.0.0/12'], ['100.64.0.0/10'], ['169.254.0.0/16']].map(
-  (texts) => texts.map((text) => AddressRange.parse(text)!),
+  (texts) => new AddressRanges(texts),
 )
-const loopback = AddressRange.parse('127.0.0.0/8')!
+const loopback = new AddressRanges(['127.0.0.0/8'])
 
 /** @param remote an address followed by a colon and a port */
 export function isInLan(remote: string): boolean {
-  return loopback.has(remote) || rankOf(remote) >= 0
+  const address = hostOf(remote)
+  return loopback.has(address) || rankOf(address) >= 0
 }
 
-function rankOf(remote: string): number {
-  return networks.findIndex((ranges) => ranges.some((range) => range.has(remote)))
+function rankOf(address: string): number {
+  return networks.findIndex((ranges) => ranges.has(address))
 }
 
 export const outsideLan = new AdminProblem(
@@ -36,7 +38,7 @@ const virtualInterface = /^(docker|br-|veth|virbr|hassio|podman|cni|flannel|lx[c
 export function lanAddress(interfaces = machine.interfaces()): string | undefined {
   return [...interfaces]
     .flatMap(([name, addresses]) => (virtualInterface.test(name) ? [] : addresses))
-    .map((address) => ({ address, rank: rankOf(`${address}:0`) }))
+    .map((address) => ({ address, rank: rankOf(address) }))
     .filter(({ rank }) => rank >= 0)
     .sort((a, b) => a.rank - b.rank)[0]?.address
 }

@@ -1,4 +1,5 @@
-import { AddressRange } from '../../clients/access/address-range.ts'
+import { AddressRanges } from '../../base/platform/net/address-ranges.ts'
+import { hostOf, networkOf } from '../../clients/connections/address.ts'
 import type { SessionFilter } from '../api/sessions.ts'
 import { malformed } from '../http/problem.ts'
 import { type BlockExpression, expression, type ListedSession } from './session-block.ts'
@@ -6,7 +7,7 @@ import { columns } from './session-columns.ts'
 import { TextPattern } from '../text-pattern.ts'
 
 /**
- * The conditions of a filter. They run for all sessions, so they allocate nothing.
+ * The conditions of a filter. They run for all sessions, so only that of the address allocates.
  * @throws AdminProblem when `address` is invalid
  */
 export function sessionConditions(filter: SessionFilter, nowMs: number): BlockExpression<boolean>[] {
@@ -37,8 +38,14 @@ function patternTest(given: string): (text: string | undefined) => boolean {
   return (text) => text !== undefined && pattern.matches(text)
 }
 
-function addressTest(given: string): (remote: string | undefined) => boolean {
-  const range = AddressRange.parse(given)
-  if (!range) throw malformed('address: must be an IP address or a network, such as 10.0.0.0/8')
-  return (remote) => remote !== undefined && range.has(remote)
+const v4Start = /^(::ffff:)?\d+\./
+
+/** @throws AdminProblem */
+export function addressTest(given: string): (remote: string | undefined) => boolean {
+  const network = networkOf(given)
+  if (network === undefined) throw malformed('address: must be an IP address or a network, such as 10.0.0.0/8')
+  const range = new AddressRanges([network])
+  // An IPv6 range such as `::/0` selects no IPv4 client, although it contains their mapped addresses.
+  const isV4 = network.includes('.')
+  return (remote) => remote !== undefined && v4Start.test(remote) === isV4 && range.has(hostOf(remote))
 }

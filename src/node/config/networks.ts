@@ -1,8 +1,8 @@
-import { AddressRange } from '../../clients/access/address-range.ts'
+import { parseNetwork } from '../../clients/connections/address.ts'
 
 export const networkShape = 'must be an address like 10.0.0.1, or a network like 10.0.0.0/8'
 
 export function isNetwork(text: string): boolean {
   // Without a zone, and without leading zeros in the length.
-  return !/%|\/0\d/.test(text) && AddressRange.parse(text) !== undefined
+  return !/%|\/0\d/.test(text) && parseNetwork(text) !== undefined
 }

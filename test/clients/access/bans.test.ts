@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { expect, test } from 'vitest'
-import { AddressRange } from '../../../src/clients/access/address-range.ts'
+import { addressTest } from '../../../src/admin/sessions/session-filter.ts'
 import { networkOf } from '../../../src/clients/connections/address.ts'
 import { type Ban, BanIndex, banKey } from '../../../src/clients/access/bans/bans.ts'
 import { ReconnectLoops } from '../../../src/clients/access/bans/reconnect-loops.ts'
@@ -55,7 +55,7 @@ test('the index finds what a search of all bans finds', () => {
         (['client', 'user', 'tenant'] as const).every(
           (field) => one[field] === undefined || one[field] === facts[field],
         ) &&
-        (one.address === undefined || AddressRange.parse(one.address)!.has(`${facts.address}:1`)),
+        (one.address === undefined || addressTest(one.address)(`${facts.address}:1`)),
     )
     const found = index.find(facts, 10)
     assert.ok(found ? matching.includes(found) : matching.length === 0, `round ${round}`)

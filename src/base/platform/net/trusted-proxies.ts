@@ -1,31 +1,17 @@
-import { BlockList, isIP, isIPv6, type Socket } from 'node:net'
+import { isIP, type Socket } from 'node:net'
+import { AddressRanges } from './address-ranges.ts'
 import type { ProxiedTls } from './proxy-fields.ts'
 import { type PeerAddress, ProxyHeader } from './proxy-header.ts'
 
 /** Addresses and networks (`10.0.0.0/8`) of proxies whose statements about client addresses are trusted. */
-export class TrustedProxies {
+export class TrustedProxies extends AddressRanges {
   /** They end TLS, and the names of certificates in their headers are trusted too. */
   readonly passCertificates: boolean
-  readonly entries: readonly string[]
-  readonly #list = new BlockList()
-  readonly #isEmpty: boolean
 
   /** @throws when an entry is neither an address nor a network */
   constructor(entries: readonly string[], passCertificates = false) {
+    super(entries)
     this.passCertificates = passCertificates
-    this.entries = entries
-    this.#isEmpty = entries.length === 0
-    for (const entry of entries) {
-      const [address = '', bits] = entry.split('/')
-      const family = isIPv6(address) ? 'ipv6' : 'ipv4'
-      if (bits === undefined) this.#list.addAddress(address, family)
-      else this.#list.addSubnet(address, Number(bits), family)
-    }
-  }
-
-  has(address: string): boolean {
-    // A check creates a native object, which takes longer than accepting the connection.
-    return !this.#isEmpty && this.#list.check(address, isIPv6(address) ? 'ipv6' : 'ipv4')
   }
 
   /**

@@ -1,5 +1,5 @@
 import { describe, expect, test } from 'vitest'
-import { AddressRange } from '../../../src/clients/access/address-range.ts'
+import { addressTest } from '../../src/admin/sessions/session-filter.ts'
 
 describe('a range has', () => {
   for (const [range, remote, expected] of [
@@ -18,14 +18,18 @@ describe('a range has', () => {
     ['::/0', '10.0.0.1:1', false],
     ['2001:db8::/33', '2001:db8:7fff::1:1883', true],
     ['2001:db8::/33', '2001:db8:8000::1:1883', false],
+    ['::/0', '::ffff:10.0.0.1:1', false],
+    ['fe80::/10', 'fe80::1%eth0:1', true],
+    ['fe80::/10', 'fe80::1%eth0.100:1', true],
     ['10.0.0.0/8', 'unknown:0', false],
+    ['::/0', 'unknown:0', false],
   ] as const)
     test(`${range} ${expected ? '' : 'not '}${remote}`, () => {
-      expect(AddressRange.parse(range)!.has(remote)).toBe(expected)
+      expect(addressTest(range)(remote)).toBe(expected)
     })
 })
 
 test.each(['', 'north', '10.0.0', '10.0.0.0/33', '10.0.0.0/', '10.0.0.0/8/8', '::1/129', '010.0.0.1'])(
   '"%s" is no range',
-  (text) => expect(AddressRange.parse(text)).toBeUndefined(),
+  (text) => expect(() => addressTest(text)).toThrow('address: must be an IP address'),
 )
