@@ -1,3 +1,6 @@
+// `X509Certificate` reads neither revocation lists nor the numbers of a signature. @peculiar/x509 takes 15 times as long for a list
+// with 2,000 entries, and rejects one with 50,000.
+
 export const sequenceTag = 0x30
 
 /** A DER element without its tag and length. @throws RangeError for an indefinite length, which only BER has */

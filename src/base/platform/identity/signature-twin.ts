@@ -1,6 +1,8 @@
 // An ECDSA signature (r, s) is also valid as (r, n - s), where n is the order of the curve. So anybody can turn a certificate with
 // such a signature into one other valid certificate, which has another fingerprint.
 
+import { contentOf, elementsOf, sequenceTag } from './der.ts'
+
 /** Of P-256, P-384 and P-521. */
 const curveOrders = [
   0xffffffff00000000ffffffffffffffffbce6faada7179e84f3b9cac2fc632551n,
@@ -10,39 +12,20 @@ const curveOrders = [
 
 /** 1.2.840.10045.4, with which the identifiers of ECDSA begin. */
 const ecdsa = Buffer.from('2a8648ce3d04', 'hex')
-const Tag = { integer: 0x02, bitString: 0x03, sequence: 0x30 } as const
+const Tag = { integer: 0x02, bitString: 0x03, sequence: sequenceTag } as const
 
 /** The certificate with the other form of its signature, in DER. Undefined: it is not signed with ECDSA. @param der verified by TLS */
 export function signatureTwin(der: Uint8Array): Buffer | undefined {
-  const [signed, algorithm, signature] = itemsIn(Buffer.from(der))
-  if (!contentOf(itemsIn(algorithm!)[0]!).subarray(0, ecdsa.length).equals(ecdsa)) return undefined
+  const [signed, algorithm, signature] = elementsOf(Buffer.from(der))
+  if (!contentOf(contentOf(algorithm!)).subarray(0, ecdsa.length).equals(ecdsa)) return undefined
   // The first byte of a bit string counts its unused bits.
-  const [r, s] = itemsIn(contentOf(signature!).subarray(1)).map((item) =>
+  const [r, s] = elementsOf(contentOf(signature!).subarray(1)).map((item) =>
     BigInt(`0x${contentOf(item).toString('hex')}`),
   )
   const order = curveOrders.find((order) => r! < order && s! < order)
   if (order === undefined) return undefined
   const pair = encoded(Tag.sequence, integer(r!), integer(order - s!))
   return encoded(Tag.sequence, signed!, algorithm!, encoded(Tag.bitString, Buffer.of(0), pair))
-}
-
-/** The start and the end of the content of the item with which `bytes` begins. */
-function boundsOf(bytes: Buffer): [number, number] {
-  const first = bytes[1]!
-  if (first < 0x80) return [2, 2 + first]
-  const start = 2 + first - 0x80
-  return [start, start + bytes.readUIntBE(2, start - 2)]
-}
-
-function contentOf(item: Buffer): Buffer {
-  return item.subarray(...boundsOf(item))
-}
-
-function itemsIn(sequence: Buffer): Buffer[] {
-  const items: Buffer[] = []
-  for (let rest = contentOf(sequence); rest.length > 0; rest = rest.subarray(items.at(-1)!.length))
-    items.push(rest.subarray(0, boundsOf(rest)[1]))
-  return items
 }
 
 function encoded(tag: number, ...parts: Buffer[]): Buffer {
