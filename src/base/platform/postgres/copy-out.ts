@@ -1,3 +1,5 @@
+// pg-copy-streams is not used, because it throws an uncaught error if the socket has a further chunk ready after the end of the data.
+
 import pg from 'pg'
 
 // The binary format of COPY, with big-endian numbers:

@@ -1,3 +1,6 @@
+// pg-copy-streams throws an uncaught error if another statement of the query returns rows. Sending those separately would add a round
+// trip to each batch of an output.
+
 import pg from 'pg'
 
 /** The part of the driver's connection that its types leave out. */

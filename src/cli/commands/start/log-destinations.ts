@@ -1,3 +1,6 @@
+// Log files do not use `fs.Utf8Stream`. After each failed `reopen`, it later closes the old file descriptor once more, and by then
+// that number can belong to a client or to the store.
+
 import { spawn } from 'node:child_process'
 import { once } from 'node:events'
 import { appendFileSync, closeSync, openSync, statSync } from 'node:fs'

@@ -1,3 +1,6 @@
+// Used in place of jose's `createRemoteJWKSet`. During an outage of the provider, that rejects valid tokens once its cache has
+// expired, and sends a request for each token with an unknown key id. It also does not report a withdrawn key.
+
 import type { Clock, Log, PostAnswer } from '../../../base/host.ts'
 import { type JwtKey, parseJwks } from './jwt-keys.ts'
 
