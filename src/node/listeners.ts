@@ -214,8 +214,6 @@ export class ClientListeners {
       },
       closed: (stream) => this.#ended(stream, clients),
     })
-    if (server.probeSeconds !== probeSeconds && listener.transport !== 'unix')
-      host.log.warn({ url: listener.url }, 'limits.probeSeconds has no effect on this platform, or in a worker thread')
     const advertised = listener.advertise ?? listener
     clients.protocol.brokers?.advertise(clients.name, advertised.host, advertised.port || server.port)
     return { server, settings, clients }

@@ -57,8 +57,6 @@ export interface OpenListener {
   readonly engine: 'epoll' | 'node'
   /** The actual port. */
   readonly port: number
-  /** The idle time in use. It is longer than that of the options where the platform cannot apply it. */
-  readonly probeSeconds: number
   /** Open connections are kept. */
   change(settings: ListenSettings): void
   /** Stops listening. Open connections are kept. */

@@ -56,21 +56,18 @@ async function openNodeListener(options: ListenOptions): Promise<OpenListener> {
     probes,
     isHttp(options) ? (await loadUpgrade()).upgradeServer : undefined,
   )
-  const server = createServer({ noDelay: true, ...probes.serverOptions }, (socket) => {
+  const server = createServer({ noDelay: true }, (socket) => {
     turns.accepted()
+    probes.start(socket)
     acceptor.accept(socket)
   })
   if (transport === 'unix') await listenOnPath(server, options.path, options.socketMode, backlog)
-  else {
-    await listening(server, { host, port, backlog })
-    probes.listening(server)
-  }
+  else await listening(server, { host, port, backlog })
   // For example EMFILE: one connection is refused, and the listener continues.
   server.on('error', (error) => pending.notAccepted(error, transport))
   return {
     engine: 'node',
     port: transport === 'unix' ? 0 : (server.address() as AddressInfo).port,
-    probeSeconds: probes.seconds,
     change: (settings) => acceptor.change(settings),
     close: () => new Promise((resolve) => void server.close(() => resolve())),
   }

@@ -1,9 +1,14 @@
+// TCP keepalive probes keep an idle flow known to a load balancer, and free the sockets of clients without a keep alive. A modem
+// that sleeps answers none, so they must not end a connection before its keep alive does.
+//
+// `setKeepAlive` is not enough: the epoll engine has no Node.js sockets, and Node.js cannot set TCP_USER_TIMEOUT. Without it, the
+// longest keep alive needs probes that are 13 minutes apart, and load balancers forget a flow sooner.
+
 import type { Socket } from 'node:net'
 import { loadSystemCalls, type SystemCalls } from './epoll/system-calls.ts'
 import { descriptorOf } from './sockets.ts'
 
-/** The most that Linux allows for TCP_KEEPIDLE and TCP_KEEPCNT. */
-export const maxProbeSeconds = 32_767
+/** The most that Linux allows for TCP_KEEPCNT. */
 const maxProbes = 127
 const maxIntervalSeconds = 7200
 /** The broker ends a connection after 1.5 times its keep alive [MQTT-3.1.2-22]. */
@@ -13,23 +18,25 @@ const longestSilenceSeconds = 65_535 * graceFactor
 const Level = { socket: 1, tcp: 6 } as const
 const Option = { keepAlive: 9, idle: 4, interval: 5, count: 6, userTimeout: 18 } as const
 
-/**
- * TCP keepalive probes on Linux. They keep an idle flow known to a load balancer, and free the sockets of clients without a keep
- * alive. A modem that sleeps answers none, so they must not end a connection before its keep alive does.
- */
+/** The times of the probes in seconds, and the silence after which the kernel ends a connection. */
+function scheduleOf(idle: number): { interval: number; count: number; end: number } {
+  // The kernel waits for the interval also after a probe that was answered, so it must not be longer than the idle time.
+  const interval = Math.min(idle, maxIntervalSeconds)
+  const count = Math.min(maxProbes, Math.ceil((longestSilenceSeconds - idle) / interval))
+  return { interval, count, end: idle + count * interval }
+}
+
+/** The probes of file descriptors on Linux. */
 export class Probes {
   /** Level, name and value for a listening socket. Accepted sockets inherit them, which saves system calls for each client. */
   readonly socketOptions: readonly (readonly [number, number, number])[]
   readonly #calls: Pick<SystemCalls, 'setsockopt'>
-  /** Silence after which the kernel ends a connection. */
   readonly #endSeconds: number
 
   constructor(calls: Pick<SystemCalls, 'setsockopt'>, idleSeconds: number) {
-    // The kernel waits for the interval also after a probe that was answered, so it must not be longer than the idle time.
-    const interval = Math.min(idleSeconds, maxIntervalSeconds)
-    const count = Math.min(maxProbes, Math.ceil((longestSilenceSeconds - idleSeconds) / interval))
+    const { interval, count, end } = scheduleOf(idleSeconds)
     this.#calls = calls
-    this.#endSeconds = idleSeconds + count * interval
+    this.#endSeconds = end
     this.socketOptions = [
       [Level.socket, Option.keepAlive, 1],
       [Level.tcp, Option.idle, idleSeconds],
@@ -52,39 +59,22 @@ export class Probes {
 
 /** The probes of a listener that uses the sockets of Node.js. */
 export interface SocketProbes {
-  /** The idle time in use. */
-  readonly seconds: number
-  /** Options for `createServer`. */
-  readonly serverOptions: { readonly keepAlive?: true; readonly keepAliveInitialDelay?: number }
-  /** Call it before the server accepts a connection. */
-  listening(server: object): void
+  start(socket: Socket): void
   outlast(socket: Socket, keepAliveSeconds: number): void
 }
 
-/** libuv ends a connection after ten probes, one second apart, which is acceptable only after the longest idle time. */
-const libuvProbes: SocketProbes = {
-  seconds: maxProbeSeconds,
-  serverOptions: { keepAlive: true, keepAliveInitialDelay: maxProbeSeconds * 1000 },
-  listening() {},
-  outlast(socket, keepAliveSeconds) {
-    if (keepAliveSeconds * graceFactor < maxProbeSeconds) return
-    // Node.js skips a call that seems to change nothing, and a TLS socket does not know the state of the socket below it.
-    socket.setKeepAlive(true, maxProbeSeconds * 1000).setKeepAlive(false)
-  },
-}
-
-/** A time below the longest needs system calls, which are loaded only then. @param mayLoadCalls false: koffi must not be used */
+/** System calls are loaded only if the probes can end too early. @param mayLoadCalls false: koffi must not be used */
 export async function socketProbes(seconds: number, mayLoadCalls: boolean): Promise<SocketProbes> {
-  const calls = seconds < maxProbeSeconds && mayLoadCalls ? await loadSystemCalls() : undefined
-  if (!calls) return libuvProbes
-  const probes = new Probes(calls, seconds)
+  const { interval, count, end } = scheduleOf(seconds)
+  const calls = end <= longestSilenceSeconds && mayLoadCalls ? await loadSystemCalls() : undefined
+  const probes = calls && new Probes(calls, seconds)
   return {
-    seconds,
-    serverOptions: {},
-    listening(server) {
-      for (const [level, name, value] of probes.socketOptions)
-        calls.setsockopt(descriptorOf(server), level, name, Int32Array.of(value), 4)
+    start: (socket) => void socket.setKeepAlive(true, seconds * 1000, interval * 1000, count),
+    outlast(socket, keepAliveSeconds) {
+      const silenceSeconds = keepAliveSeconds * graceFactor
+      if (probes) probes.outlast(descriptorOf(socket), keepAliveSeconds)
+      else if (silenceSeconds >= end)
+        socket.setKeepAlive(true, seconds * 1000, Math.ceil(silenceSeconds / maxProbes) * 1000, maxProbes)
     },
-    outlast: (socket, keepAliveSeconds) => probes.outlast(descriptorOf(socket), keepAliveSeconds),
   }
 }

@@ -1,12 +1,14 @@
 import { readdirSync } from 'node:fs'
+import type { Socket } from 'node:net'
 import { expect, onTestFinished, test, vi } from 'vitest'
 import { needsRestart } from '../../../../src/node/config/settings.ts'
 import { loadSystemCalls } from '../../../../src/base/platform/net/epoll/system-calls.ts'
-import { maxProbeSeconds, Probes, socketProbes } from '../../../../src/base/platform/net/probes.ts'
+import { Probes, socketProbes } from '../../../../src/base/platform/net/probes.ts'
 import { startBroker } from '../../../support/broker.ts'
 import { listenerTls, makeCertificates } from '../../../support/certificates.ts'
 import { dialed, introduced, transports } from './kit.ts'
 
+const maxProbeSeconds = 32_767
 const calls = await loadSystemCalls()
 
 test.for([1, 20, 120, 767, 768, 769, 7200, 20_000, maxProbeSeconds])(
@@ -39,9 +41,21 @@ test.for([
   },
 )
 
-test('without system calls, the probes keep the longest time', async () => {
-  expect((await socketProbes(20, false)).seconds).toBe(maxProbeSeconds)
-})
+test.for([1, 20, 768, 7200, maxProbeSeconds])(
+  'without system calls, probes after %i s outlast every keep alive',
+  async (seconds) => {
+    const probes = await socketProbes(seconds, false)
+    let [idleMs, intervalMs, count] = [0, 0, 0]
+    const setKeepAlive = (_: boolean, ...values: [number, number, number]) => ([idleMs, intervalMs, count] = values)
+    const socket = { setKeepAlive } as unknown as Socket
+    const wrong = Array.from({ length: 65_536 }, (_, keepAlive) => keepAlive).filter((keepAlive) => {
+      probes.start(socket)
+      probes.outlast(socket, keepAlive)
+      return idleMs !== seconds * 1000 || count > 127 || idleMs + intervalMs * count <= keepAlive * 1500
+    })
+    expect(wrong).toEqual([])
+  },
+)
 
 test('a change of the time needs a restart', () => {
   expect(['limits.probeSeconds', 'limits.stallSeconds'].map(needsRestart)).toEqual([true, false])
@@ -64,7 +78,7 @@ test.skipIf(!calls).for([
   ['auto', 1, 20, [1, 20, 20, 127, 98_303_500]],
   ['node', 0, 20, [1, 20, 20, 127, 98_303_500]],
   ['auto', 0, maxProbeSeconds, [1, maxProbeSeconds, 7200, 10, 0]],
-  ['node', 0, maxProbeSeconds, [0, maxProbeSeconds]],
+  ['node', 0, maxProbeSeconds, [1, maxProbeSeconds, 7200, 10, 0]],
 ] as const)(
   'engine %s with %i threads applies probes after %i s to a client with the longest keep alive',
   { tags: ['slow'] },
@@ -81,7 +95,7 @@ test.skipIf(!calls).for([
       const { localPort } = socket
       // A client of MQTT 5 that asks for no keep alive gets the longest.
       const close = await introduced(socket, transport)
-      expect((await optionsOf(localPort!)).slice(0, expected.length), transport).toEqual(expected)
+      expect(await optionsOf(localPort!), transport).toEqual(expected)
       close!()
     }
   },

@@ -27,7 +27,6 @@ const expectedDescriptors = 16_384
 export class EpollListener implements OpenListener, Watched, StreamOwner {
   readonly engine = 'epoll'
   readonly port: number
-  readonly probeSeconds: number
   readonly options: ListenOptions
   readonly probes: Probes
   readonly #socket: ListeningSocket
@@ -72,7 +71,6 @@ export class EpollListener implements OpenListener, Watched, StreamOwner {
   ) {
     this.options = options
     this.probes = probes
-    this.probeSeconds = options.probeSeconds
     this.#openSsl = openSsl
     this.#current = this.#prepare(options.settings)
     this.#socket = socket
