@@ -46,7 +46,7 @@ function apiOf(control: ClusterControl = new FakeControl(), routes = controlled(
   return { ask, lines, changes }
 }
 
-const problemFields = ['schemaVersion', 'error', 'reason', 'type', 'title', 'status', 'detail']
+const problemFields = ['schemaVersion', 'error', 'type', 'title', 'status', 'detail']
 const fields = ({ body }: AdminResponse) => JSON.parse(body) as Record<string, unknown>
 
 describe('authentication', () => {
@@ -178,7 +178,7 @@ describe('responses', () => {
     const { ask } = apiOf(control)
     const refused = await ask('POST', '/v1/cluster/leave', { body: '{"force":false}' })
     expect([refused.status, control.done]).toEqual([409, []])
-    expect(fields(refused)['reason']).toContain('3 sessions with 40 messages')
+    expect(fields(refused)['detail']).toContain('3 sessions with 40 messages')
     const lost = { sessions: 3, messages: 40, waiting: [{ node: 'c', messages: 1200 }] }
     const answer = await ask('POST', '/v1/cluster/leave', { body: '{"force":true}' })
     expect([answer.status, fields(answer), control.done]).toEqual([

@@ -175,8 +175,8 @@ test('an empty value keeps its meaning, with a warning', async () => {
 })
 
 test('an incomplete selection causes warnings, and fails --wait if devices are missing', async () => {
-  // As from a broker of 0.7.0, which has no statuses.
-  const counts = { total: 2, connected: 2, states: { acknowledged: 2 }, results: { succeeded: 2 }, reasons: {} }
+  const outcomes = { statuses: { succeeded: 2 }, states: { acknowledged: 2 }, results: { succeeded: 2 }, reasons: {} }
+  const counts = { total: 2, connected: 2, warnings: [], incomplete: [], ...outcomes }
   let gaps = {}
   const server = createServer((_, response) =>
     response.end(JSON.stringify({ id: 'c', finished: true, ...counts, ...gaps })),
@@ -197,7 +197,7 @@ test('an incomplete selection causes warnings, and fails --wait if devices are m
   gaps = { ...gaps, isMissingDevices: true }
   expect((await send([])).code).toBe(0)
   const { code, out, err } = await send(['--wait'])
-  expect([code, out]).toEqual([1, '2 acknowledged\n'])
+  expect([code, out]).toEqual([1, '2 succeeded\n'])
   expect(err).toMatch(/unknown.\n.*all recipients have succeeded, but the selection is incomplete\n$/)
 })
 
@@ -353,7 +353,7 @@ test('a roll-out stops itself, and sending to the remaining devices ends its ala
   expect(await onTerminal('ls')).toMatch(/DEVICES +STATUS.* stopped +2 +1 failed, 1 not/s)
   expect(await onTerminal('show', sent.id)).toMatch(/^status +1 failed, 1 not sent$.*^devices +2\nreason/ms)
   expect(await onTerminal('show', sent.id, '--status', 'not-sent')).toMatch(/^DEVICE +STATUS .*\ndeaf +not sent /)
-  // A pipe keeps the columns of 0.7.0 in their places.
+  // Scripts rely on the order of the columns in a pipe.
   expect(cells((await run('show', sent.id, '--status', 'failed')).out)).toEqual([
     ['DEVICE', 'STATE', 'RESULT', 'SINCE', 'WHY', 'USER', 'TENANT', 'ANSWER', 'STATUS', 'PROGRESS'],
     ['pump', 'answered', 'failed', containing('T'), containing('condition'), '-', '-', '{"ok":false}', 'failed', '-'],

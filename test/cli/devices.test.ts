@@ -1,9 +1,6 @@
 import { readFileSync, writeFileSync } from 'node:fs'
-import { createServer } from 'node:http'
-import { once } from 'node:events'
-import type { AddressInfo } from 'node:net'
 import { join } from 'node:path'
-import { describe, expect, onTestFinished, test } from 'vitest'
+import { describe, expect, test } from 'vitest'
 import type { DeviceItem } from '../../src/admin/api/devices.ts'
 import { listColumns, summarySentence } from '../../src/cli/commands/devices/text.ts'
 import { formatOf } from '../../src/cli/support/output.ts'
@@ -14,7 +11,7 @@ import { temporaryFolder } from '../support/broker.ts'
 import { RawClient } from '../support/raw.ts'
 import { hash, storingBroker } from '../support/stored-access.ts'
 import { cells, startAdministered } from './administered.ts'
-import { type Given, godwit } from './godwit.ts'
+import { type Given } from './godwit.ts'
 
 const containing = (text: string): unknown => expect.stringContaining(text)
 
@@ -163,17 +160,6 @@ test.each([
       .find(({ head }) => head === 'WHY')!
       .plain(device),
   ).toBe(why)
-})
-
-test('says that a broker without the routes is too old', async () => {
-  const answer = JSON.stringify({ error: 'not-found', reason: 'this path does not exist' })
-  const server = createServer((_, response) => response.writeHead(404).end(answer))
-  await once(server.listen(0, '127.0.0.1'), 'listening')
-  onTestFinished(() => void server.close())
-  const token = new AuthFiles().write('token', 'a'.repeat(43))
-  const admin = ['--admin', `127.0.0.1:${(server.address() as AddressInfo).port}`, '--token-file', token]
-  for (const args of [['ls'], ['summary'], ['show', 'a'], ['set', 'a', 'b=c'], ['rm', 'a']])
-    expect(await godwit(['devices', ...args, ...admin])).toMatchObject({ code: 1, err: containing('too old') })
 })
 
 describe('users import', () => {

@@ -92,7 +92,6 @@ const rulePage = pageSchema(
     id: z.string().optional().describe('Only for a stored rule.'),
     clients: clients
       .extend({ address: names, userPattern: z.string().optional(), clientIdPattern: z.string().optional() })
-      .optional()
       .describe('`who` as originally specified.'),
     priority: z.int().optional().describe('Only for a rule in `permissions`, if it is not 0.'),
     filters: z.enum(['exact', 'wildcard']).optional().describe('Only for a rule in `permissions`.'),

@@ -4,7 +4,6 @@ import { int } from './fields.ts'
 export const problemSchema = z
   .looseObject({
     error: z.string().describe('The error code, for applications to compare.'),
-    reason: z.string().describe('The same as `detail`.'),
     type: z.string().describe('`urn:godwit:problem:` and the code.'),
     title: z.string(),
     status: int,

@@ -46,7 +46,6 @@ export interface PeerAnswer {
     readonly status: number
     readonly code: string
     readonly detail: string
-    /** Absent from 0.8.0 and older. */
     readonly fields?: Record<string, unknown> | undefined
   }
 }

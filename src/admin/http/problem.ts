@@ -1,10 +1,7 @@
 import type { z } from 'zod'
 import { MqttError } from '../../base/message/reason.ts'
 
-/**
- * A refused request. The answer is a problem document (RFC 9457); `error` and `reason` repeat `code` and `detail` for
- * clients of earlier versions.
- */
+/** A rejected request. The response is a problem document (RFC 9457), with `code` in the field `error`. */
 export class AdminProblem extends Error {
   override readonly name = 'AdminProblem'
   constructor(

@@ -19,7 +19,7 @@ export function errorAnswer(
   fields: object = {},
 ): AdminResponse {
   const title = titles[status] ?? 'Request failed'
-  const problem = { error: code, reason: detail, type: `urn:godwit:problem:${code}`, title, status, detail }
+  const problem = { error: code, type: `urn:godwit:problem:${code}`, title, status, detail }
   const body: z.infer<typeof problemSchema> = { ...problem, ...fields }
   return jsonAnswer(status, { schemaVersion, ...body }, { 'content-type': 'application/problem+json', ...headers })
 }

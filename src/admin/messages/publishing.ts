@@ -138,7 +138,7 @@ export async function unlessStopped(pending: Promise<Accepted>): Promise<Accepte
   throw new AdminProblem(409, 'partly-accepted', detail, {}, answer)
 }
 
-/** The problem includes the fields of the answer, because clients of 0.8.0 read them. */
+/** The problem includes the fields of the answer, so that `refused` lists each invalid message. */
 function noneAccepted(answer: Accepted): AdminProblem {
   const { index, reason } = answer.refused[0]!
   return new AdminProblem(400, 'malformed', `no message was accepted: messages.${index}: ${reason}`, {}, answer)

@@ -9,7 +9,7 @@ import { type Io, note, usageError } from '../support/io.ts'
 import { isForScreen, pairColumns, printJson, rowsText } from '../support/output.ts'
 import { escapeControls } from '../support/terminal.ts'
 import { plural } from '../support/text.ts'
-import { explainOldBroker, sendCommand } from './commands/send.ts'
+import { sendCommand } from './commands/send.ts'
 import {
   commandColumns,
   detailRows,
@@ -70,7 +70,7 @@ function showCommand(io: Io): Command {
     .option('--without-remaining', 'omit devices that the command did not reach before it ended')
   return listFlags(command)
     .addHelpText('after', statusHelp)
-    .action((id: string, flags: ListFlags & RecipientFilter) => show(id, flags, io).catch(explainOldBroker))
+    .action((id: string, flags: ListFlags & RecipientFilter) => show(id, flags, io))
 }
 
 async function show(id: string, flags: ListFlags & RecipientFilter, io: Io): Promise<void> {
@@ -107,8 +107,7 @@ async function reportRows(command: CommandItem, flags: AdminFlags, io: Io): Prom
 /** `godwit commands ls`. */
 function listCommand(io: Io): Command {
   return listFlags(adminCommand('ls', 'list commands with their counts by status, newest first')).action(
-    (flags: ListFlags) =>
-      showList(api.commands.list, {}, commandColumns(isForScreen(flags, io)), flags, io).catch(explainOldBroker),
+    (flags: ListFlags) => showList(api.commands.list, {}, commandColumns(isForScreen(flags, io)), flags, io),
   )
 }
 
@@ -133,9 +132,7 @@ function controlCommand(action: keyof typeof controls, io: Io): Command {
     .option('--json', 'print JSON')
     .addHelpText('after', `\n${help}`)
     .action(async (id: string, flags: AdminFlags) => {
-      const command = await callAdmin(flags, io, api.commands[action], { id }).catch((error: unknown) =>
-        explainOldBroker(error, action),
-      )
+      const command = await callAdmin(flags, io, api.commands[action], { id })
       if (flags.json) return printJson(io, command)
       note(io, `command ${command.id} ${done}: ${statusText(command)}`)
       for (const text of command.warnings ?? []) note(io, `warning: ${escapeControls(text)}`)
@@ -149,7 +146,7 @@ function cancelCommand(io: Io): Command {
     .option('--json', 'print JSON')
     .addHelpText('after', '\nA device that already has the command can still acknowledge it and respond.')
     .action(async (id: string, flags: AdminFlags) => {
-      const command = await callAdmin(flags, io, api.commands.cancel, { id }).catch(explainOldBroker)
+      const command = await callAdmin(flags, io, api.commands.cancel, { id })
       if (flags.json) return printJson(io, command)
       const what = command.cancelled === null ? 'had already finished' : 'was cancelled'
       note(io, `command ${command.id} ${what}: ${statusText(command)}`)

@@ -6,7 +6,7 @@ import { AdminClient, adminCommand, AdminRefusal, callAdmin, type AdminFlags } f
 import { type ListFlags, listFlags, showList } from '../support/admin/list.ts'
 import { canAsk, confirm } from '../support/confirm.ts'
 import { commandGroup } from '../support/flags.ts'
-import { CliError, Exit, note, usageError, type Io } from '../support/io.ts'
+import { note, usageError, type Io } from '../support/io.ts'
 import { isForScreen, pairColumns, printJson, rowsText, type ShowFlags, showFlags } from '../support/output.ts'
 import { escapeControls } from '../support/terminal.ts'
 import { plural } from '../support/text.ts'
@@ -22,15 +22,6 @@ export function devicesCommand(io: Io): Command {
     .addCommand(setCommand(io))
     .addCommand(removeCommand(io))
     .addCommand(revokeCommand(io))
-}
-
-/** A broker of 0.5.0 does not know the paths. @throws CliError */
-function explainOldBroker(error: unknown): never {
-  if (!(error instanceof AdminRefusal && error.error === 'not-found')) throw error
-  throw new CliError(
-    Exit.failure,
-    'the broker is too old for the device registry: upgrade it to this version of godwit',
-  )
 }
 
 const statesHelp = `
@@ -51,7 +42,7 @@ function listCommand(io: Io): Command {
     .addOption(new Option('--sort <field>', 'sort order').choices(deviceOrders).default('id'))
     .option('--descending', 'highest values first')
     .addHelpText('after', statesHelp)
-    .action((flags: DeviceListFlags) => list(flags, io).catch(explainOldBroker))
+    .action((flags: DeviceListFlags) => list(flags, io))
 }
 
 async function list(flags: DeviceListFlags, io: Io): Promise<void> {
@@ -85,7 +76,7 @@ function summaryCommand(io: Io): Command {
   return showFlags(filterFlags(adminCommand('summary', 'count the devices in each state')))
     .option('--by <attribute>', 'break down the counts by this attribute, or by group or tenant')
     .addHelpText('after', statesHelp)
-    .action((flags: SummaryFlags) => summarize(flags, io).catch(explainOldBroker))
+    .action((flags: SummaryFlags) => summarize(flags, io))
 }
 
 async function summarize(flags: SummaryFlags, io: Io): Promise<void> {
@@ -117,7 +108,7 @@ function oneDeviceCommand(name: string, description: string): Command {
 /** @throws CliError */
 function explainChoice(error: unknown): never {
   if (error instanceof AdminRefusal) error.message = withChoiceFlags(error)
-  return explainOldBroker(error)
+  throw error
 }
 
 /** `godwit devices show ID`. */
@@ -215,13 +206,7 @@ function revokeCommand(io: Io): Command {
     .option('--dry-run', 'only show the certificate and the warnings')
     .option('--yes', 'do not ask for confirmation')
     .addHelpText('after', revokeHelp)
-    .action((id: string, flags: RevokeFlags) => revoke(id, flags, io).catch(explainRevocation))
-}
-
-/** @throws CliError */
-function explainRevocation(error: unknown): never {
-  if (!(error instanceof AdminRefusal && error.error === 'not-found')) return explainChoice(error)
-  throw new CliError(Exit.failure, 'the broker is too old for this command: use "godwit bans add --fingerprint"')
+    .action((id: string, flags: RevokeFlags) => revoke(id, flags, io).catch(explainChoice))
 }
 
 async function revoke(id: string, flags: RevokeFlags, io: Io): Promise<void> {

@@ -1,5 +1,5 @@
 import type { Command } from 'commander'
-import { api, type InputOf } from '../../admin/api/index.ts'
+import { api } from '../../admin/api/index.ts'
 import type { OutputSummary } from '../../admin/api/outputs.ts'
 import { rewindText } from '../../admin/api/rewind-text.ts'
 import { AdminClient, adminCommand, type AdminFlags, AdminRefusal, callAdmin } from '../support/admin/client.ts'
@@ -108,7 +108,7 @@ function rewindCommand(io: Io): Command {
       const client = await AdminClient.of(flags, io.env)
       const { node, offset: before, partitions } = await client.call(api.outputs.show, { name, node: flags.node })
       const request = { name, node: partitions === undefined ? node : flags.node, to }
-      const effect = await effectOf(client, request)
+      const effect = rewindText(await client.call(api.outputs.rewindEffect, request), plural)
       const moved =
         partitions === undefined
           ? `the output ${name} from offset ${before}`
@@ -128,16 +128,6 @@ function rewindCommand(io: Io): Command {
           `warning: skipped ${plural(skippedUnsent, 'unsent message')}; --to ${before} sends those that are still stored`,
         )
     })
-}
-
-async function effectOf(client: AdminClient, request: InputOf<typeof api.outputs.rewindEffect>): Promise<string> {
-  try {
-    return rewindText(await client.call(api.outputs.rewindEffect, request), plural)
-  } catch (error) {
-    // A node of an earlier release lacks the route. The rewind itself reports any other refusal.
-    if (!(error instanceof AdminRefusal) || error.error === 'malformed') throw error
-    return 'Unsent messages before that are skipped, and later ones are sent again.'
-  }
 }
 
 /** The scope `operate` may not ask, and may still delete a buffer. */

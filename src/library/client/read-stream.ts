@@ -200,10 +200,8 @@ class PrefetchingIterator implements StreamIterator {
   }
 }
 
-/** An earlier release passes on what a publisher has put in this property. */
 function partitionOf({ packet }: UnansweredMessage): number {
-  const text = String(packet.properties?.userProperties?.['stream-partition'])
-  return /^\d{1,4}$/.test(text) ? Number(text) : 0
+  return Number(packet.properties?.userProperties?.['stream-partition'] ?? 0)
 }
 
 function streamMessageOf(message: UnansweredMessage, isAfterRestart = false): StreamedMessage {

@@ -25,7 +25,7 @@ type ListedRule = Pick<
   RulePage['items'][number],
   'id' | 'number' | 'effect' | 'source' | 'line' | 'priority' | 'filters'
 > & {
-  readonly clients?: object | undefined
+  readonly clients: object
   readonly actions: readonly string[]
   readonly topics: readonly string[]
 }
@@ -76,8 +76,7 @@ export async function fileContextOf(
 /** Warns of the mistakes in a rule that a running broker is about to store. @param replaces the id of a stored rule */
 export async function warnOfStoredRule(rule: Rule, replaces: string | undefined, call: ApiCall, io: Io): Promise<void> {
   const [users, listed] = await Promise.all([usersIn(call, false), rulesIn(call, false)])
-  // A broker of 0.4.0 lists a rule of a file without its clients, so such a rule cannot be reviewed.
-  const rules = listed.items.filter(({ clients }) => clients !== undefined)
+  const rules = listed.items
   const stored = rules.filter(({ id }) => id !== undefined && id !== replaces)
   const inFile = rules.filter(({ number }) => number !== null)
   const lines = rules.filter(({ id, number }) => id === undefined && number === null)
@@ -89,7 +88,7 @@ export async function warnOfStoredRule(rule: Rule, replaces: string | undefined,
     policies: [compileRules([rule, ...stored.map(ruleOf)]), compileRules(inFile.map(ruleOf)), acl],
     // The list does not say which lines take precedence.
     ofListeners: [acl],
-    hasOtherRules: hasClaims || !listed.isComplete || rules.length < listed.items.length,
+    hasOtherRules: hasClaims || !listed.isComplete,
     users: users.items,
     userCoverage: hasClaims || isOpenBy('certificate', 'psk') ? 'open' : known,
     groupCoverage: hasClaims ? 'open' : known,

@@ -4,11 +4,7 @@ import { dirname, isAbsolute, join, relative, resolve, sep } from 'node:path'
 import { faultText } from '../../../node/config/files.ts'
 import { readConfigPath } from '../../../base/platform/files/config-path.ts'
 import { createFolder, sync } from '../../../base/platform/files/file-system.ts'
-import { isSameDirectory } from '../../../base/platform/files/same-path.ts'
-import { attempt } from '../../../base/util/attempt.ts'
-import { localFiles } from '../../support/config-option.ts'
 import type { Io } from '../../support/io.ts'
-import { defaultsFrom } from '../config/location.ts'
 import { type ConfigurationFile, copyOf, type SavedConfiguration } from './manifest.ts'
 import { isRegularFile, namedFiles } from './named-files.ts'
 
@@ -23,7 +19,7 @@ export function saveConfiguration(
   given: string | undefined,
   env: Io['env'],
 ): SavedConfiguration {
-  const source = given ?? readConfigPath(data) ?? (env['GODWIT_CONFIG'] || localFileOf(data, env))
+  const source = given ?? readConfigPath(data) ?? (env['GODWIT_CONFIG'] || undefined)
   const named = source === undefined ? undefined : namedFiles(resolve(source))
   const files: ConfigurationFile[] = []
   const missing: string[] = []
@@ -44,12 +40,6 @@ export function saveConfiguration(
     `the startup options and environment variables${variables.length > 0 ? `, such as ${variables.sort().join(', ')}` : ''}`,
   ]
   return { files, missing, leftOut }
-}
-
-/** For a broker of an earlier version, which has left no path. */
-function localFileOf(data: string, env: Io['env']): string | undefined {
-  const [local] = localFiles()
-  return local && attempt(() => isSameDirectory(defaultsFrom(local, {}, env).data, data)) ? local : undefined
 }
 
 /** @returns the reason if it cannot be read */

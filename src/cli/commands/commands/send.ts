@@ -118,13 +118,7 @@ export function sendCommand(io: Io): Command {
     .option('--wait', 'wait until the command has finished')
     .option('--json', 'print JSON')
     .addHelpText('after', help)
-    .action((ids: readonly string[], flags: SendFlags) => send(ids, flags, io).catch(explainOldBroker))
-}
-
-/** A broker of 0.5.0 does not know the paths, and one of 0.8.0 cannot pause or resume. @throws CliError */
-export function explainOldBroker(error: unknown, action = 'send'): never {
-  if (!(error instanceof AdminRefusal && error.error === 'not-found')) throw error
-  throw new CliError(Exit.failure, `the broker is too old to ${action} commands: upgrade it to this version of godwit`)
+    .action((ids: readonly string[], flags: SendFlags) => send(ids, flags, io))
 }
 
 async function send(ids: readonly string[], flags: SendFlags, io: Io): Promise<void> {
@@ -135,12 +129,10 @@ async function send(ids: readonly string[], flags: SendFlags, io: Io): Promise<v
   for (const text of emptyValueWarnings(flags)) note(io, `warning: ${text}`)
   const warn = warner(io)
   if (flags.dryRun || asks) {
-    const preview = await previewOf(client, request)
+    const preview = await client.call(api.commands.preview, request, Infinity).catch(explainRefusal)
     warn(preview)
     const { total, repeats } = preview
-    // A repeated call returns the first command, whichever devices match by now.
-    const mayRepeat = flags.key !== undefined && preview.warnings.includes(partialPreview)
-    if (total === 0 && !mayRepeat) throw new CliError(Exit.refused, 'no device matches')
+    if (total === 0) throw new CliError(Exit.refused, 'no device matches')
     if (flags.dryRun && flags.json) return printJson(io, preview)
     if (flags.dryRun && repeats)
       return void io.stdout.write(`would send nothing: command ${repeats} was already accepted with this key\n`)
@@ -160,42 +152,15 @@ async function send(ids: readonly string[], flags: SendFlags, io: Io): Promise<v
   else io.stdout.write(`${id}\n`)
 }
 
-/** Prints each warning once, although both the preview and the command have it. A broker of 0.7.0 sends no warnings. */
-function warner(io: Io): (response: Partial<Pick<SentCommand, 'warnings' | 'incomplete'>>) => void {
+/** Prints each warning once, although both the preview and the command have it. */
+function warner(io: Io): (response: Pick<SentCommand, 'warnings' | 'incomplete'>) => void {
   const shown = new Set<string>()
-  return ({ warnings = [], incomplete = [] }) => {
+  return ({ warnings, incomplete }) => {
     for (const text of [...warnings, ...incomplete]) {
       if (!shown.has(text)) note(io, `warning: ${escapeControls(text)}`)
       shown.add(text)
     }
   }
-}
-
-/** A broker of 0.6.0 does not say whether a selection is incomplete. */
-function warnOfGaps({ incomplete = [] }: Partial<Pick<CommandItem, 'incomplete'>>, io: Io): void {
-  for (const sentence of incomplete) note(io, `warning: ${escapeControls(sentence)}`)
-}
-
-const partialPreview = 'This broker version checks only the selection and the topic in advance.'
-
-/** @throws CliError */
-async function previewOf(client: AdminClient, request: SendRequest): Promise<CommandPreview> {
-  const call = (body: InputOf<typeof api.commands.preview>): Promise<CommandPreview> =>
-    client.call(api.commands.preview, body, Infinity)
-  return call(request)
-    .catch(async (error: unknown) => {
-      // A broker of 0.8.0 accepts only these two fields.
-      if (!(error instanceof AdminRefusal && /^unrecognized key.*"payload"/i.test(error.message))) throw error
-      const { warnings = [], ...preview }: Omit<CommandPreview, 'warnings'> & { warnings?: string[] } = await call({
-        to: request.to,
-        topic: request.topic,
-      })
-      return {
-        ...preview,
-        warnings: [...warnings, partialPreview],
-      }
-    })
-    .catch(explainRefusal)
 }
 
 /** `500 devices (480 connected), such as pump-1 on devices/pump-1/set`. */
@@ -309,7 +274,7 @@ async function report(client: AdminClient, command: SentCommand, flags: SendFlag
   if (flags.json) printJson(io, { ...command, devices })
   else if (answer) printAnswer(answer, io)
   else io.stdout.write(`${statusText(command)}\n`)
-  warnOfGaps(command, io)
+  for (const sentence of command.incomplete) note(io, `warning: ${escapeControls(sentence)}`)
   if (results.succeeded === total) {
     if (command.isMissingDevices)
       throw new CliError(Exit.failure, 'all recipients have succeeded, but the selection is incomplete')
@@ -323,7 +288,7 @@ async function report(client: AdminClient, command: SentCommand, flags: SendFlag
   const { restored } = command.reasons
   if (results.failed === 0 && restored)
     throw new CliError(Exit.failure, `the outcome for ${plural(restored, 'device')} is unknown after a restore`)
-  const ambiguous = (command.reasons as Partial<Record<string, number>>)['ambiguous-answer']
+  const ambiguous = command.reasons['ambiguous-answer']
   if (results.failed === 0 && ambiguous)
     throw new CliError(
       Exit.failure,
@@ -353,10 +318,7 @@ async function report(client: AdminClient, command: SentCommand, flags: SendFlag
 }
 
 /** @param show the command line that shows the command */
-function failureText({ statuses, results }: CommandItem, show: string): string {
-  // A broker of 0.7.0 does not count the devices that never got the command separately.
-  if (!(statuses as object | undefined))
-    return `the command failed for ${plural(results.failed, 'device')}: see ${show} --result failed`
+function failureText({ statuses }: CommandItem, show: string): string {
   const { failed, 'not-sent': notSent } = statuses
   if (failed === 0) return `the command was not sent to ${plural(notSent, 'device')}: see ${show} --status not-sent`
   const others = notSent > 0 ? `, and was not sent to ${countText(notSent)}` : ''

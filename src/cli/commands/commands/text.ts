@@ -11,7 +11,7 @@ import { countText, plural } from '../../support/text.ts'
 
 // How `godwit commands` shows commands and their recipients.
 
-/** A terminal shows the status in place of the states and results. Scripts rely on the order of the columns of 0.7.0. */
+/** A terminal shows the status in place of the states and results. Scripts rely on the order of the columns in a pipe. */
 export function commandColumns(isForScreen: boolean): readonly Column<CommandItem>[] {
   const status: Column<CommandItem> = { head: 'STATUS', plain: isForScreen ? statusText : statusBesideResults }
   const name = identifiers('NAME', (command: CommandItem) => command.name)
@@ -33,15 +33,17 @@ export function commandColumns(isForScreen: boolean): readonly Column<CommandIte
 
 /** The column FAILED counts the result `failed`, which covers two statuses. */
 function statusBesideResults(command: CommandItem): string {
-  const notSent = (command as Partial<CommandItem>).statuses?.['not-sent']
+  const notSent = command.statuses['not-sent']
   return `${statusText(command)}${notSent ? ' (FAILED includes not sent)' : ''}`
 }
 
 /** See `commandColumns`. */
 export function recipientColumns(isForScreen: boolean): readonly Column<RecipientItem>[] {
-  // A broker of 0.7.0 sends no status.
-  const plain = ({ state, status }: { state: string; status?: string }): string => status ?? state
-  const status: Column<RecipientItem> = { head: 'STATUS', plain, shown: (row) => wordsOf(plain(row)) }
+  const status: Column<RecipientItem> = {
+    head: 'STATUS',
+    plain: (row) => row.status,
+    shown: (row) => wordsOf(row.status),
+  }
   return [
     identifiers('DEVICE', ({ id }) => id),
     ...(isForScreen ? [status] : (['state', 'result'] as const)),
@@ -89,8 +91,7 @@ export function detailRows(command: CommandItem, isForScreen: boolean): readonly
     ['state', stateOf(command)],
     ['status', statusText(command)],
     ['to', command.selection],
-    // A broker of 0.6.0 does not send this field.
-    ...((command as Partial<CommandItem>).incomplete ?? []).map((sentence) => ['incomplete', sentence] as const),
+    ...command.incomplete.map((sentence) => ['incomplete', sentence] as const),
     ['topic', command.topic],
     ['payload', payload && excerptOf(payload)],
     ['answer', answerTopic ?? (command.answer ? 'by correlation data' : undefined)],
@@ -139,9 +140,9 @@ export function progressRows(recipients: readonly RecipientItem[]): FieldRow[] {
   )
 }
 
-/** `480 succeeded, 15 waiting, 5 not sent`: the most frequent status first. A broker of 0.7.0 counts only states. */
-export function statusText({ statuses, states }: Pick<CommandItem, 'states'> & Partial<CommandItem>): string {
-  return countsText(statuses ?? states)
+/** `480 succeeded, 15 waiting, 5 not sent`: the most frequent status first. */
+export function statusText({ statuses }: Pick<CommandItem, 'statuses'>): string {
+  return countsText(statuses)
 }
 
 function countsText(counts: Record<string, number>): string {

@@ -19,11 +19,7 @@ import type { DefinitionChange, DefinitionsFile } from './definitions.ts'
 
 /** What is not durable belongs to running applications, and is left out. So is an empty section. */
 export async function readExchanges(call: ApiCall): Promise<DefinitionsFile> {
-  const all = await allOf((page) => call(api.exchanges.list, page)).catch((error: unknown) => {
-    // A broker of 0.6.0 lacks the route.
-    if (!isNotFound(error)) throw error
-  })
-  if (all === undefined) return {}
+  const all = await allOf((page) => call(api.exchanges.list, page))
   const exchanges = all
     .filter(({ durable, builtIn }) => durable && !builtIn)
     .map(({ builtIn: _, bindings: __, ...exchange }) => exchange)

@@ -134,8 +134,7 @@ async function setUpTable(
     await announce(statement)
     // A message that arrives now must not change the types that were shown.
     const shown = { ...request, types: { ...report.types, ...request.types } }
-    // A node of an earlier release reports no missing columns, and would refuse the option.
-    report = await client.call(createTable, report.missingColumns ? { ...shown, addColumns: true } : shown)
+    report = await client.call(createTable, { ...shown, addColumns: true })
   }
   if (report.problem !== undefined) throw new CliError(Exit.refused, escapeControls(report.problem))
 }

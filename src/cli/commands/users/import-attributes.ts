@@ -1,7 +1,6 @@
 import { batchLength } from '../../../admin/api/access-changes.ts'
 import { api, type ApiCall } from '../../../admin/api/index.ts'
 import type { CsvUser } from '../../../fleet/devices/csv/reader.ts'
-import { AdminRefusal } from '../../support/admin/client.ts'
 import { CliError } from '../../support/io.ts'
 
 /** The broker parses a request in one step, while its clients wait. */
@@ -38,9 +37,6 @@ export async function importAttributes(
     }
     return { changed }
   } catch (error) {
-    // A broker of 0.5.0 misses the field `lines`.
-    if (error instanceof AdminRefusal && error.error === 'malformed' && error.message.startsWith('lines:'))
-      return { changed, obstacle: 'the broker is too old for attributes: upgrade it and import the file again' }
     if (!(error instanceof CliError)) throw error
     if (target.isOptional) return { changed, obstacle: error.message }
     if (!dryRun) error.message += '; the users are imported, but not all attributes: import the file again'

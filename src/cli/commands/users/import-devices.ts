@@ -1,7 +1,6 @@
 import { importDeviceRows, type Inventory, noInventory, readInventory } from '../../../admin/api/device-import.ts'
 import type { CsvUser, CsvUsers } from '../../../fleet/devices/csv/reader.ts'
 import { storeCalls } from '../../support/access/store.ts'
-import { AdminRefusal } from '../../support/admin/client.ts'
 import { CliError, Exit, type Io, note } from '../../support/io.ts'
 import { countText, plural } from '../../support/text.ts'
 import type { ImportUsersFlags } from '../users.ts'
@@ -17,7 +16,7 @@ export async function importDevices(
 ): Promise<void> {
   note(io, `${path} is a device registry export, so only attributes are imported and users are unchanged`)
   const call = await storeCalls(flags, io)
-  const tried = await importDeviceRows(call, rows, true).catch(explainOldBroker)
+  const tried = await importDeviceRows(call, rows, true)
   reportLines(path, tried.faults, [...warnings, ...tried.warnings], io)
   if (tried.unknownDevices === rows.length)
     throw new CliError(
@@ -39,9 +38,7 @@ export async function inventoryOf(
     const given = rows.map((row) => ({ ...row, attributes: Object.fromEntries(row.attributes) }))
     return await readInventory(await target.connect(), given, generates)
   } catch (error) {
-    // A broker of 0.7.0 does not know the field `inventory`, and one of 0.5.0 not the route.
-    const isOld = error instanceof AdminRefusal && (error.error === 'malformed' || error.exit === Exit.notFound)
-    if (isOld || (error instanceof CliError && target.isOptional)) return noInventory
+    if (error instanceof CliError && target.isOptional) return noInventory
     throw error
   }
 }
@@ -58,10 +55,4 @@ export async function importInventory(
   const { changedDevices } = dryRun ? inventory : await importDeviceRows(await target.connect(), devices, false, true)
   const count = `${countText(changedDevices.length)} of ${plural(devices.length, 'device')}`
   note(io, `${dryRun ? 'would change' : 'changed'} the attributes of ${count} behind gateways, which need no user`)
-}
-
-/** A broker of 0.6.0 misses the field `users`. @throws CliError */
-function explainOldBroker(error: unknown): never {
-  if (!(error instanceof AdminRefusal && error.error === 'malformed' && error.message.startsWith('users:'))) throw error
-  throw new CliError(Exit.failure, 'the broker is too old to import an export: upgrade it to this version of godwit')
 }

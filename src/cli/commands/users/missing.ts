@@ -3,7 +3,7 @@ import { countDelayed, delayedLine, queuedLine } from '../../../admin/api/access
 import type { RemovedUsers } from '../../../admin/api/configuration.ts'
 import { messagesOfMissing, type NewUser } from '../../../admin/access/missing-users.ts'
 import { sum } from '../../../admin/api/units.ts'
-import type { AdminClient } from '../../support/admin/client.ts'
+import { type AdminClient, AdminRefusal } from '../../support/admin/client.ts'
 import { confirm, confirmOnTerminal } from '../../support/confirm.ts'
 import { CliError, Exit, type Io, note } from '../../support/io.ts'
 import { escapeControls } from '../../support/terminal.ts'
@@ -31,7 +31,7 @@ export async function removeIfMissing(
   io: Io,
 ): Promise<boolean> {
   const client = await brokerOf(file, flags, io).catch(() => undefined)
-  const found = client && (await deleteMissing(client, name, true).catch(() => undefined))
+  const found = client && (await deleteMissing(client, name, true).catch(unlessEmbedded))
   if (!client || !found?.users) return false
   await confirmAndDelete(client, name, found, flags, io)
   return true
@@ -80,8 +80,7 @@ export async function warnOfMissing(
   flags: FileFlags,
   io: Io,
 ): Promise<void> {
-  // A broker in a host program lacks the route.
-  const found = await call(api.config.deleteMissingUsers, { dryRun: true }).catch(() => undefined)
+  const found = await call(api.config.deleteMissingUsers, { dryRun: true }).catch(unlessEmbedded)
   if (!found) return
   const listsAll = found.names.length === found.users
   if (listsAll && !found.names.some((name) => names.has(name))) return
@@ -117,6 +116,11 @@ async function confirmAndDelete(
 
 function deleteMissing(client: AdminClient, name: string | undefined, dryRun: boolean): Promise<RemovedUsers> {
   return client.call(api.config.deleteMissingUsers, { name, dryRun }, limitMs)
+}
+
+/** An embedded broker has no configuration routes, and so no missing users. @throws any other error */
+function unlessEmbedded(error: unknown): undefined {
+  if (!(error instanceof AdminRefusal && error.error === 'not-found')) throw error
 }
 
 function summaryText({ users, names, sessions, messages }: RemovedUsers): string {

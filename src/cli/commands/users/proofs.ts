@@ -12,9 +12,7 @@ export function proofsOfConfig({ values }: ConfigFile): NameProof[] {
 }
 
 export async function proofsOfBroker(call: ApiCall): Promise<readonly NameProof[]> {
-  const { nameProofs, methods } = await call(api.access.users, { limit: 1 })
-  // A broker of 0.8.0 reports only the methods of its general section.
-  return nameProofs ?? nameProofsOf([{ certificate: methods.includes('certificate'), psk: methods.includes('psk') }])
+  return (await call(api.access.users, { limit: 1 })).nameProofs ?? []
 }
 
 /** Without its configuration or a broker that uses the users file, none is known. */

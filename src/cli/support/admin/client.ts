@@ -114,11 +114,11 @@ export class AdminClient {
     const value = parseJson(text)
     if (value === undefined)
       throw new CliError(Exit.failure, `the server at ${this.#url.origin} is not a godwit REST API`)
-    const answer = Object(value) as { readonly error?: unknown; readonly reason?: unknown }
+    const answer = Object(value) as { readonly error?: unknown; readonly detail?: unknown }
     if (status === 200) return answer as T
-    const { error, reason } = answer
+    const { error, detail } = answer
     const code = typeof error === 'string' ? error : String(status)
-    const why = typeof reason === 'string' ? reason : `it responded with ${status}`
+    const why = typeof detail === 'string' ? detail : `it responded with ${status}`
     throw new AdminRefusal(code === 'not-accepted' ? Exit.refused : exitOf(status), code, escapeControls(why), answer)
   }
 
