@@ -1,5 +1,5 @@
 # Run in the repository root: docker build -f deploy/Dockerfile -t godwit .
-# BASE is an image with Node.js 26 or newer, npm and glibc.
+# BASE is an image with Node.js 26.4 or newer, npm and glibc.
 ARG BASE=node:26-slim
 
 FROM $BASE AS build

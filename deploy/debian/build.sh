@@ -13,9 +13,9 @@ fail() { echo "error: $*" >&2 && exit 1; }
 
 [ -d "$output" ] || fail "$output is not a directory"
 command -v dpkg-deb >/dev/null || fail 'dpkg-deb is not installed'
-required=$(node -p 'require("./package.json").engines.node.match(/\d+/)[0]')
+required=$(node -p 'require("./package.json").engines.node.match(/[\d.]+/)[0]')
 for found in "$(node -p process.versions.node)" ${2:+"$downloaded_node"}; do
-  [ "${found%%.*}" -ge "$required" ] || fail "godwit needs Node.js $required or newer, but the build would use $found"
+  printf '%s\n' "$required" "$found" | sort -CV || fail "godwit needs Node.js $required or newer, but the build would use $found"
 done
 case ${2:-$(node -p 'process.platform + "-" + process.arch')} in
   amd64 | linux-x64) architecture=amd64 cpu=x64 elf_machine=62 ;;

@@ -7,7 +7,10 @@ test.each([
   ['18.20.4', false],
   ['24.24.0', false],
   ['25.9.0', false],
-  ['26.0.0', true],
+  ['26.3.9', false],
+  ['26.4.0', true],
+  ['26.15.1', true],
+  ['27.0.0', true],
   ['100.1.0', true],
 ])('Node.js %s is supported: %s', (version, will) => expect(nodeVersionFault(version) === undefined).toBe(will))
 
@@ -22,6 +25,6 @@ test('reports an old version before loading anything else', async () => {
   expect(await run(process.execPath, ['--import', preload, main, 'start'])).toEqual({
     code: 1,
     out: '',
-    err: 'error: godwit needs Node.js 26 or newer, but this is 18.20.4\n',
+    err: 'error: godwit needs Node.js 26.4 or newer, but this is 18.20.4\n',
   })
 })
