@@ -17,6 +17,7 @@ import { policySetOf, type StoredView } from './policy-set.ts'
 import { warnOfSessionsWithoutTenant } from './sessions-without-tenant.ts'
 import { SettingsComparison } from './settings-comparison.ts'
 import { recordedSettings } from './recorded-settings.ts'
+import type { ReloadStep } from './reload-steps.ts'
 import { RestrictedListeners } from './restricted-listeners.ts'
 import { addStarterRules } from './starter-rules.ts'
 import { StandInSettings } from './stand-in-settings.ts'
@@ -33,6 +34,7 @@ import type { BrokerCoreOptions } from '../broker/options.ts'
 import type { ClusterNode } from '../cluster/cluster.ts'
 import { Collections } from '../coordination/collections/collections.ts'
 import type { LoadedOutput } from '../outputs/definition.ts'
+import type { IdentityReview } from '../clients/access/identity.ts'
 import { OldPasswords } from '../clients/access/login/old-passwords.ts'
 import type { Store } from '../store/port.ts'
 import type { RecalledStandIn } from '../store/replica/recall.ts'
@@ -137,7 +139,7 @@ export class NodeAssembly<L extends Listeners = Listeners> {
     const { clock } = accessHost
     const recorded = standIn && recordedSettings(store)
     const standInSettings = (this.standInSettings = recorded && new StandInSettings(recorded, given))
-    const config = (this.#config = standInSettings?.configure(given) ?? given)
+    const config = (this.#config = standInSettings?.configOf(given) ?? given)
     this.#host = host
     this.#restricted = standIn ? undefined : new RestrictedListeners(store)
     const oldPasswords = new OldPasswords(collections, store, clock)
@@ -277,36 +279,47 @@ export class NodeAssembly<L extends Listeners = Listeners> {
     if (broker.commands.hasOpen) yield (done) => broker.commands.whenCaughtUp(done)
   }
 
-  /** The part of a reload that reads no files: limits, tenants, queues, streams, users and rules. */
-  redefine(given: Config, afterSettings?: () => void): void {
-    const next = this.standInSettings?.configure(given) ?? given
-    const { broker } = this
-    const { oldPasswords } = this.stored
-    const changeLogIns = this.access.prepareReload(next)
+  /**
+   * Prepares a reload of the limits, tenants, queues, streams, users and rules, and changes nothing. Apply the steps in this turn.
+   * @param ofHost the steps for listeners and outputs, which need the new streams, and decide who may stay connected
+   */
+  reloadSteps(given: Config, ofHost: readonly ReloadStep[] = []): ReloadStep[] {
+    const { broker, stored, standInSettings } = this
+    const { oldPasswords } = stored
+    const next = standInSettings?.configOf(given) ?? given
     const policySet = this.#policySetOf(next)
-    try {
-      // Before the log-ins: clients of removed tenants are disconnected, too.
-      broker.reload({ ...reloadableOf(next), memoryLimitBytes: next.memory?.limitBytes })
-      this.#configureCluster(next)
-      afterSettings?.()
-      this.comparison?.use({ ...next, listeners: this.listeners.inUse, hooks: this.#config.hooks })
-    } finally {
-      // A failure of another setting must not leave a revoked client connected.
-      const judge = changeLogIns()
-      const disconnect = broker.reviewLogIns((...logIn) => oldPasswords.watch(judge(...logIn)))
-      this.stored.configure(next)
-      this.fileUsers.configure(next)
-      this.#followSql()
-      broker.devices.useUsers(userDirectoryOf(next, broker.parts, oldPasswords))
-      this.#restricted?.record(next)
-      broker.replacePermissions(policySet)
-      this.accessInUse = accessInUse(next, policySet.policies, this.stored)
-      disconnect()
+    const changeLogIns = this.access.prepareReload(next)
+    let disconnect = (): void => {}
+    const reviewLogIns = (judge: IdentityReview): void => {
+      disconnect = broker.reviewLogIns((...logIn) => oldPasswords.watch(judge(...logIn)))
     }
+    return [
+      ['stand-in settings', () => standInSettings?.useHostConfig(given)],
+      // Before authentication, which also disconnects the clients of removed tenants.
+      ['broker settings', () => broker.reload({ ...reloadableOf(next), memoryLimitBytes: next.memory?.limitBytes })],
+      ['cluster settings', () => this.#configureCluster(next)],
+      ...ofHost,
+      [
+        'comparison',
+        () => this.comparison?.use({ ...next, listeners: this.listeners.inUse, hooks: this.#config.hooks }),
+      ],
+      ['authentication', () => reviewLogIns(changeLogIns())],
+      ['built-in database', () => stored.configure(next)],
+      ['users files', () => this.fileUsers.configure(next)],
+      ['auth.sql', () => this.#followSql()],
+      ['device registry', () => broker.devices.useUsers(userDirectoryOf(next, broker.parts, oldPasswords))],
+      ['restricted listeners', () => this.#restricted?.record(next)],
+      ['permissions', () => this.#usePolicies(next, policySet)],
+      // After the permissions, which decide about the wills.
+      ['revoked clients', () => disconnect()],
+    ]
   }
 
   renewPolicies(config: Config): void {
-    const policySet = this.#policySetOf(config)
+    this.#usePolicies(config, this.#policySetOf(config))
+  }
+
+  #usePolicies(config: Config, policySet: PolicySet): void {
     this.broker.replacePermissions(policySet)
     this.accessInUse = accessInUse(config, policySet.policies, this.stored)
   }

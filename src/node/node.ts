@@ -23,12 +23,13 @@ import { checkLogInHook, loadHooks } from './hooks-module.ts'
 import type { GivenRequest, GivenStream } from '../base/platform/net/given-streams.ts'
 import { ClientListeners } from './listeners.ts'
 import { ListenError } from './listen-error.ts'
+import { applySteps, type ReloadStep } from './reload-steps.ts'
 import { type ConfigurationSource, Reloads } from './reloads.ts'
 import { type HostOf, NodeAssembly } from './assembly.ts'
 import { closeParts, type NodeParts, openParts } from './parts.ts'
 import { runSequence } from './sequence.ts'
 import type { NodeStoredAccess } from './stored-access.ts'
-import { loadOutputs } from '../outputs/definition.ts'
+import { type LoadedOutput, loadOutputs } from '../outputs/definition.ts'
 import { writeConfigPath } from '../base/platform/files/config-path.ts'
 import { nodeHost } from '../base/platform/host.ts'
 import { nodeMemory } from '../base/platform/process/memory.ts'
@@ -314,39 +315,47 @@ export class RunningNode {
     this.#clientListeners.handle(stream, request, { ...givenStreams, acceptsOtherMachines })
   }
 
-  // Callers may take the following functions from the object, so they are fields.
-
-  /** Applies all settings that can change while the node runs. @throws on an error, and changes nothing */
-  readonly reload = async (next: Config): Promise<void> => {
-    // Reads all files first: on an error nothing has changed.
+  /** Reads the files of a configuration, and changes nothing. Apply the steps at once. @throws if it cannot be used */
+  async reloadSteps(next: Config): Promise<ReloadStep[]> {
+    const { storedOutputs, replication } = this.#parts
     this.#assembly.fileUsers.check(next)
     checkLogInHook(next, this.#options.hooks ?? {})
     const outputs = await loadOutputs(next.outputs)
     const changeListeners = await this.#clientListeners.prepareReload(next)
-    const changeCallers = this.#admin.callers.prepareReload(next)
-    this.redefine(next, () => {
-      changeCallers()
-      changeListeners()
-      this.#connectionRates.relimit(next.connectionRates, this.#host.clock.now())
-      this.#pending.limits = next.limits
-      this.#parts.storedOutputs.configure(outputs, next.connectors)
-    })
+    // Nothing waits from here on, so the steps are made for the current users, rules and stand-ins.
+    const ofProcess: ReloadStep[] = [
+      ['API tokens', this.#admin.callers.prepareReload(next)],
+      ['listeners', changeListeners],
+      ['connection rates', () => this.#connectionRates.relimit(next.connectionRates, this.#host.clock.now())],
+      ['pending connections', () => (this.#pending.limits = next.limits)],
+      ['outputs', () => storedOutputs.configure(outputs, next.connectors)],
+    ]
+    return [...this.definitionSteps(next, ofProcess), ...(replication?.reloadSteps(next, outputs) ?? [])]
+  }
+
+  /** The steps that need no files. See `NodeAssembly.reloadSteps`. */
+  definitionSteps(next: Config, ofProcess?: readonly ReloadStep[]): ReloadStep[] {
+    return [...this.#assembly.reloadSteps(next, ofProcess), ['dashboard sessions', () => this.#admin.callers.review()]]
+  }
+
+  /** A stand-in has no listeners, and uses the outputs that its host has loaded. */
+  standInSteps(next: Config, outputs: readonly LoadedOutput[]): ReloadStep[] {
+    return this.definitionSteps(next, [
+      ['outputs', () => this.#parts.storedOutputs.configure(outputs, next.connectors)],
+    ])
+  }
+
+  // Callers may take the following functions from the object, so they are fields.
+
+  /** Applies all settings that can change while the node runs. @throws if they cannot be used, and changes nothing */
+  readonly reload = async (next: Config): Promise<void> => {
+    applySteps(await this.reloadSteps(next))
     await this.#parts.storedOutputs.applied()
-    await this.#parts.replication?.reload(next)
   }
 
   readonly tlsReloadFailed = (why: string): void => this.#clientListeners.reloadFailed(why)
 
-  /** See `NodeAssembly.redefine`. */
-  redefine(next: Config, afterSettings?: () => void): void {
-    try {
-      this.#assembly.redefine(next, afterSettings)
-    } finally {
-      this.#admin.callers.review()
-    }
-  }
-
-  /** @param withListeners false for `redefine`, which leaves them as they are */
+  /** @param withListeners false for `definitionSteps`, which leaves them as they are */
   async effectsOf(next: Config, withListeners = true): Promise<ReloadEffects> {
     const isRejected = withListeners ? await this.#clientListeners.nextRejections(next) : undefined
     return this.#assembly.effectsOf(next, undefined, isRejected)

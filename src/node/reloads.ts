@@ -24,6 +24,7 @@ import { changesOf, needsRestart, withoutSecret } from './config/settings.ts'
 import { tenantWarnings } from './config/user-tenants.ts'
 import type { Log } from '../base/host.ts'
 import { TlsFileError } from '../base/platform/tls/contexts.ts'
+import { applySteps, type ReloadStep } from './reload-steps.ts'
 import type { NodeStoredOutputs } from './stored-outputs.ts'
 
 interface Reading {
@@ -31,6 +32,20 @@ interface Reading {
   /** Absolute paths of all files that were read for it. */
   readonly files: readonly string[]
 }
+
+interface PreparedReload<Report> {
+  readonly next: Config
+  readonly files: readonly string[]
+  readonly report: Report
+  readonly deleted: Deletions | undefined
+  /** The changed settings that need a restart. */
+  readonly settings: readonly string[]
+  /** The changed sections of the file. */
+  readonly sections: readonly string[]
+  readonly steps: readonly ReloadStep[]
+}
+
+type AuditedReload = Omit<ReloadEvent, 'outcome' | 'why'>
 
 /** Where the configuration of a node comes from. */
 export interface ConfigurationSource {
@@ -49,15 +64,20 @@ export interface ConfigurationSource {
 /** The node, as far as a reload needs it. */
 interface ReloadedNode {
   readonly broker: Broker
-  reload(config: Config): Promise<void>
-  redefine(config: Config): void
+  reloadSteps(config: Config): Promise<ReloadStep[]>
+  definitionSteps(config: Config): ReloadStep[]
   tlsReloadFailed(why: string): void
   effectsOf(config: Config, withListeners?: boolean): Promise<ReloadEffects>
   deletionsOf(config: Config): Promise<Deletions | undefined>
   deleteMissingUsers(which: MissingSelection, dryRun: boolean): Promise<RemovedUsers>
 }
 
-/** Reads the configuration of a running node again, one reload at a time. */
+/**
+ * Reads the configuration of a running node again, one reload at a time.
+ *
+ *   read ─▶ report ─▶ build the steps ─▶ apply all steps
+ *   └── a failure changes nothing ──┘
+ */
 export class Reloads implements ConfigurationControl {
   readonly #node: ReloadedNode
   readonly #source: ConfigurationSource
@@ -121,8 +141,7 @@ export class Reloads implements ConfigurationControl {
         throw new AdminProblem(409, 'invalid-configuration', firstProblems(error.problems).join('; '))
       }
       const { disconnected, subscriptions } = await this.#node.effectsOf(next, false)
-      this.#node.redefine(next)
-      this.#current = next
+      await this.#use(next, this.#node.definitionSteps(next))
       this.#log.info({ files: changes.map(({ file }) => file) }, 'applied a change to users or definitions')
       const warnings = [...firstProblems(tenantWarnings(next))]
       return {
@@ -147,39 +166,65 @@ export class Reloads implements ConfigurationControl {
   /** @param reportOf called before the change */
   async #apply<Report>(by: ReloadEvent['by'], reportOf: (reading: Reading) => Promise<Report>): Promise<Report> {
     const log = this.#log
-    const event = { event: 'reload', party: {}, by } as const
-    const file = this.#current.file?.name
+    const event: AuditedReload = { event: 'reload', party: {}, by, target: { file: this.#current.file?.name } }
+    const { next, files, report, deleted, settings, sections, steps } = await this.#prepare(reportOf).catch(
+      (error: unknown) => this.#reject(error, event),
+    )
+    const applied = { ...event, target: { ...event.target, sections } }
+    if (deleted)
+      log.warn(
+        deleted,
+        'users that were removed from the files are disabled, and will be deleted after a week or when replaced',
+      )
+    if (settings.length > 0) log.warn({ settings }, 'some changed settings take effect only after a restart')
     try {
-      const reading = await this.#read()
-      const { config: next, files } = reading
-      const report = await reportOf(reading)
-      const deleted = await this.#node.deletionsOf(next)
-      await this.#node.reload(next)
-      if (deleted)
-        log.warn(
-          deleted,
-          'users that were removed from the files are disabled, and will be deleted after a week or when replaced',
-        )
-      const settings = this.#source.restartKeys(this.#first, next)
-      if (settings.length > 0) log.warn({ settings }, 'some changed settings take effect only after a restart')
-      this.#audit?.write({
-        ...event,
-        target: { file, sections: changedSections(this.#current, next) },
-        outcome: 'done',
-      })
-      this.#current = next
-      this.#source.applied(next)
-      log.info({ files }, 'the configuration was reloaded')
-      return report
+      await this.#use(next, [...steps, ['log', () => this.#source.applied(next)]])
     } catch (error) {
-      const isConfig = error instanceof ConfigError
-      const problems = isConfig ? firstProblems(error.problems) : [(error as Error).message]
-      const why = 'the new configuration is invalid; the previous one remains in use'
-      log.error({ problems, count: isConfig ? error.problems.length : 1 }, why)
-      const tlsFault = tlsFaultOf(error)
-      if (tlsFault !== undefined) this.#node.tlsReloadFailed(tlsFault)
-      this.#audit?.write({ ...event, target: { file }, outcome: 'failed', why: problems.join('; ') })
-      throw invalid(why, problems)
+      this.#audit?.write({ ...applied, outcome: 'partial', why: (error as Error).message })
+      throw error
+    }
+    this.#audit?.write({ ...applied, outcome: 'done' })
+    log.info({ files }, 'the configuration was reloaded')
+    return report
+  }
+
+  /** Everything that can fail. It changes nothing. */
+  async #prepare<Report>(reportOf: (reading: Reading) => Promise<Report>): Promise<PreparedReload<Report>> {
+    const reading = await this.#read()
+    const { config: next, files } = reading
+    return {
+      next,
+      files,
+      report: await reportOf(reading),
+      deleted: await this.#node.deletionsOf(next),
+      settings: this.#source.restartKeys(this.#first, next),
+      sections: changedSections(this.#current, next),
+      // Last, because they must be applied at once.
+      steps: await this.#node.reloadSteps(next),
+    }
+  }
+
+  #reject(error: unknown, event: AuditedReload): never {
+    const isConfig = error instanceof ConfigError
+    const problems = isConfig ? firstProblems(error.problems) : [(error as Error).message]
+    const why = 'the new configuration is invalid; the previous one remains in use'
+    this.#log.error({ problems, count: isConfig ? error.problems.length : 1 }, why)
+    const tlsFault = tlsFaultOf(error)
+    if (tlsFault !== undefined) this.#node.tlsReloadFailed(tlsFault)
+    this.#audit?.write({ ...event, outcome: 'failed', why: problems.join('; ') })
+    throw invalid(why, problems)
+  }
+
+  /** The configuration is in use afterwards, even if this throws. @throws AdminProblem */
+  async #use(next: Config, steps: readonly ReloadStep[]): Promise<void> {
+    this.#current = next
+    try {
+      applySteps(steps)
+      await this.#outputs.applied()
+    } catch (err) {
+      const why = 'the new configuration is in use, except for a part that had an internal error; restart the node'
+      this.#log.error({ err }, why)
+      throw new AdminProblem(500, 'failed', `${why} (${(err as Error).message})`)
     }
   }
 

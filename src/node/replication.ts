@@ -38,6 +38,8 @@ import { sealedListName } from '../store/replica/sealed-files.ts'
 import { WarmCopies } from '../store/replica/warm-copies.ts'
 import type { OpenCluster, StandIn } from './cluster.ts'
 import { checkFreePorts } from './free-ports.ts'
+import type { ReloadStep } from './reload-steps.ts'
+import type { LoadedOutput } from '../outputs/definition.ts'
 
 const loadCluster = lazyModule(() => import('./cluster.ts'))
 
@@ -45,7 +47,7 @@ const loadCluster = lazyModule(() => import('./cluster.ts'))
 interface StandInNode {
   readonly failed: Promise<Error>
   readonly left: Promise<void>
-  reload(config: Config): Promise<void>
+  standInSteps(config: Config, outputs: readonly LoadedOutput[]): ReloadStep[]
   close(): Promise<void>
 }
 
@@ -212,12 +214,21 @@ export class Replication {
     this.#absentCopies = new AbsentCopies(cluster, database, host.clock, room)
   }
 
-  async reload(next: Config): Promise<void> {
+  /** Prepares the reload of this node's stand-ins too, so that their failure changes nothing either. */
+  reloadSteps(next: Config, outputs: readonly LoadedOutput[]): ReloadStep[] {
     const { data, store, cluster, replica } = this.#config
-    this.#config = { ...next, data, store, cluster, replica }
-    // Listeners and their clients keep the class that they have.
-    this.replicator.hasLocalClasses ||= hasLocalClasses(next)
-    for (const [node, running] of this.#running) await running.reload(standInConfig(this.#config, node))
+    const config = { ...next, data, store, cluster, replica }
+    const ofStandIns = [...this.#running].flatMap(([node, running]) =>
+      running
+        .standInSteps(standInConfig(config, node), outputs)
+        .map(([part, apply]): ReloadStep => [`${part} of the stand-in for ${node}`, apply]),
+    )
+    const use = (): void => {
+      this.#config = config
+      // Listeners and their clients keep the class that they have.
+      this.replicator.hasLocalClasses ||= hasLocalClasses(next)
+    }
+    return [['replica', use], ...ofStandIns]
   }
 
   /** The node begins to stop. If all nodes do so, none takes over another one. */

@@ -27,11 +27,15 @@ export class StandInSettings {
     this.#hostConfig = hostConfig
   }
 
-  /** Call it at the start and at each reload. @returns the configuration of the stand-in */
-  configure(hostConfig: Config): Config {
-    const { limits, overflow, durability, durabilityByTopic, deadLetters, ...recorded } = this.#recorded
+  /** Call it at each reload. */
+  useHostConfig(hostConfig: Config): void {
     this.#hostConfig = hostConfig
     this.#review()
+  }
+
+  /** The configuration of the stand-in on a host with this one. */
+  configOf(hostConfig: Config): Config {
+    const { limits, overflow, durability, durabilityByTopic, deadLetters, ...recorded } = this.#recorded
     return {
       ...hostConfig,
       // The host may be of a later release, with further limits.

@@ -5,7 +5,7 @@ import { LossAlarms } from '../../src/admin/alarms/losses.ts'
 import type { Config } from '../../src/node/config/config.ts'
 import type { DeadLetter } from '../../src/destinations/dead-letters.ts'
 import type { TestClient } from '../cluster/support/client.ts'
-import { assemblyOf, parseConfig, skipPasswords } from '../cluster/support/node.ts'
+import { assemblyOf, redefine, parseConfig, skipPasswords } from '../cluster/support/node.ts'
 import { TestCluster } from '../cluster/support/test-cluster.ts'
 import { passwordLine } from './kit.ts'
 
@@ -53,7 +53,7 @@ function scene(home: string, names = ['a', 'b', 'c']) {
     use(node: string, config: Config): void {
       const { process, broker } = cluster.machine(node)
       configs.set(node, config)
-      process.enter(() => assemblyOf(broker).redefine(config))
+      process.enter(() => redefine(broker, config))
       skipPasswords(assemblyOf(broker), false)
       cluster.run(500)
     },

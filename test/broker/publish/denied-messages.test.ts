@@ -8,7 +8,7 @@ import { defaultDeadLetterPolicy } from '../../../src/destinations/dead-letters.
 import type { Config } from '../../../src/node/config/config.ts'
 import { SimOperator } from '../../admin/sim-operator.ts'
 import type { SessionOptions } from '../../cluster/support/client.ts'
-import { assemblyOf, parseConfig, skipPasswords } from '../../cluster/support/node.ts'
+import { assemblyOf, redefine, parseConfig, skipPasswords } from '../../cluster/support/node.ts'
 import { TestCluster } from '../../cluster/support/test-cluster.ts'
 import { Deployment } from '../../sim/replica/deployment.ts'
 import { passwordLine } from '../../node/kit.ts'
@@ -51,7 +51,7 @@ function start(options: { nodes?: string[]; config?: Config; hooks?: Hooks } = {
       config = next
       for (const node of nodes) {
         const { process, broker } = cluster.machine(node)
-        process.enter(() => assemblyOf(broker).redefine(next))
+        process.enter(() => redefine(broker, next))
         skipPasswords(assemblyOf(broker), false)
       }
       cluster.run(500)

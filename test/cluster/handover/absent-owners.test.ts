@@ -2,7 +2,7 @@ import { describe, expect, test } from 'vitest'
 import type { AbsentOwnerPolicy } from '../../../src/cluster/options.ts'
 import { clusterWarnings } from '../../../src/node/config/cluster.ts'
 import { needsRestart } from '../../../src/node/config/settings.ts'
-import { assemblyOf, parseConfig } from '../support/node.ts'
+import { redefine, parseConfig } from '../support/node.ts'
 import { TestCluster, type TestClusterOptions } from '../support/test-cluster.ts'
 
 const persistent = { clean: false, expirySeconds: 10_000 }
@@ -83,7 +83,7 @@ test('a reload during the outage admits the waiting clients', () => {
   const client = cluster.dial('b', 's', persistent)
   cluster.run(25_000)
   const { broker, process } = cluster.machine('b')
-  process.enter(() => assemblyOf(broker).redefine(parseConfig({ cluster: { ...member, ...fresh } })))
+  process.enter(() => redefine(broker, parseConfig({ cluster: { ...member, ...fresh } })))
   cluster.run(1000)
   expect(client).toMatchObject({ state: 'connected', present: false })
   expect(Object.keys(fresh).filter((key) => needsRestart(`cluster.${key}`))).toEqual([])

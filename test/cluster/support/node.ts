@@ -1,6 +1,7 @@
 import type { ByteStream } from '../../../src/base/host.ts'
 import type { Broker } from '../../../src/broker/broker.ts'
 import type { Listeners, NodeAssembly } from '../../../src/node/assembly.ts'
+import { applySteps } from '../../../src/node/reload-steps.ts'
 import { type Config, loadConfig } from '../../../src/node/config/config.ts'
 import type { Listener } from '../../../src/node/config/listener.ts'
 import type { LogIns } from '../../../src/node/log-ins.ts'
@@ -17,6 +18,11 @@ export const assemblies = new WeakMap<Broker, NodeAssembly>()
 
 export function assemblyOf(broker: Broker): NodeAssembly {
   return assemblies.get(broker)!
+}
+
+/** Reloads the settings, users and rules of a simulated node. */
+export function redefine(broker: Broker, config: Config): void {
+  applySteps(assemblyOf(broker).reloadSteps(config))
 }
 
 /** Loads a configuration file with these values. @param files the texts of the files that it names, by absolute path */

@@ -2,7 +2,7 @@ import { expect, test } from 'vitest'
 import { Alarms } from '../../../src/admin/alarms/alarms.ts'
 import { actions } from '../../../src/clients/access/rules/rules.ts'
 import { leaseMs } from '../../../src/store/replica/replicator.ts'
-import { assemblyOf, parseConfig } from '../../cluster/support/node.ts'
+import { assemblyOf, redefine, parseConfig } from '../../cluster/support/node.ts'
 import type { FleetBroker } from '../../../src/fleet/fleet-broker.ts'
 import { SimulatedOutputs } from '../outputs.ts'
 import { Deployment } from './deployment.ts'
@@ -159,7 +159,7 @@ test('a stand-in moves its data when a reload has made the rules equal', () => {
   site.client('c', 'lamp', lampOptions)
   fail()
   expect(standIns[0]!.sessions.size).toBe(1)
-  for (const broker of [...site.ready.map((one) => one.broker), ...standIns]) assemblyOf(broker).redefine(ofC)
+  for (const broker of [...site.ready.map((one) => one.broker), ...standIns]) redefine(broker, ofC)
   site.run(3000)
   expect(standIns[0]!.sessions.size).toBe(0)
 })
