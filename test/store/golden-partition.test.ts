@@ -2,6 +2,7 @@ import { existsSync, readdirSync } from 'node:fs'
 import { join } from 'node:path'
 import { fileURLToPath } from 'node:url'
 import { expect, test } from 'vitest'
+import { Announcements } from '../../src/admin/alarms/announcements.ts'
 import { DashboardLogIns } from '../../src/admin/dashboard/log-ins.ts'
 import type { FleetBroker } from '../../src/fleet/fleet-broker.ts'
 import { streamDefaults } from '../../src/destinations/definition.ts'
@@ -36,6 +37,16 @@ const stored = {
 }
 const device = { id: 'sensor', user: 'ann', tenant: undefined }
 const person = { user: 'ann', source: 'users', groups: ['admins'], hashes: ['fingerprint'] }
+const alarm = {
+  id: '1',
+  alarm: 'disk',
+  severity: 'critical',
+  names: {},
+  text: 'full',
+  remedy: 'wait',
+  since: '',
+  node: 'a',
+}
 const shelves = ['a', 'b', 'c', 'd']
 
 goldenPart('state', (to) => makePartition(join(to, 'partition')))
@@ -91,6 +102,8 @@ function makePartition(to: string): void {
   cluster.machine('a').broker.devices.setAttributes(device, new Map([['site', 'north']]))
   const { broker } = cluster.machine('a')
   logInsOf(broker).create({ scope: 'admin', person })
+  const events = new Announcements(broker.parts.replicatedTables).update([alarm], () => true, 0, 0)
+  expect([...events]).toEqual([['raised', alarm]])
   const command = send(broker, [sleeping('pump'), sleeping('valve')], { expectsAnswer: true, expiresSeconds: 86_400 })
   broker.commands.answered({ command, index: 0 }, Buffer.from('done'))
   topologyOn(cluster)
@@ -157,6 +170,8 @@ function expectPartition(golden: string): void {
   expect(logInsOf(broker).all()).toMatchObject(
     /state-(7|8|9|10)\b/.test(golden) ? [] : [[expect.any(String), { scope: 'admin', node: 'a', person }]],
   )
+  const raised = new Announcements(broker.parts.replicatedTables).raised()
+  expect(raised).toEqual(/state-(7|8|9|10|11|12|13)\b/.test(golden) ? [] : [alarm])
   const commands = Array.from(broker.commands.latest(Infinity).reverse(), (command) => [
     command.topic,
     command.payload,

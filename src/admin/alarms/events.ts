@@ -131,7 +131,8 @@ export class AlarmEvents {
       reason: reason ?? null,
       // A chat that shows only the text must not present the end as a second alarm.
       text: state === 'cleared' ? `cleared: ${text}` : text,
-      dashboard: dashboard ?? null,
+      // Not null, so that an output can append it to a text.
+      dashboard: dashboard ?? '',
       time: timeText(wallMs),
     })
     const message = new Message(topics.named(alarmEventPrefix + alarm.alarm), 1, false, Buffer.from(payload))

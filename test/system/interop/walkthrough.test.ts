@@ -33,13 +33,14 @@ async function webhook(): Promise<{ url: string; events: () => Record<string, un
 
 async function prepare() {
   const postgres = await startPostgres()
-  const [alerts, outcomes] = [await webhook(), await webhook()]
+  const [alerts, outcomes, chat] = [await webhook(), await webhook(), await webhook()]
   const site = `127.0.0.1:${await freePort()}`
   const server = new WalkthroughServer(postgres.url, (text) =>
     text
       .replaceAll(':5432/', `:${postgres.port}/`)
       .replaceAll('https://example.com/alerts', alerts.url)
       .replaceAll('https://example.com/outcomes', outcomes.url)
+      .replace(/https:\/\/(chat|ntfy)\.example\.com/g, chat.url)
       .replaceAll('https://mqtt.example.com', `https://${site}`)
       .replace(/mqtt\.example\.com|0\.0\.0\.0(?=:)/g, '127.0.0.1')
       .replace('listen 443', `listen ${site}`),
