@@ -302,9 +302,8 @@ export class AbsentDestinations implements DestinationBacklog {
 
   #findAbsences(): void {
     const { configured, pending } = this.#broker.destinations
-    const pendingFilters = new Map<string, readonly string[]>()
-    for (const { address, filter } of pending.filters)
-      pendingFilters.set(address, [...(pendingFilters.get(address) ?? []), filter])
+    const pendingFilters = new Map<string, string[]>()
+    for (const { address, filter } of pending.filters) pendingFilters.getOrInsert(address, []).push(filter)
     if (this.#changed === undefined) this.#hosts.clear()
     const addresses =
       this.#changed ??

@@ -62,7 +62,7 @@ export class DeclaredQueues {
   endWith(client: Client, hosted: HostedDestination): void {
     hosted.creator = client
     hosted.shares.join(client)
-    this.#temporary.set(client, (this.#temporary.get(client) ?? new Set()).add(hosted))
+    this.#temporary.getOrInsertComputed(client, () => new Set()).add(hosted)
   }
 
   /** The number of a connection's temporary queues. */
@@ -91,7 +91,7 @@ export class DeclaredQueues {
     const { cluster } = this.#parts
     const declared = declarationOf(hosted.state.definition)
     if (this.#isLinkEnding && declared?.isDurable && declared.unusedMs !== undefined)
-      this.#cutOff.set(hosted, (this.#cutOff.get(hosted) ?? new Set<string>()).add(node))
+      this.#cutOff.getOrInsertComputed(hosted, () => new Set()).add(node)
     if (declared?.isAutoDelete !== true || hosted.attachments.consumers > 0 || this.#isLinkEnding) return
     const isDrained = node === this.#destinations.self ? cluster.draining : cluster.nodes.isDraining(node)
     if (!isDrained || !declared.isDurable) this.end(hosted)

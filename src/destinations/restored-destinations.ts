@@ -71,8 +71,7 @@ export class RestoredDestinations {
     if (!hosted.life.is('restored')) return
     if (!this.#channel.reachesAll() || this.#directory.isOutranked(hosted.destination.address, hosted))
       return void this.#firstSinceMs.delete(hosted)
-    const sinceMs = this.#firstSinceMs.get(hosted) ?? nowMs
-    this.#firstSinceMs.set(hosted, sinceMs)
+    const sinceMs = this.#firstSinceMs.getOrInsert(hosted, nowMs)
     if (nowMs - sinceMs >= learnMs || this.#parts.cluster.alone) hosted.advance('confirm')
   }
 }

@@ -176,8 +176,7 @@ export class Replication {
     removeHandedOver(this.#config.data)
     this.#writeHandedOver({ isRunning: true })
     const startStandIn = (request: StandInRequest): (() => void) => {
-      let stop = (): void => {}
-      const stopped = new Promise<void>((resolve) => (stop = resolve))
+      const { promise: stopped, resolve: stop } = Promise.withResolvers<void>()
       const endTuning = tune?.()
       const end = this.#runStandIn({ ...request, on: cluster.node, runner: broker, clusterId }, start, host, stopped)
         .catch((error: unknown) => (error as Error).message)

@@ -14,8 +14,7 @@ export class StoredConditions {
     this.#table = store.table('property-filters', conditionsCodec)
     for (const key of this.#table.keys()) {
       const number = parseInt(key, 10)
-      if (!this.#recovered.has(number)) this.#recovered.set(number, [])
-      this.#recovered.get(number)!.push(key.slice(key.indexOf('/') + 1))
+      this.#recovered.getOrInsert(number, []).push(key.slice(key.indexOf('/') + 1))
     }
   }
 

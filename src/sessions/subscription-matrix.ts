@@ -15,7 +15,7 @@ export type PropertyValues = ReadonlyMap<string, ReadonlySet<string>>
 
 export function propertiesOf(pairs: Iterable<readonly [name: string, value: string]>): PropertyValues {
   const byName = new Map<string, Set<string>>()
-  for (const [name, value] of pairs) byName.set(name, (byName.get(name) ?? new Set<string>()).add(value))
+  for (const [name, value] of pairs) byName.getOrInsertComputed(name, () => new Set()).add(value)
   return byName
 }
 

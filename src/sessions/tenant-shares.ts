@@ -32,8 +32,7 @@ export class TenantShares {
   /** Changes the counts of an owner. Does nothing without a tenant. */
   count(tenant: Tenant | undefined, owner: string, sessions: number, subscriptions: number): void {
     if (tenant === undefined) return
-    let usage = this.#byOwner.get(owner)
-    if (usage === undefined) this.#byOwner.set(owner, (usage = { tenant, sessions: 0, subscriptions: 0 }))
+    const usage = this.#byOwner.getOrInsertComputed(owner, () => ({ tenant, sessions: 0, subscriptions: 0 }))
     usage.sessions += sessions
     usage.subscriptions += subscriptions
     if (usage.sessions === 0) this.#byOwner.delete(owner)

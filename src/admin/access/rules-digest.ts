@@ -7,6 +7,5 @@ const digests = new WeakMap<object, string>()
 /** Tells a command whether a broker has loaded the `permissions` that a file has now. @param written the file's content, parsed */
 export function rulesDigest(written: unknown): string {
   const key = Object(written) as object
-  if (!digests.has(key)) digests.set(key, fingerprint(sectionsText(key, ['permissions'])))
-  return digests.get(key)!
+  return digests.getOrInsertComputed(key, () => fingerprint(sectionsText(key, ['permissions'])))
 }

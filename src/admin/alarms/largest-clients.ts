@@ -65,8 +65,7 @@ export function* largestClients(quota: Pick<Quota, 'used' | 'visitClients' | 'ho
       if (amount > unnamed.amount) unnamed = { holder, amount }
       return
     }
-    const uses = byKind.get(named.kind) ?? new Uses(named.kind)
-    byKind.set(named.kind, uses)
+    const uses = byKind.getOrInsertComputed(named.kind, () => new Uses(named.kind))
     uses.add(named.name, amount)
   })
   const largest = [...byKind.values()].reduce((a, b) => (b.sum > a.sum ? b : a))

@@ -115,8 +115,7 @@ export class LimitAlarms {
 
   /** The end of an alarm's text, which names the largest clients if there are any. */
   #clientsText(quota: Quota): string {
-    let known = this.#clients.get(quota)
-    if (known === undefined) this.#clients.set(quota, (known = this.#findClients(quota)))
+    const known = this.#clients.getOrInsertComputed(quota, () => this.#findClients(quota))
     return known.text === undefined ? '' : `; ${known.text}`
   }
 

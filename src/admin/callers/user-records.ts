@@ -40,8 +40,7 @@ export class UserRecords {
   #ask(directory: Authenticator, user: string): UserRecord | undefined | Promise<UserRecord | undefined> {
     const record = directory.lookUp!(user)
     if (!(record instanceof Promise)) return record
-    const answers = this.#answers.get(directory) ?? new Map<string, Answer>()
-    this.#answers.set(directory, answers)
+    const answers = this.#answers.getOrInsertComputed(directory, () => new Map())
     setLatest(answers, user, { record, untilMs: this.#clock.now() + answerMs }, maxAnswers)
     record.catch(() => answers.delete(user))
     return record

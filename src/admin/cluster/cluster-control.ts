@@ -39,8 +39,7 @@ export function clusterControl(parts: ClusterControlParts): ClusterControl {
   const drain = (clientsPerSecond: number): Promise<DrainReport> => {
     // A second request gets the result of the drain in progress.
     if (drained) return drained
-    let resolveReport!: (report: DrainReport) => void
-    const result = new Promise<DrainReport>((resolve) => (resolveReport = resolve))
+    const { promise: result, resolve: resolveReport } = Promise.withResolvers<DrainReport>()
     const started = cluster.drain(clientsPerSecond, ({ done, ...report }) => {
       drained = undefined
       resolveReport(report)

@@ -33,8 +33,7 @@ export class RequestWaits {
    */
   async until(seconds: number, watch: (done: () => void) => () => void): Promise<void> {
     if (this.#isClosed || seconds === 0) return
-    let end!: () => void
-    const ended = new Promise<void>((resolve) => (end = resolve))
+    const { promise: ended, resolve: end } = Promise.withResolvers<void>()
     const stops = [watch(end), this.#clock.every(seconds * 1000, end)]
     this.onChange(this.#ends.add(end).size)
     await ended

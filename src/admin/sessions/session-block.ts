@@ -39,8 +39,7 @@ export class SessionBlock {
   ) {}
 
   values<Value>(column: SessionColumn<Value>): readonly Value[] {
-    let values = this.#columns.get(column)
-    if (values === undefined) this.#columns.set(column, (values = this.sessions.map((session) => column.of(session))))
+    const values = this.#columns.getOrInsertComputed(column, () => this.sessions.map((session) => column.of(session)))
     return values as Value[]
   }
 

@@ -203,8 +203,10 @@ export class LogInDelays {
       return beginCheck()
     }
     pending.deadlineMs = nowMs + maxWaitMs
-    const waiting = this.#lines.get(line) ?? { waiters: new Set(), timer: new Timer(() => this.#serve(line)) }
-    this.#lines.set(line, waiting)
+    const waiting = this.#lines.getOrInsertComputed(line, () => ({
+      waiters: new Set(),
+      timer: new Timer(() => this.#serve(line)),
+    }))
     waiting.waiters.add(pending)
     if (waiting.waiters.size === 1) this.#wake(line)
     pending.isEarly = this.#known.has(attempt.device) && this.#early.begin(attempt, nowMs)

@@ -211,8 +211,10 @@ export class Failover {
 
   #takeOver({ node, address, isClosed }: CopyState, finalCommit: FinalCommit | undefined): void {
     const { host, tunnels, cluster, room, address: own } = this.#parts
-    const expectedMs = this.#expectedMs.get(node) ?? host.clock.now() + restartMs[isClosed ? 'stopped' : 'crashed']
-    this.#expectedMs.set(node, expectedMs)
+    const expectedMs = this.#expectedMs.getOrInsertComputed(
+      node,
+      () => host.clock.now() + restartMs[isClosed ? 'stopped' : 'crashed'],
+    )
     const standIn: RunningStandIn = {
       cluster: undefined,
       drainsMs: Infinity,

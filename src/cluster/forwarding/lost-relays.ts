@@ -127,9 +127,7 @@ export class LostRelays {
   }
 
   #backlogOf(node: NodeId): RelayBacklog {
-    const backlog = this.#backlogs.get(node) ?? { ends: [], withdrawn: new Set<string>() }
-    this.#backlogs.set(node, backlog)
-    return backlog
+    return this.#backlogs.getOrInsertComputed(node, () => ({ ends: [], withdrawn: new Set<string>() }))
   }
 }
 

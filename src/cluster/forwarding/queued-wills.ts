@@ -37,8 +37,7 @@ export class QueuedWills {
     for (const queue of this.#forwarding.nodes()) {
       if (queue.lastSerial !== serial) continue
       const stream = queue.streams.at(-1)!
-      const wills = this.#wills.get(queue) ?? new Set()
-      this.#wills.set(queue, wills.add({ stream, seq: stream.outbox.next - 1, check }))
+      this.#wills.getOrInsertComputed(queue, () => new Set()).add({ stream, seq: stream.outbox.next - 1, check })
     }
   }
 

@@ -312,8 +312,7 @@ export class RemoteSubscriptions<P extends RemoteNode> {
   #shared(node: P, name: string, kind: 'any' | 'persistent', value: number): void {
     const full = `$share/${name}`
     const filter = parseFilter(full)
-    let group = this.#groups.get(full)
-    if (group === undefined) this.#groups.set(full, (group = new RemoteGroup<P>(filter.group)))
+    const group = this.#groups.getOrInsertComputed(full, () => new RemoteGroup<P>(filter.group))
     const before = group.has(node)
     group.set(node, kind, value)
     if (!before && group.has(node)) this.#tree.subscribe(node, filter, grant)

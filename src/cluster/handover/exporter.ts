@@ -90,16 +90,14 @@ export class SessionExporter {
   }
 
   #setResult(session: Session, to: NodeId, result: ExportResult): void {
-    const all = this.#results.get(session) ?? new Map<NodeId, ExportResult>()
-    this.#results.set(session, all.set(to, result))
+    this.#results.getOrInsertComputed(session, () => new Map()).set(to, result)
   }
 
   /** `complete` was sent: stores that the receiver may own the session from now on. */
   readonly #storeResult = (exported: ExportedSession): void => {
     const { session, to, isOffer, receivedUpTo } = exported
     if (isOffer || !session.persistent || session.number === 0) return
-    const rows = this.#rows.get(session) ?? new SessionRows(this.#rowTable, session.number)
-    this.#rows.set(session, rows)
+    const rows = this.#rows.getOrInsertComputed(session, () => new SessionRows(this.#rowTable, session.number))
     rows.add({ to, ...resultOf(exported), receivedUpTo: [...receivedUpTo] })
     this.exportedAt = rows.lsn
   }

@@ -113,8 +113,7 @@ export class SessionMerger {
     const { now, parts, sessions } = this.#context
     const isOlderCopy = this.#isOlderCopy(session, epoch)
     if (isOlderCopy && !this.#awaitsCommit(session, node)) return this.#exporter.onClaimed(session, node)
-    const sinceMs = this.#superseded.get(session) ?? now
-    this.#superseded.set(session, sinceMs)
+    const sinceMs = this.#superseded.getOrInsert(session, now)
     if (isOlderCopy) return
     if (this.#exporter.awaitsWill(session) || this.#finishesThrottled(session)) return
     if (this.#context.isEnded(session.clientId, session.epoch))

@@ -71,7 +71,7 @@ export class Resumptions {
   }
 
   #askLater(node: NodeId, session: Session): void {
-    this.#unasked.set(node, (this.#unasked.get(node) ?? new Set<Session>()).add(session))
+    this.#unasked.getOrInsertComputed(node, () => new Set()).add(session)
   }
 
   #ask(node: NodeId, sessions: ReadonlySet<Session>): void {

@@ -343,7 +343,7 @@ function headersOf(message: Message): FieldTable | undefined {
 }
 
 function setIn<T>(maps: Map<string, Map<string, T>>, outer: string, key: string, value: T): void {
-  maps.set(outer, (maps.get(outer) ?? new Map<string, T>()).set(key, value))
+  maps.getOrInsertComputed(outer, () => new Map()).set(key, value)
 }
 
 function deleteIn<T>(maps: Map<string, Map<string, T>>, outer: string, key: string): void {

@@ -164,8 +164,7 @@ export class QueueBindings implements Iterable<ExchangeBinding> {
     // The node of the publisher selects the queue for a hash, so such a binding needs no subscription.
     if (binding.type === hashType) return this.#context.changed(this.#hosted, binding, change > 0)
     const { exchange, owner } = binding
-    const bound = this.#exchanges.get(exchange) ?? { bindings: 0, filtersBefore: [], owner }
-    this.#exchanges.set(exchange, bound)
+    const bound = this.#exchanges.getOrInsertComputed(exchange, () => ({ bindings: 0, filtersBefore: [], owner }))
     if (bound.bindings === 0) this.linksChanged(exchange)
     bound.bindings += change
     if (bound.bindings === 0) {

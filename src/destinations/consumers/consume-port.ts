@@ -141,18 +141,18 @@ export class ConsumePort {
   }
 
   offsetReaderOf(client: Client): OffsetReader {
-    if (!this.#offsetReaders.has(client))
-      this.#offsetReaders.set(client, new OffsetReader(this.#parts, this.#destinations, client))
-    return this.#offsetReaders.get(client)!
+    return this.#offsetReaders.getOrInsertComputed(
+      client,
+      () => new OffsetReader(this.#parts, this.#destinations, client),
+    )
   }
 
   feedsOf(client: Client): ProtocolFeeds {
     assert(client.session !== undefined, 'a client consumes after its log-in')
-    const own =
-      this.#clients.get(client) ??
-      new ProtocolFeeds(client, this.#parts.sessions.rulesVersion, this.#destinations.tasks)
-    this.#clients.set(client, own)
-    return own
+    return this.#clients.getOrInsertComputed(
+      client,
+      () => new ProtocolFeeds(client, this.#parts.sessions.rulesVersion, this.#destinations.tasks),
+    )
   }
 
   unsubscribe(client: Client, filter: string): void {

@@ -63,8 +63,10 @@ export class ConsumerRegistry {
     opened: FeedOpened,
   ): () => void {
     const session = client.session!
-    const feeds = this.#clients.get(client) ?? new ClientFeeds(client, this.port.feedsOf(client), this.#parts)
-    this.#clients.set(client, feeds)
+    const feeds = this.#clients.getOrInsertComputed(
+      client,
+      () => new ClientFeeds(client, this.port.feedsOf(client), this.#parts),
+    )
     const destination = destinationOf(filter)!
     const { qos, subscriptionId } = unpackGrant(session.subscriptions.get(filter)!)
     const ids = subscriptionId === 0 ? undefined : [subscriptionId]

@@ -137,8 +137,7 @@ export class SubscriptionReview {
   }
 
   #suspend(client: MqttClient, filter: string): Review {
-    const review = this.#reviews.get(client) ?? new Review(client, client.session!)
-    this.#reviews.set(client, review)
+    const review = this.#reviews.getOrInsertComputed(client, () => new Review(client, client.session!))
     if (!review.denied.has(filter)) review.undecided.add(filter)
     const topicFilter = topicFilterOf(filter)
     if (topicFilter !== undefined) review.topicFilters.set(filter, topicFilter)

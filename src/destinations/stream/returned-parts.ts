@@ -74,8 +74,7 @@ export class ReturnedParts {
     if (!this.#takesCopies(hosted)) return
     const nodes = this.#holdersOf(hosted)
     if (nodes.length === 0) return void this.#copying.delete(hosted)
-    const copying = this.#copying.get(hosted) ?? { requestAtMs: 0, complete: new Set() }
-    this.#copying.set(hosted, copying)
+    const copying = this.#copying.getOrInsertComputed(hosted, () => ({ requestAtMs: 0, complete: new Set() }))
     if (this.#parts.clock.now() >= copying.requestAtMs) for (const node of nodes) this.#request(node, hosted, copying)
   }
 

@@ -130,8 +130,7 @@ export class Admissions {
   }
 
   #enqueue(stored: StoredCommand, request: TurnRequest, answer: (turns: readonly Turn[]) => void): void {
-    const requests = this.#requests.get(stored) ?? []
-    this.#requests.set(stored, requests)
+    const requests = this.#requests.getOrInsert(stored, [])
     const decide = (): void =>
       this.#decide(stored, request, (turns) => {
         requests.shift()
@@ -147,8 +146,10 @@ export class Admissions {
     this.#giveBack(stored, returned)
     if (!this.#leads() || isHeld(stored)) return then([])
     const ageMs = Math.max(0, clock.wall() - command.createdMs)
-    const budget = this.#budgets.get(stored) ?? new RateBudget(Math.max(this.#leadsSinceMs, clock.now() - ageMs))
-    this.#budgets.set(stored, budget)
+    const budget = this.#budgets.getOrInsertComputed(
+      stored,
+      () => new RateBudget(Math.max(this.#leadsSinceMs, clock.now() - ageMs)),
+    )
     // Each side of a network split has a leader, which takes the share of its nodes.
     const share = this.#reachable().length / (this.#calls.channel.members().length + 1)
     const rate = command.devicesPerMinute && command.devicesPerMinute * share

@@ -182,8 +182,14 @@ export class Census implements DeviceObserver {
     if (silentSinceMs < atMs || !isRecentlySilent(device, nowMs)) return false
     const key = gatewayKey(device, gateway.client)
     const values = countedValuesOf(device)
-    const lost = this.#lostGateways.get(key) ?? { client: gateway.client, user, tenant, reason, silent: 0, values }
-    this.#lostGateways.set(key, lost)
+    const lost = this.#lostGateways.getOrInsertComputed(key, () => ({
+      client: gateway.client,
+      user,
+      tenant,
+      reason,
+      silent: 0,
+      values,
+    }))
     lost.silent++
     lost.values = lost.values.filter((one) => values.some((other) => isSameValue(one, other)))
     return true
@@ -214,8 +220,7 @@ export class Census implements DeviceObserver {
 function largestGroups(tallies: readonly Tally[]): Map<string, StateCounts> {
   const groups = new Map<string, { total: number; readonly counts: StateCounts }>()
   for (const { group = '', states } of tallies) {
-    const sum = groups.get(group) ?? { total: 0, counts: noDevices() }
-    groups.set(group, sum)
+    const sum = groups.getOrInsertComputed(group, () => ({ total: 0, counts: noDevices() }))
     for (const state of deviceStates) {
       sum.counts[state] += states[state]
       sum.total += states[state]

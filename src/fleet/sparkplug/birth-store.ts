@@ -97,7 +97,7 @@ export class BirthStore implements EdgeKeeper {
     if (bytes > 0 && !this.#evictFor(edge, bytes)) return false
     this.#quota.take(owner, edge.bytes + bytes)
     if (edge.bytes > 0) this.#quota.release(owner, edge.bytes)
-    else this.#byOwner.set(owner, (this.#byOwner.get(owner) ?? new Set<EdgeNode>()).add(edge))
+    else this.#byOwner.getOrInsertComputed(owner, () => new Set()).add(edge)
     if (edge.bytes + bytes === 0) this.#forget(edge)
     return true
   }

@@ -126,9 +126,7 @@ export class AedesQueue implements QueueView {
 }
 
 function add<K>(lists: Map<K, AedesQueueItem[]>, key: K, item: AedesQueueItem): void {
-  const list = lists.get(key)
-  if (list) list.push(item)
-  else lists.set(key, [item])
+  lists.getOrInsert(key, []).push(item)
 }
 
 function drop<K>(lists: Map<K, AedesQueueItem[]>, key: K, item: AedesQueueItem): void {

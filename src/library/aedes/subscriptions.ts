@@ -120,10 +120,8 @@ export class AedesSubscriptions {
 
   #insert(clientId: string, topic: string, grant: Grant): void {
     if (grant.qos === 0) return this.#remove(clientId, topic)
-    let recipients = this.#byClient.get(clientId)
-    if (recipients === undefined) this.#byClient.set(clientId, (recipients = new Map<string, AedesSubscriber>()))
-    let recipient = recipients.get(topic)
-    if (recipient === undefined) recipients.set(topic, (recipient = { clientId, topic, grant, ...unshared }))
+    const recipients = this.#byClient.getOrInsertComputed(clientId, () => new Map())
+    const recipient = recipients.getOrInsertComputed(topic, () => ({ clientId, topic, grant, ...unshared }))
     recipient.grant = grant
     this.#tree.subscribe(recipient, parseFilter(topic), grant)
   }

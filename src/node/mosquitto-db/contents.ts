@@ -160,9 +160,7 @@ export class MosquittoContents implements RecordVisitor {
   }
 
   #session(clientId: string): MosquittoSession {
-    let session = this.sessions.get(clientId)
-    if (!session) this.sessions.set(clientId, (session = new MosquittoSession(clientId, this.sessions.size)))
-    return session
+    return this.sessions.getOrInsertComputed(clientId, () => new MosquittoSession(clientId, this.sessions.size))
   }
 }
 

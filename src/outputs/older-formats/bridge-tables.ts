@@ -28,8 +28,7 @@ export function convertBridgeTables(
   for (const table of [filters, packetIds])
     for (const [row, value] of [...table]) {
       const [name, key] = row.split('/') as [string, string]
-      if (!opened.has(name)) opened.set(name, open(name))
-      const { stream, state } = opened.get(name) ?? {}
+      const { stream, state } = opened.getOrInsertComputed(name, () => open(name)) ?? {}
       if (table === packetIds) state?.set(incomingPrefix + key, value)
       else state?.set(key, key === retainedKey ? { stream, filters: value } : value)
       table.delete(row)

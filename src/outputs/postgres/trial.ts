@@ -115,8 +115,7 @@ export class RowTrial {
       for (let failed = faults; failed.length > 0;) {
         const again: MessageRows[] = []
         for (const fault of failed) {
-          const suspect = suspects.get(fault.message) ?? new Suspect()
-          suspects.set(fault.message, suspect)
+          const suspect = suspects.getOrInsertComputed(fault.message, () => new Suspect())
           if (suspect.failed(proofs.refusal, this.#clock.now()) === 'bad') bad.push(fault)
           else if (takesOthers(fault) || (await this.#isDuplicate(fault))) {
             suspect.otherAccepted()

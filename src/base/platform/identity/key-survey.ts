@@ -143,7 +143,7 @@ export class KeySurvey {
     this.#members.set(probe.node, address)
     if (probe.kind !== 'report' || this.#isExcluded(probe.node, probe)) return []
     const members = probe.report.members ?? []
-    for (const { node, address: known } of members) this.#members.set(node, this.#members.get(node) ?? known)
+    for (const { node, address: known } of members) this.#members.getOrInsert(node, known)
     return members.map((member) => member.address)
   }
 

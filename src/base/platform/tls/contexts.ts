@@ -122,8 +122,8 @@ export class TlsContexts {
   listFault(certificate: X509Certificate, nowMs: number): string | undefined {
     if (!this.settings.crl) return undefined
     const { issuer, raw } = certificate
-    if (!this.#listsByIssuer.has(issuer)) this.#listsByIssuer.set(issuer, this.#listsFor(raw))
-    return this.#faultIn(this.#listsByIssuer.get(issuer)!, certificate, nowMs)
+    const lists = this.#listsByIssuer.getOrInsertComputed(issuer, () => this.#listsFor(raw))
+    return this.#faultIn(lists, certificate, nowMs)
   }
 
   #listsFor(certificate: Buffer): RevocationList[] {

@@ -9,7 +9,7 @@ const shared = new Map<string, PeerHandshake>()
 export function sharedHandshake(handshake: PeerHandshake): PeerHandshake {
   const key = JSON.stringify(handshake)
   if (shared.size === maxShared && !shared.has(key)) shared.clear()
-  return shared.get(key) ?? shared.set(key, handshake).get(key)!
+  return shared.getOrInsert(key, handshake)
 }
 
 /** For the Node.js engine. @param peer the result of `getPeerCertificate(true)` */

@@ -56,8 +56,7 @@ async function load(): Promise<OpenSsl | undefined> {
   const library = koffi.load(null)
   const declared = new Map<string, (...args: unknown[]) => unknown>()
   const declare = <Result = number>(prototype: string): ((...args: unknown[]) => Result) => {
-    if (!declared.has(prototype)) declared.set(prototype, library.func(prototype))
-    return declared.get(prototype) as (...args: unknown[]) => Result
+    return declared.getOrInsertComputed(prototype, () => library.func(prototype)) as (...args: unknown[]) => Result
   }
   const newBuffer = (): Pointer => declare<Pointer>('void* BIO_new(void*)')(declare('void* BIO_s_mem()')())
   const chooseCertificate = koffi.register(

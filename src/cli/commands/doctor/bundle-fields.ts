@@ -59,7 +59,7 @@ export function bundledSample(line: string, hash: Hash): readonly string[] {
 
 /** The keys of the schema, as patterns that capture the name in a key such as `queues.NAME.maxBytes`. */
 const keys = [...keysOf()].map(({ key, schema }) => ({
-  pattern: new RegExp(`^${key.replaceAll('.', '\\.').replaceAll('[]', '\\.\\d+').replace('NAME', '(.+?)')}$`, 'ds'),
+  pattern: new RegExp(`^${RegExp.escape(key).replaceAll('\\[\\]', '\\.\\d+').replace('NAME', '(.+?)')}$`, 'ds'),
   choices: 'enum' in schema ? (schema.enum as readonly unknown[]) : [],
 }))
 

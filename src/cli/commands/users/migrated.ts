@@ -93,7 +93,7 @@ async function plan(target: Target): Promise<Plan> {
   const kept = new Map<string, User[]>()
   for (const user of users) {
     const method = methods.get(user.name) ?? 'none'
-    if (kept.get(method)?.push(user) === undefined) kept.set(method, [user])
+    kept.getOrInsert(method, []).push(user)
   }
   const elsewhere = new Set(certificate)
   for (const { name } of all) elsewhere.delete(name)

@@ -99,8 +99,7 @@ export function watchPrinter(print: Printer, endpoint: Endpoint): Printer {
       .toString()
       .replace(/\n$/, '')
       .replace(/[\r\n]/g, ' ')
-    const line = lines.get(message.topic) ?? lines.size + 2
-    lines.set(message.topic, line)
+    const line = lines.getOrInsertComputed(message.topic, () => lines.size + 2)
     // Erases the line, and turns wrapping off while it is written.
     const drawn = `${header}\x1b[${line};1H\x1b[2K\x1b[?7l${text}\x1b[?7h\x1b[${lines.size + 2};1H`
     header = ''

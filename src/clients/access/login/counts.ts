@@ -25,8 +25,8 @@ export class RunningChecks {
   }
 
   begin(key: string, password: unknown): void {
-    const clients = this.#clients.get(key) ?? new Map<unknown, number>()
-    this.#clients.set(key, clients.set(password, (clients.get(password) ?? 0) + 1))
+    const clients = this.#clients.getOrInsertComputed(key, () => new Map())
+    clients.set(password, (clients.get(password) ?? 0) + 1)
   }
 
   end(key: string, password: unknown): void {

@@ -78,12 +78,9 @@ export class PasswordCheck {
       this.#cache.add(key)
       return Promise.resolve(true)
     }
-    let checking = this.#checking.get(key)
-    if (checking === undefined) {
-      checking = this.#compute(key, hash, password).finally(() => this.#checking.delete(key))
-      this.#checking.set(key, checking)
-    }
-    return checking
+    return this.#checking.getOrInsertComputed(key, () =>
+      this.#compute(key, hash, password).finally(() => this.#checking.delete(key)),
+    )
   }
 
   /** 32 pseudo-random bytes that depend on the text and this process. */

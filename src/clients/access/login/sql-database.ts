@@ -203,12 +203,9 @@ export class SqlDatabase {
     const values = [user, second].slice(0, statement.parameters)
     // Names do not contain NUL.
     const key = [statement.key, statement === this.#binaryUser, ...values].join('\0')
-    let result = this.#running.get(key)
-    if (result === undefined) {
-      result = this.#run(statement, values).finally(() => this.#running.delete(key))
-      this.#running.set(key, result)
-    }
-    return result
+    return this.#running.getOrInsertComputed(key, () =>
+      this.#run(statement, values).finally(() => this.#running.delete(key)),
+    )
   }
 
   async #run(statement: Statement, values: readonly SqlValue[]): Promise<SqlResult> {

@@ -62,7 +62,7 @@ function denialOf(basis: RuleBasis, needs: readonly Need[], search: Search): Den
           if (policy.unmatched === undefined) isAllowed ||= allows
           else if (!allows && !need.onlyUndenied && (policy.unmatched & Act[action]) === 0) unlisted.add(policy)
         }
-        if (!isAllowed || needsOverride) missing.set(need.topic, (missing.get(need.topic) ?? new Set()).add(action))
+        if (!isAllowed || needsOverride) missing.getOrInsertComputed(need.topic, () => new Set()).add(action)
       }
   const [firstDenial] = denials.keys()
   const [list] = unlisted

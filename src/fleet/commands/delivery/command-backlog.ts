@@ -76,8 +76,7 @@ export class CommandBacklog {
   }
 
   add(topic: string, recipient: Recipient): void {
-    const line = this.#lines.get(topic) ?? new Line(topic)
-    this.#lines.set(topic, line)
+    const line = this.#lines.getOrInsertComputed(topic, () => new Line(topic))
     line.heap?.take(line.at)
     line.insert(recipient)
     this.#makeReady(line)

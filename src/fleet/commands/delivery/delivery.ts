@@ -197,8 +197,7 @@ export class CommandDelivery implements CommandOrdering {
   }
 
   conditionsOf(command: Command): AnswerConditions {
-    if (!this.#conditions.has(command)) this.#conditions.set(command, new AnswerConditions(command))
-    return this.#conditions.get(command)!
+    return this.#conditions.getOrInsertComputed(command, () => new AnswerConditions(command))
   }
 
   /** Lets the sender proceed in a later slice. */

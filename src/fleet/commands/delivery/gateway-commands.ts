@@ -45,8 +45,8 @@ export class GatewayCommands {
 
   add(command: Command): void {
     const groups = command.topic.includes('%') ? this.#byTemplate : this.#byTopic
-    const group = groups.get(command.topic) ?? new Set()
-    groups.set(command.topic, group.add(command))
+    const group = groups.getOrInsertComputed(command.topic, () => new Set())
+    group.add(command)
     this.answerTopics.add(command, this.#parts.commands.nameOf({ command, index: 0 })?.id)
     this.#parts.commands.whenFinished(command, () => {
       group.delete(command)

@@ -46,8 +46,7 @@ export class Turns {
     const { command, index } = recipient
     const isPaused = command.control?.isPaused === true
     if (!isPaced(command) && !isPaused) return true
-    const line = this.#lines.get(command) ?? new Line()
-    this.#lines.set(command, line)
+    const line = this.#lines.getOrInsertComputed(command, () => new Line())
     // A resume can restart the stages, so an earlier turn expires unused.
     if (!isPaused && line.granted.get(index)?.revision === revisionOf(command)) return line.granted.delete(index)
     if (!isPaused && !line.waiting.has(index) && line.waiting.size < batchSize) {

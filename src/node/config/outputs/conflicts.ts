@@ -54,8 +54,7 @@ export function loopProblem(
     const reached = [new Set<Hop>(), new Set<Hop>()] as const
     const paths: [Hop, boolean][] = [[start, start.losesTags]]
     for (const [hop, isUntagged] of paths) {
-      const following = successors.get(hop) ?? all.filter((next) => leadsTo(hop, next))
-      successors.set(hop, following)
+      const following = successors.getOrInsertComputed(hop, () => all.filter((next) => leadsTo(hop, next)))
       if (isUntagged && following.includes(start))
         return `with MQTT 3.1.1, it and the bridge ${hop.bridge} can forward each other's messages in an endless loop: use one bridge, other topics, or protocol: 5 for all bridges in the loop`
       for (const next of following) {

@@ -37,8 +37,7 @@ export class KnownNames {
       if (this.#groupsOfUser.has(name)) continue
       this.#groupsOfUser.set(name, groups)
       for (const group of groups) {
-        const related = this.#relatedGroups.get(group) ?? new Set()
-        this.#relatedGroups.set(group, related)
+        const related = this.#relatedGroups.getOrInsertComputed(group, () => new Set())
         for (const other of groups) related.add(other)
       }
     }

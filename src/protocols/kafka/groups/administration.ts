@@ -96,8 +96,7 @@ function forGroups(
   coordinator.list(client, names?.length === 1 ? names[0] : undefined, (rows) => {
     const error = typeof rows === 'number' ? rows : ErrorCode.none
     const stored = new Map<string, string[]>()
-    for (const [group, address] of typeof rows === 'number' ? [] : rows)
-      if (!stored.get(group)?.push(address)) stored.set(group, [address])
+    for (const [group, address] of typeof rows === 'number' ? [] : rows) stored.getOrInsert(group, []).push(address)
     gather<string, Description>(
       [...new Set(names ?? [...coordinator.names(client), ...stored.keys()])],
       (group, answer) => {

@@ -118,8 +118,7 @@ export function fetchService(context: KafkaContext): KafkaService {
   const open = new Set<OpenFetch>()
   const handle = (request: RequestOf<typeof fetch>, call: Call<typeof fetch>): void => {
     if (request.sessionEpoch > 0) return call.respond({ errorCode: ErrorCode.fetchSessionIdNotFound, topics: [] })
-    const history = histories.get(call.client) ?? { count: 0, gaps: new WeakMap() }
-    histories.set(call.client, history)
+    const history = histories.getOrInsertComputed(call.client, () => ({ count: 0, gaps: new WeakMap() }))
     new OpenFetch(context, request, call, history, open).begin()
   }
   return {

@@ -69,7 +69,7 @@ export class Deliveries {
     const byNode = new Map<string, Set<string>>()
     for (const [address, missingSinceMs = nowMs] of left) {
       const [node] = this.#broker.destinations.directory.nodesOf(address)
-      if (node !== undefined) byNode.set(node, (byNode.get(node) ?? new Set<string>()).add(address))
+      if (node !== undefined) byNode.getOrInsertComputed(node, () => new Set()).add(address)
       if (node !== undefined || !isCertain) left.set(address, undefined)
       else if (cluster.alone || nowMs - missingSinceMs >= announceMs) left.delete(address)
       else left.set(address, missingSinceMs)

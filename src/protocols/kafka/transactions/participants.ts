@@ -86,8 +86,7 @@ export class Participants {
     const all = new Map<string, Unfinished>()
     const add = (stream: MessageStream, name: TransactionName, abort: () => void): Unfinished => {
       const key = `${name.producerId} ${name.number} ${name.owner}`
-      const found = all.get(key) ?? { name, aborts: [], holdsBackDevices: false }
-      all.set(key, found)
+      const found = all.getOrInsertComputed(key, () => ({ name, aborts: [], holdsBackDevices: false }))
       found.aborts.push(() => this.#mayChange(stream) && abort())
       return found
     }

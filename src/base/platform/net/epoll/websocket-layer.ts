@@ -28,16 +28,14 @@ export class WebSocketLayer {
   }
 
   #serverOf(path: string): Server {
-    const server =
-      this.#servers.get(path) ??
+    return this.#servers.getOrInsertComputed(path, () =>
       upgradeServer({
         path,
         check: (socket, request, answer) => (socket as WireSocket).checkUpgrade(request, answer),
         take: (webSocket, socket) => (socket as WireSocket).upgraded(webSocket),
         failed: (socket, why) => (socket as WireSocket).events.failed('bad-web-socket', why),
-      })
-    this.#servers.set(path, server)
-    return server
+      }),
+    )
   }
 }
 

@@ -190,8 +190,7 @@ function joinedBy(field: 'topics' | 'actions', rules: readonly Rule[]): Rule[] {
   const byRest = new Map<string, readonly [Rule, string[]]>()
   for (const rule of rules) {
     const rest = JSON.stringify({ ...rule, [field]: undefined })
-    if (!byRest.has(rest)) byRest.set(rest, [rule, []])
-    byRest.get(rest)![1].push(...rule[field])
+    byRest.getOrInsertComputed(rest, () => [rule, []])[1].push(...rule[field])
   }
   return [...byRest.values()].map(([rule, values]) => ({ ...rule, [field]: values }))
 }
