@@ -11,6 +11,7 @@ import { fileURLToPath } from 'node:url'
 import { format, resolveConfig } from 'prettier'
 import { clusterMetrics } from '../dist/admin/metrics/cluster-metrics.js'
 import { nodeMetrics } from '../dist/admin/metrics/node-metrics.js'
+import { desiredMetrics } from '../dist/admin/metrics/desired-metrics.js'
 import { deviceMetrics } from '../dist/admin/metrics/device-metrics.js'
 import { outputMetrics } from '../dist/admin/metrics/output-metrics.js'
 import { replicaMetrics } from '../dist/admin/metrics/replica-metrics.js'
@@ -366,7 +367,7 @@ async function openApiDocument() {
 
 function metricsPage() {
   const groups = {
-    'All nodes': [...nodeMetrics, ...deviceMetrics],
+    'All nodes': [...nodeMetrics, ...deviceMetrics, ...desiredMetrics],
     'Nodes that store data': storeMetrics,
     'Nodes with a replica': replicaMetrics,
     'Nodes with queues or streams': destinationMetrics,

@@ -377,6 +377,24 @@ groups:
             godwit status names the command, and says how to resume it. godwit commands show ID lists the devices that
             have received it but have not succeeded.
 
+      - alert: GodwitDesiredPaused
+        expr: godwit_alarms{kind="desired-paused"} > 0
+        labels: { severity: warning }
+        annotations:
+          summary: 'Desired values are not being sent after a restore (reported by {{ $labels.instance }})'
+          description: >-
+            The values come from a backup and may be outdated. Review them with godwit desired ls, then run godwit
+            desired resume.
+
+      - alert: GodwitDesiredStopped
+        expr: godwit_alarms{kind="desired-stopped"} > 0
+        labels: { severity: warning }
+        annotations:
+          summary: 'A staged change of desired values has stopped (reported by {{ $labels.instance }})'
+          description: >-
+            godwit status names the change. godwit devices ls --change ID lists its devices. Continue it with godwit
+            desired resume ID, or undo it with godwit desired rm --change ID.
+
       - alert: GodwitHookFaulty
         expr: godwit_alarms{kind="hook-faulty"} > 0
         labels: { severity: warning }

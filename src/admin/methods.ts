@@ -14,6 +14,7 @@ import { type AccessMethods, accessMethods } from './access/methods.ts'
 import { type CommandMethods, commandMethods } from './commands/methods.ts'
 import { type Api, localCalls, unlessMissing } from './http/requests.ts'
 import { type StreamMethods, streamMethods, type WorkQueueMethods, workQueueMethods } from './destinations/methods.ts'
+import { type DesiredMethods, desiredMethods } from './desired/methods.ts'
 import { type DeviceMethods, deviceMethods } from './devices/methods.ts'
 import { type OutputMethods, outputMethods, type StoredOutputMethods, storedOutputMethods } from './outputs/methods.ts'
 import { type RouteMethods, routeMethods } from './http/route-methods.ts'
@@ -127,6 +128,8 @@ export interface AdminMethods extends AccessMethods {
   readonly devices: DeviceMethods
   /** Commands for devices, with an outcome for each device. */
   readonly commands: CommandMethods
+  /** The values that devices should have, and how far they have converged. */
+  readonly desired: DesiredMethods
   /** Disconnects a client. Its session is kept if it is persistent. */
   kick(id: string, options?: KickOptions): Promise<SessionSummary>
   readonly subscriptions: {
@@ -172,6 +175,7 @@ export function adminMethods(server: Api): AdminMethods {
     },
     devices: deviceMethods(call),
     commands: commandMethods(call),
+    desired: desiredMethods(call),
     kick: (id, options) => call(api.sessions.disconnect, { ...options, id }),
     subscriptions: {
       list: (options = {}) => call(api.subscriptions.list, options),

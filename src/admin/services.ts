@@ -5,11 +5,19 @@ import type { BrokerParts } from '../broker/parts.ts'
 export type AdminServices = BrokerParts &
   Pick<
     FleetBroker,
-    'admission' | 'publishing' | 'destinations' | 'consuming' | 'clients' | 'devices' | 'commands' | 'clearRetained'
+    | 'admission'
+    | 'publishing'
+    | 'destinations'
+    | 'consuming'
+    | 'clients'
+    | 'devices'
+    | 'commands'
+    | 'desired'
+    | 'clearRetained'
   >
 
 export function adminServices(broker: FleetBroker): AdminServices {
-  const { parts, admission, publishing, destinations, consuming, clients, devices, commands } = broker
+  const { parts, admission, publishing, destinations, consuming, clients, devices, commands, desired } = broker
   return {
     ...parts,
     admission,
@@ -19,6 +27,7 @@ export function adminServices(broker: FleetBroker): AdminServices {
     clients,
     devices,
     commands,
+    desired,
     clearRetained: (topic) => broker.clearRetained(topic),
   }
 }

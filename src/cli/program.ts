@@ -36,6 +36,7 @@ const groups: Readonly<Record<string, Readonly<Record<string, CommandMaker>>>> =
   },
   'Sessions and messages:': {
     commands: async (io) => (await import('./commands/commands.ts')).commandsCommand(io),
+    desired: async (io) => (await import('./commands/desired.ts')).desiredCommand(io),
     sessions: async (io) => (await import('./commands/sessions.ts')).sessionsCommand(io),
     subs: async (io) => (await import('./commands/subs.ts')).subsCommand(io),
     queues: async (io) => (await import('./commands/queues.ts')).queuesCommand(io),

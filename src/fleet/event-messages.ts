@@ -2,6 +2,7 @@ import { isUtf8 } from 'node:buffer'
 import type { CommandAnswer } from './commands/command.ts'
 import type { CommandEvent } from './commands/outcome-writer.ts'
 import { causeOf, shownResultOf, statusOf } from './commands/outcomes.ts'
+import type { DesiredStatus } from './devices/desired-status.ts'
 import type { Device, DeviceName } from './devices/device.ts'
 import type { DeviceEvent } from './devices/events.ts'
 import { Message } from '../base/message/message.ts'
@@ -48,7 +49,33 @@ export function commandEventMessage({ command, name, progress, answer }: Command
   return eventMessage('command', name, text, topics)
 }
 
-function eventMessage(event: DeviceEvent | 'command', name: DeviceName, text: string, topics: TopicTable): Message {
+/** The message which says that a device has drifted from its desired values, is stuck, or is in sync again. */
+export function desiredEventMessage(
+  name: DeviceName,
+  status: DesiredStatus,
+  topics: TopicTable,
+  wallMs: number,
+): Message {
+  const { state, reason, values } = status
+  const text = JSON.stringify({
+    event: 'desired',
+    id: name.id,
+    user: name.user ?? null,
+    state,
+    reason: reason ?? null,
+    desired: Object.fromEntries(values.map((value) => [value.name, value.desired])),
+    reported: Object.fromEntries(values.map((value) => [value.name, value.reported ?? null])),
+    time: new Date(wallMs).toISOString(),
+  })
+  return eventMessage('desired', name, text, topics)
+}
+
+function eventMessage(
+  event: DeviceEvent | 'command' | 'desired',
+  name: DeviceName,
+  text: string,
+  topics: TopicTable,
+): Message {
   const topic = topics.named(eventTopic(event, sessionKey(name.tenant, undefined, name.id)))
   const message = new Message(topic, 1, false, Buffer.from(text))
   message.origin = originAbout(name.user ?? '')

@@ -7,7 +7,8 @@ import type { Feature } from '../broker/feature.ts'
 import type { BrokerSettings } from '../broker/options.ts'
 import { isForDestination, isReserved } from '../broker/publish/admission/address.ts'
 import type { BrokerServices } from '../clients/broker-services.ts'
-import { isMqttClient } from '../clients/connections/mqtt-client.ts'
+import type { CommandOrdering } from '../clients/connections/command-ordering.ts'
+import { isMqttClient, type MqttClient } from '../clients/connections/mqtt-client.ts'
 import type { Client } from '../clients/connections/client.ts'
 import type { CertificateRefusal } from '../clients/monitoring/certificate-refusal.ts'
 import type { ClientObserver } from '../clients/monitoring/client-observer.ts'
@@ -16,9 +17,10 @@ import type { Recovered } from '../store/port.ts'
 import { Commands } from './commands/commands.ts'
 import { reservedAnswerTopic } from './commands/delivery/command-message.ts'
 import { CommandDelivery } from './commands/delivery/delivery.ts'
+import { Desired } from './desired/desired.ts'
 import { Devices } from './devices/devices.ts'
 import type { DeviceSettings } from './devices/settings.ts'
-import { commandEventMessage, deviceEventMessage } from './event-messages.ts'
+import { commandEventMessage, desiredEventMessage, deviceEventMessage } from './event-messages.ts'
 import { SparkplugBirths } from './sparkplug/births.ts'
 
 export interface FleetSettings {
@@ -27,11 +29,12 @@ export interface FleetSettings {
 }
 
 /** Builds the parts of the fleet, and gives them the events of the broker. */
-export class Fleet implements ClientObserver, Feature {
+export class Fleet implements ClientObserver, CommandOrdering, Feature {
   readonly births: SparkplugBirths
   readonly devices: Devices
   readonly commands: Commands
   readonly delivery: CommandDelivery
+  readonly desired: Desired
 
   /** @param broker is still being built, and is not read before the first message */
   constructor(parts: BrokerServices, broker: Broker, settings: FleetSettings) {
@@ -43,15 +46,26 @@ export class Fleet implements ClientObserver, Feature {
       (event, device) => announce(deviceEventMessage(event, device, topics, clock.wall())),
       settings.devices,
     )
+    const isOrdinary = (name: string): boolean => isOrdinaryTopic(topics.named(name), broker)
     this.commands = new Commands(
       {
         ...parts,
         accountOf: (user) => this.devices.accountOf(user),
-        isOrdinaryTopic: (name) => isOrdinaryTopic(topics.named(name), broker),
+        isOrdinaryTopic: isOrdinary,
       },
       (event) => announce(commandEventMessage(event, topics)),
     )
     this.delivery = new CommandDelivery({ ...parts, commands: this.commands, devices: this.devices })
+    this.desired = new Desired(
+      {
+        ...parts,
+        devices: this.devices,
+        isOrdinaryTopic: isOrdinary,
+        wasDenied: (client, topic) => this.delivery.wasDenied(client, topic),
+        announce: (device, status) => announce(desiredEventMessage(device, status, topics, clock.wall())),
+      },
+      settings.devices,
+    )
   }
 
   *restore({ stoppedMs, restoreMarker }: Recovered): Steps<void> {
@@ -59,10 +73,12 @@ export class Fleet implements ClientObserver, Feature {
     yield* this.commands.restore()
     // A backup does not show which commands were cancelled or carried out after it.
     if (restoreMarker?.isBackup) this.commands.cancelAfterRestore()
+    if (restoreMarker?.isBackup) this.desired.pauseAfterRestore()
   }
 
   configure({ devices }: BrokerSettings & FleetSettings): void {
     this.devices.configure(devices)
+    this.desired.configure(devices)
     this.births.configure()
   }
 
@@ -70,6 +86,7 @@ export class Fleet implements ClientObserver, Feature {
     this.devices.tick(nowMs)
     this.commands.tick(nowMs)
     this.delivery.tick()
+    this.desired.tick(nowMs)
   }
 
   drain(): void {
@@ -80,6 +97,7 @@ export class Fleet implements ClientObserver, Feature {
     this.devices.stop()
     this.delivery.stop()
     this.commands.stop()
+    this.desired.stop()
   }
 
   get readsMessages(): boolean {
@@ -112,6 +130,7 @@ export class Fleet implements ClientObserver, Feature {
     if (error instanceof MqttError && error.facts?.topic) this.delivery.messageRejected(client, error.facts.topic)
     const command = this.delivery.pendingFor(client)
     this.delivery.remove(client)
+    this.desired.remove(client)
     this.devices.closed(client, reason, error, command)
   }
 
@@ -119,6 +138,34 @@ export class Fleet implements ClientObserver, Feature {
     if (this.devices.readsMessages) this.devices.published(from, message)
     if (this.delivery.isActive || (this.devices.readsMessages && this.commands.hasOpenOrLate))
       this.delivery.published(from, message)
+  }
+
+  commandMsOf(message: Message): number {
+    return this.delivery.commandMsOf(message)
+  }
+
+  ready(client: MqttClient): void {
+    this.delivery.ready(client)
+    this.desired.ready(client)
+  }
+
+  wake(client: MqttClient): void {
+    this.delivery.wake(client)
+    this.desired.wake(client)
+  }
+
+  holds(client: MqttClient, packetId: number): boolean {
+    return this.delivery.holds(client, packetId) || this.desired.holds(client, packetId)
+  }
+
+  acknowledged(client: MqttClient, packetId: number, reason: number): void {
+    // Before a waiting command can take the packet id that has become free.
+    this.desired.acknowledged(client, packetId, reason)
+    this.delivery.acknowledged(client, packetId, reason)
+  }
+
+  takeAnswer(from: Client, message: Message): boolean {
+    return this.delivery.takeAnswer(from, message)
   }
 
   hasRunFor(durationMs: number, pastMs: number): boolean {

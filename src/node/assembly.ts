@@ -1,3 +1,4 @@
+import { selectorOf } from '../admin/desired/items.ts'
 import type { Hooks } from '../clients/connections/hooks.ts'
 import { inSlices } from '../base/util/steps.ts'
 import type { AccessInUse } from '../admin/routes/access.ts'
@@ -170,6 +171,8 @@ export class NodeAssembly<L extends Listeners = Listeners> {
     if (standIn) broker.devices.disable()
     else if (cluster) broker.devices.share()
     if (cluster) broker.commands.share()
+    if (cluster) broker.desired.share()
+    broker.desired.values.selectorOf = selectorOf
     broker.devices.useUsers(userDirectoryOf(config, broker.parts, oldPasswords))
     collections.isCurrent = this.sync === undefined
     broker.parts.accounts.node = cluster?.node ?? ''
@@ -375,6 +378,7 @@ export class NodeAssembly<L extends Listeners = Listeners> {
     this.sync?.stop()
     broker.devices.stop()
     broker.commands.stop()
+    broker.desired.stop()
     this.fileUsers.stop()
     this.stored.oldPasswords.stop()
     this.#stopSqlClients?.()

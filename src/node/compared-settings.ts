@@ -99,7 +99,7 @@ function sharedRows({ sharedSubscriptions = defaultSharedSettings }: Config): Se
 
 /** Earlier releases cannot have these settings, and `accessIfBoth` is the only effect with which they ignore them. */
 function deviceRows({ devices }: Config): SettingRow[] {
-  const { silentAfterMs, identifyBy, groups, topics, alarmBy } = devices ?? defaultDeviceSettings
+  const { silentAfterMs, identifyBy, groups, topics, alarmBy, desired } = devices ?? defaultDeviceSettings
   const attributes = devices?.attributes.map(({ name, filter, source }) => [name, filter, source])
   // An entry without `except` must equal that of a node of 0.8.0.
   const entries = topics.map((one) => [one.pattern, one.groups, one.silentAfterMs, ...one.except.toSorted()])
@@ -110,6 +110,11 @@ function deviceRows({ devices }: Config): SettingRow[] {
     ['devices.attributes', accessIfBoth, setOf(attributes ?? []) ?? []],
     // A node of 0.6.0 counts no reports, so this difference must show.
     ['devices.topics', other, topics.length > 0 && entries],
+    [
+      'devices.desired',
+      other,
+      desired.length > 0 && setOf(desired.map((one) => [one.name, one.attributes, one.topic, one.source])),
+    ],
     ['devices.alarmBy', other, alarmBy.length > 0 && alarmBy.toSorted()],
   ]
 }

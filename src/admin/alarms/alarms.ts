@@ -20,6 +20,7 @@ import { ClientAlarms } from './clients.ts'
 import { ClockAlarms } from './clocks.ts'
 import { commandAlarms, stallAlarms } from './commands.ts'
 import { deviceAlarms, deviceCertificateAlarms, gatewayAlarms, namelessAlarms, valueAlarms } from './devices.ts'
+import { desiredAlarms } from './desired.ts'
 import { displacementAlarm } from './displacements.ts'
 import { AlarmEvents } from './events.ts'
 import { failedDrainAlarms } from './failed-drain.ts'
@@ -123,6 +124,7 @@ export class Alarms {
       { problems: () => deviceCertificateAlarms(this.census.expiringCertificates) },
       { problems: () => commandAlarms(node.broker.commands) },
       { problems: () => stallAlarms(node.broker.commands.stalls) },
+      { problems: () => desiredAlarms(node.broker.desired.values) },
       { problems: () => missingUsersAlarms(node.fileUsers?.missing) },
       { problems: () => logInDatabaseAlarms(node.logIns?.sqlFault) },
       { problems: () => settingsAlarms(node.settings) },

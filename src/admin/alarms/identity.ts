@@ -24,6 +24,8 @@ const clusterSubjects: Readonly<Partial<Record<AlarmKind, SubjectOf>>> = {
   'device-certificates': byNames,
   'command-stopped': byNames,
   'command-stalled': byNames,
+  'desired-paused': byNames,
+  'desired-stopped': byNames,
   'settings-differ': byReason,
   'clocks-differ': byReason,
 }

@@ -53,6 +53,11 @@ export const alarmKinds = {
     severity: 'warning',
     summary: 'a command with a failure limit cannot proceed to more devices',
   },
+  'desired-paused': { severity: 'warning', summary: 'desired values are not being sent after a restore' },
+  'desired-stopped': {
+    severity: 'warning',
+    summary: 'a staged change of desired values has stopped after too many failures',
+  },
   'hook-faulty': { severity: 'warning', summary: 'a hook has neither allowed nor denied a request' },
   'users-missing': { severity: 'warning', summary: 'users have disappeared from a file, and will be deleted' },
   'settings-differ': {
@@ -70,8 +75,9 @@ export type AlarmKind = keyof typeof alarmKinds
 export const kindNames = Object.keys(alarmKinds) as [AlarmKind, ...AlarmKind[]]
 
 type ReportedNames = {
-  readonly [Name in 'client' | 'command' | 'tenant' | 'group' | 'source' | 'node' | 'output' | 'attribute' | 'value']?:
-    string | undefined
+  readonly [
+    Name in 'client' | 'command' | 'change' | 'tenant' | 'group' | 'source' | 'node' | 'output' | 'attribute' | 'value'
+  ]?: string | undefined
 }
 
 /** Nodes of newer releases can have other kinds. */

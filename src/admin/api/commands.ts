@@ -49,7 +49,7 @@ const recipients = z
   .describe('The devices that currently meet all conditions. The conditions are those of `GET /v1/devices`.')
 
 const failuresRule = 'must be a device count of at least 1, or a percentage from 0.001% to 100%'
-const failures = z.union(
+export const failures = z.union(
   [
     z.int(failuresRule).min(1, failuresRule).max(10_000_000, failuresRule),
     z.string().regex(/^(?=.*[1-9])(\d{1,7}|(100|\d\d?(\.\d{1,3})?)%)$/, failuresRule),

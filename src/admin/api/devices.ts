@@ -1,4 +1,5 @@
 import { z } from 'zod'
+import { type DesiredReason, desiredReasons, desiredStates } from '../../fleet/devices/desired-status.ts'
 import { attributeLimits, authenticationMethods, deviceStates } from '../../fleet/devices/states.ts'
 import { parseFingerprint } from '../../clients/access/bans/bans.ts'
 import { int, missingExpiryField, parsedText } from './fields.ts'
@@ -36,6 +37,9 @@ const filterFields = {
   oldPassword: z.stringbool().optional().describe('Whether the device has `oldPasswordUntil`.'),
   certificateExpiring: z.stringbool().optional().describe('Whether the device has `certificateExpiring`.'),
   certificateExpiresSeconds: seconds.describe('Its `certificateExpires` is within this time, or has passed.'),
+  drifted: z.stringbool().optional().describe('Whether the device has a desired value that it has not reported.'),
+  desired: z.enum(desiredStates).optional().describe('The state of its desired values.'),
+  change: z.string().optional().describe('The ID of a change that decides one of its desired values.'),
   where: z
     .string()
     .optional()
@@ -51,6 +55,7 @@ const filterFields = {
 export const deviceSearch = {
   ...filterFields,
   connected: z.boolean().optional(),
+  drifted: z.boolean().optional().describe(filterFields.drifted.description!),
   oldPassword: z.boolean().optional().describe(filterFields.oldPassword.description!),
   certificateExpiring: z.boolean().optional().describe(filterFields.certificateExpiring.description!),
   certificateExpiresSeconds: counted.optional().describe(filterFields.certificateExpiresSeconds.description!),
@@ -59,6 +64,29 @@ export const deviceSearch = {
 }
 
 const ending = { at: z.iso.datetime(), address: z.string(), reason: z.string() }
+
+export const desiredReason = z.enum(Object.keys(desiredReasons) as [DesiredReason, ...DesiredReason[]])
+export const desiredCounts = z.object({ total: counted, 'in-sync': counted, pending: counted, stuck: counted })
+
+const desired = z.object({
+  state: z.enum(desiredStates).describe('`in-sync`: it has reported all its desired values.'),
+  reason: desiredReason.optional().describe('Why it is not in sync.'),
+  why: z.string().optional().describe('The reason as a sentence.'),
+  since: z.iso.datetime().describe('Since when it has been in sync, or has drifted.'),
+  attempts: counted.describe('How often the values were sent without effect.'),
+  values: z.record(
+    z.string(),
+    z.object({
+      desired: z.string(),
+      reported: z.string().nullable(),
+      inSync: z.boolean(),
+      desiredSince: z.iso.datetime(),
+      reportedSince: time,
+      change: z.string().describe('The ID of the change that has set the value.'),
+      forDevice: z.boolean().describe('It was set for this device, and not for a selection.'),
+    }),
+  ),
+})
 
 const device = z.object({
   id: z
@@ -136,12 +164,14 @@ const device = z.object({
     ),
   certificateExpiring: z.literal(true).optional().describe('The device counts toward the `device-certificates` alarm.'),
   attributes: z.record(z.string(), z.string()),
+  desired: desired.optional().describe('Only if it has desired values.'),
 })
 
 const counts = z.object({
   total: counted,
   connected: counted,
   states: z.record(z.enum(deviceStates), counted),
+  desired: desiredCounts.optional().describe('The devices that have desired values, if there are any.'),
 })
 
 const incomplete = z

@@ -89,6 +89,15 @@ export const paths = {
     deleteAll: post('/v1/dead-letters/delete'),
   },
   delayed: { list: get('/v1/delayed'), delete: remove('/v1/delayed/:id'), deleteAll: post('/v1/delayed/delete') },
+  desired: {
+    list: get('/v1/desired'),
+    show: get('/v1/desired/:id'),
+    set: post('/v1/desired'),
+    delete: remove('/v1/desired/:id'),
+    unset: post('/v1/desired/delete'),
+    resume: post('/v1/desired/resume'),
+    resumeChange: post('/v1/desired/:id/resume'),
+  },
   devices: {
     list: get('/v1/devices'),
     summary: get('/v1/device-counts'),

@@ -70,6 +70,7 @@ const names = z.object({
   node: z.string().optional(),
   output: z.string().optional().describe('An output or bridge.'),
   command: z.string().optional().describe('The ID of a device command.'),
+  change: z.string().optional().describe('The ID of a change of desired values.'),
   transaction: z.string().optional().describe('The `transactional.id` of a Kafka producer.'),
   owner: z.string().optional().describe('Whose fair-share quota it is.'),
   file: z.string().optional().describe('A certificate file or users file.'),

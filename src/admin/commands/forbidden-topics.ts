@@ -13,11 +13,13 @@ const maxChecked = 10_000
 export class ForbiddenTopics {
   readonly #services: RuleServices
   readonly #template: string
+  readonly #subject: string
   #recipients = 0
   #forbidden = 0
   #example = ''
 
-  constructor(services: RuleServices, template: string) {
+  constructor(services: RuleServices, template: string, subject = 'the command') {
+    this.#subject = subject
     this.#services = services
     this.#template = template
   }
@@ -26,7 +28,7 @@ export class ForbiddenTopics {
     if (this.#forbidden === 0) return []
     const count = `${this.#recipients > maxChecked ? 'at least ' : ''}${this.#forbidden}`
     return [
-      `The ACL rules do not allow ${count} device${this.#forbidden === 1 ? '' : 's'} to receive the command, such as ${this.#example}. Correct the topic, or allow subscribe and receive on it.`,
+      `The ACL rules do not allow ${count} device${this.#forbidden === 1 ? '' : 's'} to receive ${this.#subject}, such as ${this.#example}. Correct the topic, or allow subscribe and receive on it.`,
     ]
   }
 

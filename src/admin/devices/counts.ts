@@ -1,6 +1,7 @@
 import type { DeviceSummary } from '../api/devices.ts'
 import type { Device } from '../../fleet/devices/device.ts'
 import { noDevices, type StateCounts } from '../../fleet/devices/census.ts'
+import { type DesiredCounts, noDesiredCounts } from '../../fleet/devices/desired-status.ts'
 import type { Steps } from '../../base/util/steps.ts'
 import { pageSteps } from '../pages.ts'
 
@@ -8,6 +9,7 @@ interface Counts {
   total: number
   connected: number
   readonly states: StateCounts
+  desired?: DesiredCounts
 }
 
 const shownValues = 100
@@ -54,8 +56,12 @@ function noCounts(): Counts {
   return { total: 0, connected: 0, states: noDevices() }
 }
 
-function count(counts: Counts, { state, isConnected }: Device): void {
+function count(counts: Counts, { state, isConnected, desired }: Device): void {
   counts.total++
   counts.states[state]++
   if (isConnected) counts.connected++
+  if (desired === undefined) return
+  counts.desired ??= noDesiredCounts()
+  counts.desired.total++
+  counts.desired[desired.state]++
 }

@@ -12,6 +12,7 @@ import type { AttributeChanges, Device, DeviceDisconnect, DeviceName } from '../
 import { missingExpiry } from '../../mqtt/session-expiry.ts'
 import { timeText } from '../../base/platform/host.ts'
 import { inSlices } from '../../base/util/steps.ts'
+import { desiredItemOf } from '../desired/items.ts'
 import { refuseStalled, untilStored } from '../full-disk.ts'
 import { AdminProblem, malformed } from '../http/problem.ts'
 import { PageSelection } from '../page-selection.ts'
@@ -225,6 +226,7 @@ function itemOf(device: Device, wallMs: number, isUnconfirmed: boolean): DeviceI
     ...(certificateExpiresMs !== undefined && { certificateExpires: timeText(certificateExpiresMs) }),
     ...(isExpiring(device.expiryNotice, wallMs) && { certificateExpiring: true }),
     attributes: Object.fromEntries(device.attributes),
+    ...desiredItemOf(device),
   }
 }
 

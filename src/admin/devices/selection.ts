@@ -1,13 +1,15 @@
 import { ambiguityOf, type AttributeCondition, conditionTexts, parseCondition } from '../api/attribute-conditions.ts'
 import type { DeviceChoice, DeviceFilter } from '../api/devices.ts'
 import { isExpiring } from '../../fleet/devices/certificates.ts'
-import type { Device } from '../../fleet/devices/device.ts'
+import type { Device, DeviceDescription } from '../../fleet/devices/device.ts'
 import { cutText } from '../../base/message/own-text.ts'
 import { malformed } from '../http/problem.ts'
 import { TextPattern } from '../text-pattern.ts'
 import { comparisonTest, isComparison } from './comparison.ts'
 
 export type DeviceTest = (device: Device) => boolean
+type DescriptionTest = (device: DeviceDescription) => boolean
+type Description = Pick<DeviceFilter, 'id' | 'user' | 'group' | 'tenant' | 'where'>
 
 const maxQuotedChars = 40
 
@@ -42,14 +44,11 @@ export class SkippedValues {
  */
 export function deviceTest(filter: DeviceFilter, wallMs: number, skipped?: SkippedValues): DeviceTest {
   const { state, connected, id, user, group, tenant, silentSeconds, reportedSeconds, oldPassword, where = '' } = filter
-  const { authentication, certificateExpiring, certificateExpiresSeconds, search } = filter
+  const { authentication, certificateExpiring, certificateExpiresSeconds, search, drifted, desired, change } = filter
   const tests: DeviceTest[] = []
   if (state !== undefined) tests.push((device) => device.state === state)
   if (connected !== undefined) tests.push((device) => device.isConnected === connected)
-  if (tenant !== undefined) tests.push((device) => (device.tenant ?? '') === tenant)
-  if (group !== undefined) tests.push(({ groups }) => (group === '' ? groups.length === 0 : groups.includes(group)))
-  if (id !== undefined) tests.push(textTest(id, (device) => device.id))
-  if (user !== undefined) tests.push(textTest(user, (device) => device.user))
+  tests.push(...descriptionTests({ id, user, group, tenant }))
   if (authentication !== undefined) tests.push((device) => device.authentication === authentication)
   if (oldPassword !== undefined) tests.push((device) => (device.oldPasswordUntil !== undefined) === oldPassword)
   if (certificateExpiring !== undefined)
@@ -57,7 +56,10 @@ export function deviceTest(filter: DeviceFilter, wallMs: number, skipped?: Skipp
   if (certificateExpiresSeconds !== undefined)
     tests.push((device) => (device.certificateExpiresMs ?? Infinity) <= wallMs + certificateExpiresSeconds * 1000)
   if (search !== undefined) tests.push(searchTest(search))
-  tests.push(...conditionsIn(where).map((condition) => attributeTest(condition, skipped)))
+  if (drifted !== undefined) tests.push((device) => ((device.desired?.state ?? 'in-sync') !== 'in-sync') === drifted)
+  if (desired !== undefined) tests.push((device) => device.desired?.state === desired)
+  if (change !== undefined) tests.push((device) => device.desired?.values.some((one) => one.change === change) === true)
+  tests.push(...descriptionTests({ where }, skipped))
   // These come last, so that only a device that meets the other conditions counts as skipped.
   if (silentSeconds !== undefined) {
     const sinceMs = wallMs - silentSeconds * 1000
@@ -74,6 +76,27 @@ export function deviceTest(filter: DeviceFilter, wallMs: number, skipped?: Skipp
       return false
     })
   }
+  return allOf(tests)
+}
+
+/** As `deviceTest`, for the conditions that describe a device. @throws AdminProblem when `where` is invalid */
+export function descriptionTest(description: Description): DescriptionTest {
+  return allOf(descriptionTests(description))
+}
+
+function descriptionTests(
+  { id, user, group, tenant, where = '' }: Description,
+  skipped?: SkippedValues,
+): DescriptionTest[] {
+  const tests: DescriptionTest[] = []
+  if (tenant !== undefined) tests.push((device) => (device.tenant ?? '') === tenant)
+  if (group !== undefined) tests.push(({ groups }) => (group === '' ? groups.length === 0 : groups.includes(group)))
+  if (id !== undefined) tests.push(textTest(id, (device) => device.id))
+  if (user !== undefined) tests.push(textTest(user, (device) => device.user))
+  return [...tests, ...conditionsIn(where).map((condition) => attributeTest(condition, skipped))]
+}
+
+function allOf<Tested>(tests: readonly ((device: Tested) => boolean)[]): (device: Tested) => boolean {
   return (device) => {
     for (const test of tests) if (!test(device)) return false
     return true
@@ -88,7 +111,7 @@ function isUnknown(device: Device, sinceMs: number, skipped: SkippedValues | und
 }
 
 /** Only the empty pattern matches a missing text. */
-function textTest(given: string, textOf: (device: Device) => string | undefined): DeviceTest {
+function textTest(given: string, textOf: (device: DeviceDescription) => string | undefined): DescriptionTest {
   const pattern = new TextPattern(given)
   return (device) => {
     const text = textOf(device)
@@ -124,7 +147,10 @@ function conditionOf(text: string): AttributeCondition {
   return condition
 }
 
-function attributeTest({ name, operator, value }: AttributeCondition, skipped: SkippedValues | undefined): DeviceTest {
+function attributeTest(
+  { name, operator, value }: AttributeCondition,
+  skipped: SkippedValues | undefined,
+): DescriptionTest {
   if (isComparison(operator)) {
     const holds = comparisonTest(operator, value, (own) => skipped?.add(name, own))
     if (holds === undefined)

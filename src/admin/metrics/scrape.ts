@@ -8,6 +8,7 @@ import type { Alarms } from '../alarms/alarms.ts'
 import type { ClusterControl } from '../cluster/control.ts'
 import type { OverviewParts } from '../status.ts'
 import { clusterMetrics } from './cluster-metrics.ts'
+import { desiredMetrics } from './desired-metrics.ts'
 import { deviceMetrics } from './device-metrics.ts'
 import type { ClusterStats, NodeStats } from './metric.ts'
 import { nodeMetrics } from './node-metrics.ts'
@@ -62,6 +63,7 @@ export async function scrape(node: ScrapedNode): Promise<string> {
     tenants: busiestTenants(tenants, retained, maxTenants),
   })
   answer.add(deviceMetrics, alarms.census.counts)
+  answer.add(desiredMetrics, { desired: broker.desired, wallMs: broker.parts.clock.wall() })
   const hosted = [...broker.destinations.hosted.values()].filter(
     ({ destination: { address, definition } }) => definition.kind !== 'buffer' && address !== transactionsAddress,
   )

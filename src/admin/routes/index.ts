@@ -25,6 +25,7 @@ import { type AccessInUse, accessRoutes } from './access.ts'
 import { banRoutes } from './bans.ts'
 import { clusterRoutes } from './cluster.ts'
 import { commandRoutes } from './commands.ts'
+import { desiredRoutes } from './desired.ts'
 import { configurationRoutes, logRoutes } from './configuration.ts'
 import { deadLetterRoutes, delayedRoutes, retainedRoutes } from './stored-messages.ts'
 import { deviceRoutes } from './devices.ts'
@@ -96,6 +97,7 @@ export function adminRoutes(node: AdminParts): readonly Route[] {
     ...sessionRoutes(sessions, services, control),
     ...deviceRoutes(services, scans, node.access),
     ...commandRoutes(services, scans, node.waits),
+    ...desiredRoutes(services, scans),
     ...queueRoutes(new QueueAdmin(services, sessions)),
     ...retainedRoutes(new RetainedAdmin(services)),
     ...bind(messageContract, {

@@ -106,6 +106,8 @@ const linksOfKinds: Readonly<Record<AlarmKind, LinksOf>> = {
       ? { text: 'All commands', page: 'commands' }
       : { text: 'The command', page: 'command', query: { id: names.command } },
   ],
+  'desired-paused': () => [{ text: 'Devices', page: 'devices' }],
+  'desired-stopped': () => [{ text: 'Devices', page: 'devices' }],
   'hook-faulty': () => [diagnostics],
   'users-missing': toReload,
   'settings-differ': toReload,

@@ -2,11 +2,12 @@ import { hiddenPrefixLength } from './tenant-name.ts'
 
 // Presence is published to `$events/connected/CLIENT` and `$events/disconnected/CLIENT`.
 // The list of devices publishes to `$events/silent/ID` and `$events/active/ID`, and commands to `$events/command/ID`.
+// Desired state publishes to `$events/desired/ID`.
 // Alarms are published to `$events/alarm/KIND`, outside all tenants.
 
 export const eventLevel = '$events'
 export const presenceEvents: readonly string[] = ['connected', 'disconnected']
-export const deviceEvents: readonly string[] = ['silent', 'active', 'command']
+export const deviceEvents: readonly string[] = ['silent', 'active', 'command', 'desired']
 const deviceEventPrefixes = deviceEvents.map((event) => `${eventLevel}/${event}/`)
 
 export const alarmEventPrefix = `${eventLevel}/alarm/`

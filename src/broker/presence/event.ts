@@ -27,7 +27,10 @@ export interface Ending {
 const maxLevelBytes = 1000
 
 /** @param key of the session */
-export function eventTopic(event: 'connected' | 'disconnected' | 'silent' | 'active' | 'command', key: string): string {
+export function eventTopic(
+  event: 'connected' | 'disconnected' | 'silent' | 'active' | 'command' | 'desired',
+  key: string,
+): string {
   const tenant = tenantOf(key)
   const id = clientIdOf(key)
   const escaped = id.replace(/[%/+#]/g, encodeURIComponent)

@@ -11,7 +11,14 @@ import { isForScreen, pairColumns, printJson, rowsText, type ShowFlags, showFlag
 import { escapeControls } from '../support/terminal.ts'
 import { plural } from '../support/text.ts'
 import { type FilterFlags, filterFlags, filterOf, withChoiceFlags } from './devices/filter.ts'
-import { certificateColumn, countColumns, detailRows, listColumns, summarySentence } from './devices/text.ts'
+import {
+  certificateColumn,
+  countColumns,
+  desiredColumns,
+  detailRows,
+  listColumns,
+  summarySentence,
+} from './devices/text.ts'
 
 /** `godwit devices`: shows which devices report, which do not, and why. */
 export function devicesCommand(io: Io): Command {
@@ -59,12 +66,14 @@ async function list(flags: DeviceListFlags, io: Io): Promise<void> {
   io.stdout.write(rowsText(devices, csvColumns(devices), flags, io))
 }
 
-/** Scripts rely on the columns in a pipe, so there only a filter for certificates adds one. */
+/** Scripts rely on the columns in a pipe, so there only a filter for certificates or desired values adds any. */
 function listText(devices: readonly DeviceItem[], flags: DeviceListFlags, io: Io): string {
   const hasCertificates = isForScreen(flags, io)
     ? devices.some(({ certificateExpires }) => certificateExpires !== undefined)
     : (flags.certificateExpiring ?? flags.certificateExpiresWithin) !== undefined
-  return rowsText(devices, hasCertificates ? [...listColumns, certificateColumn] : listColumns, flags, io)
+  const hasDesired = (flags.drifted ?? flags.stuck ?? flags.change) !== undefined
+  const more = [...(hasCertificates ? [certificateColumn] : []), ...(hasDesired ? desiredColumns : [])]
+  return rowsText(devices, [...listColumns, ...more], flags, io)
 }
 
 interface SummaryFlags extends FilterFlags, ShowFlags {

@@ -96,7 +96,16 @@ godwit defs export definitions.json -c godwit.yaml
 godwit defs import definitions.json -c godwit.yaml --dry-run
 godwit defs import definitions.json -c godwit.yaml --prune --yes
 godwit defs diff definitions.json -c godwit.yaml
+godwit desired set interval=300 --where site=north
+godwit desired set interval=60 --id meter-7
+godwit desired set interval=900 --all --stop-after-failures 5%
+godwit desired ls
+godwit desired rm interval --id meter-7
+godwit desired rm --change ID
+godwit desired resume
+godwit desired resume ID
 godwit devices ls --state silent
+godwit devices ls --drifted
 godwit devices ls --group meters --silent-for 7d --sort lastMessage
 godwit devices ls --where firmware=1.2 --where site=north --csv > devices.csv
 godwit devices show meter-7

@@ -40,6 +40,8 @@ export const ChannelKind = {
   kafkaTransactions: 42,
   admissions: 47,
   certificateBans: 48,
+  desired: 49,
+  desiredCalls: 50,
   displacements: 51,
   releases: 52,
   // The announcements of these two are not stored.

@@ -67,7 +67,7 @@ export function faultOfReservedTopics(
 }
 
 /** The number of failures at which a command stops. */
-export function failureLimitOf({ stopAfter, size }: Command): number | undefined {
+export function failureLimitOf({ stopAfter, size }: Pick<Command, 'stopAfter' | 'size'>): number | undefined {
   return stopAfter?.isPercent ? Math.ceil((size * Math.round(stopAfter.amount * 1000)) / 100_000) : stopAfter?.amount
 }
 
@@ -91,7 +91,7 @@ export function isPaced(draft: CommandDraft): boolean {
   return draft.devicesPerMinute !== undefined || isBounded(draft)
 }
 
-function faultOfTopic(field: (typeof topicFields)[number], template: string): CommandRefusal | undefined {
+export function faultOfTopic(field: (typeof topicFields)[number], template: string): CommandRefusal | undefined {
   const isTooLong = (topic: string): boolean => Buffer.byteLength(topic) + longestName.length > maxTopicBytes
   if (isTooLong(template) || isTooLong(topicFor(template, longestName, longestName, longestName)!))
     return invalid(

@@ -9,8 +9,11 @@ import type { Standing } from './stored-command.ts'
 //   devices  ███  ██████  ███▒▒▒▒·····     █ has a result or has run out of time   ▒ in progress   · room
 //   end      3    9       21
 
+export type StageSettings = Pick<Command, 'size' | 'stopAfter' | 'maxInProgress' | 'control'>
+type StageCounts = Omit<Standing, 'reserved'>
+
 /** The number of reached devices at which the stage ends that follows `count` devices. */
-export function stageEnd(command: Command, count: number): number {
+export function stageEnd(command: StageSettings, count: number): number {
   const { maxInProgress = command.size, control: { restarts } = noControl } = command
   let end = restarts.findLast((start) => start <= count) ?? 0
   for (let size = failureLimitOf(command) ?? Infinity; end <= count && size < maxInProgress; size *= 2) end += size
@@ -19,7 +22,7 @@ export function stageEnd(command: Command, count: number): number {
 }
 
 /** Whether a rollout would have stopped itself if the devices with an unknown outcome had failed. */
-export function isSuspended(command: Command, { failed, unknown }: Standing): boolean {
+export function isSuspended(command: StageSettings, { failed, unknown }: StageCounts): boolean {
   const before = command.control ?? noControl
   return (
     Math.max(0, failed - before.failed) + Math.max(0, unknown - before.unknown) >= (failureLimitOf(command) ?? Infinity)
@@ -27,7 +30,7 @@ export function isSuspended(command: Command, { failed, unknown }: Standing): bo
 }
 
 /** How many more devices may get the command now. */
-export function roomOf(command: Command, standing: Standing): number {
+export function roomOf(command: StageSettings, standing: StageCounts): number {
   const { reached, inProgress } = standing
   return isSuspended(command, standing) ? 0 : stageEnd(command, reached - inProgress) - reached
 }

@@ -29,6 +29,7 @@ import {
   rowText,
   withFingerprintOf,
 } from './row.ts'
+import type { ReadingSource, ReportedValues } from './readings.ts'
 import type { DeviceSettings } from './settings.ts'
 import type { AuthenticationMethod } from './states.ts'
 import { maxPeriodMs } from './time-lag.ts'
@@ -76,7 +77,7 @@ export interface DeviceConnection {
 type RowRole = 'own' | 'user' | 'nameless' | 'shared'
 
 /** The connection of a client, and how much of it one row knows. */
-class Watched {
+class Watched implements ReadingSource {
   key: string | undefined = undefined
   /** What `key` was derived from. */
   settings: DeviceSettings | undefined = undefined
@@ -91,6 +92,7 @@ class Watched {
   /** Of a message that is not in a change yet; 0: there is none. */
   messageMs = 0
   values: Map<string, string> | undefined = undefined
+  lastReadings: ReportedValues | undefined = undefined
   /** Of the last refused message, if that is not in a change yet. */
   refusal: RefusalReport | undefined = undefined
   refusalPeriod = -1
@@ -164,6 +166,21 @@ export class DeviceConnections {
     }
   }
 
+  /** The `deviceKey` of the one device that a client is. Undefined: it is not connected, or not listed. */
+  deviceKeyOf(client: MqttClient): string | undefined {
+    const watched = this.#clients.get(client)
+    if (watched === undefined) return undefined
+    this.#begin(client, watched)
+    this.#review(client, watched)
+    const { key, role, shared } = watched
+    if (key === undefined || role !== 'nameless') return key
+    return shared && this.#standsForUser(client, shared) ? shared.key : deviceKey(nameOfClient(client))
+  }
+
+  sourceOf(client: MqttClient): ReadingSource | undefined {
+    return this.#clients.get(client)
+  }
+
   /** The Unix time of CONNACK. From now on the changes have the connection. */
   startOf(client: MqttClient): number | undefined {
     const watched = this.#clients.get(client)
@@ -211,13 +228,15 @@ export class DeviceConnections {
     }
   }
 
-  /** A message of the client has this value for an attribute. */
-  reported(client: MqttClient, name: string, value: string): void {
+  /** A message of the client has these values for attributes. */
+  reported(client: MqttClient, values: ReportedValues): void {
     const watched = this.#clients.get(client)
     if (watched === undefined) return
     this.#begin(client, watched)
     for (let one: Watched | undefined = watched; one?.key !== undefined; one = one.shared)
-      (one.values ??= new Map()).set(name, value)
+      for (const [name, value] of values) (one.values ??= new Map()).set(name, value)
+    const { readings } = this.#context
+    if (watched.key !== undefined && readings.note(watched, values)) readings.listener?.ofClient(client)
   }
 
   /** A message of the client is refused. An MQTT 3 client is not told of a missing permission, so the list must tell. */

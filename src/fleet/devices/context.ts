@@ -1,6 +1,9 @@
 import type { Affiliation } from '../../clients/access/identity.ts'
 import type { Rotation } from '../../clients/access/login/old-password.ts'
 import type { BrokerServices } from '../../clients/broker-services.ts'
+import type { DesiredStatus } from './desired-status.ts'
+import type { Device } from './device.ts'
+import type { Readings } from './readings.ts'
 import type { Runs } from './runs.ts'
 import type { DeviceSettings } from './settings.ts'
 import type { DeviceTable } from './table.ts'
@@ -34,6 +37,8 @@ export interface DeviceContext extends Pick<BrokerServices, 'clock' | 'store' | 
   readonly table: DeviceTable
   readonly runs: Runs
   readonly lag: TimeLag
+  readonly readings: Readings
+  desiredOf: (device: Device) => DesiredStatus | undefined
   // A reload replaces these two.
   settings: DeviceSettings
   users: UserDirectory

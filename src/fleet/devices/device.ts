@@ -4,6 +4,7 @@ import type { Validity } from '../../clients/connections/certificate-facts.ts'
 import { valuesOf } from './attributes.ts'
 import { type ExpiryNotice, expiryNoticeOf } from './certificates.ts'
 import type { DeviceContext, DirectoryUser } from './context.ts'
+import type { DesiredStatus } from './desired-status.ts'
 import { entryFor } from './gateways/device-topic.ts'
 import { gatewayKey, nameOf, userKey } from './keys.ts'
 import type { LazyRow } from './lazy-row.ts'
@@ -21,6 +22,15 @@ export interface DeviceOwner {
 export interface DeviceName extends DeviceOwner {
   /** The client id; the user name if its `naming` is `user` or `assumed`; a topic level if it is `topic`. */
   readonly id: string
+}
+
+/** What a device is, apart from its connections and times. */
+export interface DeviceDescription extends DeviceName {
+  readonly groups: readonly string[]
+  readonly isBehindGateway: boolean
+  attribute(name: string): string | undefined
+  /** As `attribute`, but without the values of its user. */
+  reported(name: string): string | undefined
 }
 
 /**
@@ -122,7 +132,7 @@ const maxComparedIds = 16
  * A device as all nodes show it. The getters compute what a walk needs only for few devices. Times are Unix times in milliseconds.
  * A device by topic has the connection of its gateway, but not the groups of that user.
  */
-export class Device implements DeviceName {
+export class Device implements DeviceDescription {
   readonly id: string
   readonly user: string | undefined
   readonly tenant: string | undefined
@@ -143,6 +153,8 @@ export class Device implements DeviceName {
   /** As it was when the device was read. Undefined for a device by topic. */
   readonly #isConnected: boolean | undefined
   #gatewayRow: DeviceRow | undefined = undefined
+  /** Null: it has not been derived yet. */
+  #desired: DesiredStatus | undefined | null = null
 
   constructor(
     context: DeviceContext,
@@ -351,6 +363,25 @@ export class Device implements DeviceName {
       const value = this.attribute(attribute)
       return value ? { attribute, value } : []
     })
+  }
+
+  reported(name: string): string | undefined {
+    return this.#row.attribute(name)
+  }
+
+  /** Since when it has the value of `reported`. */
+  reportedMs(name: string): number | undefined {
+    return this.#row.attributes.find((one) => one.name === name && one.value !== undefined)?.atMs
+  }
+
+  get isBehindGateway(): boolean {
+    return this.naming === 'topic'
+  }
+
+  /** Undefined: it has no desired value. */
+  get desired(): DesiredStatus | undefined {
+    if (this.#desired === null) this.#desired = this.#context.desiredOf(this)
+    return this.#desired
   }
 
   /** Its own row, or that of its gateway, which the scan in the background needs only for silent devices. */

@@ -32,7 +32,9 @@ import type { BridgeSource, ReportSource } from './gateways/reporter.ts'
 import { TopicReports } from './gateways/topic-reports.ts'
 import { shortestSilenceMs } from './groups.ts'
 import { boundedName, deviceKey, nameOf, namelessKey, userDeviceKey, userKey } from './keys.ts'
+import { LiveDevices } from './live-devices.ts'
 import type { PendingCommand } from './problems.ts'
+import { Readings } from './readings.ts'
 import { noteCertificateRefusal, noteRefusal } from './refused.ts'
 import { readValues } from './reported-values.ts'
 import { acceptsRow, fills } from './retention.ts'
@@ -70,6 +72,8 @@ export class Devices {
   readsMessages = false
   readonly connections: DeviceConnections
   readonly reports: TopicReports
+  readonly live: LiveDevices
+  readonly readings = new Readings()
   /** Gets the key of a device whose connection was rejected. */
   onRejected = (_key: string): void => {}
   readonly #parts: BrokerServices
@@ -97,14 +101,15 @@ export class Devices {
     const table = new DeviceTable(store, clock, memory)
     const runs = new Runs(table, clock)
     const lag = new TimeLag(clock)
-    const defaults = { settings: defaultDeviceSettings, users: noUsers }
-    const context = { clock, store, accounts, identities, table, runs, lag, ...defaults }
+    const defaults = { settings: defaultDeviceSettings, users: noUsers, desiredOf: () => undefined }
+    const context = { clock, store, accounts, identities, table, runs, lag, readings: this.readings, ...defaults }
     this.#context = context
     const changes = (this.#changes = new PendingChanges(context))
     const connections = (this.connections = new DeviceConnections(context, changes))
     this.#gateways = new Gateways(context, changes, connections, parts)
     const reports = (this.reports = new TopicReports(context, changes, this.#gateways))
     this.#view = new DeviceView(context)
+    this.live = new LiveDevices({ context, changes, connections, reports, view: this.#view })
     parts.collections.of('stored-users').onChange((user) => {
       this.#view.users.changed(user)
       this.#scan.settled.reset()
@@ -162,6 +167,15 @@ export class Devices {
     this.#context.users = users
     this.#view.users = this.#view.users.reloaded(users)
     this.#scan.settled.reset()
+  }
+
+  /** Supplies `Device.desired`. */
+  useDesired(statusOf: DeviceContext['desiredOf']): void {
+    this.#context.desiredOf = statusOf
+  }
+
+  get isStopped(): boolean {
+    return this.#isStopped
   }
 
   /** Empty: neither a file nor the store has the user. */
@@ -235,8 +249,7 @@ export class Devices {
     if (client === undefined || this.reports.published(client, message)) return
     const { attributes } = this.#context.settings
     const values = attributes.length > 0 && readValues(attributes, message)
-    if (values && isMqttClient(client))
-      for (const [name, value] of values) this.connections.reported(client, name, value)
+    if (values && isMqttClient(client)) this.connections.reported(client, values)
   }
 
   /** The last disconnects of the client of a session, the latest first. */

@@ -105,7 +105,15 @@ export class LazyRow implements DeviceRow {
   }
 }
 
-const fieldsBefore = { connection: 8, report: 14 } as const
+const fieldsBefore = { connection: 8, attributes: 11, report: 14 } as const
+
+/** The text of a row's attributes, which is cheaper to compare than their values. */
+export function attributesIn(text: string): string {
+  const reader = fieldAt(text, fieldsBefore.attributes)
+  const start = reader.at
+  reader.skipField()
+  return text.slice(start, reader.at - 1)
+}
 
 /** The `RowReport.gateway` of a row. Empty: it has none. */
 export function gatewayIn(text = ''): string {

@@ -20,6 +20,18 @@ export interface PayloadAttribute {
   readonly valueOf: (message: Message) => string | undefined
 }
 
+/** An entry of `devices.desired`: the message with which a device takes some attributes. */
+export interface DesiredMessage {
+  readonly name: string
+  readonly attributes: readonly string[]
+  /** With the placeholders of a command's topic. */
+  readonly topic: string
+  /** The expression for the payload. */
+  readonly source: string | undefined
+  /** Undefined: it needs a value that is missing. @throws RecordError when it cannot convert a value */
+  readonly payloadOf: (values: ReadonlyMap<string, string>) => Uint8Array | undefined
+}
+
 /** The section `devices` of the configuration. */
 export interface DeviceSettings extends Omit<GroupSettings, 'isListed' | 'isBridge'> {
   /** With several of these groups, a device is left out or identified by its user if one says so, and has the longest time. */
@@ -29,6 +41,7 @@ export interface DeviceSettings extends Omit<GroupSettings, 'isListed' | 'isBrid
   readonly topics: readonly DeviceTopic[]
   /** The attributes for whose values an outage raises an alarm. */
   readonly alarmBy: readonly string[]
+  readonly desired: readonly DesiredMessage[]
 }
 
 export const defaultDeviceSettings: DeviceSettings = {
@@ -38,4 +51,5 @@ export const defaultDeviceSettings: DeviceSettings = {
   attributes: [],
   topics: [],
   alarmBy: [],
+  desired: [],
 }

@@ -1,12 +1,14 @@
 import { z } from 'zod'
 import { durationWithUnit } from '../../admin/api/fields.ts'
 import { DeviceTopic, maxDeviceTopics, nameLevel, nameLevels } from '../../fleet/devices/gateways/device-topic.ts'
+import { desiredLimits } from '../../fleet/devices/desired-status.ts'
 import { attributeReader } from '../../fleet/devices/payload-attributes.ts'
 import type { DeviceSettings, GroupSettings, PayloadAttribute } from '../../fleet/devices/settings.ts'
 import { attributeLimits } from '../../fleet/devices/states.ts'
 import { compileExpression } from '../../payloads/expressions/expression.ts'
 import { type FormatRule, Formats } from '../../payloads/formats/formats.ts'
 import { definedOnly } from '../../base/util/defined-only.ts'
+import { desiredMessageSchema, desiredMessagesOf } from './desired.ts'
 import { expression } from './expression.ts'
 import type { ParsedFile } from './file.ts'
 import { outputFilter } from './outputs/entry.ts'
@@ -136,6 +138,15 @@ export const devicesSchema = object(
           '`except` (levels that are never part of a name), `group` and `silentAfter`. The first match ' +
           'applies, within each tenant.',
       ),
+    desired: byName('messages', attributeLimits.nameChars, desiredMessageSchema)
+      .refine(
+        (map) => Object.keys(map).length <= desiredLimits.messages,
+        `must have at most ${desiredLimits.messages} entries`,
+      )
+      .optional()
+      .describe(
+        'The messages with which devices take the values of `godwit desired set` (device shadow, twin), by name.',
+      ),
     alarmBy: z
       .array(
         z.string(attributeNameRule).min(1, attributeNameRule).max(attributeLimits.nameChars, attributeNameRule),
@@ -147,7 +158,7 @@ export const devicesSchema = object(
         'Attributes such as `site`. The alarm `devices-silent` is raised for each value of which most devices are silent, within each tenant.',
       ),
   },
-  'a map with silentAfter, identifyBy, groups, attributes, alarmBy or topics',
+  'a map with silentAfter, identifyBy, groups, attributes, desired, alarmBy or topics',
 )
 
 /** Adds mistakes to `problems`. */
@@ -160,7 +171,7 @@ export function devicesOf(
   if (!file || !values) return undefined
   const written = (file.written as { readonly devices: Record<string, object | undefined> }).devices
   // Zod leaves out this key without an error.
-  for (const section of ['groups', 'attributes'])
+  for (const section of ['groups', 'attributes', 'desired'])
     if (Object.hasOwn(written[section] ?? {}, '__proto__'))
       problems.push({ ...file.where(['devices', section, '__proto__']), message: 'is reserved' })
   const formats = new Formats(formatRules)
@@ -180,6 +191,9 @@ export function devicesOf(
     groups: new Map(groups),
     attributes,
     topics: values.topics?.map(topicOf) ?? [],
+    desired: desiredMessagesOf(values.desired ?? {}, Object.keys(values.attributes ?? {}), (path, message) =>
+      problems.push({ ...file.where(['devices', 'desired', ...path]), message }),
+    ),
     alarmBy: [...new Set(values.alarmBy)],
   }
 }

@@ -105,6 +105,10 @@ export const tableNumbers = {
   devices: 151,
   /** Commands for devices, with their recipients, outcomes and answers. */
   commands: 152,
+  /** The desired values of devices, with the staged changes. */
+  desired: 175,
+  /** How often the devices that have drifted have got their desired values. */
+  'desired-attempts': 176,
   /** Who is logged in to the dashboard. */
   'dashboard-log-ins': 153,
   /** The last event that was published for each alarm. */
@@ -144,7 +148,7 @@ export const collectionTables = [
 ] as const
 
 /** Each is a `LargeTable`, and has `textCodec`. */
-export const largeTables = [...collectionTables, 'devices', 'commands'] as const
+export const largeTables = [...collectionTables, 'devices', 'commands', 'desired', 'desired-attempts'] as const
 
 /** These can have more rows than one `Map` takes, which is 2^24. Their rows are not in the order of insertion. */
 export const bucketedTables: ReadonlySet<TableName> = new Set([...largeTables, 'file-users', 'delayed-schedule'])
@@ -155,6 +159,11 @@ export const packedTables: ReadonlySet<TableName> = new Set(['devices'])
 export type TableName = keyof typeof tableNumbers
 
 /** A change of these tables causes no sync, because no client waits for it. Code that needs a row on disk requests the sync. */
-export const unsyncedTables: ReadonlySet<TableName> = new Set(['devices', 'peer-tables', 'peer-versions'])
+export const unsyncedTables: ReadonlySet<TableName> = new Set([
+  'devices',
+  'desired-attempts',
+  'peer-tables',
+  'peer-versions',
+])
 
 export const tableNames = Object.keys(tableNumbers) as TableName[]

@@ -18,6 +18,7 @@ import { LostSubscribers } from '../../../src/cluster/forwarding/lost-subscriber
 import type { Config } from '../../../src/node/config/config.ts'
 import { godwit } from '../../cli/godwit.ts'
 import { publish } from '../../cli/destinations.ts'
+import { parseConfig } from '../../cluster/support/node.ts'
 import { passwordLine } from '../../node/kit.ts'
 import { AuthFiles } from '../../support/auth.ts'
 import { datedCertificate, listenerTls } from '../../support/certificates.ts'
@@ -97,6 +98,13 @@ function withCertificate(days: number): Cause {
   }
 }
 
+const { devices: meterSettings } = parseConfig({
+  devices: {
+    attributes: { interval: { filter: 'status/+', value: 'payload.interval' } },
+    desired: { config: { attributes: ['interval'], topic: 'config/%c' } },
+  },
+})
+
 const causes: Record<AlarmKind, Cause> = {
   certificate: withCertificate(2),
   'certificate-expired': withCertificate(-1),
@@ -166,6 +174,23 @@ const causes: Record<AlarmKind, Cause> = {
     pass(31)
     const { id } = command
     return { node, names: { command: id }, end: () => godwit(['commands', 'cancel', id, '--data', node.data]) }
+  },
+  async 'desired-paused'() {
+    const node = await adminNode({ config: { devices: meterSettings } })
+    await node.ask('POST', '/v1/desired', { to: { all: true }, values: { interval: 300 } })
+    node.broker.node.broker.desired.pauseAfterRestore()
+    return { node, end: () => godwit(['desired', 'resume', '--data', node.data]) }
+  },
+  async 'desired-stopped'(pass) {
+    const node = await adminNode({ config: { devices: meterSettings } })
+    const meter = await RawClient.connect(node.broker, 5, { clientId: 'meter' })
+    await meter.subscribe('config/meter', 0)
+    const stages = { stopAfterFailures: 1, answerWithin: 5 }
+    await node.ask('POST', '/v1/desired', { to: { all: true }, values: { interval: 300 }, ...stages })
+    await meter.expect('publish')
+    pass(6)
+    const [change] = node.broker.node.broker.desired.values.rollouts.keys()
+    return { node, names: { change }, end: () => godwit(['desired', 'resume', change!, '--data', node.data]) }
   },
   async 'log-in-database'() {
     const files = new AuthFiles()

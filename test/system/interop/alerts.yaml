@@ -87,6 +87,8 @@ tests:
       - { series: 'godwit_alarms{job="godwit", instance="b", kind="device-certificates"}', values: '1x90' }
       - { series: 'godwit_alarms{job="godwit", instance="b", kind="command-stopped"}', values: '1x90' }
       - { series: 'godwit_alarms{job="godwit", instance="b", kind="command-stalled"}', values: '1x90' }
+      - { series: 'godwit_alarms{job="godwit", instance="b", kind="desired-paused"}', values: '1x90' }
+      - { series: 'godwit_alarms{job="godwit", instance="b", kind="desired-stopped"}', values: '1x90' }
       - { series: 'godwit_alarms{job="godwit", instance="a", kind="slow-clients"}', values: '0x90' }
       - { series: 'godwit_alarms{job="godwit", instance="b", kind="slow-clients"}', values: '1x90' }
       - { series: 'godwit_alarms{job="godwit", instance="a", kind="output-full"}', values: '0x90' }
@@ -149,4 +151,6 @@ tests:
           - { labels: '{instance="b", alertname="GodwitDeviceCertificates"}', value: 1 }
           - { labels: '{instance="b", alertname="GodwitCommandStopped"}', value: 1 }
           - { labels: '{instance="b", alertname="GodwitCommandStalled"}', value: 1 }
+          - { labels: '{instance="b", alertname="GodwitDesiredPaused"}', value: 1 }
+          - { labels: '{instance="b", alertname="GodwitDesiredStopped"}', value: 1 }
           - { labels: '{instance="b", alertname="GodwitClientsSlow"}', value: 1 }

@@ -24,16 +24,30 @@ export interface FilterFlags extends AdminFlags {
   readonly oldPassword?: true
   readonly certificateExpiring?: true
   readonly certificateExpiresWithin?: number
+  readonly drifted?: true
+  readonly stuck?: true
+  readonly change?: string
   readonly where?: readonly string[]
 }
 
-export function filterFlags(command: Command): Command {
+/** The flags for what a device is, as opposed to what it has done. */
+export function descriptionFlags(command: Command): Command {
   return command
-    .addOption(new Option('--state <state>', 'only devices in this state').choices(deviceStates))
     .option('--id <pattern>', "device ID; * stands for any characters: 'meter-*'", onlyOnce)
     .option('--user <pattern>', 'user name; * stands for any characters', onlyOnce)
     .option('--group <name>', 'group of the user', onlyOnce)
     .option('--tenant <name>', "tenant of the devices; '' selects those without one", onlyOnce)
+    .option(
+      '--where <name=value>',
+      'attribute that must match, or with != must not; * stands for any characters; < <= > >= compare versions (firmware<v1.10), ' +
+        'or decimal numbers (volts<+3.25); can be repeated',
+      repeatedly(condition),
+    )
+}
+
+export function filterFlags(command: Command): Command {
+  return descriptionFlags(command)
+    .addOption(new Option('--state <state>', 'only devices in this state').choices(deviceStates))
     .option('--connected', 'only connected devices')
     .addOption(new Option('--disconnected', 'only devices that are not connected').conflicts('connected'))
     .option(
@@ -55,12 +69,9 @@ export function filterFlags(command: Command): Command {
       'only devices whose last certificate expires within this time, or has expired',
       duration(),
     )
-    .option(
-      '--where <name=value>',
-      'attribute that must match, or with != must not; * stands for any characters; < <= > >= compare versions (firmware<v1.10), ' +
-        'or decimal numbers (volts<+3.25); can be repeated',
-      repeatedly(condition),
-    )
+    .option('--drifted', 'only devices that have not reported their desired values')
+    .option('--stuck', 'only devices that have not reported their desired values despite retries')
+    .option('--change <id>', 'only devices that get a desired value from this change')
 }
 
 /** As the admin API takes it. A comma belongs to the value, unless another condition follows it. */
@@ -86,7 +97,20 @@ export function filterOf(flags: FilterFlags): DeviceFilter {
   const [oldPassword, where] = [flags.oldPassword, flags.where?.join(',')]
   const { authentication, certificateExpiring, certificateExpiresWithin: certificateExpiresSeconds } = flags
   const ofCredentials = { authentication, oldPassword, certificateExpiring, certificateExpiresSeconds }
-  return { state, id, user, group, tenant, connected, silentSeconds, reportedSeconds, ...ofCredentials, where }
+  const ofDesired = { drifted: flags.drifted, desired: flags.stuck && ('stuck' as const), change: flags.change }
+  return {
+    state,
+    id,
+    user,
+    group,
+    tenant,
+    connected,
+    silentSeconds,
+    reportedSeconds,
+    ...ofCredentials,
+    ...ofDesired,
+    where,
+  }
 }
 
 /** What the conditions with an empty value select. A variable of the shell that is not set gives such a value. */

@@ -1,9 +1,10 @@
 import { untilText } from '../../../clients/access/login/old-password.ts'
 import type { DeviceItem, DeviceSummary } from '../../../admin/api/devices.ts'
 import { whyOf } from '../../../admin/api/device-csv.ts'
+import { desiredStates } from '../../../fleet/devices/desired-status.ts'
 import { type DeviceState, deviceStates } from '../../../fleet/devices/states.ts'
 import { type Column, identifiers, numbers, shortened } from '../../support/output.ts'
-import { durationText, plural } from '../../support/text.ts'
+import { countText, durationText, plural } from '../../support/text.ts'
 
 // How `godwit devices` shows devices and their counts.
 
@@ -43,10 +44,27 @@ export const certificateColumn: Column<DeviceItem> = {
   shown: ({ certificateExpires }) => certificateExpires?.replace(/T(\d\d:\d\d).*/, ' $1 UTC') ?? '-',
 }
 
+export const desiredColumns: readonly Column<DeviceItem>[] = [
+  { head: 'SYNC', plain: ({ desired }) => desired?.state ?? '-' },
+  { head: 'DESIRED', plain: (device) => valuesText(device, 'desired') },
+  { head: 'REPORTED', plain: (device) => valuesText(device, 'reported') },
+  {
+    head: 'SINCE',
+    plain: ({ desired }) => desired?.since ?? '-',
+    shown: ({ desired }) => (desired ? agoText(desired.since) : '-'),
+  },
+  { head: 'REASON', plain: ({ desired }) => desired?.reason ?? '-' },
+]
+
+function valuesText({ desired }: DeviceItem, side: 'desired' | 'reported'): string {
+  const values = Object.entries(desired?.values ?? {})
+  return values.map(([name, value]) => `${name}=${value[side] ?? ''}`).join(', ') || '-'
+}
+
 type FieldRow = readonly [field: string, value: string]
 
 export function detailRows(device: DeviceItem): readonly FieldRow[] {
-  const { lastDisconnect, lastRefusal, oldPasswordUntil, certificateExpires } = device
+  const { lastDisconnect, lastRefusal, oldPasswordUntil, certificateExpires, desired } = device
   const timeText = (time: string | null): string => (time === null ? 'never' : `${time} (${agoText(time)})`)
   const endingText = (ending: DeviceItem['lastDisconnect']): string | undefined =>
     ending ? `${timeText(ending.at)} ${ending.address}: ${ending.reason}` : undefined
@@ -77,6 +95,15 @@ export function detailRows(device: DeviceItem): readonly FieldRow[] {
     ['last refusal', endingText(lastRefusal)],
     ['remedy', lastRefusal?.remedy],
     ...attributesOf(device).map((pair) => ['attribute', pair.join('=')] as const),
+    ['desired state', desired && `${desired.state} since ${timeText(desired.since)}`],
+    ['reason', desired?.why && desired.why + (desired.attempts > 0 ? ` (${plural(desired.attempts, 'attempt')})` : '')],
+    ...Object.entries(desired?.values ?? {}).flatMap(([name, value]) => [
+      ['desired', `${name}=${value.desired} since ${timeText(value.desiredSince)}, by change ${value.change}`] as const,
+      [
+        'reported',
+        value.reported === null ? `no ${name}` : `${name}=${value.reported} since ${timeText(value.reportedSince)}`,
+      ] as const,
+    ]),
   ]
   return fields.filter((field): field is FieldRow => field[1] !== undefined)
 }
@@ -89,14 +116,17 @@ const verbs: Record<DeviceState, readonly [one: string, more: string]> = {
 }
 
 /** `Of 50 devices, 48 are active, and 2 are silent.` */
-export function summarySentence({ total, states, incomplete }: DeviceSummary, isFiltered: boolean): string {
+export function summarySentence({ total, states, incomplete, desired }: DeviceSummary, isFiltered: boolean): string {
   if (total === 0 && incomplete) return 'No devices are currently listed.'
   if (total === 0) return isFiltered ? 'No device matches.' : 'No device has connected yet.'
   const parts = deviceStates
     .filter((state) => state === 'active' || states[state] > 0)
     .map((state) => plural(states[state], ...verbs[state]))
   const listed = parts.length === 1 ? parts[0] : `${parts.slice(0, -1).join(', ')}, and ${parts.at(-1)}`
-  return `Of ${plural(total, 'device')}, ${listed}.`
+  const sentence = `Of ${plural(total, 'device')}, ${listed}.`
+  if (desired === undefined) return sentence
+  const [inSync, pending, stuck] = desiredStates.map((state) => plural(desired[state], 'is', 'are'))
+  return `${sentence} Of ${countText(desired.total)} with desired values, ${inSync} in sync, ${pending} pending, and ${stuck} stuck.`
 }
 
 type CountRow = NonNullable<DeviceSummary['by']>[number]

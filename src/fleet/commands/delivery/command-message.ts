@@ -8,7 +8,8 @@ import {
 import { Message } from '../../../base/message/message.ts'
 import { MqttError } from '../../../base/message/reason.ts'
 import { parseFilter, topicMatches } from '../../../base/message/topic.ts'
-import { MergedDelivery } from '../../../routing/delivery.ts'
+import { type Delivery, MergedDelivery } from '../../../routing/delivery.ts'
+import type { Outbox } from '../../../sessions/outbox.ts'
 import type { Session } from '../../../sessions/session.ts'
 import type { Command } from '../command.ts'
 import { topicFor } from '../topic-template.ts'
@@ -75,6 +76,29 @@ export function messageOf(
     if (error instanceof MqttError) return undefined
     throw error
   }
+}
+
+/** Sends a message past the session's queue. With QoS 1, `canLend` must hold. @returns its packet id; undefined with QoS 0 */
+export function sendCopy(
+  { ledger, packetTrace }: Pick<BrokerServices, 'ledger' | 'packetTrace'>,
+  client: MqttClient,
+  outbox: Outbox,
+  message: Message,
+  delivery: Delivery<Session>,
+): number | undefined {
+  const session = client.session!
+  const qos = delivery.qos === 0 ? 0 : 1
+  const endTrace = packetTrace.active ? packetTrace.beginCopy(session, message, qos, 'command') : undefined
+  session.copies++
+  ledger.copies++
+  ledger.topics.of(message.topic).copies++
+  const packetId = qos === 0 ? undefined : session.sendLent(outbox, message, 1, delivery)
+  if (qos === 0) {
+    client.sender.send(message, 0, false, false, 0, delivery.subscriptionIds)
+    ledger.delivered++
+  }
+  endTrace?.()
+  return packetId
 }
 
 /**

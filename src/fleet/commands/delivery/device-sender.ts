@@ -12,7 +12,14 @@ import { timeOfId } from '../rows.ts'
 import type { RecipientReason } from '../states.ts'
 import { CommandBacklog, isUnreachable } from './command-backlog.ts'
 import type { ClientSenders } from './client-senders.ts'
-import { type CommandTopics, deliveryOf, messageOf, reservedAnswerTopic, topicsOf } from './command-message.ts'
+import {
+  type CommandTopics,
+  deliveryOf,
+  messageOf,
+  reservedAnswerTopic,
+  sendCopy,
+  topicsOf,
+} from './command-message.ts'
 import type { CommandDelivery, DeliveryParts } from './delivery.ts'
 import type { CommandHistory } from './history.ts'
 import { decide, type Offer } from './offer.ts'
@@ -519,26 +526,20 @@ export class DeviceSender implements Timed {
   }
 
   #send(recipient: Recipient, { history, message, delivery }: Required<Copy>): void {
-    const { commands, ledger, packetTrace } = this.#parts
-    const session = this.#session
-    const qos = delivery.qos === 0 ? 0 : 1
-    const endTrace = packetTrace.active ? packetTrace.beginCopy(session, message, qos, 'command') : undefined
-    session.copies++
-    ledger.copies++
-    ledger.topics.of(message.topic).copies++
-    if (qos === 0) {
-      this.#client.sender.send(message, 0, false, false, 0, delivery.subscriptionIds)
-      ledger.delivered++
-    } else {
-      const packetId = session.sendLent(this.#connection.outbox, message, 1, delivery)
+    const { commands } = this.#parts
+    const packetId = sendCopy(this.#parts, this.#client, this.#connection.outbox, message, delivery)
+    if (packetId !== undefined) {
       this.#inFlight.set(packetId, { recipient, history })
       this.#connection.byPacketId.set(packetId, this)
     }
-    endTrace?.()
     this.#sent.add(recipient.command.id)
     // A PUBACK that is overdue stays so, or each restart of a broken device would let a roll-out continue.
     const { reason } = commands.progressOf(recipient)
-    commands.advance(recipient, 'sent', qos === 0 ? 'qos-0' : reason === 'no-acknowledgement' ? reason : undefined)
+    commands.advance(
+      recipient,
+      'sent',
+      delivery.qos === 0 ? 'qos-0' : reason === 'no-acknowledgement' ? reason : undefined,
+    )
   }
 
   #runAt(atMs: number): void {

@@ -1,8 +1,9 @@
+import type { ReadingSource, ReportedValues } from '../readings.ts'
 import type { DeviceTopic } from './device-topic.ts'
 import type { Reporter } from './reporter.ts'
 
 /** What this node has lately heard of one device. */
-export class RecentReport {
+export class RecentReport implements ReadingSource {
   /** Its place in `RecentReports`. */
   slot = 0
   /** The lower 32 bits of the monotonic time of the last report. `RecentReports.settle` brings it up to date. */
@@ -18,6 +19,7 @@ export class RecentReport {
   /** What it takes of the share of its owner while it has no row. */
   reservedBytes = 0
   values: Map<string, string> | undefined = undefined
+  lastReadings: ReportedValues | undefined = undefined
 
   /** @param topic that of a report for `entry`, which is the earliest entry that a report has matched */
   constructor(

@@ -33,7 +33,7 @@ export class ReportWriter {
     this.#changes.write(key, 'wakes')
     const row = currentRow(context, key)
     const known = row.report
-    const atMs = this.#timeOf(recent)
+    const atMs = this.timeOf(recent)
     // Bridges and anonymous clients both have no user, so the key does not keep their devices apart.
     const isOfBridge = known?.kind === 'bridge' && isByTopic(row)
     const isItself = !isOfBridge && this.#isItself(recent, row)
@@ -60,7 +60,7 @@ export class ReportWriter {
 
   /** False: the device has reported through another node since, and that gateway is connected. */
   isLatest(recent: RecentReport, known: RowReport | undefined): boolean {
-    if (known === undefined || this.#timeOf(recent) >= known.atMs) return true
+    if (known === undefined || this.timeOf(recent) >= known.atMs) return true
     const { table, runs } = this.#context
     const connection = table.gateways.rowOf(gatewayKey(recent.reporter.owner, known.gateway))?.connection
     if (connection === undefined || connection.node === runs.node) return true
@@ -68,7 +68,7 @@ export class ReportWriter {
     return !runs.isLive(connection) && recent.reporter.ending === undefined
   }
 
-  #timeOf({ seenMs }: RecentReport): number {
+  timeOf({ seenMs }: RecentReport): number {
     const { clock } = this.#context
     return Math.floor(clock.wall()) - (((clock.now() | 0) - seenMs) | 0)
   }

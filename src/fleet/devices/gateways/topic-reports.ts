@@ -9,6 +9,7 @@ import { type DeviceContext, hasEnded } from '../context.ts'
 import type { DeviceName, DeviceOwner } from '../device.ts'
 import { deviceKey, gatewayKey, maxNameChars, nameOf } from '../keys.ts'
 import { LazyRow } from '../lazy-row.ts'
+import type { ReadingSource, ReportedValues } from '../readings.ts'
 import { readValues } from '../reported-values.ts'
 import { emptyRow, isTombstone, rowText } from '../row.ts'
 import { type DeviceTopic, maxDeviceTopics } from './device-topic.ts'
@@ -20,6 +21,8 @@ import type { Reporter, ReportSource } from './reporter.ts'
 const maxTopicBytes = 1024
 /** About what a row takes besides its key and its topic. */
 const rowBytes = 250
+/** A client that has been connected for this long does not sleep between its reports. */
+const staysAfterMs = 60_000
 
 /**
  * Notes the messages that match `devices.topics`. A message only sets a time in memory. The row of a device is written soon after its
@@ -82,6 +85,16 @@ export class TopicReports {
     return this.#gateways.clientOf(gateway)
   }
 
+  sourceOf(key: string): ReadingSource | undefined {
+    return this.#recent.byKey.get(key)
+  }
+
+  /** The Unix time of a recent report; 0: there was none. */
+  lastReportMs(key: string): number {
+    const recent = this.#recent.byKey.get(key)
+    return recent ? this.#writer.timeOf(this.#recent.settle(recent)) : 0
+  }
+
   /** Writes the first reports of devices, and those through another connection, one in each step. */
   *writeUrgent(): Steps<void> {
     let left = this.#urgent.size
@@ -139,6 +152,7 @@ export class TopicReports {
     recent.hasRepeated = known !== undefined
     if (recent.entry !== entry) this.#compareEntries(recent, message, entry)
     if (values) for (const [name, value] of values) (recent.values ??= new Map()).set(name, value)
+    if (values) this.#compareReadings(recent, values, known === undefined)
     if (recent.foreignKey !== undefined) this.#checkOwner(recent, recent.foreignKey)
     if (known === undefined) this.#announce(recent)
     else if (!isRepeat) this.#move(recent, reporter)
@@ -148,6 +162,13 @@ export class TopicReports {
       if (reporter.held.size === 0) this.#urgent.add(recent)
       this.#announce(recent)
     }
+  }
+
+  #compareReadings(recent: RecentReport, values: ReportedValues, isFirst: boolean): void {
+    const { readings, clock } = this.#context
+    if (!readings.note(recent, values)) return
+    const isRoutine = isFirst && clock.wall() - recent.reporter.atMs > staysAfterMs
+    readings.listener?.ofTopic(recent.key, isRoutine ? values : undefined)
   }
 
   #add(reporter: Reporter, { topic }: Message, entry: DeviceTopic): RecentReport | undefined {

@@ -1,0 +1,387 @@
+import { timeText } from '../../base/platform/host.ts'
+import { compare } from '../../base/util/compare.ts'
+import { inSlices, itemsPerStep, type Steps } from '../../base/util/steps.ts'
+import { failureLimitOf } from '../../fleet/commands/drafts.ts'
+import { noControl } from '../../fleet/commands/rows.ts'
+import { isForDevice, type Selection, selectionKey, timeOfChange } from '../../fleet/desired/rows.ts'
+import { type DesiredReason, desiredLimits, noDesiredCounts } from '../../fleet/devices/desired-status.ts'
+import { worstOf } from '../../fleet/desired/status.ts'
+import type { Change } from '../../fleet/desired/values.ts'
+import type { Device } from '../../fleet/devices/device.ts'
+import { whyFull } from '../../store/port.ts'
+import type {
+  DesiredAcceptance,
+  DesiredChange,
+  DesiredRemoval,
+  DesiredRequest,
+  DesiredSelection,
+} from '../api/desired.ts'
+import type { ListPage, PageRequest } from '../api/pages.ts'
+import { ForbiddenTopics, type RuleServices } from '../commands/forbidden-topics.ts'
+import { selectDevices, selectionText } from '../commands/selection.ts'
+import type { DeviceScans } from '../devices/scans.ts'
+import { choicesText, conditionsIn } from '../devices/selection.ts'
+import { refuseStalled, untilStored } from '../full-disk.ts'
+import { AdminProblem, malformed } from '../http/problem.ts'
+import { PageSelection } from '../page-selection.ts'
+import { mergePages, showPage } from '../pages.ts'
+import type { AdminServices } from '../services.ts'
+import { checkedValues } from './checked-values.ts'
+
+export type DesiredServices = RuleServices &
+  Pick<AdminServices, 'desired' | 'devices' | 'clock' | 'store' | 'releases' | 'memory'>
+
+type Convergence = Pick<DesiredChange, 'counts' | 'reasons'>
+type Warnings = Pick<DesiredRemoval, 'warnings'>
+
+/** The part of the memory limit that the values may take. */
+const memoryShare = 1 / 16
+/** Rounds in which the nodes may still differ because of other changes. */
+const confirmRounds = 5
+
+/** Lists and changes desired values. Each node has all of them. */
+export class DesiredAdmin {
+  readonly #services: DesiredServices
+  readonly #scans: DeviceScans
+
+  constructor(services: DesiredServices, scans: DeviceScans) {
+    this.#services = services
+    this.#scans = scans
+  }
+
+  async list(request: PageRequest): Promise<ListPage<DesiredChange> & { paused: boolean; attributes: string[] }> {
+    const { desired, clock } = this.#services
+    const selection = new PageSelection<Change>({ ...request, descending: true })
+    const offer = (change: Change): void => {
+      selection.total++
+      if (selection.mayInclude(change.id)) selection.offer(change.id, change.id, change)
+    }
+    await inSlices(
+      this.#visit(offer, () => (selection.isOverfull ? selection.trim() : undefined)),
+      clock,
+    )
+    const found = await inSlices(selection.page(), clock)
+    const page = showPage(found, await this.#withCounts(found.items))
+    return {
+      ...(mergePages([page], request.limit) as ListPage<DesiredChange>),
+      paused: desired.values.isPaused,
+      attributes: desired.messages.flatMap(({ attributes }) => attributes),
+    }
+  }
+
+  async show(id: string): Promise<DesiredChange> {
+    const change = await this.#find(id)
+    return (await this.#withCounts([change]))(change)
+  }
+
+  /** @throws AdminProblem */
+  async set(request: DesiredRequest): Promise<DesiredAcceptance> {
+    const { desired, store } = this.#services
+    const { values, warnings: ofValues } = checkedValues(desired.messages, request.values)
+    const given = selectionOf(request.to)
+    checkRequest(request, given, values)
+    const { total, drifted, first, warnings: ofDevices } = await this.#select(request.to, values)
+    const to = isForDevice(given) ? this.#oneDevice(given, first) : given
+    this.#checkRoom(to)
+    const warnings = [...ofValues, ...ofDevices]
+    const acceptance = { selection: selectionText(given), values: Object.fromEntries(values), total, drifted }
+    if (request.dryRun) return { ...acceptance, warnings }
+    const id = desired.values.nextId()
+    const { maxInProgress, answerWithin: answerWithinSeconds } = request
+    const failures = request.stopAfterFailures?.toString()
+    const stopAfter =
+      failures === undefined ? undefined : { amount: parseFloat(failures), isPercent: failures.endsWith('%') }
+    if (stopAfter || maxInProgress) {
+      const stages = { size: Math.max(1, drifted), stopAfter, maxInProgress, answerWithinSeconds, control: noControl }
+      desired.values.writeRollout(id, { to, values: acceptance.values, ...stages, hasEnded: false })
+    } else
+      store.atomically(() => {
+        // Earlier values for this device may have named it differently, such as before its first connection.
+        for (const change of isForDevice(to) ? this.#changesFor(to) : [])
+          if (selectionKey(change.to) !== selectionKey(to)) this.#remove(change, [...values.keys()])
+        desired.values.write(id, to, values)
+      })
+    return { id, ...acceptance, warnings: [...warnings, ...(await this.#confirmed()).warnings] }
+  }
+
+  /** @throws AdminProblem */
+  async delete(id: string): Promise<DesiredRemoval> {
+    const change = await this.#find(id)
+    const { desired, store } = this.#services
+    refuseStalled(store)
+    const rollout = desired.values.rollouts.get(id)
+    if (rollout) desired.values.writeRollout(id, { ...rollout, hasEnded: true })
+    else this.#remove(change, [...change.values.keys()])
+    return { removed: [removedItem(change)], ...(await this.#confirmed()) }
+  }
+
+  /** @throws AdminProblem */
+  async unset(request: {
+    to: DesiredSelection
+    attributes?: readonly string[] | undefined
+    dryRun?: boolean | undefined
+  }): Promise<DesiredRemoval> {
+    const { desired, store } = this.#services
+    const to = selectionOf(request.to)
+    const changes = this.#changesFor(to)
+      .map((change) => ({
+        ...change,
+        values: new Map([...change.values].filter(([name]) => request.attributes?.includes(name) ?? true)),
+      }))
+      .filter(({ values }) => values.size > 0)
+    const absent = request.attributes?.find((name) => !changes.some(({ values }) => values.has(name)))
+    if (changes.length === 0 || absent !== undefined) {
+      const what = absent === undefined ? 'no value' : `no value for ${JSON.stringify(absent)}`
+      const detail = `${what} was set for exactly ${selectionText(to)}; godwit desired ls lists the selections`
+      throw new AdminProblem(404, 'no-such-change', detail)
+    }
+    const owners = new Set(changes.map(({ to: { user, tenant } }) => JSON.stringify([user, tenant])))
+    if (owners.size > 1)
+      throw new AdminProblem(
+        409,
+        'ambiguous',
+        `to: several devices with this ID have values; add the user or the tenant, or remove one change by its ID`,
+      )
+    const removed = changes.map(removedItem)
+    if (request.dryRun) return { removed, warnings: [] }
+    refuseStalled(store)
+    const id = desired.values.nextId()
+    store.atomically(() => {
+      for (const change of changes)
+        desired.values.write(
+          id,
+          change.to,
+          [...change.values.keys()].map((name) => [name, null]),
+        )
+    })
+    return { removed, ...(await this.#confirmed()) }
+  }
+
+  async resume(): Promise<Warnings & { wasPaused: boolean }> {
+    const { desired, store } = this.#services
+    const wasPaused = desired.values.isPaused
+    refuseStalled(store)
+    if (wasPaused) desired.values.setPaused(false)
+    return { wasPaused, ...(await this.#confirmed()) }
+  }
+
+  /** @throws AdminProblem */
+  async resumeChange(id: string): Promise<Warnings> {
+    const { desired, store, clock } = this.#services
+    const { rollout } = await this.#find(id)
+    if (rollout === undefined)
+      throw new AdminProblem(409, 'not-staged', `change ${id} already applies to all its devices`)
+    if (store.full) throw new AdminProblem(409, 'full', whyFull(store))
+    await inSlices(desired.rollouts.resume(id, rollout), clock)
+    return this.#confirmed()
+  }
+
+  async #select(to: DesiredSelection, values: ReadonlyMap<string, string>) {
+    const { desired, clock } = this.#services
+    const forbidden = desired.messages
+      .filter(({ attributes }) => attributes.some((name) => values.has(name)))
+      .map(({ topic }) => new ForbiddenTopics(this.#services, topic, 'the values'))
+    const first: Device[] = []
+    let [total, drifted] = [0, 0]
+    const visit = (device: Device): void => {
+      if (total++ < 10) first.push(device)
+      if (values.entries().some(([name, value]) => device.reported(name) !== value)) drifted++
+      for (const topics of forbidden) topics.check(device)
+    }
+    const parts = { clock, scans: this.#scans }
+    // A lookup by name saves the scan of all devices.
+    const named = isForDevice(selectionOf(to)) ? { ...to, devices: [to.id!] } : to
+    const doubts = await selectDevices(parts, named, visit).catch((error: unknown) => {
+      if (error instanceof AdminProblem && (error.status === 404 || error.status === 409)) return { incomplete: [] }
+      throw error
+    })
+    const none = total === 0 ? ['No device matches yet. The values apply when one does.'] : []
+    return {
+      total,
+      drifted,
+      first,
+      warnings: [...none, ...doubts.incomplete, ...forbidden.flatMap((one) => one.warnings)],
+    }
+  }
+
+  /** Names the owner of the device too, so that another user does not get its values by taking its ID. */
+  #oneDevice(to: Selection, found: readonly Device[]): Selection {
+    if (found.length > 1) throw new AdminProblem(409, 'ambiguous', `to.id: ${choicesText(found)}`)
+    if (found[0] === undefined) return to
+    const { user = '', tenant = '', mayHaveAnyId } = found[0]
+    const account = user && this.#services.devices.accountOf(user)
+    return { ...to, user, tenant, isAnyClient: mayHaveAnyId || undefined, account: account || undefined }
+  }
+
+  #checkRoom(to: Selection): void {
+    const { desired, store, releases, memory } = this.#services
+    const [older] = releases.olderNodes()
+    if (older !== undefined)
+      throw new AdminProblem(
+        409,
+        'older-nodes',
+        `node ${older} is not known to support desired values: upgrade all nodes first`,
+      )
+    if (store.full) throw new AdminProblem(409, 'full', whyFull(store))
+    if (this.#changesFor(to).length > 0 && desired.values.rules.length < 2 * desiredLimits.selections) return
+    if (!isForDevice(to) && desired.values.rules.length >= desiredLimits.selections)
+      throw new AdminProblem(
+        409,
+        'full',
+        `to: at most ${desiredLimits.selections} changes can be for selections; remove some with godwit desired rm`,
+      )
+    if (desired.values.bytes > memory.limitBytes * memoryShare)
+      throw new AdminProblem(
+        409,
+        'full',
+        'the desired values have used up their memory: raise memory.limitBytes, or set values for selections instead of single devices',
+      )
+  }
+
+  /** The changes that were made for this selection. For one device, the user and the tenant are optional. */
+  #changesFor(to: Selection): Change[] {
+    const { values } = this.#services.desired
+    if (!isForDevice(to)) return values.rules.filter((rule) => selectionKey(rule.to) === selectionKey(to))
+    const fits = (own: string | undefined, given: string | undefined): boolean =>
+      own === undefined || given === undefined || own === given
+    return values.ownChanges(to.id!).filter(({ to: own }) => fits(own.user, to.user) && fits(own.tenant, to.tenant))
+  }
+
+  #remove({ id, to, values }: Change, names: readonly string[]): void {
+    const removals = names.filter((name) => values.has(name)).map((name) => [name, null] as const)
+    this.#services.desired.values.write(id, to, removals)
+  }
+
+  /** Waits until the change is durable, in a cluster on a majority. */
+  async #confirmed(): Promise<Warnings> {
+    const { desired } = this.#services
+    const paused = desired.values.isPaused
+      ? ['Sending is paused after a restore. Run godwit desired resume when all values are right.']
+      : []
+    for (let round = 0; round < confirmRounds; round++) {
+      let version: number | undefined
+      await untilStored(this.#services, (done) =>
+        desired.whenStored(() =>
+          desired.agreement.confirm((confirmed) => {
+            version = confirmed
+            done()
+          }),
+        ),
+      )
+      if (version !== undefined) return { warnings: paused }
+      if (!desired.agreement.hasMajority) break
+    }
+    return {
+      warnings: [
+        ...paused,
+        'The change is stored on this node, but a majority of the cluster has not confirmed it. It takes effect when they have.',
+      ],
+    }
+  }
+
+  async #find(id: string): Promise<Change> {
+    const { desired, clock } = this.#services
+    let found: Change | undefined = desired.values.rules.find((rule) => rule.id === id)
+    if (found === undefined)
+      await inSlices(
+        this.#visit((change) => void (change.id === id && (found = change))),
+        clock,
+      )
+    if (found) return found
+    throw new AdminProblem(
+      404,
+      'no-such-change',
+      `there is no change ${JSON.stringify(id)}; it may have been removed or replaced`,
+    )
+  }
+
+  *#visit(visitor: (change: Change) => void, between?: () => Steps<unknown> | undefined): Steps<void> {
+    let visited = 0
+    for (const change of this.#services.desired.values.changes()) {
+      if (change) visitor(change)
+      if (++visited % itemsPerStep > 0) continue
+      yield* between?.() ?? []
+      yield
+    }
+  }
+
+  /** Counts the devices of some changes in one scan. @returns shows one of the changes */
+  async #withCounts(changes: readonly Change[]): Promise<(change: Change) => DesiredChange> {
+    const tallies = new Map(
+      changes.map(({ id }) => [
+        id,
+        { counts: noDesiredCounts(), reasons: {} as Partial<Record<DesiredReason, number>> },
+      ]),
+    )
+    const visit = ({ desired }: Device): void => {
+      for (const [id, values] of Map.groupBy(desired?.values ?? [], ({ change }) => change)) {
+        const [tally, { state, reason }] = [tallies.get(id), worstOf(values)!]
+        if (tally === undefined) continue
+        tally.counts.total++
+        tally.counts[state]++
+        if (reason) tally.reasons[reason] = (tally.reasons[reason] ?? 0) + 1
+      }
+    }
+    const names = changes.every(({ to }) => isForDevice(to)) ? changes.map(({ to }) => to.id!) : undefined
+    if (changes.length > 0) await this.#scans.read({ names, visit })
+    return (change) => this.#itemOf(change, tallies.get(change.id)!)
+  }
+
+  #itemOf(change: Change, convergence: Convergence): DesiredChange {
+    const {
+      to: { isAnyClient: _, account: __, ...to },
+      rollout,
+    } = change
+    const { reached, inProgress, failed } = this.#services.desired.rollouts.countsOf(change.id)
+    const stages = rollout && {
+      state: rollout.control.isPaused ? ('stopped' as const) : ('running' as const),
+      failureLimit: failureLimitOf(rollout),
+      reached,
+      inProgress,
+      succeeded: reached - inProgress - failed,
+      failed,
+    }
+    const created = timeText(timeOfChange(change.id))
+    return {
+      ...removedItem(change),
+      created,
+      to,
+      forDevice: isForDevice(to),
+      ...(stages && { stages }),
+      ...convergence,
+    }
+  }
+}
+
+function removedItem({ id, to, values }: Change): DesiredRemoval['removed'][number] {
+  const { user, tenant, group, where } = to
+  // The owner of one device was added by the broker, and mostly says nothing new.
+  const owner = isForDevice(to)
+    ? { user: user === to.id ? undefined : user || undefined, tenant: tenant || undefined }
+    : { user, tenant }
+  return { id, selection: selectionText({ id: to.id, ...owner, group, where }), values: Object.fromEntries(values) }
+}
+
+/** The order and the spacing of the conditions do not matter. @throws AdminProblem */
+function selectionOf({ id, user, group, tenant, where = '', all }: DesiredSelection): Selection {
+  const conditions = conditionsIn(where).map(({ name, operator, value }) =>
+    (name + operator + value).replace(/[\\,]/g, '\\$&'),
+  )
+  const to = { id, user, group, tenant, where: [...new Set(conditions)].sort(compare).join(',') || undefined }
+  if (!all && Object.values(to).every((value) => value === undefined))
+    throw malformed('to: a condition is required; specify an ID or a group, or set all to true')
+  if (id === '') throw malformed('to.id: is empty')
+  return to
+}
+
+function checkRequest(request: DesiredRequest, to: Selection, values: ReadonlyMap<string, string>): void {
+  const isStaged = request.stopAfterFailures !== undefined || request.maxInProgress !== undefined
+  if (isForDevice(to) && isStaged) throw malformed('to.id: a change for one device has no stages')
+  if (request.answerWithin !== undefined && !isStaged)
+    throw malformed('answerWithin: it applies only to stages, so also specify stopAfterFailures or maxInProgress')
+  const own = conditionsIn(to.where ?? '').find(({ name }) => values.has(name))
+  if (own)
+    throw malformed(
+      `to.where: a device would leave the selection when it reports the new ${own.name}; remove that condition`,
+    )
+}
