@@ -1,5 +1,10 @@
+// No library detects Windows-1252 reliably (chardet takes the line `zoë:…` for ASCII), or reads a password file to which programs with
+// different encodings have appended. Decoding such a file as a whole would change user names, so each line is checked for UTF-8.
+
 import { isUtf8 } from 'node:buffer'
 import { closeSync, openSync, readSync } from 'node:fs'
+import { getBOMEncoding } from '@exodus/bytes/encoding-lite.js'
+import { attempt } from '../../util/attempt.ts'
 
 /** Text in an unknown encoding. The message says what to do. */
 export class EncodingError extends Error {
@@ -39,58 +44,89 @@ export function decodeText(bytes: Buffer): string {
 
 const chunkBytes = 262_144
 
+/** Only the last chunk is short, even from a pipe, so that the first one shows the type of the file. */
 export function* chunksOf(descriptor: number): Generator<Buffer, void> {
-  for (;;) {
+  for (let isOpen = true; isOpen;) {
     const chunk = Buffer.allocUnsafe(chunkBytes)
-    const length = readSync(descriptor, chunk, 0, chunkBytes, null)
-    if (length === 0) return
+    let length = 0
+    while (isOpen && length < chunkBytes) {
+      const count = readSync(descriptor, chunk, length, chunkBytes - length, null)
+      length += count
+      isOpen = count > 0
+    }
     yield chunk.subarray(0, length)
   }
 }
 
-/** `end` is the position after the last complete line or character. */
-interface Encoding {
-  readonly markBytes: number
-  end(bytes: Buffer): number
-  decode(bytes: Buffer, guessed: () => void): string
-}
-
 /**
  * Decodes UTF-8, UTF-16 with a byte order mark, and Windows-1252. Converts CR LF and CR to LF.
+ * @param chunks the first one must include the whole byte order mark
  */
 export function* textPieces(chunks: Iterable<Buffer>, guessed = (): void => {}): Generator<string, void> {
-  let encoding: Encoding | undefined
-  let kept: Buffer[] = []
   let earlierLines = 0
-  const pieceOf = (bytes: Buffer): string => {
-    try {
-      const text = normalized(encoding!.decode(bytes, guessed))
+  try {
+    for (const bytes of wholeLines(unmarked(chunks))) {
+      const text = normalized(isUtf8(bytes) ? bytes.toString() : mixedText(bytes, guessed))
       for (let at = text.indexOf('\n'); at >= 0; at = text.indexOf('\n', at + 1)) earlierLines++
-      return text
-    } catch (error) {
-      if (error instanceof EncodingError) error.line += earlierLines
-      throw error
+      yield text
     }
+  } catch (error) {
+    if (error instanceof EncodingError) error.line += earlierLines
+    throw error
   }
+}
+
+/** Removes a byte order mark, and converts UTF-16 to UTF-8. */
+function* unmarked(chunks: Iterable<Buffer>): Generator<Buffer, void> {
+  const iterator = Iterator.from(chunks)
+  const first = iterator.next().value ?? Buffer.alloc(0)
+  rejectBinary(first)
+  const encoding = getBOMEncoding(first)
+  if (encoding === null || encoding === 'utf-8') {
+    yield first.subarray(encoding ? 3 : 0)
+    return yield* iterator
+  }
+  const decoder = new TextDecoder(encoding, { fatal: true })
+  const convert = (chunk?: Buffer): Buffer => {
+    const text = attempt(() => decoder.decode(chunk, { stream: chunk !== undefined }))
+    if (text !== undefined) return Buffer.from(text)
+    throw new EncodingError(chunk ? 'it is not valid UTF-16' : 'it ends in the middle of a UTF-16 character')
+  }
+  yield convert(first)
+  yield* iterator.map(convert)
+  yield convert()
+}
+
+function* wholeLines(chunks: Iterable<Buffer>): Generator<Buffer, void> {
+  let rest: Buffer[] = []
   for (const chunk of chunks) {
-    kept.push(chunk)
-    // Chunks of a long line are collected and joined once.
-    if (encoding?.end(chunk) === 0) continue
-    let bytes = Buffer.concat(kept)
-    kept = [bytes]
-    if (!encoding) {
-      // A pipe may deliver the byte order mark in parts.
-      if (bytes.length < 3) continue
-      encoding = encodingOf(bytes)
-      bytes = bytes.subarray(encoding.markBytes)
+    // A final CR waits for the next chunk, which may start with its LF.
+    const end = chunk.lastIndexOf(0x0a) + 1 || chunk.subarray(0, -1).lastIndexOf(0x0d) + 1
+    if (end > 0) {
+      yield Buffer.concat([...rest, chunk.subarray(0, end)])
+      rest = []
     }
-    const end = encoding.end(bytes)
-    kept = [bytes.subarray(end)]
-    if (end > 0) yield pieceOf(bytes.subarray(0, end))
+    rest.push(chunk.subarray(end))
   }
-  const last = Buffer.concat(kept)
-  const markBytes = encoding ? 0 : (encoding = encodingOf(last)).markBytes
-  yield pieceOf(last.subarray(markBytes))
+  yield Buffer.concat(rest)
+}
+
+function mixedText(bytes: Buffer, guessed: () => void): string {
+  const windows = new TextDecoder('windows-1252')
+  const lines = bytes.toString('latin1').split(/(?<=\n|\r(?!\n))/)
+  const texts = lines.map((characters, index) => {
+    const line = Buffer.from(characters, 'latin1')
+    if (isUtf8(line)) return line.toString()
+    const text = windows.decode(line)
+    // The encoding of comments does not matter.
+    if (/^\s*#/.test(text)) return text
+    // The bytes that Windows-1252 does not assign become control characters.
+    if (/[\x80-\x9f]/.test(text))
+      throw new EncodingError('it is neither UTF-8 nor Windows-1252: save it as UTF-8', index + 1)
+    guessed()
+    return text
+  })
+  return texts.join('')
 }
 
 function normalized(text: string): string {
@@ -98,13 +134,9 @@ function normalized(text: string): string {
   if (nul >= 0)
     throw new EncodingError(
       'it contains NUL characters, like UTF-16 without a byte order mark: save it as UTF-8',
-      lineAfter(text.slice(0, nul)),
+      text.slice(0, nul).split(/\r\n?|\n/).length,
     )
   return text.includes('\r') ? text.replace(/\r\n?/g, '\n') : text
-}
-
-function lineAfter(text: string): number {
-  return text.split(/\r\n?|\n/).length
 }
 
 /** By their first three bytes. */
@@ -116,7 +148,7 @@ const archives = new Map([
   ['7z\xbc', '7z'],
 ])
 
-function encodingOf(bytes: Buffer): Encoding {
+function rejectBinary(bytes: Buffer): void {
   const mark = bytes.toString('latin1', 0, 3)
   const isTar = ['ustar\x0000', 'ustar  \0'].includes(bytes.toString('latin1', 257, 265))
   const archive = isTar ? 'tar' : archives.get(mark)
@@ -125,50 +157,4 @@ function encodingOf(bytes: Buffer): Encoding {
   // A long sequence of ASN.1.
   if (/^0[\x81-\x83]/.test(mark))
     throw new EncodingError('it is binary (DER or PKCS #12): convert it to PEM, as with openssl x509 -inform der')
-  if (mark.startsWith('\xff\xfe')) return utf16((text) => text.toString('utf16le'))
-  if (mark.startsWith('\xfe\xff')) return utf16((text) => Buffer.from(text).swap16().toString('utf16le'))
-  return mark === '\xef\xbb\xbf' ? { ...singleByte, markBytes: 3 } : singleByte
 }
-
-function utf16(decode: (bytes: Buffer) => string): Encoding {
-  return {
-    markBytes: 2,
-    end: (bytes) => {
-      const even = bytes.length & ~1
-      // Keeps a CR for the next piece, which may start with its LF.
-      return even > 0 && (bytes[even - 2]! | bytes[even - 1]!) === 0x0d ? even - 2 : even
-    },
-    decode: (bytes) => {
-      if (bytes.length % 2 > 0)
-        throw new EncodingError('it ends in the middle of a UTF-16 character', lineAfter(decode(bytes.subarray(0, -1))))
-      return decode(bytes)
-    },
-  }
-}
-
-const singleByte: Encoding = {
-  markBytes: 0,
-  end: (bytes) => bytes.lastIndexOf(0x0a) + 1 || bytes.subarray(0, -1).lastIndexOf(0x0d) + 1,
-  decode: (bytes, guessed) => {
-    if (isUtf8(bytes)) return bytes.toString('utf8')
-    // Line by line, because programs with different encodings may have written to the file.
-    const lines = bytes.toString('latin1').split(/(?<=\n|\r(?!\n))/)
-    return lines.map((line, index) => lineText(line, index + 1, guessed)).join('')
-  },
-}
-
-/** @param bytes as Latin-1 text */
-function lineText(bytes: string, number: number, guessed: () => void): string {
-  const line = Buffer.from(bytes, 'latin1')
-  if (isUtf8(line)) return line.toString('utf8')
-  const text = bytes.replace(/[\x80-\x9f]/g, (character) => windowsOnly[character.charCodeAt(0) - 0x80]!)
-  // The encoding of comments does not matter.
-  if (/^\s*#/.test(text)) return text
-  if (/[\x80-\x9f]/.test(text))
-    throw new EncodingError('it is neither UTF-8 nor Windows-1252: save it as UTF-8', number)
-  guessed()
-  return text
-}
-
-/** Windows-1252 from 0x80 to 0x9F; the rest is Latin-1. Some versions of Node decode all of it as Latin-1. */
-const windowsOnly = '€\x81‚ƒ„…†‡ˆ‰Š‹Œ\x8dŽ\x8f\x90‘’“”•–—˜™š›œ\x9džŸ'

@@ -55,14 +55,26 @@ test('reads a file to which programs with different encodings have appended', ()
   for (const empty of [[], [0xff, 0xfe], [0xef, 0xbb, 0xbf]]) expect(decodeText(Buffer.from(empty))).toBe('')
 })
 
+test('a byte order mark of UTF-8 does not prevent a later line in Windows-1252', () => {
+  expect(decodeText(Buffer.concat([Buffer.from('\ufeffzoë\n'), Buffer.from('jürgen', 'latin1')]))).toBe('zoë\njürgen')
+})
+
+test('substitutes no character for invalid UTF-16', () => {
+  expect(() => decodeText(utf16('an\ud800na:x\n'))).toThrow('it is not valid UTF-16')
+})
+
+test('an error names its line, also in a later chunk', () => {
+  const chunks = [Buffer.from('a\r\nb\r'), Buffer.from('\nc\nj\x81rgen\n', 'latin1')]
+  expect(() => [...textPieces(chunks)]).toThrow(expect.objectContaining({ line: 4 }))
+})
+
 test('returns the same text for chunks of any length', async () => {
   const text = fc.array(fc.constantFrom('a', 'ü', '€', '日', '😀', '\n', '\r', '\r\n', '#'), { maxLength: 30 })
   await fc.assert(
     fc.property(text, fc.constantFrom(...savedAs.slice(0, 4)), fc.nat(7), (parts, [, saved], more) => {
       const bytes = saved(parts.join(''))
-      const chunks = Array.from({ length: Math.ceil(bytes.length / (more + 1)) }, (_, at) =>
-        bytes.subarray(at * (more + 1), (at + 1) * (more + 1)),
-      )
+      const chunks = [bytes.subarray(0, 3)]
+      for (let at = 3; at < bytes.length; at += more + 1) chunks.push(bytes.subarray(at, at + more + 1))
       expect([...textPieces(chunks)].join('')).toBe(parts.join('').replace(/\r\n?/g, '\n'))
     }),
   )

@@ -1,3 +1,4 @@
+import { getBOMEncoding } from '@exodus/bytes/encoding-lite.js'
 import { createRef, type VNode } from 'preact'
 import { useState } from 'preact/hooks'
 import { importPasswordFile, type UserImport } from '../../../api/access-changes.ts'
@@ -197,9 +198,8 @@ async function importFile({ file, replace }: Values, dryRun: boolean): Promise<U
 }
 
 function textOf(bytes: Uint8Array): string {
-  const encoding = bytes[0] === 0xff ? 'utf-16le' : bytes[0] === 0xfe ? 'utf-16be' : 'utf-8'
   try {
-    return new TextDecoder(encoding, { fatal: true }).decode(bytes).replace(/\r\n?/g, '\n')
+    return new TextDecoder(getBOMEncoding(bytes) ?? 'utf-8', { fatal: true }).decode(bytes).replace(/\r\n?/g, '\n')
   } catch {
     throw new Error('The file is not UTF-8 or UTF-16 text. Save it as UTF-8.')
   }
