@@ -1,3 +1,5 @@
+// `Temporal` rejects most of the documented formats that devices send: slashes, dates as digits, Unix times and `GMT+0200`.
+
 import { dayMs } from '../../util/units.ts'
 import { parseOffsetMs, type TimeZone, utc } from './time-zone.ts'
 

@@ -1,3 +1,4 @@
+import { attempt } from '../../util/attempt.ts'
 import { dayMs } from '../../util/units.ts'
 
 export interface TimeZone {
@@ -9,10 +10,8 @@ export const utc: TimeZone = { offsetMs: () => 0 }
 
 export const timeZoneRule = 'a time zone like Europe/Berlin, UTC or "+02:00"'
 
-/** `Intl` also accepts abbreviations, with a meaning that few expect: BST is Bangladesh. These are those of the IANA database. */
-const shortNames = /^(UTC|UCT|GMT|[CEMW]ET|[EMH]ST|PRC|RO[CK])$/i
 const maxKeptDays = 64
-/** By name in lower case, so there are at most about 600. Each has memory outside the heap, which the garbage collector frees late. */
+/** By name in lower case, so there are at most about 600. */
 const namedZones = new Map<string, TimeZone>()
 
 /** Reads `+02:00`, `+0200`, `+02` and `02:00`. NaN: it is none of these. */
@@ -27,39 +26,22 @@ export function parseOffsetMs(text: string): number {
 export function findTimeZone(name: string): TimeZone | undefined {
   const fixedMs = /^(Z|UTC)$/i.test(name) ? 0 : parseOffsetMs(name)
   if (!Number.isNaN(fixedMs)) return { offsetMs: () => fixedMs }
-  if (!/^[a-z][\w/+-]{1,63}$/i.test(name) || (name.length === 3 && !shortNames.test(name))) return undefined
-  const key = name.toLowerCase()
-  try {
-    if (!namedZones.has(key)) namedZones.set(key, new NamedTimeZone(name))
-    return namedZones.get(key)
-  } catch {
-    return undefined
-  }
+  if (!/^[a-z][\w/+-]{1,63}$/i.test(name)) return undefined
+  return attempt(() => namedZones.getOrInsertComputed(name.toLowerCase(), namedTimeZone))
 }
 
-class NamedTimeZone implements TimeZone {
-  readonly #format: Intl.DateTimeFormat
-  /** The offsets at the start of days, because `Intl` is slow. */
-  readonly #days = new Map<number, number>()
-
-  constructor(timeZone: string) {
-    this.#format = new Intl.DateTimeFormat('en-US', { timeZone, timeZoneName: 'longOffset' })
-  }
-
-  offsetMs(unixMs: number): number {
-    const day = Math.floor(unixMs / dayMs)
-    const offsetMs = this.#atStartOf(day)
-    return offsetMs === this.#atStartOf(day + 1) ? offsetMs : this.#lookUp(unixMs)
-  }
-
-  #atStartOf(day: number): number {
-    if (this.#days.size >= maxKeptDays) this.#days.clear()
-    if (!this.#days.has(day)) this.#days.set(day, this.#lookUp(day * dayMs))
-    return this.#days.get(day)!
-  }
-
-  /** The text ends with `GMT` or `GMT+02:00`. */
-  #lookUp(unixMs: number): number {
-    return parseOffsetMs(this.#format.format(unixMs).split('GMT')[1] || '+00')
+/** Keeps the offsets at the start of days, because outputs need several for each message, and `Temporal` takes 2 µs instead of 0.2. */
+function namedTimeZone(name: string): TimeZone {
+  const { timeZoneId } = new Temporal.ZonedDateTime(0n, name)
+  const lookUp = (unixMs: number): number =>
+    Temporal.Instant.fromEpochMilliseconds(unixMs).toZonedDateTimeISO(timeZoneId).offsetNanoseconds / 1e6
+  const days = new Map<number, number>()
+  return {
+    offsetMs(unixMs) {
+      if (days.size >= maxKeptDays) days.clear()
+      const dayStartMs = Math.floor(unixMs / dayMs) * dayMs
+      const offsetMs = days.getOrInsertComputed(dayStartMs, lookUp)
+      return offsetMs === days.getOrInsertComputed(dayStartMs + dayMs, lookUp) ? offsetMs : lookUp(unixMs)
+    },
   }
 }

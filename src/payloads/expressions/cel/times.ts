@@ -69,7 +69,7 @@ const calendar: Readonly<Record<string, (local: Date) => number>> = {
   getMilliseconds: (local) => local.getUTCMilliseconds(),
 }
 
-/** What `Intl` needs for a zone or a day that is not kept. */
+/** What `Temporal` needs for a zone or a day that is not kept. */
 const zoneSteps = 5000
 
 function zoneNamed(name: string): TimeZone {
