@@ -1,3 +1,6 @@
+// Table packages need fixed column widths. This layout fits the terminal without cutting IDs, numbers or times.
+
+import textWidth from 'fast-string-width'
 import type { OutputStream } from './io.ts'
 import { sum } from './text.ts'
 
@@ -42,7 +45,9 @@ export function table(given: readonly Cells[], format: TableFormat = {}): string
     const keepsWords = whole?.has(at) ?? false
     const words = keepsWords ? rows.flatMap((row) => (row[at] ?? '').split(' ')) : []
     // A word that is wider than the terminal overflows in its own row only.
-    const least = words.map(textWidth).reduce((most, one) => (one > width ? most : Math.max(most, one)), minWidth)
+    const least = words
+      .map((word) => textWidth(word))
+      .reduce((most, one) => (one > width ? most : Math.max(most, one)), minWidth)
     return { at, full, least: isWhole ? full : Math.min(full, least), isRight, wraps: !cut?.has(at), keepsWords }
   }
   let columns = (given[0] ?? []).map((_, at) => measured(at))
@@ -135,16 +140,4 @@ function fitting(characters: Cells, width: number): number {
 
 function charactersOf(text: string): string[] {
   return text.match(/\P{M}\p{M}*/gu) ?? []
-}
-
-const wide =
-  /[\p{Emoji_Presentation}\u1100-\u115f\u2e80-\ua4cf\uac00-\ud7a3\uf900-\ufaff\ufe30-\ufe6f\uff01-\uff60\u{20000}-\u{3fffd}]/gu
-
-/** Columns on a terminal: two for East Asian characters and emoji, none for combining marks. */
-function textWidth(text: string): number {
-  if (/^[ -~]*$/.test(text)) return text.length
-  return text
-    .replace(/[\p{Mn}\p{Cf}]/gu, '')
-    .replace(wide, '  ')
-    .replace(/./gsu, ' ').length
 }

@@ -18,3 +18,7 @@ for (const [word, wanted] of [
   test(`"${word}" ${wanted ? `means ${wanted}` : 'means nothing known'}`, () => {
     expect(closest(word, known)).toBe(wanted)
   })
+
+test('a huge word means nothing known', () => {
+  expect(closest('data'.repeat(1e6), known)).toBeUndefined()
+})

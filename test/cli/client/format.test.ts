@@ -79,6 +79,11 @@ test('%J removes white space from JSON, and keeps strings and numbers', () => {
   expect(formatted('%J', { ...message, payload })).toMatch(/"payload":\{"a b":\[12345678901234567890,"c\\" d"\]\}\}$/)
 })
 
+test('%J keeps the order of keys, and repeated keys', () => {
+  const payload = '{"b":1,"2":1,"1":1,"b":2}'
+  expect(formatted('%J', { ...message, payload: Buffer.from(payload) })).toContain(payload)
+})
+
 test('%J takes long strings, with quotes and backslashes', () => {
   const text = JSON.stringify({ a: '\\"'.repeat(1000) + '\\', b: 'x'.repeat(20_000_000) })
   expect(formatted('%J', { ...message, payload: Buffer.from(text) }).endsWith(`"payload":${text}}`)).toBe(true)

@@ -1,7 +1,8 @@
+import strftime from 'strftime'
 import { parseJson } from '../../../base/util/attempt.ts'
 import { compactJson } from './json-text.ts'
 import { userProperties, type ReceivedMessage } from './message.ts'
-import { conversions, joinConversions } from './strftime.ts'
+import { conversions } from './strftime.ts'
 import { flagName } from '../../../admin/api/units.ts'
 
 // mosquitto_sub's -F: `%t %p\n`. It is parsed once into parts: literal texts, and fields of the message.
@@ -47,8 +48,8 @@ const fields: Record<string, FormatField> = {
   m: ({ packet }) => String(packet.messageId ?? 0),
   x: ({ payload }) => payload.toString('hex'),
   X: ({ payload }) => payload.toString('hex').toUpperCase(),
-  I: ({ at }) => `${joinConversions('F', '', at)}T${joinConversions('T z', '', at)}`,
-  U: ({ at }) => joinConversions('s N', '.', at),
+  I: ({ at }) => strftime('%FT%T%z', at),
+  U: ({ at }) => strftime('%s.%L000000', at),
   j: (message) =>
     jsonRecord(message, message.payload.length === 0 ? 'null' : JSON.stringify(message.payload.toString())),
   J: (message) => {
@@ -172,7 +173,7 @@ function jsonRecord(message: ReceivedMessage, payload: string): string {
     return [[name, Buffer.isBuffer(value) ? value.toString() : typeof value === 'boolean' ? Number(value) : value]]
   })
   const head = {
-    tst: `${joinConversions('F', '', at)}T${joinConversions('T', '', at)}.${joinConversions('N', '', at).slice(0, 6)}${joinConversions('z', '', at)}`,
+    tst: strftime('%FT%T.%L000%z', at),
     topic,
     qos: packet.qos,
     retain: packet.retain ? 1 : 0,

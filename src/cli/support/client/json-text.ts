@@ -1,5 +1,5 @@
-// Formats JSON without parsing it, because JSON.parse would round large numbers. Regular expressions get only short texts,
-// because long ones overflow their stack.
+// Formats JSON without parsing it. Even with `JSON.rawJSON`, parsing would sort numeric keys and hide repeated ones, and
+// `JSON.stringify` lacks the layout of mosquitto_sub. Regular expressions get only short texts, because long ones overflow their stack.
 
 /** Valid JSON without the space between its tokens. */
 export function compactJson(text: string): string {
