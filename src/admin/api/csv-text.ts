@@ -1,6 +1,7 @@
 import { escapeControlsInLines } from './control-characters.ts'
 
-// CSV files that the commands and the dashboard write.
+// CSV files that the commands and the dashboard write. csv-stringify does not escape a formula after a space, and it leaves `'=1`
+// as it is, so an import could not tell that password from an escaped `=1`.
 
 /** A record of RFC 4180. Text that a spreadsheet would run as a formula gets `'` in front, and so does such text that has one. */
 export function csvRecord(cells: readonly string[], lineEnd = '\r\n'): string {

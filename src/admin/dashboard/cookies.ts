@@ -1,3 +1,4 @@
+import { parseCookie, stringifySetCookie } from 'cookie'
 import type { HttpRequest } from '../../base/platform/http/server.ts'
 import { AdminProblem } from '../http/problem.ts'
 import { isPublicHost } from './public-url.ts'
@@ -8,17 +9,22 @@ function cookieName({ header }: HttpRequest): string {
 }
 
 export function cookieOf(request: HttpRequest): string | undefined {
-  const start = `${cookieName(request)}=`
-  const cookies = request.header('cookie')?.split(/; */)
-  return cookies?.find((cookie) => cookie.startsWith(start))?.slice(start.length)
+  return parseCookie(request.header('cookie') ?? '')[cookieName(request)]
 }
 
 /** A value for `Set-Cookie`. With 0 seconds it deletes the cookie. */
 export function cookieText(request: HttpRequest, value: string, seconds: number, publicUrl: URL | undefined): string {
   const origin = request.header('origin')
-  const secure = origin?.startsWith('https:') ? '; Secure' : ''
   const path = publicUrl && origin === publicUrl.origin ? publicUrl.pathname : '/'
-  return `${cookieName(request)}=${value}; Max-Age=${seconds}; Path=${path}v1; HttpOnly; SameSite=Strict${secure}`
+  return stringifySetCookie({
+    name: cookieName(request),
+    value,
+    maxAge: seconds,
+    path: `${path}v1`,
+    httpOnly: true,
+    sameSite: 'strict',
+    secure: origin?.startsWith('https:') ?? false,
+  })
 }
 
 /**

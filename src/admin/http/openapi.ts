@@ -1,3 +1,5 @@
+// zod writes the schemas. The rest describes the routes: their scopes, and how the responses of several nodes are combined.
+
 import { z } from 'zod'
 import { openApiContract } from '../api/health.ts'
 import { pageSchema } from '../api/pages.ts'
@@ -66,9 +68,10 @@ function operation(route: Route) {
         description: 'Success',
         content: {
           [json]: {
-            schema: route.unversioned
-              ? jsonSchema(answer, 'output')
-              : answerSchema(answer, route.combined ? 'this' : nodes),
+            schema: jsonSchema(
+              route.unversioned ? answer : answerSchema(answer, route.combined ? 'this' : nodes),
+              'output',
+            ),
           },
         },
       },
@@ -80,34 +83,30 @@ function operation(route: Route) {
   }
 }
 
-function answerSchema(answer: z.ZodType, nodes: NonNullable<Route['nodes']>): object {
-  const version = { schemaVersion: { type: 'integer', description: 'Increases when a field is removed or changes.' } }
-  if (nodes === 'pages') return withProperties(jsonSchema(pageSchema(answer), 'output'), version)
-  if (nodes !== 'all') return withProperties(jsonSchema(answer, 'output'), version)
-  const unreachable = z.array(z.string()).optional().describe('Nodes that did not respond.')
-  const each = withProperties(jsonSchema(answer, 'output'), { node: { type: 'string' } })
-  return withProperties(jsonSchema(z.object({ unreachable }), 'output'), {
+function answerSchema(answer: z.ZodType, nodes: NonNullable<Route['nodes']>): z.ZodType {
+  const version = { schemaVersion: z.int().describe('Increases when a field is removed or changes.') }
+  if (nodes !== 'all') return withFields(nodes === 'pages' ? pageSchema(answer) : answer, version)
+  return z.object({
     ...version,
-    nodes: { type: 'array', items: each },
+    nodes: z.array(withFields(answer, { node: z.string() })),
+    unreachable: z.array(z.string()).optional().describe('Nodes that did not respond.'),
   })
 }
 
-/** Adds required properties to the schema of an object; other schemas stay as they are. */
-function withProperties(schema: Record<string, unknown>, added: Readonly<Record<string, object>>) {
-  if (schema['type'] !== 'object') return schema
-  const required = [...((schema['required'] ?? []) as string[]), ...Object.keys(added)]
-  return { ...schema, properties: { ...added, ...(schema['properties'] as object) }, required }
+/** Adds fields to the schema of an object; other schemas stay as they are. */
+function withFields(schema: z.ZodType, fields: z.ZodRawShape): z.ZodType {
+  return schema instanceof z.ZodObject ? schema.extend({ ...fields, ...schema.shape }) : schema
 }
 
-function parametersOf(place: 'path' | 'query', schema: z.ZodObject | undefined): object[] {
-  return Object.entries(schema?.shape ?? {}).map(([name, field]) => {
-    const { description, ...schema } = jsonSchema(field as z.ZodType, 'input')
-    const required = place === 'path' || !(field as z.ZodType).safeParse(undefined).success
-    return { name, in: place, required, ...(description !== undefined && { description }), schema }
+function parametersOf(place: 'path' | 'query', fields: z.ZodObject | undefined): object[] {
+  const { properties = {}, required = [] } = fields ? jsonSchema(fields, 'input') : {}
+  return Object.entries(properties).map(([name, field]) => {
+    const { description, ...schema } = field as z.core.JSONSchema.BaseSchema
+    return { name, in: place, required: place === 'path' || required.includes(name), description, schema }
   })
 }
 
-function jsonSchema(schema: z.ZodType, io: 'input' | 'output'): Record<string, unknown> {
-  const { $schema: _, ...rest } = z.toJSONSchema(schema, { io, unrepresentable: 'any' }) as Record<string, unknown>
+function jsonSchema(schema: z.ZodType, io: 'input' | 'output'): z.core.JSONSchema.BaseSchema {
+  const { $schema: _, ...rest } = z.toJSONSchema(schema, { io, unrepresentable: 'any' })
   return rest
 }

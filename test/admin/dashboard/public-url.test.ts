@@ -32,10 +32,13 @@ test('a log-in through a proxy that keeps or removes host and path', async () =>
     const headers = { host, origin: from, 'content-type': 'application/json' }
     const sent = request(own, { method: 'POST', path, headers, agent: false }).end(JSON.stringify({ code }))
     const [answer] = (await once(sent, 'response')) as [IncomingMessage]
-    return answer.resume().headers['set-cookie']?.[0]?.replace(/.*Path=| Http.*Strict/g, '') ?? answer.statusCode
+    return (
+      answer.resume().headers['set-cookie']?.[0]?.replace(/.*Path=| HttpOnly;| SameSite=Strict/g, '') ??
+      answer.statusCode
+    )
   }
   for (const host of ['example.com:8443', 'example.com', own.host])
-    for (const path of ['/v1/login', '/g/v1/login']) expect(await logIn(host, path, origin)).toBe('/g/v1;; Secure')
+    for (const path of ['/v1/login', '/g/v1/login']) expect(await logIn(host, path, origin)).toBe('/g/v1; Secure;')
   expect(await logIn(own.host, '/v1/login', own.origin)).toBe('/v1;')
   for (const other of ['https://example.com', 'http://example.com:8443', 'https://other.example'])
     for (const host of ['example.com:8443', 'example.com', own.host])
