@@ -1,4 +1,4 @@
-import { deflateRawSync, gunzipSync, gzipSync, inflateRawSync, unzipSync } from 'node:zlib'
+import { deflateRawSync, gunzipSync, gzipSync, inflateRawSync, unzipSync, zstdDecompressSync } from 'node:zlib'
 
 /** Results up to this size need no second copy. */
 const chunkSize = 272 * 1024
@@ -25,6 +25,10 @@ export function gunzip(bytes: Uint8Array, maxOutputLength: number): Expanded {
 /** For the formats gzip and zlib. */
 export function unzip(bytes: Uint8Array, maxOutputLength: number): Expanded {
   return expanded(() => unzipSync(bytes, { maxOutputLength }))
+}
+
+export function unzstd(bytes: Uint8Array, maxOutputLength: number): Expanded {
+  return expanded(() => zstdDecompressSync(bytes, { maxOutputLength }))
 }
 
 function expanded(expand: () => Buffer): Expanded {

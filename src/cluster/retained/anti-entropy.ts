@@ -74,6 +74,10 @@ interface BucketComparison {
  *   retained: these messages ───────────────────▶
  *
  * The node with far fewer topics leads, because its lists are short; otherwise a random one. A node leads one comparison at a time.
+ *
+ * `LargeTableSync` does a similar job with other buckets, hashes and frames. During a rolling upgrade, a node catches up from nodes of
+ * 0.9.0 with each of the two, so a shared protocol could only be a third one. This one also tells `TombstoneCollector` which buckets
+ * the other node has on disk.
  */
 export class RetainedAntiEntropy {
   readonly #parts: RetainedAntiEntropyParts

@@ -1,4 +1,4 @@
-import { gzipSync } from 'node:zlib'
+import { gzipSync, zstdCompressSync } from 'node:zlib'
 import { expect, test } from 'vitest'
 import { BoundedInput, Budget } from '../../../src/protocols/kafka/records/bounded.ts'
 import { Compression, decompressRecords } from '../../../src/protocols/kafka/records/compression.ts'
@@ -40,6 +40,21 @@ test('the checksum is CRC-32C', () => {
 test.for(samples)('%s is read within its budget', ([name, bytes]) => {
   expect(expand(name, bytes, 100_000).toString()).toBe(text)
   expect(() => expand(name, bytes, text.length - 1)).toThrow('too large')
+})
+
+test('all frames of a Zstandard batch are read', () => {
+  expect(expand('zstd', Buffer.concat([zstd, zstdCompressSync('!')]), 100_000).toString()).toBe(`${text}!`)
+})
+
+test.for(samples)('truncated %s is rejected', ([name, bytes]) => {
+  expect(() => expand(name, bytes.subarray(0, -1), 100_000)).toThrow('malformed records')
+})
+
+test.each([
+  ['a literal whose length is negative as a 32-bit number', '01fcfaffffff0000'],
+  ['fewer bytes than it declares', '320041'],
+])('a Snappy block with %s is rejected', (_, hex) => {
+  expect(() => expand('snappy', Buffer.from(hex, 'hex'), 100_000)).toThrow('malformed records')
 })
 
 searchSeeds('damaged compressed records are refused, or stay within the budget', [3, 1000], (seed) => {

@@ -73,12 +73,15 @@ export class BoundedInput {
   }
 }
 
-/** What Snappy, LZ4 and Zstandard decode to: literal bytes, and repetitions of earlier output. */
+/** What Snappy and LZ4 decode to: literal bytes, and repetitions of earlier output. */
 export class BoundedOutput {
   length = 0
+  readonly #budget: Budget
   #bytes = Buffer.allocUnsafe(1024)
 
-  constructor(readonly budget: Budget) {}
+  constructor(budget: Budget) {
+    this.#budget = budget
+  }
 
   get bytes(): Buffer {
     return this.#bytes.subarray(0, this.length)
@@ -98,11 +101,11 @@ export class BoundedOutput {
   }
 
   #extend(length: number): number {
-    this.budget.spend(length)
+    this.#budget.spend(length)
     const at = this.length
     this.length += length
     if (this.length > this.#bytes.length)
-      this.#bytes = Buffer.concat([this.#bytes], this.length + Math.min(this.length, this.budget.leftBytes))
+      this.#bytes = Buffer.concat([this.#bytes], this.length + Math.min(this.length, this.#budget.leftBytes))
     return at
   }
 }

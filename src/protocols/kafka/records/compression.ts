@@ -1,8 +1,9 @@
-import { gunzip } from '../../../base/platform/compression.ts'
+import { gunzip, unzstd } from '../../../base/platform/compression.ts'
 import { type BoundedInput, BoundedOutput, type Budget, malformedRecords } from './bounded.ts'
-import { readZstdFrame } from './zstd.ts'
 
-// The decoders are our own, because those on npm do not limit their time and memory for damaged input.
+// The decoders for Snappy and LZ4 are our own, because one producer could stop the broker with those on npm: the LZ4 packages have no
+// limit for their output, snappyjs loops forever on eight damaged bytes, and the WebAssembly of @platformatic/wasm-utils stops working
+// after some thousand damaged blocks. The native package snappy would add 1.3 MB to the installation.
 // They skip the checksums of frames: the CRC of the batch covers the same bytes.
 
 export const Compression = { none: 0, gzip: 1, snappy: 2, lz4: 3, zstd: 4 } as const
@@ -16,21 +17,21 @@ const lz4Uncompressed = 2 ** 31
 /** @throws MqttError if the data is malformed, or exceeds the budget */
 export function decompressRecords(compression: number, input: BoundedInput, budget: Budget): Buffer {
   if (compression === Compression.none) return input.bytes
-  if (compression === Compression.gzip) return readGzip(input, budget)
+  if (compression === Compression.gzip) return expand(gunzip, 'gzip', input, budget)
+  if (compression === Compression.zstd) return expand(unzstd, 'Zstandard', input, budget)
   const output = new BoundedOutput(budget)
   while (input.left > 0) {
     if (compression === Compression.snappy) readSnappy(input, output)
     else if (compression === Compression.lz4) readLz4Frame(input, output)
-    else if (compression === Compression.zstd) readZstdFrame(input, output)
     else throw malformedRecords(`unknown compression ${compression}`)
   }
   return output.bytes
 }
 
-function readGzip(input: BoundedInput, budget: Budget): Buffer {
-  const result = gunzip(input.bytes, budget.leftBytes + 1)
+function expand(decompress: typeof gunzip, format: string, input: BoundedInput, budget: Budget): Buffer {
+  const result = decompress(input.bytes, budget.leftBytes + 1)
   if (result === 'too-large') budget.spend(Infinity)
-  if (typeof result === 'string') throw malformedRecords('not gzip')
+  if (typeof result === 'string') throw malformedRecords(`not ${format}`)
   budget.spend(result.length)
   return result
 }
