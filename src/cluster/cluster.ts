@@ -26,6 +26,7 @@ import type { DrainProgress } from './drain.ts'
 import { branchKey, branchValue, earlyClaimKey } from './failover/last-branch.ts'
 import { Leases } from './failover/leases.ts'
 import { LostNodes } from './failover/lost-nodes.ts'
+import { isRelease080, release090Key } from './old-releases.ts'
 import { convertClusterState } from './older-formats/cluster-state.ts'
 import { FirstJoin } from './first-join.ts'
 import { Forwarding } from './forwarding/forwarding.ts'
@@ -440,6 +441,7 @@ export class ClusterNode implements Cluster {
     const { clusterId, clientAddress, standInOn } = this.#options
     const gossip = new Gossip({ ...this.#shared, key: clusterId, storedRows: this.#storedTables.peerValues.rows })
     gossip.own.set(KeyKind.start, StartState.restoring)
+    gossip.own.set(release090Key, 1)
     // An empty table would not be sent, and other nodes would wait for it.
     gossip.own.set(nodeStateKey, standInOn === undefined ? NodeState.serving : NodeState.draining)
     gossip.own.set(branchKey, branchValue(this.#options.store.replica?.branch))
@@ -506,7 +508,11 @@ export class ClusterNode implements Cluster {
     })
     this.gossip.on({
       changed: (node, key, value, before) => this.#tableChanges.changed(node, key, value, before),
-      advanced: (node) => this.#tableChanges.restarted.advanced(node),
+      advanced: (node) => {
+        this.#tableChanges.restarted.advanced(node)
+        const table = this.gossip.replica(node)!
+        if (isRelease080(table)) this.links.rejectRelease(node, table.incarnation)
+      },
     })
   }
 

@@ -31,7 +31,7 @@ const announceMs = 1000
 /** The work of a tick, in entries of queues. */
 const entriesPerTick = 50_000
 const entriesPerSession = 50
-/** The size of the persistent sessions in `limits.sessionBytes`, in KiB. It is no holding, and earlier releases lack it. */
+/** The size of the persistent sessions in `limits.sessionBytes`, in KiB. Unlike the other keys, it is not an item of the inventory. */
 const sessionSizeKey = 'session-size'
 /** A smaller size is not worth an announcement. */
 const minSessionBytes = 64 * 1024

@@ -1,6 +1,5 @@
 import { maxBannedName } from '../clients/access/bans/bans.ts'
 import { type Identity, isName, maxNameChars } from '../clients/access/identity.ts'
-import { isEmqxHash } from '../clients/access/login/hash-formats.ts'
 import { oldPasswordFault } from '../clients/access/login/old-password.ts'
 import type { OldPasswords } from '../clients/access/login/old-passwords.ts'
 import { hashGeneratedPassword, hashPassword, parseHash } from '../clients/access/login/password-hash.ts'
@@ -149,19 +148,6 @@ export class NodeStoredAccess implements StoredAccess {
       : `tenant: "${tenant}" is not listed under "tenants" in the configuration`
   }
 
-  /** A node of 0.8.0 cannot verify an EMQX hash, and treats its user as unknown. */
-  upgradeFault(name: string, { password, oldPassword }: StoredUser): string | undefined {
-    const hashes = [password, oldPassword].filter((hash) => hash !== undefined && isEmqxHash(hash))
-    if (hashes.length === 0) return undefined
-    // A user who already has the hash must remain editable.
-    const before = this.users.get(name)
-    if (hashes.every((hash) => hash === before?.password || hash === before?.oldPassword)) return undefined
-    const nodes = this.#node.broker.commands.admissions.nodesWithoutStages
-    return nodes.length === 0
-      ? undefined
-      : `to verify EMQX password hashes, all nodes need a release after 0.8.0; first upgrade ${nodes.join(', ')}`
-  }
-
   async secretsOf(password: string, isGenerated = false): Promise<Pick<StoredUser, 'password' | 'scram'>> {
     const { hasher, random } = this.#host
     const hash = await (isGenerated ? hashGeneratedPassword : hashPassword)(hasher, random, Buffer.from(password))
@@ -223,8 +209,6 @@ export class NodeStoredAccess implements StoredAccess {
     for (const [name, user] of users) {
       const fault = this.userFault(name, user)
       if (fault !== undefined) throw new AccessChangeError(this.#isReadOnly(name, user) ? 'conflict' : 'invalid', fault)
-      const why = user && this.upgradeFault(name, user)
-      if (why !== undefined) throw new AccessChangeError('conflict', why)
       if (slices.isOver()) await slices.next()
     }
     for (const [id, rule] of rules) {
@@ -295,7 +279,6 @@ function ruleFault(rule: StoredRule): string | undefined {
   const { who, actions, topics, priority, filters } = data
   if ((priority ?? filters) !== undefined)
     return 'priority and filters are only allowed in rules in a configuration file'
-  // A node of 0.8.0 would ignore the conditions, and apply the rule to more clients.
   const condition = conditionKeys.find((key) => who[key] !== undefined)
   if (condition) return `who.${condition} is only allowed in rules in a configuration file`
   const lists = [

@@ -8,7 +8,7 @@ import { root, run, temporary } from './program.ts'
 /** 0.9.0, which writes store format 13. It is the only release from which a rolling upgrade must work. */
 export const previousRelease = '20439e492'
 
-/** 0.8.0, which stores rollouts and users in older forms. */
+/** 0.8.0, which stores rollouts in an older form. Its nodes are rejected. */
 export const release080 = '30d1013cf'
 
 /** 0.7.0, whose data directories and replicas this release must still open. */

@@ -241,8 +241,6 @@ export class AccessAdmin {
       if (!user) continue
       const fault = hasCredentials(user) ? this.#stored.userFault(name, toStored(user)) : passwordIsMissing
       if (fault !== undefined) throw malformed(`user ${JSON.stringify(name)}: ${fault}`)
-      const why = this.#stored.upgradeFault(name, user)
-      if (why !== undefined) throw new AdminProblem(409, 'not-possible', why)
     }
   }
 

@@ -28,7 +28,7 @@ export function kafkaAddressAlarms(brokers: KafkaNodes | undefined): AlarmCause[
 }
 
 function causeOf(self: string, { node, section, settings }: SettingsDifference): AlarmCause {
-  // These sections allow nothing. Their effect only keeps earlier releases from comparing them.
+  // These sections grant no access, although their rows have the effect `accessIfBoth`.
   const isOpen =
     !['devices', 'replica'].includes(section) && settings.some(({ effect }) => effect !== SettingEffect.other)
   const openings = settings.filter(({ effect }) => effect === SettingEffect.opens)

@@ -40,10 +40,9 @@ const summary = z.object({
   queued: counted.describe('Messages waiting to be sent.'),
   inflight: counted.describe('Messages sent but not yet acknowledged.'),
   bytes: counted.describe('Total size of these messages.'),
-  // Nodes of earlier releases do not send these.
-  unsentBytes: counted.optional().describe('Data waiting to be written to the socket, including QoS 0 messages.'),
-  sessionBytes: counted.optional().describe('Memory used by the session itself, with its subscriptions and last will.'),
-  totalBytes: counted.optional().describe('The sum of `bytes`, `unsentBytes` and `sessionBytes`.'),
+  unsentBytes: counted.describe('Data waiting to be written to the socket, including QoS 0 messages.'),
+  sessionBytes: counted.describe('Memory used by the session itself, with its subscriptions and last will.'),
+  totalBytes: counted.describe('The sum of `bytes`, `unsentBytes` and `sessionBytes`.'),
 })
 
 const qos = z.union([z.literal(0), z.literal(1), z.literal(2)])

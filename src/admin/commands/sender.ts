@@ -18,7 +18,7 @@ import { ForbiddenTopics, type RuleServices } from './forbidden-topics.ts'
 import { checkName } from './names.ts'
 import { selectDevices, type SelectionParts, selectionText } from './selection.ts'
 import { checkSettings, type SettledRequest, withInheritedSettings } from './settings.ts'
-import { holdWarnings, warningsOf } from './warnings.ts'
+import { holdWarnings } from './warnings.ts'
 
 interface SenderParts extends CommandServices, SelectionParts, RuleServices {
   readonly admin: CommandAdmin
@@ -74,7 +74,7 @@ export class CommandSender {
     })
     const { command, repeated } = accepted
     await this.#untilConfirmed(command)
-    const warnings = [...accepted.warnings, ...warningsOf(command, commands.admissions)]
+    const warnings = [...accepted.warnings]
     if (wait === undefined) {
       warnings.push(...(await admin.orderWarnings(command)))
       return { ...admin.show(command), repeated, warnings }
@@ -123,7 +123,7 @@ export class CommandSender {
       total > 0 ? await inSlices(commands.submissions.checkRecipients(complete, recipients), clock) : undefined
     if (obstacle) throw problemOf(obstacle)
     const held = await inSlices(commands.holds.ofDraft(draft.topic, recipients), clock)
-    const warnings = [...selected.warnings, ...warningsOf(draft, commands.admissions), ...holdWarnings(held)]
+    const warnings = [...selected.warnings, ...holdWarnings(held)]
     const { incomplete, isMissingDevices } = complete
     return { total, connected, example, incomplete: [...incomplete], isMissingDevices, warnings }
   }

@@ -1,17 +1,8 @@
-import type { Admissions } from '../../fleet/commands/admissions.ts'
-import type { Command, CommandDraft } from '../../fleet/commands/command.ts'
+import type { Command } from '../../fleet/commands/command.ts'
 import { isBounded } from '../../fleet/commands/drafts.ts'
 import type { HeldDevices } from '../../fleet/commands/holds.ts'
 import { labelOf } from './names.ts'
 import { plural } from '../../base/util/quantities.ts'
-
-/** Why the stages of a command may not protect the devices. */
-export function warningsOf(command: CommandDraft, { nodesWithoutStages }: Admissions): string[] {
-  if (!isBounded(command) || nodesWithoutStages.length === 0) return []
-  return [
-    `The rollout may not wait for each stage to finish, and cannot be paused or resumed, until these nodes are upgraded: ${nodesWithoutStages.join(', ')}.`,
-  ]
-}
 
 const namedHolds = 5
 

@@ -20,24 +20,13 @@ import { LogThrottle } from '../../base/util/log-throttle.ts'
 import { Reason } from '../../base/message/reason.ts'
 import { checkClient, type Client } from '../../clients/connections/client.ts'
 import { certificateOf, twinFingerprintOf } from '../../clients/connections/certificate-facts.ts'
-import { ChannelKind } from '../../coordination/port/channel.ts'
 import type { Collection } from '../../coordination/collections/collections.ts'
 import type { BrokerServices } from '../../clients/broker-services.ts'
 import { remedies } from '../../base/message/remedies.ts'
 
 type BanParts = Pick<
   BrokerServices,
-  | 'host'
-  | 'clock'
-  | 'store'
-  | 'hooks'
-  | 'collections'
-  | 'watchdogs'
-  | 'identities'
-  | 'audit'
-  | 'ledger'
-  | 'pastBans'
-  | 'cluster'
+  'host' | 'clock' | 'store' | 'hooks' | 'collections' | 'watchdogs' | 'identities' | 'audit' | 'ledger' | 'pastBans'
 > & { readonly access: { readonly logIns?: { readonly chain: Partial<Pick<Chain, 'sameUsers'>> } | undefined } }
 
 /** Clients cause these, so they have a limit of their own. */
@@ -76,8 +65,6 @@ export class ClientBans {
     this.#beforeDisconnect = beforeDisconnect
     this.#parts = parts
     this.#log = new LogThrottle(parts.clock)
-    // A node of 0.8.0 refuses to ban a fingerprint unless all nodes have opened this channel, which has no frames.
-    parts.cluster.channel(ChannelKind.certificateBans, { frame() {} })
     this.stored = parts.collections.of('bans')
     for (const [key, ban] of this.stored.entries()) this.index.set(key, banIn(ban))
     this.stored.onChange((key, stored, storedBefore) => {

@@ -3,9 +3,8 @@ import { ChannelKind } from '../../coordination/port/channel.ts'
 import type { Cluster } from '../../coordination/port/cluster-port.ts'
 import type { Message } from '../../base/message/message.ts'
 import type { WillPacket } from '../../mqtt/packets.ts'
-import { fingerprint } from '../../base/platform/fingerprint.ts'
 import { NodeCalls, type NodeCallsContext } from '../../coordination/port/node-calls.ts'
-import { f64, struct, text, trailing, writing } from '../../coordination/port/wire/fields.ts'
+import { f64, struct, text, writing } from '../../coordination/port/wire/fields.ts'
 import type { Session } from '../../sessions/session.ts'
 import { publisherOf } from '../../store/records/records.ts'
 
@@ -14,12 +13,12 @@ type WillOwner = Pick<Session, 'clientId' | 'username'>
 
 const willCall = struct({
   sessionKey: text,
-  /** Up to release 0.8.0, only a connection with the same retained will counts. */
-  willFingerprint: text,
+  /** Its value is ignored, but a node of 0.9.0 sends and expects the field. */
+  unused: text,
   /** A message that the client has retained on this topic after this time also counts. */
-  left: trailing(struct({ topic: text, atMs: f64 }), undefined),
-  /** Empty: the client has no user name. Undefined: the caller runs release 0.8.0 or older. */
-  username: trailing(text, undefined),
+  left: struct({ topic: text, atMs: f64 }),
+  /** Empty: the client has no user name. */
+  username: text,
 })
 
 const answerMs = 2000
@@ -37,11 +36,10 @@ export class RenewedWills {
     this.#cluster = parts.cluster
     this.#calls = new NodeCalls(ChannelKind.wills, parts, {
       called: (reader, answer) => {
-        const { sessionKey, willFingerprint, left, username } = willCall.read(reader)
+        const { sessionKey, left, username } = willCall.read(reader)
         const session = parts.sessions.get(sessionKey)
-        if (session?.online && isSameClient(session, username, willFingerprint)) return answer(1)
-        const isOtherUser = session && username !== undefined && (session.username ?? '') !== username
-        if (left === undefined || isOtherUser) return answer(0)
+        if (session && (session.username ?? '') !== username) return answer(0)
+        if (session?.online) return answer(1)
         const kept = parts.retained.get(left.topic)
         if (kept?.stamp?.node !== this.#calls.channel.self) return answer(0)
         answer(Number(publisherOf(kept) === sessionKey && kept.stamp.ms > left.atMs))
@@ -91,17 +89,8 @@ export class RenewedWills {
     this.#calls.callAll(
       this.#calls.channel.nodes(),
       answerMs,
-      writing(willCall, { sessionKey, willFingerprint: fingerprintOf(username, will), left, username }),
+      writing(willCall, { sessionKey, unused: '', left, username }),
       (codes) => then(codes.includes(1)),
     )
   }
-}
-
-function isSameClient({ username = '', will }: Session, wanted: string | undefined, willFingerprint: string): boolean {
-  if (wanted !== undefined) return username === wanted
-  return will !== undefined && fingerprintOf(username, will) === willFingerprint
-}
-
-function fingerprintOf(username: string, { topic, payload }: WillPacket): string {
-  return fingerprint(`${username}\0${topic}\0${Buffer.from(payload).toString('base64')}`)
 }

@@ -101,7 +101,7 @@ const columns: readonly Column<SessionSummary>[] = [
   numbers('QUEUED', ({ queued }) => queued),
   numbers('IN FLIGHT', ({ inflight }) => inflight),
   numbers('BYTES', ({ bytes }) => bytes, bytesText),
-  numbers('TOTAL', ({ bytes, totalBytes }) => totalBytes ?? bytes, bytesText),
+  numbers('TOTAL', ({ totalBytes }) => totalBytes, bytesText),
 ]
 
 /** `godwit sessions show CLIENT`. */

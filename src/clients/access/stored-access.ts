@@ -59,8 +59,6 @@ export interface StoredAccess {
   unused(kind: 'users' | 'rules'): string | undefined
   /** Why a user cannot be stored, or deleted. The text begins with the name of the field. */
   userFault(name: string, user: StoredUser | undefined): string | undefined
-  /** Why a valid user cannot be stored until other nodes are upgraded. */
-  upgradeFault(name: string, user: StoredUser): string | undefined
   /** Hashes a new password. Rejects with BusyError when too many hashes are waiting. */
   secretsOf(password: string, isGenerated?: boolean): Promise<Pick<StoredUser, 'password' | 'scram'>>
   /**

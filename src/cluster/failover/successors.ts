@@ -31,7 +31,7 @@ export class Successors {
   #tick(): void {
     const { cluster, room, warm } = this.#parts
     const others = membersAfter(cluster, cluster.node)
-    // A stand-in and a node of an earlier release announce no successor.
+    // A stand-in announces no successor.
     const wanted = others.filter((node) => (chosenBy(cluster, node) ?? membersAfter(cluster, node)[0]) === cluster.node)
     warm.update(wanted, others)
     for (const node of new Set([...others, ...this.#availableMs.keys()]))

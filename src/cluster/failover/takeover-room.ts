@@ -47,7 +47,7 @@ const correction = { factor: 1.25, ms: 10 * 60_000 }
  * The memory and the disk space for stand-ins. Each node announces what it can spare, so that the others know before a failure
  * whether they could be taken over.
  *
- *   key   memory or disk        value   1 + the bytes; none: there is no limit, or the node has an earlier release
+ *   key   memory or disk        value   1 + the bytes; none: there is no limit
  */
 export class TakeoverRoom {
   readonly stop: () => void

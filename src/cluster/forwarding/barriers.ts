@@ -13,7 +13,7 @@ export type BarrierListener = (hasPassed: boolean, serial: number) => void
  * Which messages a barrier waits for: `sent`, all that the node had sent when it was asked; `withdrawn`, also those that it goes on
  * sending for a while because it applies a removed subscription late (`DelayedUnsubscribes`). `move` is like `sent`, but a node with a
  * stalled store answers without having stored the subscriptions, so the old owner of the session must relay its messages.
- * `table` waits for no messages, but only until the node has stored its copy of this node's table. 0.8.0 treats it as `sent`.
+ * `table` waits for no messages, but only until the node has stored its copy of this node's table.
  */
 export type BarrierExtent = 'sent' | 'withdrawn' | 'move' | 'table'
 

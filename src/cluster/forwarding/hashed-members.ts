@@ -59,7 +59,7 @@ export class HashedMembers {
   topScore(name: string, node: NodeId, key: number, onlyPersistent: boolean): number {
     const members = this.#groups.get(name)?.get(node)
     this.topRecency = 0
-    // A node of release 0.8.0, or one with another strategy, announces no members. It counts as one, so that they still get work.
+    // A node with another strategy announces no members. It counts as one, so that they still get work.
     if (members === undefined) return scoreOf(key, memberIdOf(node))
     let top = noRank
     let topId = 0

@@ -22,7 +22,6 @@ import { isGroupName, type LostRoute, LostRoutes, lostRows } from './lost-routes
 import { Orphans } from './orphans.ts'
 import { DurabilityCode, returnedSession } from './publish-frame.ts'
 import { StreamDeliveryOptions } from './stream.ts'
-import { severalKey } from './subscriptions.ts'
 
 type Parts = Pick<
   ClusterNode,
@@ -111,7 +110,6 @@ export class LostSubscribers {
         for (const orphans of this.#orphans.values()) if (orphans.reportedBy === other) orphans.reportedBy = undefined
       },
     })
-    parts.gossip.own.set(severalKey(''), 1)
   }
 
   /** Call it before the broker is restored. */

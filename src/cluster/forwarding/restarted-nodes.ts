@@ -133,14 +133,11 @@ export class RestartedNodes {
     const lost = new Set(
       gone.filter(({ key, isRetired }) => !isRetired && !announces(table, ChannelKind.deletions, key)),
     )
-    const hasData = continues(before, table)
-    if (!hasData) for (const stream of streams) stream.restartedAt = stream.outbox.next
+    if (!continues(before, table)) for (const stream of streams) stream.restartedAt = stream.outbox.next
     const lacksSessions = this.#expectLost(node, before, table)
     if (lost.size === 0 && !lacksSessions) return
-    // A node of an earlier release does not announce the filters of its destinations.
-    const mayLackFilters = lacksSessions || (!hasData && [...lost].some(({ isConfigured }) => !isConfigured))
     const filters = new FilterIndex<string, string>(forwarding.broker.tree.hashKey)
-    if (mayLackFilters)
+    if (lacksSessions)
       for (const filter of lostFilters(before.filters, gone, table)) filters.set(filter, filter, [filter])
     for (const stream of streams)
       for (let seq = stream.outbox.head; seq < stream.outbox.next; seq++) {
@@ -193,7 +190,7 @@ export function lostRoutes(
   gone: readonly NodeDestination[],
   table?: KnownTable,
 ): LostRoute[] {
-  const isSole = (filter: string): boolean => several.has(severalKey('')) && !several.has(severalKey(filter))
+  const isSole = (filter: string): boolean => !several.has(severalKey(filter))
   // The limits of the other node may allow a filter that is invalid here.
   return [
     ...lostFilters(filters, gone, table).map((filter): LostRoute => [filter, isSole(filter)]),

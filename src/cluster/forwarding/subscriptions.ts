@@ -115,10 +115,7 @@ export class LocalSubscriptions {
   }
 }
 
-/**
- * Tells `LostSubscribers` that the return of one session does not end the wait for this filter. With the empty filter, the key says that
- * the node announces such keys, which release 0.8.0 does not.
- */
+/** Tells `LostSubscribers` that the return of one session does not end the wait for this filter. */
 export function severalKey(filter: string): string {
   return channelKey(ChannelKind.lostSubscribers, `*${filter}`)
 }

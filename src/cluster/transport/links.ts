@@ -111,6 +111,8 @@ export class Links implements Peers, LinkOwner {
   readonly #turnedAwayListeners: ((node: NodeId, dialledMs: number) => void)[] = []
   /** The last logged reason for each node without a link. It is logged once. */
   readonly #loggedReasons = new Map<NodeId, string>()
+  /** The incarnations that `rejectRelease` was called for. */
+  readonly #oldReleases = new Map<NodeId, number>()
   /** The last rejection by each node that has not had a link since. */
   readonly #rejections = new Map<NodeId, NameRejection>()
   readonly #ownAddresses = new Set<string>()
@@ -184,6 +186,12 @@ export class Links implements Peers, LinkOwner {
   /** The start of the node that has a link; 0: it has none. */
   incarnationOf(node: NodeId): number {
     return this.#links.get(node)?.hello.incarnation ?? 0
+  }
+
+  /** Rejects this start of a node from now on, because its release is too old. */
+  rejectRelease(node: NodeId, incarnation: number): void {
+    this.#oldReleases.set(node, incarnation)
+    if (this.incarnationOf(node) === incarnation) this.#links.get(node)!.refuse('refused', releaseRefusal(node))
   }
 
   /** Closes the link to `node`, and does not dial it again. The node may still connect. */
@@ -423,7 +431,8 @@ export class Links implements Peers, LinkOwner {
   #releaseRefusal(hello: Hello): string | undefined {
     const { wire, self } = this.#options
     const { node, oldest, newest } = hello
-    if (newest < wire.oldest || isRelease070(hello)) return releaseRefusal(node)
+    if (newest < wire.oldest || isRelease070(hello) || this.#oldReleases.get(node) === hello.incarnation)
+      return releaseRefusal(node)
     if (oldest > wire.newest)
       return `${node} supports wire protocol ${rangeText(hello)}, but ${self} supports ${rangeText(wire)}`
     return undefined

@@ -12,9 +12,9 @@
 export const wireVersions = { oldest: 6, newest: 6 } as const
 
 /** The oldest release that can be in a cluster with this one. */
-const oldestRelease = '0.8.0'
+const oldestRelease = '0.9.0'
 
-/** Whether a hello is that of 0.7.0. Its newest wire version is the same as that of 0.8.0, but no later release offers version 5. */
+/** Whether a hello is that of 0.7.0. It supports wire version 6, but no later release offers version 5. */
 export function isRelease070({ oldest, newest }: { readonly oldest: number; readonly newest: number }): boolean {
   return oldest === 5 && newest === 6
 }

@@ -33,7 +33,6 @@ const turnsShape = array(tuple<[number, number]>(number, number))
 const timeoutMs = { confirm: 2000, ask: 5000 } as const
 /** A turn that is not used in this time, as on a busy connection, goes to another device. */
 export const turnMs = 1000
-const stagesKey = 'stages'
 
 interface AdmissionParts extends Pick<BrokerServices, 'clock' | 'wheel' | 'cluster' | 'store' | 'voters'> {
   readonly catalog: CommandCatalog
@@ -59,7 +58,6 @@ export class Admissions {
   readonly #calls: NodeCalls
   /** The requests for each command. Only the first is being decided. */
   readonly #requests = new WeakMap<StoredCommand, (() => void)[]>()
-  readonly #nodesWithStages = new Set<string>()
   #budgets = new WeakMap<StoredCommand, RateBudget>()
   /** Monotonic. What an earlier leader has spent is not known, so a budget saves nothing from before this time. */
   #leadsSinceMs: number
@@ -78,16 +76,9 @@ export class Admissions {
           answer(0)
         else parts.store.whenDurable(parts.catalog.rows.lsn, () => answer(1))
       },
-      announced: (node, key, value) => {
-        if (key === stagesKey) this.#nodesWithStages[value === 0 ? 'delete' : 'add'](node)
-      },
     })
-    this.#calls.channel.announce(stagesKey, 1)
-  }
-
-  /** The nodes, reachable or not, that are not known to be later than 0.8.0. They know no stages and no pause. */
-  get nodesWithoutStages(): string[] {
-    return this.#calls.channel.members().flatMap(({ node }) => (this.#nodesWithStages.has(node) ? [] : [node]))
+    // A node of 0.9.0 rejects pauses and EMQX hashes unless all nodes announce this.
+    this.#calls.channel.announce('stages', 1)
   }
 
   get hasMajority(): boolean {
@@ -234,7 +225,7 @@ function isHeld({ header }: StoredCommand): boolean {
   return header!.control?.isPaused === true || header!.cancelledMs !== undefined
 }
 
-/** Until a command is paused or resumed, it is the digest of 0.8.0. */
+/** Each pause and resume changes the digest. */
 function digestOf({ reachedDigest, header }: StoredCommand): number {
   return header!.control?.revision ? reachedDigest ^ hashOf(String(header!.control.revision)) : reachedDigest
 }

@@ -48,8 +48,6 @@ export interface CatalogContext extends Circumstances {
   hasAllRows(): boolean
   /** Whether rows of earlier commands may still be on their way. */
   isCatchingUp(): boolean
-  /** Whether all nodes understand `Control`. */
-  canResume(): boolean
   /** The chunk has a new row, or was loaded. */
   chunkChanged(chunk: Chunk): void
   opened(stored: StoredCommand): void
@@ -247,8 +245,7 @@ export class CommandCatalog {
     const limit = cancelledMs === undefined ? failureLimitOf(stored.header!) : undefined
     // The recipients that were not sent the command say nothing about it, and do not count.
     if (limit === undefined || stored.counts(context).statuses.failed < control.failed + limit) return
-    const revocable = context.canResume() && { control: { ...control, isRevocable: true } }
-    this.change(stored, { cancelledMs: context.wall(), stop: 'new', ...revocable })
+    this.change(stored, { cancelledMs: context.wall(), stop: 'new', control: { ...control, isRevocable: true } })
   }
 
   #setPhase(stored: StoredCommand, phase: StoredCommand['phase']): void {

@@ -42,7 +42,7 @@ export interface CommandDraft {
   readonly idempotency: { readonly key: string; readonly fingerprint: string } | undefined
 }
 
-/** What pausing, resuming and stopping have changed. Nodes of 0.8.0 ignore it, so it is written only when there are none. */
+/** What pausing, resuming and stopping have changed. */
 export interface Control {
   /** Each pause and resume raises it, to at least the Unix time. */
   readonly revision: number

@@ -103,7 +103,6 @@ export class Commands {
       isAlone: cluster.alone && cluster.isIsolated !== true,
       hasAllRows: () => this.#isCurrent() && this.#sync?.channel.reachesAll() !== false,
       isCatchingUp: () => this.#sync?.isCatchingUp === true,
-      canResume: () => this.admissions.nodesWithoutStages.length === 0,
       chunkChanged: (chunk) => this.#dropOldReasons(chunk),
       opened: (stored) => {
         this.#silences.opened(stored)
@@ -131,7 +130,7 @@ export class Commands {
       },
     })
     this.#controls = new Controls(this.#catalog, this.admissions, this.#circumstances)
-    this.submissions = new Submissions({ ...parts, catalog: this.#catalog, controls: this.#controls })
+    this.submissions = new Submissions({ ...parts, catalog: this.#catalog })
     this.holds = new Holds(this.#catalog, this.#circumstances)
     this.#silences = new Silences({
       ...this.#circumstances,

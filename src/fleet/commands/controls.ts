@@ -1,6 +1,6 @@
 import type { Admissions } from './admissions.ts'
 import type { CommandCatalog } from './catalog.ts'
-import type { CommandDraft, CommandRefusal, Control } from './command.ts'
+import type { Control } from './command.ts'
 import { isBounded } from './drafts.ts'
 import type { Circumstances } from './outcomes.ts'
 import { noControl } from './rows.ts'
@@ -17,12 +17,6 @@ export class Controls {
     readonly circumstances: Circumstances,
   ) {}
 
-  faultOfOptions(draft: CommandDraft): CommandRefusal | undefined {
-    const field = (['maxInProgress', 'failsIf'] as const).find((name) => draft[name] !== undefined)
-    const fault = field && this.#faultOfNodes()
-    return fault === undefined ? undefined : { kind: 'invalid', text: `${field}: ${fault}` }
-  }
-
   stateOf(id: string): { paused: boolean; resumable: boolean } {
     const stored = this.#unfinished(id)
     const paused = stored?.header!.control?.isPaused === true
@@ -31,9 +25,8 @@ export class Controls {
 
   pause(id: string): string | undefined {
     const stored = this.#unfinished(id)
-    const fault = stored ? this.#faultOfNodes() : this.#endingOf(id)
-    if (stored && !fault) this.catalog.change(stored, { control: { ...this.#next(stored), isPaused: true } })
-    return fault
+    if (stored === undefined) return this.#endingOf(id)
+    return void this.catalog.change(stored, { control: { ...this.#next(stored), isPaused: true } })
   }
 
   resume(id: string): string | undefined {
@@ -42,8 +35,6 @@ export class Controls {
       return `${this.#endingOf(id)}; to reach any remaining devices, send a new command with --remaining-in ${id}`
     if (!this.stateOf(id).resumable) return 'it is neither paused nor stopped'
     const { stop, control: before } = stored.header!
-    const fault = this.#faultOfNodes()
-    if (fault) return fault
     if (isBounded(stored.header!) && !this.admissions.hasMajority)
       return 'this node cannot reach a majority of the cluster'
     let control = { ...this.#next(stored), isPaused: false, isRevocable: false }
@@ -82,10 +73,5 @@ export class Controls {
   #next({ header }: StoredCommand): Control {
     const control = header!.control ?? noControl
     return { ...control, revision: Math.max(control.revision + 1, Math.floor(this.circumstances.wall())) }
-  }
-
-  #faultOfNodes(): string | undefined {
-    const nodes = this.admissions.nodesWithoutStages
-    return nodes.length === 0 ? undefined : `all nodes need a release after 0.8.0; first upgrade ${nodes.join(', ')}`
   }
 }

@@ -25,7 +25,7 @@ const outcomesPattern = /^(?:[0-6][0-9a-z]{9}[-a-z][-0-9a-z]{3}){1,256}$/
 const reasonLetters: Record<RecipientReason, string> = {
   // Derived from the header, and never stored.
   restored: 'o',
-  // These two are stored as the mark `isRejected`, which nodes of 0.8.0 ignore. Their letters are read as the later entries.
+  // These two are stored as the mark `isRejected`. Their letters are read as the later entries.
   'connection-rejected': 'o',
   'answer-rejected': 'a',
   offline: 'o',

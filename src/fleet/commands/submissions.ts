@@ -3,14 +3,12 @@ import { whyFull } from '../../store/port.ts'
 import type { Steps } from '../../base/util/steps.ts'
 import { type CommandCatalog, overheadBytes, rowBytes } from './catalog.ts'
 import type { Command, CommandDraft, CommandRefusal } from './command.ts'
-import type { Controls } from './controls.ts'
 import { type ChunkRows, chunkRowsOf, faultOfDraft, faultOfReservedTopics } from './drafts.ts'
 import { NewRecipients } from './recipient-names.ts'
 import { commandId, encodeHeader, rowKey, rowKinds } from './rows.ts'
 
 type SubmissionParts = Pick<BrokerServices, 'host' | 'clock' | 'store' | 'cluster'> & {
   readonly catalog: CommandCatalog
-  readonly controls: Controls
   readonly accountOf: (user: string) => string
   readonly isOrdinaryTopic: (topic: string) => boolean
 }
@@ -26,12 +24,7 @@ export class Submissions {
   /** Checks what does not depend on the recipients. @returns the earlier command if the draft repeats its request */
   check(draft: CommandDraft): Command | CommandRefusal | undefined {
     const earlier = draft.idempotency && this.#parts.catalog.byKey.get(draft.idempotency.key)?.header
-    if (earlier === undefined)
-      return (
-        faultOfDraft(draft) ??
-        faultOfReservedTopics(draft, this.#parts.isOrdinaryTopic) ??
-        this.#parts.controls.faultOfOptions(draft)
-      )
+    if (earlier === undefined) return faultOfDraft(draft) ?? faultOfReservedTopics(draft, this.#parts.isOrdinaryTopic)
     if (earlier.idempotency?.fingerprint === draft.idempotency?.fingerprint) return earlier
     return { kind: 'key-reused', text: `idempotencyKey: another request has used this key for command ${earlier.id}` }
   }

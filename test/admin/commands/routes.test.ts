@@ -84,16 +84,14 @@ test('a bad request names its field, and sends nothing', async () => {
   expect(await commands.list()).toEqual({ items: [], total: 0 })
 })
 
-test('a failure limit gets a warning unless all nodes keep to it', async () => {
-  const { commands, parts } = await fleet()
+test('a failure limit is accepted with each kind of response', async () => {
+  const { commands } = await fleet()
   // On one topic, each rollout would also warn that it waits for the first.
   let sent = 0
   const send = (more: object) => commands.send({ ...off, topic: `d/%c/${sent++}`, stopAfterFailures: 1, ...more })
   expect((await send({ answerTopic: 'r', anyAnswer: true })).warnings).toEqual([])
   expect((await send({ answerTopic: 'r', answerIf: 'payload.id == 7' })).warnings).toEqual([])
   expect(await send({ answer: true, answerWithin: '2m' })).toMatchObject({ warnings: [], answerWithin: 120 })
-  vi.spyOn(parts.commands.admissions, 'nodesWithoutStages', 'get').mockReturnValue(['b'])
-  expect((await send({ answer: true })).warnings).toEqual([containing('nodes are upgraded: b')])
 })
 
 test('a preview counts the recipients, and sends nothing', async () => {

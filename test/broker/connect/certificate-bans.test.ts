@@ -11,7 +11,6 @@ import { beforeAll, expect, onTestFinished, test } from 'vitest'
 import { adminMethods } from '../../../src/admin/methods.ts'
 import { type Ban, banIn, banKey, parseFingerprint, storedBan } from '../../../src/clients/access/bans/bans.ts'
 import { signatureTwin } from '../../../src/base/platform/identity/signature-twin.ts'
-import { ChannelKind } from '../../../src/coordination/port/channel.ts'
 import { cells, startAdministered } from '../../cli/administered.ts'
 import { TestCluster } from '../../cluster/support/test-cluster.ts'
 import { AuthFiles } from '../../support/auth.ts'
@@ -153,9 +152,6 @@ test('a ban on another node withdraws only what this certificate has left, also 
   cluster.run(5000)
   const connected = leave('connected', stolen)
   const { broker, process } = cluster.machine('a')
-  // A node of 0.8.0 requires this of all nodes before it bans a fingerprint.
-  const channel = broker.parts.cluster.channel(ChannelKind.certificateBans, { frame() {} })
-  expect(channel.nodes()).toContain('b')
   process.enter(() => broker.bans.add({ fingerprint: fingerprintOf(stolen), reason: '', createdMs: process.wall() }))
   cluster.run(30_000)
   expect(connected.state).not.toBe('connected')

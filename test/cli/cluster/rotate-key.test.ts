@@ -18,8 +18,8 @@ class Nodes {
   /** The addresses of the members, running or not. */
   readonly members = new Map<string, string>()
   readonly directories = new Map<string, string>()
-  /** Nodes that respond as 0.8.0 does from their next start. */
-  readonly old = new Set<string>()
+  /** Nodes that do not report their keys from their next start. */
+  readonly silent = new Set<string>()
   /** A copy of the directory from before the rotation. */
   readonly backup: string
   readonly #folder = folder()
@@ -87,7 +87,7 @@ class Nodes {
       })
       const port = new TestNode(keys.identity, {
         directory,
-        ...(!this.old.has(node) && { reportKeys: (apply) => keys.report(apply) }),
+        ...(!this.silent.has(node) && { reportKeys: (apply) => keys.report(apply) }),
       })
       this.running.set(node, await port.listen())
       this.members.set(node, port.address)
@@ -223,7 +223,7 @@ describe('godwit cluster rotate-key', { timeout: 600_000 }, () => {
 
   test.each<[string, (nodes: Nodes) => Promise<unknown>, string]>([
     ['a member is down', (nodes) => nodes.stop('c'), 'If it is lost, add --without c'],
-    ['a member runs 0.8.0', (nodes) => (nodes.old.add('b'), nodes.restart('b')), 'upgrade it first'],
+    ['a member sends no report', (nodes) => (nodes.silent.add('b'), nodes.restart('b')), 'did not report its keys'],
     ['a certified node has never run', (nodes) => nodes.join('d', nodes.token()), 'is not a running member'],
     ['no node runs', (nodes) => Promise.all(['a', 'b', 'c'].map((one) => nodes.stop(one))), 'cannot reach the cluster'],
   ])('changes nothing if %s', async (_name, arrange, text) => {

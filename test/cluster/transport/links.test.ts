@@ -142,11 +142,19 @@ describe('the release of a peer', () => {
   })
 
   test.each([
-    ['0.8.0', 6, 6],
+    ['0.9.0', 6, 6],
     ['a later release', 6, 7],
   ])('is accepted if it is %s', (_, oldest, newest) => {
     const { a, b } = connected(oldest, newest)
     expect([a.recorder.lines, b.recorder.lines]).toEqual([['+b'], ['+a']])
+  })
+
+  test('loses its link for good when it turns out to be too old', () => {
+    const { net, a } = connected(6, 6)
+    a.links.rejectRelease('b', a.links.incarnationOf('b'))
+    net.run(20_000)
+    expect(a.recorder.lines).toEqual(['+b', '-b'])
+    expect(a.links.faultOf('b')).toMatchObject({ reason: 'release' })
   })
 })
 

@@ -74,19 +74,13 @@ test.skipIf(!hasRelease(format12Release))(
 )
 
 test.skipIf(!hasRelease(release080))(
-  'the rollouts of 0.8.0 survive a rolling upgrade, after which they can be paused',
+  'the stored rollouts of 0.8.0 continue after the upgrade, and can be paused',
   { timeout: 300_000 },
   async () => {
     const place = { host: '127.0.0.1', commandPrefix: [], main: await buildRelease(release080) }
     const cluster = await Cluster.start(['a', 'b'], () => ({ ...place }))
     const [a, b] = [cluster.node('a'), cluster.node('b')]
     const patient = { timeout: 30_000 }
-    const upgrade = async (node: Node): Promise<void> => {
-      await node.stop()
-      node.main = main
-      await node.start()
-      await cluster.untilConnected()
-    }
     for (const id of sleepers) await (await wake(a, id)).leave()
     const broken = await wake(a, 'broken')
     await expect.poll(() => a.ask('/v1/devices'), patient).toMatchObject({ items: { length: 4 } })
@@ -98,13 +92,14 @@ test.skipIf(!hasRelease(release080))(
     await expect.poll(() => a.ask(stopped), patient).toMatchObject(afterStop)
     const open = await send(a, sleepers, rollout)
 
-    await upgrade(b)
-    await expect(b.ask(`${open}/pause`, 'POST')).rejects.toThrow('first upgrade a')
-    await expect(send(b, sleepers, { ...rollout, maxInProgress: 1 })).rejects.toThrow('first upgrade a')
+    await expect.poll(() => b.ask(open).catch(() => {}), patient).toBeDefined()
+    await Promise.all(cluster.nodes.map((node) => node.stop()))
+    for (const node of cluster.nodes) node.main = main
+    await Promise.all(cluster.nodes.map((node) => node.start()))
+    await cluster.untilConnected()
     const first = await wake(b, sleepers[0]!)
     await expect.poll(() => first.got, patient).toEqual([update.payload])
 
-    await upgrade(a)
     expect(await a.ask(stopped)).toMatchObject({ ...afterStop, resumable: false })
     await expect(a.ask(`${stopped}/resume`, 'POST')).rejects.toThrow('--remaining-in')
     await expect.poll(() => b.ask(`${open}/pause`, 'POST').catch(() => {}), patient).toMatchObject({ paused: true })

@@ -22,7 +22,6 @@ test.skipIf(!hasRelease(release080)).each([[['a']], [['a', 'b', 'c']]])(
       Array.from({ length: fleetSize }, (_, at) => connect(nodes[at % nodes.length]!, at)),
     )
     const reached = (job: number): Device[] => devices.filter(({ got }) => got.includes(job))
-    const devicesOn = (node: Node): Device[] => devices.filter((_, at) => nodes[at % nodes.length] === node)
     const expectOnAll = async (path: string, expected: object): Promise<void> => {
       for (const node of nodes) await expect.poll(() => node.ask(path), patient).toMatchObject(expected)
     }
@@ -39,26 +38,16 @@ test.skipIf(!hasRelease(release080)).each([[['a']], [['a', 'b', 'c']]])(
     await reached(jobs.running)[0]!.answer(jobs.running, true)
     await expectOnAll(running, { statuses: { succeeded: 1, delivered: 3 } })
 
-    const interrupted = new Set<Device>()
-    for (const node of nodes) {
-      // A round trip proves that the node has the PUBACK. Only a copy that arrives later can be repeated after the restart.
-      const acknowledged = reached(jobs.running)
-      for (const { client } of acknowledged) await client.publishAsync('ping', '', { qos: 1 })
-      await node.stop()
-      await expect.poll(() => devicesOn(node).some(({ client }) => client.connected), patient).toBe(false)
-      for (const device of devicesOn(node))
-        if (device.got.includes(jobs.running) && !acknowledged.includes(device)) interrupted.add(device)
-      node.main = main
-      await node.start()
-      await cluster.untilConnected()
-      await expect.poll(() => devices.every(({ client }) => client.connected), patient).toBe(true)
-      await expectOnAll(stopped, { stopped: true, stopAfterFailures: 1, statuses: { failed: 1, succeeded: 0 } })
-      await expectOnAll(running, { stopped: false, stopAfterFailures: 2, answerWithin: 3600 })
-      // The rollout advances with each mix of versions.
-      const before = reached(jobs.running)
-      for (const device of before) await device.answer(jobs.running, true)
-      await expect.poll(() => reached(jobs.running).length, patient).toBeGreaterThan(before.length)
-    }
+    // A round trip proves that the node has the PUBACK, so no device gets the command again.
+    for (const { client } of reached(jobs.running)) await client.publishAsync('ping', '', { qos: 1 })
+    await Promise.all(nodes.map((node) => node.stop()))
+    await expect.poll(() => devices.some(({ client }) => client.connected), patient).toBe(false)
+    for (const node of nodes) node.main = main
+    await Promise.all(nodes.map((node) => node.start()))
+    await cluster.untilConnected()
+    await expect.poll(() => devices.every(({ client }) => client.connected), patient).toBe(true)
+    await expectOnAll(stopped, { stopped: true, stopAfterFailures: 1, statuses: { failed: 1, succeeded: 0 } })
+    await expectOnAll(running, { stopped: false, stopAfterFailures: 2, answerWithin: 3600 })
 
     for (const device of devices) await device.succeedFromNow(jobs.running)
     await expectOnAll(running, { statuses: { succeeded: fleetSize } })
@@ -69,10 +58,7 @@ test.skipIf(!hasRelease(release080)).each([[['a']], [['a', 'b', 'c']]])(
     await expect(first.ask(`${stopped}/resume`, 'POST', {})).rejects.toThrow('--remaining-in')
     const rest = await send(first, jobs.stopped, 1, { remainingIn: stopped.split('/').at(-1) })
     await expectOnAll(rest, { statuses: { failed: 0, succeeded: fleetSize - 1 } })
-    for (const device of devices) {
-      const repeats = interrupted.has(device) && device.got.length === 3 ? [jobs.running] : []
-      expect(device.got.toSorted()).toEqual([...repeats, jobs.running, jobs.stopped])
-    }
+    for (const device of devices) expect(device.got.toSorted()).toEqual([jobs.running, jobs.stopped])
   },
 )
 

@@ -7,7 +7,7 @@ import { format } from '../../../src/base/platform/files/store-format.ts'
 import { Cluster, type Node } from '../../support/cluster.ts'
 import { Load } from '../../support/load.ts'
 import { main, temporary } from '../../support/program.ts'
-import { buildRelease, format12Release, hasRelease, previousRelease } from '../../support/releases.ts'
+import { buildRelease, format12Release, hasRelease, previousRelease, release080 } from '../../support/releases.ts'
 
 /** 0.6.0, which has wire version 5. */
 const tooOld = '69f5694a'
@@ -64,8 +64,9 @@ async function sendCommand(upgraded: Node, old: Node): Promise<() => Promise<voi
   const request = { to: { devices: ['near', 'far'] }, topic: 'commands/%c', payload: 'off' }
   const path = `/v1/commands/${(await upgraded.ask<{ id: string }>('/v1/commands', 'POST', request)).id}`
   await expect.poll(() => upgraded.ask(path), patient).toMatchObject({ states: { acknowledged: 2 } })
-  // The old node accepts this field only if all nodes announce that they know it.
   await expect.poll(() => old.ask('/v1/devices/near').catch(() => {}), patient).toBeDefined()
+  // The old node accepts `maxInProgress` only if all nodes announce that they know it.
+  await old.ask('/v1/command-previews', 'POST', { ...request, answer: true, maxInProgress: 1 })
   const { id } = await old.ask<{ id: string }>('/v1/commands', 'POST', { ...request, stopAfterFailures: 1 })
   await expect.poll(() => old.ask(`/v1/commands/${id}`), patient).toMatchObject({ states: { acknowledged: 2 } })
   return async () => {
@@ -154,6 +155,7 @@ test.skipIf(!hasReleases).each([
   // This node refuses the link by itself, in its own words.
   ['0.6.0', tooOld, 'and b speaks versions 4 to 5'],
   ['0.7.0', format12Release, releaseRefusal('b')],
+  ['0.8.0', release080, releaseRefusal('b')],
 ])('a node of %s is refused, and joins with its data after its upgrade', async (_, release, loggedByOldNode) => {
   const place = { host: '127.0.0.1', commandPrefix: [], main: await buildRelease(release) }
   const cluster = await Cluster.start(['a', 'b'], () => place, [], env)

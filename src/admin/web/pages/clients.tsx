@@ -21,7 +21,7 @@ const columns: Column<SessionSummary>[] = [
   { head: 'Subscriptions', cell: (row) => row.subscriptions, sort: 'subscriptions', right: true, wide: true },
   { head: 'In flight', cell: (row) => row.inflight, sort: 'inflight', right: true, wide: true },
   { head: 'Queued', cell: (row) => row.queued, sort: 'queued', right: true },
-  { head: 'Size', cell: (row) => bytesText(row.totalBytes ?? row.bytes), sort: 'bytes', right: true, wide: true },
+  { head: 'Size', cell: (row) => bytesText(row.totalBytes), sort: 'bytes', right: true, wide: true },
   {
     head: 'Action',
     cell: (row) => (row.state === 'online' ? <Disconnect {...row} /> : <DeleteSession {...row} />),

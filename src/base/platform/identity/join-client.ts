@@ -96,8 +96,6 @@ export type KeyProbe =
       readonly certificate: X509Certificate
       readonly report: KeyReport
     }
-  /** The node runs 0.8.0 or an earlier release. */
-  | { readonly kind: 'old-release'; readonly node: string; readonly certificate: X509Certificate }
   /** One side does not trust the certificate of the other. */
   | { readonly kind: 'untrusted' }
   | { readonly kind: 'unreachable'; readonly why: string }
@@ -122,7 +120,7 @@ export async function probeKeys(
     const node = certificateOwner(certificate)!.node!
     writeLine(socket, { keys: { apply } })
     const { report } = (await readLine(socket, apply ? reportMs : timeoutMs, reportBytes)) as Partial<KeyAnswer>
-    if (report === undefined) return { kind: 'old-release', node, certificate }
+    if (report === undefined) return { kind: 'unreachable', why: 'it did not report its keys' }
     return report === null ? { kind: 'untrusted' } : { kind: 'report', node, certificate, report }
   } catch (error) {
     return { kind: 'unreachable', why: (error as Error).message }

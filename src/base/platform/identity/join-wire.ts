@@ -10,7 +10,7 @@ import { parseJson } from '../../util/attempt.ts'
 // A key rotation uses the same protocol, with a client certificate, to ask a node about its keys:
 //
 //   ▶ {"keys":{"apply":{…}}} ⏎      without `apply`, the node changes nothing
-//   ◀ {"report":{…}} ⏎              null for a client that the node does not trust; 0.8.0 responds with {"refused":"why"}
+//   ◀ {"report":{…}} ⏎              null for a client that the node does not trust
 
 export const alpn = { link: 'godwit/1', join: 'godwit-join' } as const
 

@@ -18,7 +18,6 @@ export type KeyState =
   | 'ahead'
   /** It does not trust the directory's authority, or the directory does not trust its certificate. */
   | 'other-key'
-  | 'old-release'
   /** It does not know the members yet. */
   | 'starting'
   | 'unreachable'

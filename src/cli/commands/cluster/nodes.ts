@@ -217,9 +217,9 @@ async function statusText(client: AdminClient, node: string | undefined): Promis
 
 const leaveHelp = `
 The node is drained first, as with godwit cluster drain, so its sessions and messages move to the other nodes. If the
-drain cannot finish, the command fails, even with --yes. The last node of a cluster, a failed node's stand-in and a node
-that still runs 0.8.0 leave without a drain: the command lists the data that will be given up and asks for
-confirmation. To stop a node temporarily, stop its process instead: the other nodes then queue messages for it.`
+drain cannot finish, the command fails, even with --yes. The last node of a cluster and a failed node's stand-in leave
+without a drain: the command lists the data that will be given up and asks for confirmation. To stop a node
+temporarily, stop its process instead: the other nodes then queue messages for it.`
 
 /** `godwit cluster leave`: removes a node, after a drain if there are nodes that can take over. */
 export function leaveCommand(io: Io): Command {

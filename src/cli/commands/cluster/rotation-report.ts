@@ -24,7 +24,6 @@ const labels: Record<KeyState, string> = {
   'needs-copy': 'needs a copy of the files',
   ahead: 'is a step ahead',
   'other-key': 'uses another key',
-  'old-release': 'needs an upgrade',
   starting: 'is starting',
   unreachable: 'unreachable',
 }
@@ -88,8 +87,6 @@ function remedyFor({ node, state, directory: own, isMember }: MemberKeys, direct
       return `its directory ${own} is further along in the rotation than this one, so run the command there`
     case 'other-key':
       return `if you have rotated the key in another directory, run the command there. Otherwise ${copy}, and restart it. If it has no cluster directory, ${rejoin}`
-    case 'old-release':
-      return 'it runs godwit 0.8.0 or earlier, which cannot confirm its keys, so upgrade it first'
     case 'starting':
       return 'wait until it has joined the cluster'
     case 'unreachable':

@@ -251,10 +251,6 @@ export function emqxHashText(
   return `$emqx$${digest}$${method}$${padded(salt)}$${padded(hash)}`
 }
 
-export function isEmqxHash(text: string): boolean {
-  return formatOf(text) === emqx
-}
-
 const emqx: HashFormat = {
   ...endingInSaltAndHash(padded),
   fault(fields) {

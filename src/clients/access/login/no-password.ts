@@ -1,7 +1,6 @@
 import type { StoredUser } from '../stored-access.ts'
 
 // A user with `certificate: true` needs no password. Log-ins and the store then see a hash that no password matches.
-// Stored users and nodes of 0.8.0 have this form too.
 
 /** The salt and the digest are zeros. The store contains this text, so it must never change. */
 export const noPasswordHash = `$argon2id$v=19$m=19456,t=2,p=1$${'A'.repeat(22)}$${'A'.repeat(43)}`

@@ -21,7 +21,7 @@ interface GetRequest {
 /** Serves the `basic.get` of a channel for one queue. It stays attached between requests, and is no consumer of the queue. */
 export class Getter extends Subscription implements Receiver {
   readonly ready = true
-  /** A node of an earlier release takes it for a consumer, and must send it nothing. */
+  /** It receives a message only on request. */
   readonly prefetch = 0
   readonly #name: string
   #isOpened = false

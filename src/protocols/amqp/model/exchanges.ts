@@ -204,7 +204,7 @@ export class Exchanges {
           return answer(denied?.() ?? (isRemoval && found.replyCode === 404 ? undefined : found))
         const { address } = found
         const refuse = denied ?? (hidden && binding.type === hashType ? () => hidden(hashType) : undefined)
-        // The node of the queue decides what a repetition is, but one of 0.7.0 would create a missing binding.
+        // A denied client may only repeat a binding. Asking the queue's node about another one would reveal the queue's state.
         if (refuse && (isRemoval || !index.binds(prefixOf(client), address, binding))) return answer(refuse())
         const change = {
           address,

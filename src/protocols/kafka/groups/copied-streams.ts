@@ -18,7 +18,7 @@ const sweepMs = 60_000
  * row that another node has written moves the position.
  *
  * When all groups of a stream have their rows, its node announces the address with the hash of the stream. Only then does a missing row
- * mean that a group has no offset: the node could also run an earlier release.
+ * mean that a group has no offset.
  */
 export class CopiedStreams {
   readonly copies: OffsetCopies

@@ -115,12 +115,6 @@ test('failsIf requires succeedsIf', () => {
   expect(() => start().plant.command('update', { ...update, succeedsIf: undefined })).toThrow(/^failsIf: .*succeedsIf/)
 })
 
-test('failsIf is rejected while a node would take a report for a failure', () => {
-  const { plant } = start()
-  vi.spyOn(plant.broker.commands.admissions, 'nodesWithoutStages', 'get').mockReturnValue(['b'])
-  expect(() => plant.command('update', update)).toThrow(/^failsIf: .*upgrade b$/)
-})
-
 test('reports on any node restart the timer, and the latest one survives a restart of all nodes', () => {
   const nodes = ['a', 'b', 'c']
   const cluster = new TestCluster(nodes, { logIns: true, joinsAll: true })

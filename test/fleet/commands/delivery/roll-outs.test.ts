@@ -257,16 +257,6 @@ describe('pause and resume', () => {
       ending === 'expiry' ? /^it has expired;.*,it has expired$/ : /^it stopped .*cancelled;.*,it stopped .*cancelled$/,
     )
   })
-
-  test('needs all nodes to be upgraded, and a stop before that is final', () => {
-    const { plant, reached, answer, commands } = start(3)
-    vi.spyOn(commands.admissions, 'nodesWithoutStages', 'get').mockReturnValue(['old'])
-    expect(() => plant.command('update', { ...update, maxInProgress: 1 })).toThrow(/^maxInProgress: .*upgrade old$/)
-    const command = plant.command('update', { ...update, ...limit(1) })
-    expect(commands.pause(command.id)).toMatch(/upgrade old$/)
-    answer(reached()[0]!, '0')
-    expect([command.stop, command.control, commands.pauseStateOf(command).resumable]).toEqual(['new', undefined, false])
-  })
 })
 
 describe('the time for an answer', () => {
