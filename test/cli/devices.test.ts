@@ -117,7 +117,7 @@ test('--where finds names and values that contain < or >', async () => {
 
 test('changes only the chosen device, and escapes its text', async () => {
   const { run, connect } = await fleet()
-  expect(await run(['set', 'lamp', 'a=1'])).toMatchObject({ code: 5, err: containing('by --user and --tenant') })
+  expect(await run(['set', 'lamp', 'a=1'])).toMatchObject({ code: 5, err: containing('; use --user and --tenant') })
   expect(await run(['set', 'lamp', 'a'])).toMatchObject({ code: 2, err: containing('NAME=VALUE') })
   expect((await run(['set', 'lamp', '--tenant', 'north', 'site==1+1, b', '__proto__=p', 'x=1'])).code).toBe(0)
   await run(['set', 'lamp', '--user', 'ann', 'x='])

@@ -8,7 +8,7 @@ import { isComparison } from '../devices/comparison.ts'
 import { gapTest } from '../devices/gaps.ts'
 import type { DeviceScans } from '../devices/scans.ts'
 import {
-  choicesText,
+  ambiguousId,
   conditionsIn,
   type DeviceTest,
   deviceTest,
@@ -225,8 +225,7 @@ class NamedDevices {
       )
     }
     const ambiguous = this.#all.find(({ selected }) => selected.length > 1)
-    if (ambiguous)
-      throw new AdminProblem(409, 'ambiguous', `to.devices.${ambiguous.index}: ${choicesText(ambiguous.selected)}`)
+    if (ambiguous) throw ambiguousId(ambiguous.selected, `to.devices.${ambiguous.index}`)
   }
 }
 

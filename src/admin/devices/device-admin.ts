@@ -21,7 +21,7 @@ import type { AdminServices } from '../services.ts'
 import { DeviceCounts } from './counts.ts'
 import { gapTest, GapTexts } from './gaps.ts'
 import type { DeviceReader, DeviceScans } from './scans.ts'
-import { choicesText, type DeviceTest, deviceTest, isOwnedBy, SkippedValues } from './selection.ts'
+import { ambiguousId, type DeviceTest, deviceTest, isOwnedBy, SkippedValues } from './selection.ts'
 
 export type DeviceServices = Pick<AdminServices, 'devices' | 'clock' | 'store'>
 
@@ -153,7 +153,7 @@ export class DeviceAdmin {
       const hint = await this.#hintFor(id)
       throw new AdminProblem(404, 'no-such-device', `there is no device ${JSON.stringify(id)}; ${hint}`)
     }
-    if (found.length > 1) throw new AdminProblem(409, 'ambiguous', choicesText(found))
+    if (found.length > 1) throw ambiguousId(found)
     return found[0]!
   }
 

@@ -3,7 +3,7 @@ import type { DeviceChoice, DeviceFilter } from '../api/devices.ts'
 import { isExpiring } from '../../fleet/devices/certificates.ts'
 import type { Device, DeviceDescription } from '../../fleet/devices/device.ts'
 import { cutText } from '../../base/message/own-text.ts'
-import { malformed } from '../http/problem.ts'
+import { AdminProblem, malformed } from '../http/problem.ts'
 import { TextPattern } from '../text-pattern.ts'
 import { comparisonTest, isComparison } from './comparison.ts'
 
@@ -169,11 +169,19 @@ export function isOwnedBy(device: Device, { user, tenant }: Omit<DeviceChoice, '
 
 const maxChoices = 5
 
+/** For several devices with the same id. @param field where the request has the id */
+export function ambiguousId(devices: readonly Device[], field?: string): AdminProblem {
+  const detail = field === undefined ? choicesText(devices) : `${field}: ${choicesText(devices)}`
+  return new AdminProblem(409, 'ambiguous', detail, {}, { chooseBy: differingFields(devices) })
+}
+
+function differingFields(devices: readonly Device[]): ('user' | 'tenant')[] {
+  return (['user', 'tenant'] as const).filter((field) => devices.some((one) => one[field] !== devices[0]![field]))
+}
+
 /** Says how to choose between several devices with the same id. */
 export function choicesText(devices: readonly Device[]): string {
-  const fields = (['user', 'tenant'] as const).filter((field) =>
-    devices.some((one) => one[field] !== devices[0]![field]),
-  )
+  const fields = differingFields(devices)
   const choices = devices
     .slice(0, maxChoices)
     .map((device) => fields.map((field) => `${field} ${JSON.stringify(device[field] ?? '')}`).join(' with '))

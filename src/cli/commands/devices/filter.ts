@@ -129,7 +129,8 @@ export function emptyValueWarnings(flags: FilterFlags): string[] {
 }
 
 /** The message of a refusal. For an id that several devices have, it names the flags that choose one. */
-export function withChoiceFlags({ error, message }: AdminRefusal): string {
-  if (error !== 'ambiguous') return message
-  return message.replace(/(?<=: choose one by )[a-z ]+(?= \()/, (fields) => fields.replace(/user|tenant/g, '--$&'))
+export function withChoiceFlags({ message, body }: AdminRefusal): string {
+  const { chooseBy = [] } = body as { chooseBy?: readonly string[] }
+  const flags = ['user', 'tenant'].filter((field) => chooseBy.includes(field)).map((field) => `--${field}`)
+  return flags.length === 0 ? message : `${message}; use ${flags.join(' and ')}`
 }
