@@ -26,6 +26,7 @@ export const tinySizes = {
   codec: { runs: [''] },
   compare: { runs: ['dist/main.js --rounds 1'] },
   connects: { runs: ['--rounds 1 --clients 200 --other dist/main.js'], needs: mqload },
+  desired: { runs: ['--devices 300 --awake 300 --rounds 1'] },
   'disk-writes': { runs: [`--seconds 1 ${tmpdir()}`], needs: [blockDevice] },
   embedded: { runs: ['--rounds 1 --messages 2000'], needs: mqload },
   fleet: { runs: ['--rounds 1 --contenders godwit --only pairs,connect-tls'], needs: mqload },
