@@ -1,6 +1,8 @@
 import { resourceFromAttributes } from '@opentelemetry/resources'
 import { type SpanProcessor, TracerProvider } from '@opentelemetry/sdk-trace'
 import { SpanExporter } from '../clients/monitoring/tracing/exporter.ts'
+import type { MqttHandler, MqttParts } from '../broker/mqtt-handler.ts'
+import type { Observer } from '../clients/monitoring/observer.ts'
 import { SpanTracing } from '../broker/traced-events.ts'
 import { Tracer } from '../clients/monitoring/tracing/tracer.ts'
 import type { TracingConfig } from './config/tracing.ts'
@@ -8,7 +10,11 @@ import type { Host } from '../base/host.ts'
 import { HttpClient } from '../base/platform/http/client.ts'
 
 export interface OpenTracing {
-  readonly tracing: SpanTracing
+  /** Not typed as `SpanTracing`, because the public types would then need those of OpenTelemetry, which is not installed. */
+  readonly tracing: {
+    readonly createMqttHandler: (parts: MqttParts) => MqttHandler
+    observe(observer: Observer): Observer
+  }
   /** Sends the last spans. */
   close(): Promise<void>
 }
