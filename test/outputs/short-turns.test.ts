@@ -27,21 +27,6 @@ function paused<T>(run: () => T): T {
 // Each unit has an odd number of bytes, so that the ends of steps fall on different places in it.
 const text = '°€😀ab'.repeat(20_000)
 
-test.for([
-  ['UTF-8', Buffer.from(text), text],
-  ['UTF-8 with a mark and zeros', Buffer.from(`\uFEFF${text}\0\0`), text],
-  ['zeros', Buffer.from(`on${'\0'.repeat(250_000)}`), 'on'],
-] as const)('decoding %s pauses', ([, bytes, expected]) => {
-  const payload = new Payload(bytes)
-  expect(paused(() => payload.plainText) === expected).toBe(true)
-})
-
-test('Latin-1 keeps the sequences of UTF-8 in all pieces', () => {
-  const payload = new Payload(Buffer.concat([Buffer.from('["\xb0', 'latin1'), Buffer.from(`${text}"]`)]))
-  expect(paused(() => payload.text)).toBeUndefined()
-  expect(JSON.stringify(payload.value()) === `["°${text}"]`).toBe(true)
-})
-
 test.for(['_[1]', '[_]', '[1_,2]', '{_"a":1}', '{"a"_:1}', '{"a":_1}', '{}_'])('white space pauses in %s', (json) => {
   const reader = new JsonReader(json.replace('_', ' '.repeat(400_000)), 'value')
   paused(() => reader.read())

@@ -1,7 +1,5 @@
-import { isAscii, isUtf8 } from 'node:buffer'
-import { addWork } from './pausable.ts'
-
-const bytesPerStep = 32_768
+import { isUtf8 } from 'node:buffer'
+import { getBOMEncoding } from '@exodus/bytes/encoding-lite.js'
 
 export interface PayloadText {
   /** Without a byte order mark. Undefined: it is not UTF-8. */
@@ -17,73 +15,41 @@ export interface PayloadText {
 /** For a text that outlasts its message. It may be a slice, which would keep the whole payload in memory. */
 export const copyOfText = (text: string): string => ` ${text}`.slice(1)
 
-/** Most payloads are short, and need no repair. Undefined: this one needs `decodeInSteps`. */
-export function decodeAtOnce(bytes: Buffer): PayloadText | undefined {
-  if (bytes.length > bytesPerStep || bytes[0] === 0xef || bytes[bytes.length - 1] === 0) return undefined
-  const text = bytes.toString()
-  // Invalid bytes become the replacement character.
-  if (text.includes('\uFFFD')) return undefined
-  addWork(bytes.length / 2)
-  return { text, plainText: text, content: text, isAsPublished: true }
-}
-
-export function* decodeInSteps(bytes: Buffer): Generator<void, PayloadText> {
-  const withoutBom = bytes[0] === 0xef && bytes[1] === 0xbb && bytes[2] === 0xbf ? bytes.subarray(3) : bytes
+export function decodePayload(bytes: Buffer): PayloadText {
   if (!isUtf8(bytes)) {
-    const legacy = yield* decodeLegacy(bytes, withoutBom)
-    const content = legacy && (yield* withoutFinalZeros(legacy))
-    return { text: undefined, plainText: undefined, content, isAsPublished: false }
+    const legacy = decodeLegacy(bytes)
+    return { text: undefined, plainText: undefined, content: legacy && withoutFinalZeros(legacy), isAsPublished: false }
   }
-  const text = isAscii(withoutBom)
-    ? withoutBom.toString('latin1')
-    : yield* inPieces(withoutBom, (piece) => piece.toString())
-  addWork(bytes.length / 64)
-  yield
-  const content = yield* withoutFinalZeros(text)
-  const hasZeros = content.length < text.length
+  const whole = bytes.toString()
+  const text = whole.startsWith('\uFEFF') ? whole.slice(1) : whole
+  const content = withoutFinalZeros(text)
   // After other control characters, the zero bytes are probably data.
-  const isString = hasZeros && content !== '' && !/[\0-\x08\x0e-\x1f]/.test(content)
-  return { text, plainText: isString ? content : text, content, isAsPublished: !hasZeros && withoutBom === bytes }
+  const isString = content.length < text.length && content !== '' && !/[\0-\x08\x0e-\x1f]/.test(content)
+  return { text, plainText: isString ? content : text, content, isAsPublished: content.length === whole.length }
 }
 
 /** Firmware may send the whole buffer of a string. */
-function* withoutFinalZeros(text: string): Generator<void, string> {
+function withoutFinalZeros(text: string): string {
   let end = text.length
-  while (end > 0 && text.charCodeAt(end - 1) === 0)
-    if (--end % bytesPerStep === 0) {
-      addWork(bytesPerStep / 4)
-      yield
-    }
+  while (end > 0 && text.charCodeAt(end - 1) === 0) end--
   return text.slice(0, end)
 }
 
 /** UTF-16 with a byte order mark, or Latin-1. Undefined: it does not begin like an object or array. */
-function* decodeLegacy(bytes: Buffer, withoutBom: Buffer): Generator<void, string | undefined> {
-  const bom = bytes.length % 2 === 0 ? bytes.readUInt16BE(0) : 0
-  if (bom === 0xfffe || bom === 0xfeff) {
-    const text = (bom === 0xfffe ? bytes : Buffer.from(bytes).swap16()).toString('utf16le', 2)
-    addWork(bytes.length / 8)
-    return /^\s*[[{]/.test(text) ? text : undefined
+function decodeLegacy(bytes: Buffer): string | undefined {
+  const encoding = getBOMEncoding(bytes)
+  if (encoding === 'utf-16le' || encoding === 'utf-16be') {
+    const text = new TextDecoder(encoding).decode(bytes)
+    return bytes.length % 2 === 0 && /^\s*[[{]/.test(text) ? text : undefined
   }
-  return /^\s*[[{]/.test(withoutBom.toString('latin1', 0, 1024)) ? yield* inPieces(withoutBom, fromLatin1) : undefined
+  const unmarked = bytes.subarray(encoding ? 3 : 0)
+  return /^\s*[[{]/.test(unmarked.toString('latin1', 0, 1024)) ? fromLatin1(unmarked) : undefined
 }
 
-/** The pieces divide no sequence of UTF-8. */
-function* inPieces(bytes: Buffer, decode: (piece: Buffer) => string): Generator<void, string> {
-  const pieces: string[] = []
-  for (let start = 0; start < bytes.length;) {
-    let end = start + bytesPerStep
-    for (const last = end + 3; end < last && (bytes[end]! & 0xc0) === 0x80;) end++
-    const piece = bytes.subarray(start, end)
-    pieces.push(decode(piece))
-    addWork(piece.length / 2)
-    start = end
-    yield
-  }
-  return pieces.join('')
-}
-
-/** Sequences that are valid UTF-8 stay so, because a device may have one text from its firmware and another from its user. */
+/**
+ * Sequences that are valid UTF-8 stay so, because a device may have one text from its firmware and another from its user.
+ * A decoder for a single encoding would garble one of them.
+ */
 function fromLatin1(bytes: Buffer): string {
   const utf16 = new Uint16Array(bytes.length)
   let length = 0

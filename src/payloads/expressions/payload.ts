@@ -1,8 +1,8 @@
 import { asBuffer } from '../../base/message/bytes.ts'
 import type { Value } from './expression.ts'
 import { type JsonGoal, JsonLimitError, JsonReader, JsonSyntaxError, notParsed } from './json-reader.ts'
-import { largeSize, pauseIfDue } from './pausable.ts'
-import { decodeAtOnce, decodeInSteps, type PayloadText } from './payload-text.ts'
+import { largeSize } from './pausable.ts'
+import { decodePayload, type PayloadText } from './payload-text.ts'
 import { type OutputRecord, RecordError } from './record.ts'
 
 const maxJsonBytes = 4 * 1024 * 1024
@@ -36,8 +36,7 @@ export interface PayloadJson {
 export class Payload {
   readonly bytes: Buffer
   readonly #isTooLarge: boolean
-  #decoded: PayloadText | undefined
-  #decoding: Iterator<void, PayloadText> | undefined
+  readonly #decoded: PayloadText
   #isExact: boolean | undefined = undefined
   #beginsLikeJson: boolean | undefined = undefined
   #readers: { [Goal in JsonGoal]?: JsonReader | Error } | undefined = undefined
@@ -45,18 +44,17 @@ export class Payload {
 
   /** @param bytes must not change before the first reading is made */
   constructor(bytes: Uint8Array) {
-    const buffer = (this.bytes = asBuffer(bytes))
-    this.#decoded = decodeAtOnce(buffer)
-    this.#decoding = this.#decoded === undefined ? decodeInSteps(buffer) : undefined
+    this.bytes = asBuffer(bytes)
+    this.#decoded = decodePayload(this.bytes)
     this.#isTooLarge = bytes.length > maxJsonBytes
   }
 
   get text(): PayloadText['text'] {
-    return this.#decode().text
+    return this.#decoded.text
   }
 
   get plainText(): PayloadText['plainText'] {
-    return this.#decode().plainText
+    return this.#decoded.plainText
   }
 
   /**
@@ -72,7 +70,7 @@ export class Payload {
 
   /** @returns undefined if it is not JSON @throws RecordError if it is broken */
   json(goal: 'json' | 'jsonb'): PayloadJson | undefined {
-    const { content, isAsPublished } = this.#decode()
+    const { content, isAsPublished } = this.#decoded
     if (this.#isShortWithout(needsCheck) && this.#parseQuickly())
       return { json: content!, isRepaired: !isAsPublished, fits: true }
     const reader = this.#read(goal)
@@ -81,28 +79,19 @@ export class Payload {
     return { json: reader.json, isRepaired: reader.isRepaired || !isAsPublished, fits }
   }
 
-  #decode(): PayloadText {
-    while (this.#decoded === undefined) {
-      const step = this.#decoding!.next()
-      if (step.done === true) return (this.#decoded = step.value)
-      pauseIfDue()
-    }
-    return this.#decoded
-  }
-
   #isShortWithout(pattern: RegExp): boolean {
-    const { content = '' } = this.#decode()
+    const { content = '' } = this.#decoded
     return content.length < largeSize && !pattern.test(content)
   }
 
   #mayBeJson(): boolean {
-    return (this.#beginsLikeJson ??= jsonStart.test(this.#decode().content ?? ''))
+    return (this.#beginsLikeJson ??= jsonStart.test(this.#decoded.content ?? ''))
   }
 
   /** `JSON.parse` is several times as fast as the reader, and gives the same for usual payloads. */
   #parseQuickly(): { readonly value: Value } | false {
     if (this.#quick !== undefined) return this.#quick
-    const { content = '' } = this.#decode()
+    const { content = '' } = this.#decoded
     this.#quick = false
     if (!this.#mayBeJson()) return false
     if (content.length > 2 * maxJsonDepth && (content.match(/[[{]/g)?.length ?? 0) > maxJsonDepth) return false
@@ -114,7 +103,7 @@ export class Payload {
   }
 
   #read(goal: JsonGoal): JsonReader | undefined {
-    const { content } = this.#decode()
+    const { content } = this.#decoded
     if (content === undefined || !this.#mayBeJson()) return undefined
     const readers = (this.#readers ??= {})
     let reader = (readers[goal] ??= new JsonReader(content, goal, goal === 'value' ? maxJsonDepth : Infinity))
