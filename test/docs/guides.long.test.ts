@@ -15,6 +15,7 @@ for (const [page, tags] of [
   ['docs/guides/streams.md', ['full']],
   ['docs/guides/bridges.md', ['full']],
   ['docs/guides/dashboard.md', ['full']],
+  ['docs/guides/desired-state.md', []],
   ['docs/guides/authentication.md', []],
   ['docs/guides/tenants.md', []],
 ] as const)

@@ -82,6 +82,11 @@ const removal = z.object({
   warnings,
 })
 
+const settings = z.object({
+  paused: z.boolean().describe('Nothing is sent, because the broker was restored from a backup.'),
+  attributes: z.array(z.string()).describe('The attributes that can have a desired value.'),
+})
+
 const oneChange = { parameters: z.object({ id: z.string() }) }
 
 export const desiredContract = contractOf(paths.desired, () => ({
@@ -89,10 +94,12 @@ export const desiredContract = contractOf(paths.desired, () => ({
     summary: 'Lists the desired values by change, the latest first, with how far each has converged',
     scope: 'read',
     query: pageQuery,
-    answer: pageSchema(change).extend({
-      paused: z.boolean().describe('Nothing is sent, because the broker was restored from a backup.'),
-      attributes: z.array(z.string()).describe('The attributes that can have a desired value.'),
-    }),
+    answer: pageSchema(change).extend(settings.shape),
+  },
+  settings: {
+    summary: 'Shows which attributes can be set and whether sending is paused, without counting devices',
+    scope: 'read',
+    answer: settings,
   },
   show: { ...oneChange, summary: 'One change of desired values', scope: 'read', answer: change },
   set: {

@@ -91,6 +91,7 @@ export const paths = {
   delayed: { list: get('/v1/delayed'), delete: remove('/v1/delayed/:id'), deleteAll: post('/v1/delayed/delete') },
   desired: {
     list: get('/v1/desired'),
+    settings: get('/v1/desired-settings'),
     show: get('/v1/desired/:id'),
     set: post('/v1/desired'),
     delete: remove('/v1/desired/:id'),

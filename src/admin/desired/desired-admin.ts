@@ -50,7 +50,7 @@ export class DesiredAdmin {
   }
 
   async list(request: PageRequest): Promise<ListPage<DesiredChange> & { paused: boolean; attributes: string[] }> {
-    const { desired, clock } = this.#services
+    const { clock } = this.#services
     const selection = new PageSelection<Change>({ ...request, descending: true })
     const offer = (change: Change): void => {
       selection.total++
@@ -64,9 +64,13 @@ export class DesiredAdmin {
     const page = showPage(found, await this.#withCounts(found.items))
     return {
       ...(mergePages([page], request.limit) as ListPage<DesiredChange>),
-      paused: desired.values.isPaused,
-      attributes: desired.messages.flatMap(({ attributes }) => attributes),
+      ...this.settings(),
     }
+  }
+
+  settings(): { paused: boolean; attributes: string[] } {
+    const { values, messages } = this.#services.desired
+    return { paused: values.isPaused, attributes: messages.flatMap(({ attributes }) => attributes) }
   }
 
   async show(id: string): Promise<DesiredChange> {

@@ -7,6 +7,7 @@ export function desiredRoutes(services: DesiredServices, scans: DeviceScans): re
   const admin = new DesiredAdmin(services, scans)
   return bind(desiredContract, {
     list: ({ query }) => admin.list(query),
+    settings: () => admin.settings(),
     show: ({ path }) => admin.show(path.id),
     set: { handle: ({ body }) => admin.set(body), audited: ({ id }: DesiredAcceptance) => ({ id }) },
     delete: ({ path }) => admin.delete(path.id),

@@ -24,6 +24,7 @@ const allLetters: AlarmLink = { text: 'Replay or remove dead letters', page: 'de
 const retained: AlarmLink = { text: 'Delete retained messages', page: 'retained' }
 const delayed: AlarmLink = { text: 'Delete delayed messages', page: 'delayed' }
 const sessions: AlarmLink = { text: 'Delete offline sessions', page: 'clients' }
+const desired: AlarmLink = { text: 'Desired values', page: 'desired' }
 const diagnostics: AlarmLink = { text: 'Events and slow subscribers', page: 'diagnostics' }
 
 /** The page that frees a part of a limit, by the reason of the alarm. */
@@ -106,8 +107,10 @@ const linksOfKinds: Readonly<Record<AlarmKind, LinksOf>> = {
       ? { text: 'All commands', page: 'commands' }
       : { text: 'The command', page: 'command', query: { id: names.command } },
   ],
-  'desired-paused': () => [{ text: 'Devices', page: 'devices' }],
-  'desired-stopped': () => [{ text: 'Devices', page: 'devices' }],
+  'desired-paused': () => [desired],
+  'desired-stopped': ({ names }) => [
+    names?.change === undefined ? desired : { text: 'The change', page: 'change', query: { id: names.change } },
+  ],
   'hook-faulty': () => [diagnostics],
   'users-missing': toReload,
   'settings-differ': toReload,

@@ -1,8 +1,8 @@
 // Which optional features the broker uses, so that the dashboard can hide the others. A failed request hides nothing.
-import { api } from '../api/index.ts'
+import { type AnswerOf, api } from '../api/index.ts'
 import { call } from './api.ts'
 import { useLogin } from './login.tsx'
-import { usePolling } from './polling.ts'
+import { type Polled, useAnswer, usePolling } from './polling.ts'
 
 const exchangeLimit = 100
 
@@ -26,6 +26,15 @@ export function useHasExchanges(): boolean {
     const { items } = await call(api.exchanges.list, { limit: exchangeLimit })
     return items.length === exchangeLimit || items.some(({ builtIn, bindings }) => !builtIn || bindings > 0)
   })
+}
+
+export function useDesiredSettings(): Polled<AnswerOf<typeof api.desired.settings>> {
+  return useAnswer(api.desired.settings, {}, 'rare')
+}
+
+export function useHasDesired(): boolean {
+  const { data, error } = useDesiredSettings()
+  return error !== undefined || (data !== undefined && (data.paused || data.attributes.length > 0))
 }
 
 function useCheck(key: string, check: () => Promise<boolean>): boolean {

@@ -9,7 +9,7 @@ import { Empty, Problem } from './components/display.tsx'
 import { Icon } from './components/icon.tsx'
 import { onDemand } from './components/on-demand.tsx'
 import { plural, visible } from './format.ts'
-import { useHasCluster, useHasExchanges } from './in-use.ts'
+import { useHasCluster, useHasDesired, useHasExchanges } from './in-use.ts'
 import { useLive } from './live.tsx'
 import { useLogin, useScope } from './login.tsx'
 import { Bans } from './pages/bans.tsx'
@@ -42,9 +42,11 @@ interface Page {
 
 // Most visits do not need these pages.
 const Access = onDemand(async () => (await import('./pages/access.tsx')).Access)
+const Change = onDemand(async () => (await import('./pages/desired.tsx')).Change)
 const Cluster = onDemand(async () => (await import('./pages/cluster.tsx')).Cluster)
 const Command = onDemand(async () => (await import('./pages/command.tsx')).Command)
 const Configuration = onDemand(async () => (await import('./pages/configuration.tsx')).Configuration)
+const Desired = onDemand(async () => (await import('./pages/desired.tsx')).Desired)
 const Diagnostics = onDemand(async () => (await import('./pages/diagnostics.tsx')).Diagnostics)
 const Exchange = onDemand(async () => (await import('./pages/exchanges.tsx')).Exchange)
 const Exchanges = onDemand(async () => (await import('./pages/exchanges.tsx')).Exchanges)
@@ -60,6 +62,8 @@ const menu: readonly { readonly heading?: string; readonly pages: readonly Page[
       { path: 'device', title: 'Device', View: Device, parent: 'devices' },
       { path: 'commands', title: 'Commands', View: Commands },
       { path: 'command', title: 'Command', View: Command, parent: 'commands' },
+      { path: 'desired', title: 'Desired values', View: Desired },
+      { path: 'change', title: 'Change', View: Change, parent: 'desired' },
       { path: 'clients', title: 'Clients', View: Clients },
       { path: 'client', title: 'Client', View: Client, parent: 'clients' },
       { path: 'subscriptions', title: 'Subscriptions', View: Subscriptions },
@@ -163,7 +167,11 @@ function Sidebar({ current }: { current: string }): VNode {
   const toggle = useRef<HTMLButtonElement>(null)
   // The cluster page also shows the replica of a single node.
   const hasReplica = useLive().sample?.nodes.some(({ replica }) => replica !== undefined) ?? false
-  const inUse: Record<string, boolean> = { exchanges: useHasExchanges(), cluster: useHasCluster() || hasReplica }
+  const inUse: Record<string, boolean> = {
+    desired: useHasDesired(),
+    exchanges: useHasExchanges(),
+    cluster: useHasCluster() || hasReplica,
+  }
   // In a narrow window, the focused entry disappears with the menu. In a wide one, the button is hidden.
   const close = (): void => {
     setOpen(false)

@@ -161,7 +161,7 @@ function listCommand(io: Io): Command {
     adminCommand('ls', 'list the desired values, the latest first, and how far devices have converged'),
   ).action(async (flags: ListFlags) => {
     await showList(api.desired.list, {}, columns, flags, io)
-    const { paused } = await callAdmin(flags, io, api.desired.list, { limit: 1 })
+    const { paused } = await callAdmin(flags, io, api.desired.settings, {})
     if (paused) note(io, 'sending is paused after a restore: run godwit desired resume when these values are right')
   })
 }

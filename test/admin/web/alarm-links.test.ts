@@ -36,6 +36,12 @@ test.each<[AlarmKind, Partial<NodeAlarm>, string]>([
   ['limit', { reason: 'limits.transactions' }, 'Setting limits.transactions: configuration search=limits.transactions'],
   ['command-stopped', { names: { command: 'c1' } }, 'Failed devices: command id=c1 status=failed'],
   ['devices-silent', { names: { group: 'meters' } }, 'Silent devices: devices state=silent group=meters'],
+  [
+    'devices-silent',
+    { names: { attribute: 'site', value: 'a,b' } },
+    'Silent devices: devices state=silent where=site=a\\,b',
+  ],
+  ['desired-stopped', { names: { change: 'c1' } }, 'The change: change id=c1'],
   ['device-certificates', {}, 'Devices with expiring certificates: devices certificateExpiring=true'],
   ['certificate', {}, 'Reload the configuration: configuration'],
   ['certificate', { node: 'b' }, 'Node b: cluster node=b'],

@@ -48,11 +48,13 @@ export function Facts({ of, large }: { of: Readonly<Record<string, ComponentChil
 }
 
 const tones = {
-  good: 'online ok yes alive serving active connected allow allowed replicating accepted running succeeded'.split(' '),
+  good: 'online ok yes alive serving active connected allow allowed replicating accepted running succeeded in-sync'.split(
+    ' ',
+  ),
   warn: 'silent waits queued suspect draining copying taken-over limit connecting retrying paused removed degraded partial dead-letter unconfirmed'.split(
     ' ',
   ),
-  bad: 'no dead evicted full refused dropped deny denied unreachable fenced blocked failed stopped'.split(' '),
+  bad: 'no dead evicted full refused dropped deny denied unreachable fenced blocked failed stopped stuck'.split(' '),
 }
 
 export function Badge({ state, count }: { state: string; count?: number }): VNode {

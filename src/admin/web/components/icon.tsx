@@ -5,6 +5,7 @@ const outlines: Readonly<Record<string, string>> = {
   '': 'M2 2v12h12M5 10l3-4 2 2 4-4',
   devices: 'M2 9h12v5H2zM5 11.5h.1M8 9V6.5M6 4.5a3 3 0 014 0M4 2.8a6 6 0 018 0',
   commands: 'M14 2L2 7l5 2 2 5zM7 9l7-7',
+  desired: 'M8 2a6 6 0 100 12A6 6 0 008 2m0 3.5a2.5 2.5 0 100 5 2.5 2.5 0 000-5',
   clients: 'M4 4h8v8H4zM6 1v3m4-3v3M6 12v3m4-3v3M1 6h3m-3 4h3m8-4h3m-3 4h3',
   topics: 'M2 2h5M4 2v11h4M4 7h4m2 0h4m-4 6h4',
   subscriptions: 'M2 3h12L9.5 8.5V13l-3-1.5v-3z',

@@ -8,6 +8,7 @@ import { Badge, Card, Code, Empty, Facts, Loaded } from '../components/display.t
 import { Field, type Values } from '../components/form.tsx'
 import { SendCommand } from '../components/send-command.tsx'
 import { type Column, Table } from '../components/table.tsx'
+import { DesiredValues } from '../desired/device-values.tsx'
 import { LastMessages } from '../devices/last-messages.tsx'
 import { filtersText, time, visible, words } from '../format.ts'
 import { useScope } from '../login.tsx'
@@ -70,6 +71,7 @@ function Details({ query: { id = '', user = '', tenant = '' } }: PageProps): VNo
           <BanNotice client={device.client ?? id} tenant={device.tenant} />
           {device.certificateFingerprint !== undefined && <RevokedNotice fingerprint={device.certificateFingerprint} />}
           <State device={device} />
+          <DesiredValues device={device} />
           <LastMessages device={device} />
           <DeviceCommands device={device} />
           <div class="columns">
