@@ -102,6 +102,7 @@ export default {
     'src/library/testing/index.ts',
     'src/base/platform/net/threads/thread-main.ts',
     'src/base/platform/passwords/password-worker.ts',
+    'src/node/payload-worker.ts',
   ],
   platform: 'node',
   external: Object.keys(dependencies).filter((name) => !alsoBundled.includes(name)),

@@ -19,6 +19,7 @@ import type { ConfiguredTenants } from '../clients/limits/tenants.ts'
 import type { MqttHandler, MqttParts } from './mqtt-handler.ts'
 import type { FormatRule } from '../payloads/formats/formats.ts'
 import type { SharedSettings } from '../routing/shared-strategy.ts'
+import type { JobWorker } from '../base/util/steps.ts'
 
 export interface BrokerCoreOptions {
   readonly host: Host
@@ -58,6 +59,8 @@ export interface BrokerCoreOptions {
   /** The queues and streams of the configuration. */
   readonly destinations?: Definitions | undefined
   readonly formats?: readonly FormatRule[] | undefined
+  /** Decodes and converts large payloads. Default: this thread does, and clients wait. */
+  readonly payloadWorker?: JobWorker | undefined
   /** For tracing and the faults of tests. Default: creates an `MqttHandler`. */
   readonly createMqttHandler?: ((parts: MqttParts) => MqttHandler) | undefined
   readonly version: string

@@ -207,7 +207,7 @@ export function createParts(
     access,
     limits,
     durabilityPolicy,
-    formats: new Formats(options.formats),
+    formats: new Formats(options.formats, options.payloadWorker),
     sessions,
     stored,
     delayed,

@@ -73,7 +73,10 @@ export interface StoredParts {
 export interface NodeHost<L extends Listeners>
   extends
     StoredParts,
-    Pick<BrokerCoreOptions, 'topics' | 'entryPages' | 'heapBytes' | 'connectionsRefused' | 'createMqttHandler'> {
+    Pick<
+      BrokerCoreOptions,
+      'topics' | 'entryPages' | 'heapBytes' | 'connectionsRefused' | 'createMqttHandler' | 'payloadWorker'
+    > {
   readonly hostOf: HostOf
   /** The data directory; undefined: there is none. */
   readonly data?: string | undefined

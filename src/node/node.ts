@@ -37,6 +37,7 @@ import { PendingConnections } from '../base/platform/net/pending-connections.ts'
 import { hashingThreads, PasswordPool } from '../base/platform/passwords/password-pool.ts'
 import { freeAfterRestore, heapBytes, maxSockets } from '../base/platform/process/process.ts'
 import type { StartStandIn } from './replication.ts'
+import { JobThread } from '../base/platform/process/job-thread.ts'
 
 export { ListenError, loadAdminRoutes }
 
@@ -101,6 +102,9 @@ function recordConfigPath({ data, file }: Config, log: Log): void {
     log.warn({ err }, "cannot save the configuration file's path; pass it to godwit backup create with --config")
   }
 }
+
+/** The same from `src` and from `dist`. */
+const payloadScript = new URL('../../dist/node/payload-worker.js', import.meta.url)
 
 function passwordPoolOf({ memory }: Config): PasswordPool {
   return new PasswordPool({ threads: hashingThreads(memory?.limitBytes) })
@@ -184,6 +188,7 @@ export class RunningNode {
       standIn: standIn && { ...standIn, end: this.#leave },
       hooks,
       heapBytes,
+      payloadWorker: new JobThread(payloadScript, host.log),
       createMqttHandler: telemetry?.createMqttHandler,
       observer: telemetry?.observe(observer) ?? observer,
       memoryGauge: config.memory && nodeMemory(),

@@ -5,7 +5,7 @@ import type { StoredSource } from './source/stored-source.ts'
 import type { Expression } from '../payloads/expressions/expression.ts'
 import type { Sink } from './sink.ts'
 import type { OutputState } from './states.ts'
-import type { Steps } from '../base/util/steps.ts'
+import type { WaitingSteps } from '../base/util/steps.ts'
 import type { Samples } from './proposal/samples.ts'
 import type { ProposedTypes } from './proposal/types.ts'
 import type { SetUpTable } from './postgres/table-setup.ts'
@@ -80,7 +80,7 @@ export interface OutputDefinition extends BufferDefinition {
   /** Only for a database. */
   readonly setUpTable?: SetUpTable
   /** Only for a database. @param nowMs Unix milliseconds */
-  readonly proposeTypes?: (samples: Samples, nowMs: number) => Steps<ProposedTypes>
+  readonly proposeTypes?: (samples: Samples, nowMs: number) => WaitingSteps<ProposedTypes>
   /** Removes what the target keeps for an output that is removed for good. @returns a warning if something stays */
   readonly release?: (state: Pick<OutputState, 'get'>, clock: Clock) => Promise<string | undefined>
   /** Imports the code of the kind. */

@@ -1,6 +1,5 @@
 import { compileExpression } from '../payloads/expressions/expression.ts'
 import { toJson } from '../payloads/expressions/json.ts'
-import { kept } from '../payloads/expressions/pausable.ts'
 import { payloadOf } from '../payloads/expressions/payload.ts'
 import { type OutputRecord, RecordError } from '../payloads/expressions/record.ts'
 import { publisherFactNames, type PublisherFacts } from '../base/message/origin.ts'
@@ -48,5 +47,5 @@ function encodedPayload(record: OutputRecord): { encoding: string; json: string;
   const bytes = record.message.payload()
   if (payload.text === undefined) return { encoding: 'base64', json: toJson(bytes), error }
   const hasBom = bytes[0] === 0xef && bytes[1] === 0xbb && bytes[2] === 0xbf
-  return { encoding: 'text', json: toJson(hasBom ? kept(() => `\uFEFF${payload.text}`) : payload.text), error }
+  return { encoding: 'text', json: toJson(hasBom ? `\uFEFF${payload.text}` : payload.text), error }
 }

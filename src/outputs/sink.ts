@@ -1,6 +1,7 @@
 import type { OffsetRange } from '../destinations/tables.ts'
 import type { OutputRecord } from '../payloads/expressions/record.ts'
 import type { NewField } from './new-fields.ts'
+import type { Steps, WaitingSteps } from '../base/util/steps.ts'
 
 // An output reads a stream in order, and gives the messages in batches to a sink. The sink knows one kind of target. Retries,
 // offsets, dead letters and statistics belong to the output.
@@ -123,7 +124,7 @@ export interface Batch {
    * @returns the rest of the work for this message, in short steps; nothing is added before they are done
    * @throws RecordError, also in those steps, and is unchanged then
    */
-  add(record: OutputRecord): Iterator<void> | void
+  add(record: OutputRecord): WaitingSteps<void> | void
   /** In place of `add`, for a message that has expired in the buffer. */
   expired?(record: OutputRecord): void
   /**
@@ -135,6 +136,8 @@ export interface Batch {
   test?(done: (result: SendResult) => void): void
   /** The rows or requests as text, without secrets. */
   preview(): string[]
+  /** The same, if it can take long. */
+  previewInSteps?(): Steps<string[]>
 }
 
 export interface Sink {

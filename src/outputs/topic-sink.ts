@@ -8,8 +8,7 @@ import {
 } from '../base/message/message-properties.ts'
 import { MqttError } from '../base/message/reason.ts'
 import { TenantTopicPrefix } from '../mqtt/tenant-topic-prefix.ts'
-import { type QoS, type Topic, TopicTable } from '../base/message/topic.ts'
-import { userPropertyOf } from '../base/message/user-properties.ts'
+import { type Topic, TopicTable } from '../base/message/topic.ts'
 import { samePublisher, shareUserOf } from '../base/message/origin.ts'
 import { withoutBrokerProperties } from '../broker/publish/admission/admission.ts'
 import { republishedBy } from '../broker/publish/admission/ingresses.ts'
@@ -17,25 +16,11 @@ import { sessionKey } from '../sessions/client-key.ts'
 import { whyFull, type Lsn } from '../store/port.ts'
 import type { Codec, Table } from '../store/tables/table.ts'
 import type { SinkContext } from './definition.ts'
-import { type ElementConversion, convert, type Splitter } from '../payloads/expressions/each.ts'
-import type { Expression } from '../payloads/expressions/expression.ts'
-import { toJson } from '../payloads/expressions/json.ts'
-import { encodeText } from '../payloads/expressions/pausable.ts'
+import { type ElementConversion, convert } from '../payloads/expressions/each.ts'
 import { type OutputRecord, RecordError } from '../payloads/expressions/record.ts'
 import type { Batch, OpenResult, Position, SendResult, Sink } from './sink.ts'
 import { originOf, type RetainedOrigin, withoutRetain } from './superseded.ts'
-
-export interface TopicSettings {
-  readonly name: string
-  readonly topic: Expression
-  /** The topic is a constant that names a queue or stream. No other may begin with "$". */
-  readonly isForDestination: boolean
-  readonly each: Splitter | undefined
-  /** Undefined: as published, or the element. */
-  readonly payload: Expression | undefined
-  readonly qos: QoS | undefined
-  readonly retain: boolean | undefined
-}
+import { type TopicContent, topicConverter, type TopicSettings } from './topic-content.ts'
 
 interface Republished extends Pick<OutputRecord, 'offset' | 'atMs'> {
   /** Elements of the message up to this one, if more follow. Otherwise 0. */
@@ -46,8 +31,6 @@ interface Republished extends Pick<OutputRecord, 'offset' | 'atMs'> {
   readonly origin: RetainedOrigin | undefined
 }
 
-/** Outputs that all read each other's topics would otherwise multiply a message without a useful limit. */
-const maxHops = 8
 /** Outputs that feed each other would otherwise refuse a user for ever. */
 const maxHoldMs = 600_000
 const batchBytes = 1024 * 1024
@@ -55,7 +38,6 @@ const batchBytes = 1024 * 1024
 const turnElements = 500
 /** In the `OutputState`: how much of an unfinished batch is published. The output may move before the rest follows. */
 const partKey = 'published'
-const trailName = Buffer.from(republishedBy)
 
 /** By output and stream: after a partition, an output reads two streams. */
 interface PublishedPosition extends Omit<Position, 'stream'> {
@@ -94,6 +76,7 @@ export class TopicSink implements Sink {
   readonly #settings: TopicSettings
   readonly #context: SinkContext
   readonly #topics: TopicTable
+  readonly #content: (record: OutputRecord) => TopicContent
   /** Changes with `close`. */
   #epoch = 0
   /** The log position of the last batch. The next batch waits for it, so that the disk sets the pace. */
@@ -103,6 +86,7 @@ export class TopicSink implements Sink {
   constructor(settings: TopicSettings, context: SinkContext) {
     this.#settings = settings
     this.#context = context
+    this.#content = topicConverter(settings)
     this.#topics = context.broker?.parts.topics ?? new TopicTable()
   }
 
@@ -122,21 +106,21 @@ export class TopicSink implements Sink {
   batch(): Batch {
     const entries: Republished[] = []
     let bytes = 0
-    const conversion: ElementConversion<Republished> = {
+    const conversion: ElementConversion<TopicContent, Republished> = {
       each: this.#settings.each,
-      part: (record) => {
-        const { offset, atMs, element } = record
-        const message = this.#compute(record)
+      content: this.#content,
+      part: (content, record, element) => {
+        const { offset, atMs } = record
+        const message = this.#compute(content, record)
         const { broker } = this.#context
         const origin = broker && message?.retain ? originOf(record, broker.parts.retained) : undefined
         return { offset, atMs, elements: (element?.index ?? 0) + 1, message, origin }
       },
-      sizeOf: ({ message }) => message?.bytes ?? 0,
       keep(parts) {
         parts.at(-1)!.elements = 0
         for (const part of parts) {
           entries.push(part)
-          bytes += this.sizeOf(part)
+          bytes += part.message?.bytes ?? 0
         }
       },
     }
@@ -175,18 +159,18 @@ export class TopicSink implements Sink {
   }
 
   /** Undefined: the message is in a loop. @throws RecordError */
-  #compute(record: OutputRecord): Message | undefined {
-    const { message } = record
-    const { name, qos = message.qos, retain = message.retain } = this.#settings
-    const trail = userPropertyOf(message.properties, trailName)?.split(',') ?? []
-    if (trail.includes(name) || trail.length >= maxHops) return undefined
+  #compute(
+    { topic: topicName, payload: computed, trail }: TopicContent,
+    { message }: OutputRecord,
+  ): Message | undefined {
+    if (topicName === undefined) return undefined
+    const { name, qos = message.qos, retain = message.retain, payload: expression } = this.#settings
+    if (computed && computed.length > (this.#context.broker?.parts.limits.packetBytes ?? Infinity))
+      throw new RecordError(`${expression?.source ?? 'item'}: the payload is larger than limits.packetBytes`)
     try {
-      const topic = this.#topics.named(this.#topicOf(record))
-      // The deletion of a retained message has no fields to compute a payload from.
-      const deletes = retain && message.retain && message.payloadLength === 0
-      const computed = deletes ? undefined : this.#payloadOf(record)
+      const topic = this.#topics.named(topicName)
       const payload = Buffer.from(computed ?? message.payload())
-      const properties = propertiesOf(message, [...trail, name].join(), computed !== undefined)
+      const properties = propertiesOf(message, trail, computed !== undefined)
       const publisher = retain ? tenantPublisher(topic, this.#context.broker) : undefined
       const copy = new Message(
         topic,
@@ -209,32 +193,6 @@ export class TopicSink implements Sink {
         ? new RecordError(`it cannot be published: ${error.message.slice(0, 200)}`)
         : error
     }
-  }
-
-  /** A message of a tenant stays in that tenant. */
-  #topicOf(record: OutputRecord): string {
-    const { topic, isForDestination } = this.#settings
-    const name = topic.evaluate(record)
-    if (name === undefined) throw new RecordError(`${topic.source}: a field is missing`)
-    if (typeof name !== 'string' || name === '')
-      throw new RecordError(`${topic.source}: a topic must be a non-empty string`)
-    if (name.startsWith('$') && !isForDestination)
-      throw new RecordError(`${topic.source}: a computed topic cannot begin with "$"`)
-    const whole = record.message.topic.tenantPrefix + name
-    if (Buffer.byteLength(whole) > 0xffff) throw new RecordError(`${topic.source}: the topic is too long`)
-    return whole
-  }
-
-  #payloadOf(record: OutputRecord): Uint8Array | undefined {
-    const { payload } = this.#settings
-    if (payload === undefined && record.element === undefined) return undefined
-    const source = payload?.source ?? 'item'
-    const value = payload ? payload.evaluate(record) : record.element!.item
-    if (value === undefined) throw new RecordError(`${source}: a field is missing`)
-    const bytes = value instanceof Uint8Array ? value : encodeText(typeof value === 'string' ? value : toJson(value))
-    const limit = this.#context.broker?.parts.limits.packetBytes ?? Infinity
-    if (bytes.length > limit) throw new RecordError(`${source}: the payload is larger than limits.packetBytes`)
-    return bytes
   }
 
   #publishAll(

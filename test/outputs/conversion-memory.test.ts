@@ -8,7 +8,7 @@ import { World } from './reader-kit.ts'
 /** Each reader has two messages. @returns `<` and `>` with the number of the reader, for the start and end of each conversion */
 function conversions(payloadSizes: readonly number[], stopsFirst = false): string {
   const { clock, random } = new World(1)
-  const [tasks, memory] = [new Tasks(clock), new ConversionMemory(2 ** 25)]
+  const [tasks, memory] = [new Tasks(clock), new ConversionMemory(2 ** 21)]
   const events: string[] = []
   const worlds = payloadSizes.map((payloadLength, number) => {
     const world = Object.assign(new World(1), { clock, later: (run: () => void) => tasks.create(run)() })
@@ -33,14 +33,14 @@ function conversions(payloadSizes: readonly number[], stopsFirst = false): strin
   return events.join(' ')
 }
 
-test('readers convert large messages one at a time, in rotation', () => {
-  expect(conversions([1e6, 1e6])).toBe('<0 0> <1 1> <0 0> <1 1>')
+test('readers whose payloads do not fit together convert them in rotation', () => {
+  expect(conversions([8000, 8000])).toBe('<0 0> <1 1> <0 0> <1 1>')
 })
 
-test('a small message does not wait for large ones', () => {
-  expect(conversions([1e6, 1e6, 100])).toMatch(/^<0 <2 0>/)
+test('a payload that the worker decodes takes no room', () => {
+  expect(conversions([1e6, 8000])).toMatch(/^<0 <1 /)
 })
 
 test('a reader that stops gives up its place', () => {
-  expect(conversions([1e6, 1e6], true)).toBe('<0 <1 1> <1 1>')
+  expect(conversions([8000, 8000], true)).toBe('<0 <1 1> <1 1>')
 })

@@ -4,7 +4,7 @@ import type { Log } from '../../src/base/host.ts'
 import { DecodedPayload } from '../../src/payloads/expressions/decoded-payload.ts'
 import { Draft } from '../../src/outputs/reader/draft.ts'
 import { compileExpression } from '../../src/payloads/expressions/expression.ts'
-import { JsonReader } from '../../src/payloads/expressions/json-reader.ts'
+import { exactValue } from '../../src/payloads/expressions/parse-json.ts'
 import { payloadOf } from '../../src/payloads/expressions/payload.ts'
 import { shapeOf } from '../../src/outputs/postgres/values.ts'
 import type { Batch } from '../../src/outputs/sink.ts'
@@ -70,8 +70,7 @@ test.each([
   const draft = new Draft({} as Batch, { stream: 's', generation: 0, offset: 0, atMs: 0 }, context)
   const record = recordOf(json)
   // No payload of 4 MiB needs a third of this heap.
-  if (limit === 'memory')
-    vi.spyOn(payloadOf(record), 'value').mockImplementation(() => void new JsonReader(json, 'value', 100, 1).read())
+  if (limit === 'memory') vi.spyOn(payloadOf(record), 'value').mockImplementation(() => exactValue(json, 100, 1))
   for (const one of [record, recordOf('online', { offset: 2 })]) {
     draft.add(one, false, 0)
     while (draft.continue());
@@ -91,6 +90,6 @@ test.each([
   const expression = compileExpression(source)
   const record = recordOf('')
   Object.assign(record.message, { retain })
-  const part = () => expression.evaluate(record)
-  expect(() => convert(record, { each: undefined, skipsDeletions, part, sizeOf: () => 0, keep() {} })).toThrow(why)
+  const content = () => ({ value: expression.evaluate(record), bytes: 0 })
+  expect(() => convert(record, { each: undefined, skipsDeletions, content, part() {}, keep() {} })).toThrow(why)
 })

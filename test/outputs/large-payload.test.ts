@@ -1,211 +1,286 @@
-import * as fc from 'fast-check'
+// @run slow
+import { join } from 'node:path'
+import { pathToFileURL } from 'node:url'
+import { encode } from 'cborg'
 import { expect, test } from 'vitest'
-import { compilePattern } from '../../src/payloads/expressions/cel/library.ts'
-import { longMatch } from '../../src/payloads/expressions/cel/long-match.ts'
+import { silentLog } from '../../src/admin/api/log-level.ts'
+import { Preview } from '../../src/admin/outputs/preview.ts'
+import { AnswerDecoder } from '../../src/admin/topics/decoded.ts'
+import type { Host } from '../../src/base/host.ts'
+import { JobThread } from '../../src/base/platform/process/job-thread.ts'
+import { finish, inSlices, type JobWorker, type WaitingSteps } from '../../src/base/util/steps.ts'
+import { seenValue } from '../../src/clients/monitoring/topic-values.ts'
+import { arrayLiteral } from '../../src/outputs/postgres/array-literal.ts'
+import { FieldWatcher } from '../../src/outputs/postgres/field-watcher.ts'
+import { rowConverter } from '../../src/outputs/postgres/row-content.ts'
+import { copyLine, CopyRows } from '../../src/outputs/postgres/rows.ts'
+import { proposeOutput } from '../../src/outputs/proposal/output.ts'
+import { proposeSource } from '../../src/outputs/proposal/topic.ts'
+import { proposeTypes } from '../../src/outputs/proposal/types.ts'
 import { Draft, type DraftContext } from '../../src/outputs/reader/draft.ts'
-import { convert } from '../../src/payloads/expressions/each.ts'
-import { compileExpression } from '../../src/payloads/expressions/expression.ts'
-import { pointOf } from '../../src/outputs/http/points.ts'
-import { toJson } from '../../src/payloads/expressions/json.ts'
-import { inSteps, inTurns, mapText } from '../../src/payloads/expressions/pausable.ts'
-import { CopyRows, copyLine } from '../../src/outputs/postgres/rows.ts'
-import { type ColumnType, defaultShape, shapeOf } from '../../src/outputs/postgres/values.ts'
-import { type OutputRecord, RecordError } from '../../src/payloads/expressions/record.ts'
 import type { Batch } from '../../src/outputs/sink.ts'
+import { DecodedPayload } from '../../src/payloads/expressions/decoded-payload.ts'
+import { convert, elementsOf } from '../../src/payloads/expressions/each.ts'
+import { compileExpression } from '../../src/payloads/expressions/expression.ts'
+import { toJson } from '../../src/payloads/expressions/json.ts'
+import { Payload } from '../../src/payloads/expressions/payload.ts'
+import type { OutputRecord } from '../../src/payloads/expressions/record.ts'
+import {
+  cborFormat,
+  Formats,
+  type PayloadFormat,
+  protobufFormat,
+  sparkplugFormat,
+} from '../../src/payloads/formats/formats.ts'
+import { ProtobufSchema } from '../../src/payloads/formats/protobuf/schema.ts'
+import { load } from '../node/config/given.ts'
+import { birth } from '../payloads/formats/sparkplug-payloads.ts'
+import { outputGiven } from '../support/http-outputs.ts'
+import { root } from '../support/program.ts'
 import { recordOf } from './payload-record.ts'
 
-const count = 8000
+const clock = { now: () => 0, wall: () => 0, endOfTurn: setImmediate }
+const log = { ...silentLog, warn: (fields: object) => expect.fail(String((fields as { err: Error }).err.stack)) }
+const thread = new JobThread(pathToFileURL(join(root, 'dist/node/payload-worker.js')), log)
+let jobs = 0
+const worker: JobWorker = { run: (request) => (jobs++, thread.run(request)) }
+
+const count = 3000
 const numbers = Array.from({ length: count }, (_, at) => at)
-const large = JSON.stringify({
+const value = {
   list: numbers,
-  copy: numbers,
-  map: Object.fromEntries(numbers.map((at) => [`k${at}`, null])),
-  nested: [[{ list: numbers }], []],
-  text: 'a"😀\\\n,'.repeat(count),
-  one: 1,
-})
-const small = recordOf('{"list":[1]}')
+  rows: [{ v: 1 }, { v: 2.5, unit: 'K' }],
+  temp: 1,
+  at: '2030-07-01 12:00',
+  text: 'a"😀\\\n,',
+}
+const json = JSON.stringify(value)
 
-function outcomeOf(run: () => unknown): unknown {
-  try {
-    return run()
-  } catch (error) {
-    if (error instanceof RecordError) return error.message
-    throw error
-  }
+function recordWith(payload: string | Uint8Array, jobWorker?: JobWorker, format?: PayloadFormat): OutputRecord {
+  return { ...recordOf(payload), worker: jobWorker, decoded: format && new DecodedPayload(format) }
 }
 
-/** The result must not depend on the pauses, in which other messages are converted. @returns their number */
-function pausesOf(convert: (record: OutputRecord) => unknown, text = large): number {
-  const record = recordOf(text)
-  const steps = inTurns(() => convert(record))
-  let pauses = 0
-  const outcome = outcomeOf(() => {
-    for (let step = steps.next(); ; step = steps.next(), pauses++) {
-      if (step.done) return step.value
-      outcomeOf(() => convert(small))
-    }
+/** The result, which must be the same with and without the worker. */
+async function inBoth<T>(run: (jobWorker: JobWorker | undefined) => Promise<T>): Promise<T> {
+  const before = jobs
+  const result = await run(worker)
+  expect(jobs).toBeGreaterThan(before)
+  expect(result).toEqual(await run(undefined))
+  return result
+}
+
+function previewOf(settings: object, payload: string | Uint8Array, format?: PayloadFormat) {
+  return inBoth(async (jobWorker) => {
+    const output = load(outputGiven(settings)).outputs![0]!
+    const sink = (await output.loadSink())({ host: { clock } as unknown as Host, broker: undefined })
+    const preview = new Preview(output, sink, clock)
+    const outcome = await preview.add(recordWith(payload, jobWorker, format))
+    return { ...outcome, text: (await preview.read()).preview.join('\n') }
   })
-  expect(JSON.stringify(outcome)).toBe(JSON.stringify(outcomeOf(() => convert(recordOf(text)))))
-  return pauses
 }
 
-test.for([
-  `[${numbers.join()}, nan, ${numbers.join()}, ${'1234567890123456789,'.repeat(count)} 0]`,
-  `{${numbers.map((at) => `"a${at}":{},"b${at}":[]`).join()}}`,
-  `[${'"\\u00b0",'.repeat(4 * count)}`,
-])('parsing pauses %#', (text) => {
-  const size = compileExpression('string(size(payload))')
-  expect(pausesOf((record) => size.evaluate(record), text)).toBeGreaterThan(3)
-  expect(pausesOf((record) => defaultShape.row(record, []), text)).toBeGreaterThan(3)
+const postgres = 'postgres://u@127.0.0.1/iot'
+const influxdb = 'influxdb://127.0.0.1/iot'
+const webhook = 'http://127.0.0.1/hook'
+const topic = { to: 'topic', topic: "'out'" }
+
+test.for<[settings: object, shown: string, payload?: string]>([
+  [{ to: postgres }, '2998,2999'],
+  [{ to: postgres, each: 'payload.rows' }, '"key":"1"'],
+  [{ to: postgres, timezone: 'Europe/Berlin', columns: { t: 'timestamp(payload.at)' } }, '2030-07-01T10:00:00'],
+  [{ to: influxdb, fields: { v: 'payload.temp' }, integers: ['v'] }, 'v=1i'],
+  [{ to: influxdb, lines: 'text' }, 'm v=2999', numbers.map((at) => `m v=${at} ${at}`).join('\n')],
+  [{ to: webhook }, '"client":"c1","user":"ann"'],
+  [
+    { to: webhook, body: 'payload.n' },
+    '18446744073709551615',
+    `{"n":18446744073709551615,"a":[${numbers.join()},nan]}`,
+  ],
+  [{ to: webhook, each: 'payload.rows', batch: 10, body: 'item.v' }, '{"id":"id-1","body":2.5}'],
+  [{ to: 'kafka://127.0.0.1/t', key: 'payload.text', value: 'payload.rows' }, 'godwit-id: id'],
+  [{ ...topic, each: 'payload.list', payload: 'item + 1' }, '3000'],
+  [{ ...topic, when: "text.matches('^[^!]*$')", payload: 'raw.json().rows' }, '"unit":"K"'],
+])('the worker converts for %j', async ([settings, shown, payload = json]) => {
+  const { result, text } = await previewOf(settings, payload)
+  expect([result, text]).toEqual(['sent', expect.stringContaining(shown)])
 })
 
-test.for([
-  'payload',
-  "[duration('1s'), payload.map, {'u': 1u}]",
-  'payload.list.filter(x, x % 2 == 0).map(x, [x, 1u]) + payload.list.map(x, -x)',
-  'payload.nested.map(a, a.map(b, b.list.map(x, x + 1))) + [payload.one]',
-  "payload.list.all(x, x >= 0) && (payload.list.exists(x, x > 7990 && x.y) || payload.map.exists_one(k, k == 'k7'))",
-  'cel.bind(l, payload.list.map(x, x * 2), [l == payload.copy, payload.list == payload.copy, 7999 in l, math.least(l)])',
-  "payload.text.split(',').join('-').replace('😀', '').reverse().upperAscii() + strings.quote(payload.text)",
-  'raw.json().list',
-  "[text.matches('^[^!]*$'), payload.text.matches('^[^!]*!'), payload.text.matches(r'\\n,$')]",
-  'payload.list.map(x, x < 7999 ? x : x / payload.text)',
-])('%s pauses', (source) => {
-  const expression = compileExpression(source)
-  // Parsed here, so that the pauses are those of the expression.
-  compileExpression('payload').evaluate(recordOf(large))
-  expect(pausesOf((record) => toJson(expression.evaluate(record) ?? null))).toBeGreaterThan(2)
-})
-
-test('pauses do not change the count of steps', () => {
-  const text = JSON.stringify(numbers.slice(0, 2000))
-  const within = (width: number): boolean => {
-    const expression = compileExpression(`[1, 2].all(a, payload.all(x, [${'x,'.repeat(width)}x].size() > 0))`)
-    pausesOf((record) => expression.evaluate(record), text)
-    return outcomeOf(() => expression.evaluate(recordOf(text))) === true
-  }
-  expect([37, 38].map(within)).toEqual([true, false])
-})
-
-test('rows pause', { tags: ['slow'] }, () => {
-  const columns: [string, ColumnType['kind'], boolean][] = [
-    ['payload', 'jsonb', false],
-    ['payload.text', 'text', false],
-    ['payload.nested', 'json', true],
-    ['[payload.text]', 'text', true],
-    ['payload.list', 'time', true],
-    ['payload.none', 'other', false],
-  ]
-  const shape = shapeOf(new Map(columns.map(([source]) => [source, compileExpression(source)])))
-  const types = columns.map(([, kind, isArray]) => ({ kind, isArray }))
-  expect(pausesOf((record) => copyLine(shape.row(record, types)))).toBeGreaterThan(20)
-})
-
-test('points pause', { tags: ['slow'] }, () => {
-  const text = compileExpression('payload.text')
-  const settings = {
-    measurement: compileExpression("'m'"),
-    integers: new Set<string>(),
-    timestamp: undefined,
-    precision: undefined,
-  }
-  const fields = new Map([
-    ['one', compileExpression('payload.one')],
-    ['map', compileExpression('payload.map')],
-    ['text', text],
+test.for<[settings: object, outcome: object, payload?: string]>([
+  [
+    { ...topic, when: 'payload.temp > 1' },
+    { result: 'skipped', why: 'when: payload.temp > 1 is not true' },
+  ],
+  [{ ...topic, when: 'payload.tmep > 1' }, { missingFields: [{ path: 'payload.tmep', suggestion: 'payload.temp' }] }],
+  [{ ...topic, when: 'payload.temp > 1' }, { result: 'skipped' }, 'x'.repeat(9000)],
+  [{ ...topic, when: 'payload.temp > 1' }, { result: 'dead-letter', why: /100 levels/ }, '['.repeat(9000)],
+  [{ ...topic, when: 'payload.temp > 1' }, { result: 'dead-letter', why: /4 MiB/ }, `[${' '.repeat(2 ** 22)}]`],
+  [{ ...topic, each: 'payload.none' }, { result: 'skipped' }],
+  [
+    { ...topic, each: 'payload.rows', payload: 'item.unit' },
+    { result: 'dead-letter', why: /^element 0: item.unit/ },
+  ],
+  [
+    { to: 'topic', each: 'payload.rows', topic: "'a/' + '#'" },
+    { result: 'dead-letter', why: /^element 0: it cannot be/ },
+  ],
+  [
+    { ...topic, each: 'payload.list', payload: 'raw' },
+    { result: 'dead-letter', why: /more than 16 MiB/ },
+  ],
+  [
+    { ...topic, payload: 'payload.list.map(x, payload.list)' },
+    { result: 'dead-letter', why: /more than \d+ steps/ },
+  ],
+])('the worker reports the outcome of %j', async ([settings, outcome, payload = json]) => {
+  const expected = Object.entries(outcome).map(([name, one]): unknown[] => [
+    name,
+    one instanceof RegExp ? expect.stringMatching(one) : one,
   ])
-  expect(pausesOf((record) => pointOf(record, { ...settings, fields, tags: undefined }))).toBeGreaterThan(3)
-  const payload = JSON.stringify({ a: 1, none: numbers.map(() => [null]), text: '"'.repeat(5 * count), b: 2 })
-  expect(
-    pausesOf((record) => pointOf(record, { ...settings, fields: undefined, tags: undefined }), payload),
-  ).toBeGreaterThan(3)
+  expect(await previewOf(settings, payload)).toMatchObject(Object.fromEntries(expected) as object)
 })
 
-test('a turn has more than one step, also if the way back to the pause is expensive', () => {
-  const expression = compileExpression('[payload.map]')
-  expect(pausesOf((record) => expression.evaluate(record))).toBeLessThan(100)
+const files: Record<string, string> = {
+  'a/m.proto': 'syntax = "proto3"; import "r.proto"; message M { repeated R r = 1; }',
+  'a/../r.proto': 'syntax = "proto3"; message R { int32 v = 1; }',
+}
+const schema = new ProtobufSchema('a/m.proto', (path) => files[path] ?? expect.fail('no such file'))
+
+test.for<[string, PayloadFormat, Uint8Array, string]>([
+  ['CBOR', cborFormat(), encode(value), '"unit":"K"'],
+  ['Protobuf', protobufFormat(schema, 'M'), Buffer.from('0a020807'.repeat(count), 'hex'), '{"v":7}'],
+  ['Sparkplug', sparkplugFormat, birth(0, ...numbers.map((at) => `m${at}`)), '"name":"m2999"'],
+])('the worker decodes %s', async ([, format, payload, shown]) => {
+  expect((await previewOf({ to: webhook, when: 'size(payload) > 0' }, payload, format)).text).toContain(shown)
+  expect((await previewOf({ to: webhook }, payload.subarray(0, -1), format)).why).toContain('cannot decode')
+  const seen = seenValue(recordOf(payload).message, 0, Infinity)
+  const { decoded } = await inBoth((jobWorker) =>
+    inSlices(new AnswerDecoder(new Formats([{ filter: 't', format }], jobWorker)).fields('t', seen), clock),
+  )
+  expect(decoded).toContain(shown)
+})
+
+test('the worker finds the new fields of a table', async () => {
+  const columns = new Map([['v', compileExpression('item.v')]])
+  const each = elementsOf(compileExpression('payload.rows'))
+  const fields = await inBoth(async (jobWorker) => {
+    const watcher = new FieldWatcher(columns, each.source, clock)
+    const record = recordWith(json, jobWorker)
+    watcher.observe(record, 't')
+    const content = rowConverter(columns, each.source, undefined, false)
+    await inSlices(convert(record, { each, content, part() {}, keep() {} })!, clock)
+    return watcher.list().map(({ field, type }) => `${field} ${type}`)
+  })
+  expect(fields).toEqual([
+    'payload.list jsonb',
+    'payload.temp numeric',
+    'payload.at text',
+    'payload.text text',
+    'item.unit text',
+  ])
+})
+
+test('the worker reads the samples of a proposal', async () => {
+  const propose = <T>(steps: (samples: { records: OutputRecord[]; format: undefined }) => WaitingSteps<T>) =>
+    inBoth((jobWorker) => inSlices(steps({ records: [recordWith(json, jobWorker)], format: undefined }), clock))
+  const { fields } = await propose((samples) => proposeOutput(proposeSource('t', false), samples, [], 0))
+  expect(fields.map(({ type }) => type)).toEqual(['jsonb', 'jsonb', 'numeric', 'text', 'text'])
+  const [columns, each] = [new Map([['v', compileExpression('item.v')]]), elementsOf(compileExpression('payload.rows'))]
+  expect(await propose((samples) => proposeTypes(columns, each, samples, 0))).toEqual(
+    new Map([['v', 'double precision']]),
+  )
+})
+
+test('concurrent jobs get their own results', async () => {
+  const preview = (at: number) => previewOf({ to: webhook, body: `payload.list[${at}]` }, json)
+  const texts = await Promise.all([1, 2, 3, 4].map(preview))
+  expect(texts.map(({ text }) => text.at(-1))).toEqual(['1', '2', '3', '4'])
+})
+
+test('a thread that cannot start leaves the work to the main thread, with a warning', async () => {
+  const warnings: string[] = []
+  const broken = new JobThread(new URL('file:///missing.js'), {
+    ...silentLog,
+    warn: (_, text) => void warnings.push(text),
+  })
+  const kept: unknown[] = []
+  const conversion = {
+    each: undefined,
+    content: rowConverter(undefined, undefined, undefined, false),
+    part: (row: object) => row,
+    keep: (parts: unknown[]) => void kept.push(...parts),
+  }
+  await inSlices(convert(recordWith(json, broken), conversion)!, clock)
+  expect([kept.length, warnings]).toEqual([1, [expect.stringContaining('a worker thread has failed')]])
+})
+
+test('a draft waits for the worker, and rejects a message that fills its heap', async () => {
+  const full: JobWorker = {
+    *run() {
+      yield Promise.resolve()
+      throw new Error('it needs more memory')
+    },
+  }
+  const context = { when: compileExpression('payload.temp > 0') } as DraftContext
+  const draft = new Draft({} as Batch, { stream: '', generation: 0, offset: 0, atMs: 0 }, context)
+  draft.add(recordWith(json, full), false, 0)
+  expect([draft.continue(), draft.awaited]).toEqual([true, expect.any(Promise)])
+  await draft.awaited
+  while (draft.continue());
+  expect(draft).toMatchObject({ awaited: undefined, skipped: 0, rejections: [{ why: 'it needs more memory' }] })
+})
+
+test('the limit of steps is exact', () => {
+  const record = recordOf(JSON.stringify(numbers.slice(0, 2000)))
+  const evaluate = (width: number): unknown =>
+    compileExpression(`[1, 2].all(a, payload.all(x, [${'x,'.repeat(width)}x].size() > 0))`).evaluate(record)
+  expect(evaluate(37)).toBe(true)
+  expect(() => evaluate(38)).toThrow('steps')
 })
 
 test('an object with many keys is like any other', () => {
-  const text = `{"__proto__":1,${numbers.map((at) => `"k${at % 5000}":${at}`).join()},"get":[2]}`
+  const text = `{"__proto__":1,${numbers.map((at) => `"k${at % 2500}":${at}`).join()},"get":[2]}`
   const expression = compileExpression(
     "[payload, size(payload), payload.k1, payload.get, has(payload.size), 'k2' in payload]",
   )
   expect(toJson(expression.evaluate(recordOf(text))!)).toBe(
-    JSON.stringify([JSON.parse(text), 5002, 5001, [2], false, true]),
+    JSON.stringify([JSON.parse(text), 2502, 2501, [2], false, true]),
   )
 })
 
-test('a match in steps agrees with the library', async () => {
-  const atoms = [
-    'a',
-    'b',
-    '😀',
-    '.',
-    '(?s:.)',
-    '[^a]',
-    '\\w',
-    '(?i:K)',
-    '(a|b+)',
-    '(|a)',
-    '^',
-    '$',
-    '(?m:^)',
-    '(?m:$)',
-    '\\b',
-    '\\B',
-  ]
-  const part = fc.tuple(fc.constantFrom(...atoms), fc.constantFrom('', '', '*', '?', '{2}', '|'))
-  const text = fc.string({ unit: fc.constantFrom(...'ab😀 \nk_'), maxLength: 6 })
-  await fc.assert(
-    fc.property(fc.array(part, { maxLength: 4 }), fc.array(text, { minLength: 5 }), (parts, texts) => {
-      const pattern = compilePattern(parts.flat().join(''))
-      for (const one of texts)
-        expect(
-          inSteps(() => longMatch(pattern, one)),
-          one,
-        ).toBe(pattern.test(one))
-    }),
-    { numRuns: 300 },
-  )
-})
+// Each unit has an odd number of bytes, so that the ends of steps fall on different places in it.
+const text = '°€😀ab'.repeat(20_000)
 
 test.for([
-  ['payload.list.all(x, x >= 0)', { count: 1, skipped: 0, undecided: 0 }],
-  ['payload.list.exists(x, x < 0)', { count: 0, skipped: 1, undecided: 0 }],
-  ['payload.list.map(x, x * x + x * x)[0] > payload.text', { count: 0, skipped: 0, rejections: [{}] }],
-] as const)('a draft evaluates %s in steps', ([source, counts]) => {
-  const parts: string[] = []
-  const copy = compileExpression('payload.copy')
-  const conversion = {
-    each: undefined,
-    part: (record: OutputRecord) => toJson(copy.evaluate(record)!),
-    sizeOf: () => 0,
-    keep: (added: string[]) => void parts.push(...added),
-  }
-  const batch = { add: (record: OutputRecord) => convert(record, conversion) } as Batch
-  const context = { when: compileExpression(source) } as DraftContext
-  const draft = new Draft(batch, { stream: '', generation: 0, offset: 0, atMs: 0 }, context)
-  draft.add(recordOf(large), false, 0)
-  let steps = 0
-  while (draft.continue()) steps++
-  expect(steps).toBeGreaterThan(1)
-  expect(draft).toMatchObject(counts)
-  expect(parts).toEqual(counts.count === 0 ? [] : [JSON.stringify(numbers)])
+  ['UTF-8', Buffer.from(text), text],
+  ['UTF-8 with a mark and zeros', Buffer.from(`\uFEFF${text}\0\0`), text],
+  ['zeros', Buffer.from(`on${'\0'.repeat(250_000)}`), 'on'],
+] as const)('a long text is decoded: %s', ([, bytes, expected]) =>
+  expect(new Payload(bytes).plainText === expected).toBe(true),
+)
+
+test('a long text in Latin-1 keeps its sequences of UTF-8', () => {
+  const payload = new Payload(Buffer.concat([Buffer.from('["\xb0', 'latin1'), Buffer.from(`${text}"]`)]))
+  expect(payload.text).toBeUndefined()
+  expect(JSON.stringify(payload.value()) === `["°${text}"]`).toBe(true)
 })
 
-test('a piece of a text has whole characters', () => {
-  const text = `a${'😀'.repeat(20_000)}`
-  expect(mapText(text, (piece) => Buffer.from(piece).toString())).toBe(text)
-})
-
-test('the cells of rows are read back', () => {
+test('the cells of rows are read back in steps', () => {
   const cells = [
     ['\\N', null, '', 'a\\\t\r\né'],
     [null, 'N', '\\', ''],
+    [`${text}\t\\`.repeat(4), '\n\\N'.repeat(20_000)],
+    ...Array<null[]>(9000).fill([null, null]),
   ]
   const rows = new CopyRows()
   for (const row of cells) rows.add(copyLine(row))
-  expect(rows.cells()).toEqual(cells)
+  const expected = JSON.stringify(cells)
+  expect([...rows.cells()].length).toBeGreaterThan(2)
+  expect(JSON.stringify(finish(rows.cells())) === expected).toBe(true)
+  expect(JSON.stringify([...rows.groups()].flatMap(finish)) === expected).toBe(true)
+})
+
+test('an array literal is written in steps', () => {
+  const rows = [[`"${text}\\`, null]]
+  expect([...arrayLiteral(rows)].length).toBeGreaterThan(2)
+  expect(finish(arrayLiteral(rows)).toString() === `{{"\\"${text}\\\\",NULL}}`).toBe(true)
 })

@@ -1,7 +1,7 @@
 import type { Clock } from '../../base/host.ts'
 import { type Topic, topicMatches } from '../../base/message/topic.ts'
 import { timeText } from '../../base/platform/host.ts'
-import { serial, Slices, type Steps } from '../../base/util/steps.ts'
+import { serial, Slices, type WaitingSteps } from '../../base/util/steps.ts'
 import { topicPrefixOf } from '../../destinations/address.ts'
 import type { ClientDefinition } from '../../destinations/definition.ts'
 import type { Destination } from '../../destinations/destination.ts'
@@ -90,10 +90,11 @@ export class LogSearch {
     return this.#inOrder(() => slices.next())
   }
 
-  async #finish(steps: Steps<boolean>, slices: Slices): Promise<boolean> {
+  async #finish(steps: WaitingSteps<boolean>, slices: Slices): Promise<boolean> {
     for (;;) {
       const { done, value } = steps.next()
       if (done) return value
+      if (value) await value
       if (slices.isOver()) await this.#nextSlice(slices)
     }
   }

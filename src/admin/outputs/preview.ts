@@ -6,18 +6,17 @@ import { TenantTopicPrefix } from '../../mqtt/tenant-topic-prefix.ts'
 import { type Topic, topicMatches, TopicTable } from '../../base/message/topic.ts'
 import { noOrigin, publisherFactsIn, sparkplugPart } from '../../base/message/origin.ts'
 import type { ConfiguredOutput } from '../../outputs/control.ts'
-import { judge } from '../../outputs/reader/draft.ts'
-import { whyNoValue } from '../../payloads/expressions/expression.ts'
+import { judgeInSteps, whyUnmet } from '../../outputs/reader/draft.ts'
 import { FieldCounts } from '../../payloads/expressions/fields.ts'
-import { acrossTurns, mapList } from '../../payloads/expressions/pausable.ts'
 import { NothingToSend, type OutputRecord } from '../../payloads/expressions/record.ts'
 import type { Batch, Sink } from '../../outputs/sink.ts'
 import type { Limits } from '../../clients/limits/limits.ts'
-import { inSlices, type SliceClock } from '../../base/util/steps.ts'
+import { inSlices, type SliceClock, type WaitingSteps } from '../../base/util/steps.ts'
 import { payloadOf, propertiesOf } from '../messages/messages.ts'
 import { parseField } from '../http/problem.ts'
 import { decodedPayload } from '../../payloads/expressions/decoded-payload.ts'
 import type { Formats } from '../../payloads/formats/formats.ts'
+import { resultOf } from '../../payloads/expressions/jobs.ts'
 
 // What an output would do with messages. A preview needs no broker, so `godwit outputs test` also makes one from a configuration file.
 
@@ -37,7 +36,14 @@ export function sampleRecord(
   const payload = payloadOf(sample)
   const message = new Message(named, qos, retain, payload, 0, payload.length, propertiesOf(sample, limits))
   message.origin = { ...noOrigin, ...publisherFactsIn(sample), sparkplug: sparkplugPart(sample.birthNote) }
-  return { message, offset: 0, atMs, decoded: decodedPayload(formats, message), id: () => 'sample' }
+  return {
+    message,
+    offset: 0,
+    atMs,
+    decoded: decodedPayload(formats, message),
+    worker: formats?.worker,
+    id: () => 'sample',
+  }
 }
 
 /** What a named stream stores. Undefined: its definition is not known. */
@@ -52,12 +58,12 @@ export function whyNoMatch(filters: readonly string[], topic: Topic): string | u
 }
 
 /** Undefined: the message meets the condition of the output. */
-function unmetOutcome({ when }: ConfiguredOutput, record: OutputRecord): PreviewOutcome | undefined {
-  const verdict = judge(when, record)
-  if (when === undefined || verdict === 'met') return undefined
+function* unmetOutcome({ when }: ConfiguredOutput, record: OutputRecord): WaitingSteps<PreviewOutcome | undefined> {
+  if (when === undefined) return undefined
+  const verdict = yield* judgeInSteps(when, record)
+  if (verdict === 'met') return undefined
   if (verdict !== 'unmet') return { result: verdict.isSkipped ? 'skipped' : 'dead-letter', why: `when: ${verdict.why}` }
-  const isMissing = when.evaluate(record) === undefined
-  return { result: 'skipped', why: `when: ${isMissing ? whyNoValue(when, record) : `${when.source} is not true`}` }
+  return { result: 'skipped', why: `when: ${yield* resultOf(whyUnmet, record, when)}` }
 }
 
 /** Puts messages into batches as the output does, and sends none. */
@@ -93,7 +99,9 @@ export class Preview {
   }
 
   async read(): Promise<OutputPreview> {
-    const texts = await acrossTurns(this.#clock, () => mapList(this.#batches, (batch) => batch.preview()))
+    const texts: string[][] = []
+    for (const batch of this.#batches)
+      texts.push(batch.previewInSteps ? await inSlices(batch.previewInSteps(), this.#clock) : batch.preview())
     return { messages: this.#messages, preview: texts.flat() }
   }
 
@@ -109,7 +117,7 @@ export class Preview {
   }
 
   async #convert(record: OutputRecord): Promise<PreviewOutcome> {
-    const unmet = await acrossTurns(this.#clock, () => unmetOutcome(this.#output, record))
+    const unmet = await inSlices(unmetOutcome(this.#output, record), this.#clock)
     if (unmet !== undefined) return unmet
     const last = this.#batches.at(-1)
     const isNew = last === undefined || last.isFull || this.#lastSize >= this.#output.batch

@@ -26,7 +26,7 @@ import { sourceOfRecipient } from '../../destinations/letter-counts.ts'
 import { outputOfAddress } from '../../destinations/address.ts'
 import { keyFunction } from '../../destinations/message-key.ts'
 import { recordKeyOf } from '../../payloads/formats/kafka-record.ts'
-import { inSlices, type Steps } from '../../base/util/steps.ts'
+import { inSlices, type WaitingSteps } from '../../base/util/steps.ts'
 import type { AdminServices } from '../services.ts'
 
 /** Letters that are sent together, so that they share a sync of the disk. */
@@ -77,7 +77,7 @@ export class DeadLetterAdmin {
     return searchPart(part, searchedLetters, request, examine, clock, test.untested)
   }
 
-  #passes(test: MessageTest, id: number, letter: DeadLetter): boolean | Steps<boolean> {
+  #passes(test: MessageTest, id: number, letter: DeadLetter): boolean | WaitingSteps<boolean> {
     const { message, publisher, birthNote, amqpProperties, arrival, at } = letter
     const origin = { ...noOrigin, ...publisher, sparkplug: sparkplugPart(birthNote) }
     message.origin = amqpProperties === undefined ? origin : withAmqp(origin, { properties: amqpProperties })

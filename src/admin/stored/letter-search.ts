@@ -1,4 +1,4 @@
-import { inSlices, type SliceClock, Slices, type Steps } from '../../base/util/steps.ts'
+import { inSlices, type SliceClock, Slices, type WaitingSteps } from '../../base/util/steps.ts'
 import type { Page, PageRequest, SortKey } from '../api/pages.ts'
 import type { DeadLetterItem, LetterFilters } from '../api/stored-messages.ts'
 import { bufferAddress } from '../../destinations/address.ts'
@@ -52,7 +52,7 @@ export async function searchPart<Entry>(
   part: Page<Entry>,
   size: number,
   { limit, cursor }: PageRequest,
-  examine: (entry: Entry) => readonly [letter: DeadLetterItem, isMatch: boolean | Steps<boolean>],
+  examine: (entry: Entry) => readonly [letter: DeadLetterItem, isMatch: boolean | WaitingSteps<boolean>],
   clock: SliceClock,
   untested: MessageTest['untested'],
 ): Promise<Page<DeadLetterItem>> {

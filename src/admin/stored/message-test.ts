@@ -1,16 +1,15 @@
 import { decodeContentProperties } from '../../base/message/amqp/content-properties.ts'
 import type { Message } from '../../base/message/message.ts'
 import { userPropertyOf } from '../../base/message/user-properties.ts'
-import type { Steps } from '../../base/util/steps.ts'
+import type { WaitingSteps } from '../../base/util/steps.ts'
 import type { LogEntry } from '../../destinations/log/tail.ts'
 import type { OwnKeyOf } from '../../destinations/message-key.ts'
-import { judge } from '../../outputs/reader/draft.ts'
+import { judge, type Judgement, judgeInSteps } from '../../outputs/reader/draft.ts'
 import { withoutRetain } from '../../outputs/superseded.ts'
 import { ExpressionError } from '../../payloads/expressions/cel/library.ts'
 import { decodedPayload } from '../../payloads/expressions/decoded-payload.ts'
-import { isLarge } from '../../payloads/expressions/each.ts'
+import { isLarge } from '../../payloads/expressions/jobs.ts'
 import { compileExpression, type Expression } from '../../payloads/expressions/expression.ts'
-import { inTurns } from '../../payloads/expressions/pausable.ts'
 import type { OutputRecord } from '../../payloads/expressions/record.ts'
 import type { Formats } from '../../payloads/formats/formats.ts'
 import type { SearchReport } from '../api/pages.ts'
@@ -50,7 +49,7 @@ export class MessageTest {
    * @param keyOf gives undefined if the key is not known
    * @returns steps for a large payload
    */
-  matches({ message, offset, atMs }: LogEntry, keyOf: OwnKeyOf): boolean | Steps<boolean> {
+  matches({ message, offset, atMs }: LogEntry, keyOf: OwnKeyOf): boolean | WaitingSteps<boolean> {
     const { key, messageId } = this.#filters
     if (messageId !== undefined && !hasId(message, messageId)) return false
     if (key !== undefined && !this.#hasKey(message, key, keyOf(message))) return false
@@ -62,11 +61,16 @@ export class MessageTest {
       offset,
       atMs,
       decoded: decodedPayload(this.#formats, message),
+      worker: this.#formats.worker,
       id: () => String(offset),
     }
-    if (!isLarge(record)) return this.#meetsCondition(record)
+    if (!isLarge(record)) return this.#isMet(judge(this.#where, record))
     record.message.keep()
-    return inTurns(() => this.#meetsCondition(record))
+    return this.#matchesLarge(this.#where, record)
+  }
+
+  *#matchesLarge(where: Expression, record: OutputRecord): WaitingSteps<boolean> {
+    return this.#isMet(yield* judgeInSteps(where, record))
   }
 
   #hasKey({ topic }: Message, wanted: string, key: string | undefined): boolean {
@@ -82,8 +86,7 @@ export class MessageTest {
     return false
   }
 
-  #meetsCondition(record: OutputRecord): boolean {
-    const judgement = judge(this.#where, record)
+  #isMet(judgement: Judgement): boolean {
     if (typeof judgement === 'string') return judgement === 'met'
     // The caller knows the expression, and a long one would leave no room for the reason.
     return this.#fail(judgement.why.replace(`${this.#where!.source}: `, ''))

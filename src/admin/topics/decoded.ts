@@ -1,13 +1,18 @@
 import type { TopicValue } from '../api/topics.ts'
 import type { BrokerServices } from '../../clients/broker-services.ts'
-import { FormatError } from '../../payloads/formats/decoded.ts'
+import type { Decoded } from '../../payloads/formats/decoded.ts'
 import type { PayloadFormat } from '../../payloads/formats/formats.ts'
-import { maxValueBytes } from '../../payloads/formats/heap-cost.ts'
 import type { SeenValue } from '../../clients/monitoring/topic-values.ts'
 import { toJson } from '../../payloads/expressions/json.ts'
-import { inTurns } from '../../payloads/expressions/pausable.ts'
-import type { Steps } from '../../base/util/steps.ts'
+import type { WaitingSteps } from '../../base/util/steps.ts'
 import { bytesFieldsOf } from './bytes-fields.ts'
+import { Message } from '../../base/message/message.ts'
+import { noOrigin, sparkplugPart } from '../../base/message/origin.ts'
+import { Topic } from '../../base/message/topic.ts'
+import { DecodedPayload } from '../../payloads/expressions/decoded-payload.ts'
+import { resultOf } from '../../payloads/expressions/jobs.ts'
+import { type OutputRecord, RecordError } from '../../payloads/expressions/record.ts'
+import { workerFunction } from '../../payloads/formats/portable.ts'
 
 type DecodedFields = Pick<
   TopicValue,
@@ -15,8 +20,11 @@ type DecodedFields = Pick<
 >
 
 const maxAnswerCharacters = 2 * 1024 * 1024
-/** Several requests can decode at the same time as the outputs. */
-const maxDecodedBytes = maxValueBytes / 8
+
+const decodedJson = workerFunction('decodedJson', (record: OutputRecord) => {
+  const value = record.decoded!.value(record)
+  return { decoded: toJson(value), bytesFields: bytesFieldsOf(value as Decoded) }
+})
 
 /** Decodes the payloads of one answer. */
 export class AnswerDecoder {
@@ -32,31 +40,33 @@ export class AnswerDecoder {
   }
 
   /** None if the topic has no format. */
-  *fields(topic: string, value: SeenValue): Steps<DecodedFields> {
+  *fields(topic: string, value: SeenValue): WaitingSteps<DecodedFields> {
     const format = this.#formats.ofMessage(topic, value.retain, value.bytes)
     if (format === undefined) return {}
     yield
     const { fields: schemaFields = [] } = format
     const hasSchema = schemaFields.length > 0 && !this.isFull
     if (hasSchema) this.#characters += JSON.stringify(schemaFields).length
-    return { format: format.name, ...(hasSchema && { schemaFields }), ...(yield* this.#decode(format, value)) }
+    return { format: format.name, ...(hasSchema && { schemaFields }), ...(yield* this.#decode(topic, format, value)) }
   }
 
-  *#decode(format: PayloadFormat, { start, bytes, birthNote }: SeenValue): Steps<DecodedFields> {
+  *#decode(topic: string, format: PayloadFormat, { start, bytes, birthNote }: SeenValue): WaitingSteps<DecodedFields> {
     // The beginning of a Protobuf message can be a valid message.
     if (start?.length !== bytes) return { decodeError: 'the payload is too large to decode here' }
     const noSpace = { decodeError: 'the decoded payload does not fit in the response' }
     if (this.isFull) return noSpace
+    const message = new Message(new Topic(topic, Buffer.from(topic)), 0, false, Buffer.from(start, 'latin1'))
+    message.origin = { ...noOrigin, sparkplug: sparkplugPart(birthNote) }
+    const { worker } = this.#formats
+    const record = { message, offset: 0, atMs: 0, decoded: new DecodedPayload(format), worker, id: () => '' }
     try {
-      const value = yield* format.decode(Buffer.from(start, 'latin1'), birthNote, maxDecodedBytes)
-      const decoded = yield* inTurns(() => toJson(value))
+      const { decoded, bytesFields } = yield* resultOf(decodedJson, record)
       this.#characters += decoded.length
       if (decoded.length > maxAnswerCharacters) return noSpace
-      const bytesFields = yield* bytesFieldsOf(value)
       this.#characters += JSON.stringify(bytesFields).length
       return { decoded, ...(bytesFields.length > 0 && { bytesFields }), ...(birthNote !== undefined && { birthNote }) }
     } catch (error) {
-      if (!(error instanceof FormatError)) throw error
+      if (!(error instanceof RecordError)) throw error
       return { decodeError: error.message }
     }
   }

@@ -1,5 +1,5 @@
 import { compare } from '../../base/util/compare.ts'
-import { inSlices, type Steps } from '../../base/util/steps.ts'
+import { inSlices, type Steps, type WaitingSteps } from '../../base/util/steps.ts'
 import { previewBytes, type TopicItem, type TopicPage, type TopicQuery, type TopicSearch } from '../api/topics.ts'
 import type { Broker } from '../../broker/broker.ts'
 import { Topic } from '../../base/message/topic.ts'
@@ -39,7 +39,7 @@ export class TopicTree {
     activity.watch(clock.now())
   }
 
-  *#page(names: Steps<string[]>, prefix: string, payload: boolean): Steps<TopicPage> {
+  *#page(names: Steps<string[]>, prefix: string, payload: boolean): WaitingSteps<TopicPage> {
     this.watch()
     const items: TopicItem[] = []
     const decoder = new AnswerDecoder(this.#parts.formats)
@@ -53,7 +53,7 @@ export class TopicTree {
     return { items, incomplete, valuesLeftOut }
   }
 
-  *#addDecoded({ topic, latest, retained }: TopicItem, decoder: AnswerDecoder): Steps<void> {
+  *#addDecoded({ topic, latest, retained }: TopicItem, decoder: AnswerDecoder): WaitingSteps<void> {
     const seen = latest && this.#parts.activity.ordered.find(topic)!.latest!
     const kept = retained && seenValue(this.#parts.retained.get(topic)!, 0, followedPayloadBytes)
     if (seen) Object.assign(latest, yield* decoder.fields(topic, seen))

@@ -1,4 +1,4 @@
-import { inSlices, Slices, type Steps } from '../../base/util/steps.ts'
+import { inSlices, Slices, type WaitingSteps } from '../../base/util/steps.ts'
 import type { RecentValues, StoredValues, StoredValuesQuery, TopicValue } from '../api/topics.ts'
 import type { Broker } from '../../broker/broker.ts'
 import { offsetBefore } from '../../destinations/log/gaps.ts'
@@ -12,7 +12,7 @@ import { AnswerDecoder } from './decoded.ts'
 import type { Formats } from '../../payloads/formats/formats.ts'
 
 /** The messages of a topic that were published on this node since the first request. */
-export function* recentValues({ parts }: Broker, topic: string, payload: boolean): Steps<RecentValues> {
+export function* recentValues({ parts }: Broker, topic: string, payload: boolean): WaitingSteps<RecentValues> {
   const { values, messages, publishers } = parts.activity.follow(topic, parts.clock.now())
   const first = messages - values.length + 1
   const decoder = new AnswerDecoder(parts.formats)

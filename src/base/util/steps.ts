@@ -3,6 +3,15 @@ import type { Clock } from '../host.ts'
 /** Long work that can be interrupted at each `yield`, about every millisecond. */
 export type Steps<T> = Generator<void, T, void>
 
+/** Steps that may also yield a promise. The next step can make no progress before it resolves. */
+export type WaitingSteps<T> = Generator<Promise<void> | void, T, void>
+
+/** Runs jobs on another thread. */
+export interface JobWorker {
+  /** @returns the results of the job; undefined if no thread is available @throws Error if the job fills the thread's heap */
+  run(request: unknown): WaitingSteps<Iterable<unknown> | undefined>
+}
+
 /** Number of lines or entries between two `yield`s. */
 export const itemsPerStep = 64
 
@@ -75,11 +84,16 @@ export class Slices {
 }
 
 /** Runs the steps in `Slices`. */
-export async function inSlices<T>(steps: Iterator<void, T>, clock: SliceClock, sliceMs?: number): Promise<T> {
+export async function inSlices<T>(
+  steps: Iterator<Promise<void> | void, T>,
+  clock: SliceClock,
+  sliceMs?: number,
+): Promise<T> {
   const slices = new Slices(clock, 1, sliceMs)
   for (;;) {
     const { done, value } = steps.next()
     if (done) return value
+    if (value instanceof Promise) await value
     if (slices.isOver()) await slices.next()
   }
 }

@@ -2,7 +2,6 @@ import type { Message } from '../../base/message/message.ts'
 import { ExpressionError } from '../../payloads/expressions/cel/library.ts'
 import { decodedPayload } from '../../payloads/expressions/decoded-payload.ts'
 import { compileExpression, type Expression } from '../../payloads/expressions/expression.ts'
-import { atOnce } from '../../payloads/expressions/pausable.ts'
 import { type OutputRecord, RecordError } from '../../payloads/expressions/record.ts'
 import type { Formats } from '../../payloads/formats/formats.ts'
 import type { Command } from './command.ts'
@@ -48,7 +47,7 @@ export class AnswerConditions {
     if (expression === undefined) return true
     if (record.message.payloadLength > commandLimits.testedBytes) return false
     try {
-      return atOnce(() => expression.evaluate(record)) === true
+      return expression.evaluate(record) === true
     } catch (error) {
       if (error instanceof RecordError) return false
       throw error

@@ -47,8 +47,8 @@ export interface HttpFormat<P extends Part> extends Pick<AnswerRules, 'failure'>
   readonly partsPerRequest: number
   /** Most open requests. Above 1, only each topic keeps its order. */
   readonly concurrency: number
-  /** @throws RecordError */
-  part(record: OutputRecord): P
+  /** As in `ElementConversion`. */
+  readonly content: (record: OutputRecord) => P
   request(parts: readonly P[]): OutgoingRequest
   /** In place of one `post`, for a target whose answer can ask for other requests. */
   deliver?(parts: readonly P[], post: PostParts<P>): Promise<SendResult>
@@ -115,17 +115,15 @@ export class HttpSink<P extends Part> implements Sink {
     const { each, concurrency, partsPerRequest } = format
     const parts: PlacedPart<P>[] = []
     let bytes = 0
-    const conversion: ElementConversion<PlacedPart<P>> = {
+    const conversion: ElementConversion<P, PlacedPart<P>> = {
       skipsDeletions: true,
       each,
-      part(record) {
-        const { offset, atMs, message, element } = record
-        const content = format.part(record)
+      content: format.content,
+      part(content, { offset, atMs, message }, element) {
         const lane = concurrency > 1 ? message.topic.name : ''
         const label = element ? elementLabel(each!, element.key) : ''
         return { offset, atMs, index: element?.index ?? 0, lane, label, content, bytes: content.bytes }
       },
-      sizeOf: (part) => part.bytes,
       keep(added) {
         for (const part of added) {
           parts.push(part)

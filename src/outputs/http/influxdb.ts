@@ -4,7 +4,7 @@ import type { SendResult, Sink } from '../sink.ts'
 import { influxdbFailure } from './answers.ts'
 import { type NamedPoint, NumberFields, withoutConflicts } from './field-types.ts'
 import { type HttpTarget, HttpSink, type PostParts } from './http-sink.ts'
-import { type Point, pointOf, type PointSettings } from './points.ts'
+import { type Point, pointConverter, type PointSettings } from './points.ts'
 import { requestBytes } from './requests.ts'
 
 /** An answer names only one conflict of types, so a request may be repeated for each field. Other messages wait meanwhile. */
@@ -26,7 +26,7 @@ export function influxdbSink(
     each: settings.each,
     partsPerRequest: maxPoints,
     concurrency: 1,
-    part: (record) => pointOf(record, settings),
+    content: pointConverter(settings),
     request: (points) => ({
       headers: { 'content-type': 'text/plain; charset=utf-8' },
       body: Buffer.from(points === probe ? probeLine : points.map(lineOf).join('')),

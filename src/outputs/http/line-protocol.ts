@@ -1,5 +1,4 @@
 import type { Value } from '../../payloads/expressions/expression.ts'
-import { mapText, once } from '../../payloads/expressions/pausable.ts'
 import { RecordError } from '../../payloads/expressions/record.ts'
 
 // measurement,tag=text,tag=text number=1.5,count=2i,flag=true,text="a" 1700000000000000000
@@ -17,13 +16,13 @@ export function nameOf(name: string, what: string): string {
 
 function escaped(name: string, special: RegExp, what: string): string {
   if (name === '') throw new RecordError(`${what} is empty`)
-  if (once(name.length, () => !/[\x00-\x20,=\\]/.test(name))) return name
+  if (!/[\x00-\x20,=\\]/.test(name)) return name
   // The protocol has no escape for these, and the versions of InfluxDB read such a backslash in different ways.
-  if (once(name.length, () => /[\x00-\x1f]|\\([,= "\\]|$)/.test(name)))
+  if (/[\x00-\x1f]|\\([,= "\\]|$)/.test(name))
     throw new RecordError(
       `${what} has a control character, or a backslash at its end or before one of , = " \\ and space`,
     )
-  return mapText(name, (piece) => piece.replace(special, '\\$&'))
+  return name.replace(special, '\\$&')
 }
 
 export type Scalar = boolean | number | bigint | string | Uint8Array | Date
@@ -33,7 +32,7 @@ export function isScalar(value: Value): value is Scalar {
 }
 
 export function textOf(value: Scalar): string {
-  if (value instanceof Uint8Array) return once(value.length, () => Buffer.from(value).toString('base64'))
+  if (value instanceof Uint8Array) return Buffer.from(value).toString('base64')
   return value instanceof Date ? value.toISOString() : String(value)
 }
 
@@ -53,7 +52,7 @@ export interface Field {
 export function fieldOf(name: string, value: Scalar, isInteger: boolean): Field {
   if (typeof value === 'boolean') return { kind: 'flag', text: String(value) }
   if (typeof value !== 'bigint' && !Number.isFinite(value))
-    return { kind: 'text', text: `"${mapText(textOf(value), (piece) => piece.replace(/["\\]/g, '\\$&'))}"` }
+    return { kind: 'text', text: `"${textOf(value).replace(/["\\]/g, '\\$&')}"` }
   if (!isInteger) return { kind: 'number', text: textOf(value) }
   const integer = typeof value === 'number' && Number.isInteger(value) ? BigInt(value) : value
   if (typeof integer === 'bigint' && BigInt.asIntN(64, integer) === integer)

@@ -5,6 +5,7 @@ import { maxElements, type Splitter } from '../../payloads/expressions/each.ts'
 import { type Expression, whyNoValue } from '../../payloads/expressions/expression.ts'
 import { NothingToSend, RecordError } from '../../payloads/expressions/record.ts'
 import { type Field, fieldOf } from './line-protocol.ts'
+import { portable } from '../../payloads/formats/portable.ts'
 
 const nsPerUnit = { ns: 1n, us: 1000n, ms: 1_000_000n, s: 1_000_000_000n }
 export type Precision = keyof typeof nsPerUnit
@@ -25,7 +26,7 @@ const maxNs = 2n ** 63n - 2n
 const yearNs = 365n * 86_400n * nsPerUnit.s
 
 /** The key of a line is its number. */
-export function linesOf(expression: Expression): Splitter {
+export const linesOf = portable('linesOf', (expression: Expression): Splitter => {
   return {
     noun: 'line',
     source: expression.source,
@@ -36,7 +37,7 @@ export function linesOf(expression: Expression): Splitter {
       return split(text)
     },
   }
-}
+})
 
 // A text field can contain a line feed, and begins only after the first space.
 const linePattern = /[ \t]*(?:#[^\n]*|(?:\\[^\n]|[^ \n])*(?:\\[^\n]|="(?:\\[^]|[^"\\])*"|[^\n])*)/y

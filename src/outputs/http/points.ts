@@ -1,9 +1,7 @@
 // How a message, an element or a line becomes a point of InfluxDB.
 
 import { compileExpression, type Expression, type Value } from '../../payloads/expressions/expression.ts'
-import { isSmallPart, keysIn, memberOf } from '../../payloads/expressions/large-object.ts'
 import { isList } from '../../payloads/expressions/json.ts'
-import { atOnce, kept, mapList, someOf } from '../../payloads/expressions/pausable.ts'
 import { isNanText } from '../../payloads/expressions/payload.ts'
 import { copyOfText } from '../../payloads/expressions/payload-text.ts'
 import { NothingToSend, type OutputRecord, RecordError } from '../../payloads/expressions/record.ts'
@@ -19,6 +17,7 @@ import {
   timestampOf,
 } from './line-protocol.ts'
 import { parseLine, type Precision } from './lines.ts'
+import { portable } from '../../payloads/formats/portable.ts'
 
 export interface PointSettings {
   readonly measurement: Expression
@@ -54,6 +53,11 @@ const wholePayload = compileExpression('payload')
 /** As printf writes one, which JSON does not allow. */
 const paddedNumber = /^\s*[+-]?(\d+(\.\d*)?|\.\d+)\s*$/
 
+export const pointConverter = portable(
+  'pointConverter',
+  (settings: PointSettings) => (record: OutputRecord) => pointOf(record, settings),
+)
+
 /** @throws RecordError */
 export function pointOf(record: OutputRecord, settings: PointSettings): Point {
   try {
@@ -72,7 +76,7 @@ function valuePoint(record: OutputRecord, settings: PointSettings): Point {
   const tags = settings.tags ? tagsOf(record, settings.tags) : defaultTags(record)
   const values = valuesOf(record, settings.fields, tags)
   const fields = new Map(
-    mapList([...values], ([name, value]): [string, Field] => {
+    [...values].map(([name, value]): [string, Field] => {
       const isInteger = settings.integers.has(name)
       if (isInteger || typeof value !== 'bigint' || Number.isSafeInteger(Number(value)))
         return [name, fieldOf(name, value, isInteger)]
@@ -92,7 +96,7 @@ function valuePoint(record: OutputRecord, settings: PointSettings): Point {
 }
 
 function linePoint(record: OutputRecord, settings: PointSettings, precision: Precision): Point {
-  const { measurement, tags, fields, time } = kept(() => parseLine(record.element!.item as string, precision))
+  const { measurement, tags, fields, time } = parseLine(record.element!.item as string, precision)
   for (const [name, text] of tagsOf(record, settings.tags ?? new Map())) tags.set(name, text)
   for (const name of fields.keys()) checkName(name)
   const sorted = new Map([...tags].sort(([a], [b]) => (a < b ? -1 : 1)))
@@ -181,14 +185,13 @@ function valuesOf(
   given: PointSettings['fields'],
   tags: ReadonlyMap<string, string>,
 ): Map<string, Scalar> {
-  const fields = kept(() => new Map<string, Scalar>())
-  const add = (name: string, value: Value | undefined): void => kept(() => addField(fields, name, value))
+  const fields = new Map<string, Scalar>()
   if (given) {
     let isFound = false
     for (const [name, expression] of given) {
       const value = expression.evaluate(record)
       isFound ||= value !== undefined
-      add(name, value)
+      addField(fields, name, value)
     }
     // The names may be misspelled, so the values are kept as a dead letter.
     if (!isFound && hasValue(contentOf(record)))
@@ -200,16 +203,16 @@ function valuesOf(
   if (isNanText(payload)) return fields
   if (payload === null || isScalar(payload) || isList(payload)) {
     // The text stays too, because it may be a serial number.
-    if (typeof payload === 'string' && payload.length < 100 && paddedNumber.test(payload)) add('value', Number(payload))
-    add(plainNames[typeof payload] ?? (isList(payload) ? 'value' : 'text'), payload)
+    if (typeof payload === 'string' && payload.length < 100 && paddedNumber.test(payload))
+      addField(fields, 'value', Number(payload))
+    addField(fields, plainNames[typeof payload] ?? (isList(payload) ? 'value' : 'text'), payload)
     return fields
   }
-  someOf(keysIn(payload), (name) => {
-    const value = memberOf(payload, name)!
-    if (value !== null && isScalar(value) && tags.has(name) && tags.get(name) === textOf(value)) return
+  for (const [name, value] of Object.entries(payload)) {
+    if (value !== null && isScalar(value) && tags.has(name) && tags.get(name) === textOf(value)) continue
     // InfluxDB drops a field named "time", and version 3 refuses one with the name of a tag.
     addField(fields, name === 'time' || tags.has(name) ? `payload_${name}` : name, value)
-  })
+  }
   return fields
 }
 
@@ -220,8 +223,7 @@ function contentOf(record: OutputRecord): Value {
 function hasValue(value: Value): boolean {
   if (value === null) return false
   if (isScalar(value)) return !Number.isNaN(value)
-  if (isSmallPart(value)) return atOnce(() => hasValue(value))
-  return isList(value) ? someOf(value, hasValue) : someOf(keysIn(value), (key) => hasValue(memberOf(value, key)!))
+  return Object.values(value).some(hasValue)
 }
 
 /** Topics with plain payloads of different types share a measurement, so each type has a field of its own. */
@@ -231,9 +233,8 @@ const plainNames: Readonly<Record<string, string>> = { number: 'value', bigint: 
 function addField(fields: Map<string, Scalar>, name: string, value: Value | undefined): void {
   if (value === undefined || value === null || Number.isNaN(value)) return
   checkName(name)
-  if (!isScalar(value) && isSmallPart(value)) atOnce(() => addField(fields, name, value))
-  else if (isList(value)) someOf(value, (member, index) => addField(fields, `${name}_${index}`, member))
-  else if (!isScalar(value)) someOf(keysIn(value), (key) => addField(fields, `${name}_${key}`, memberOf(value, key)))
+  if (isList(value)) for (const [at, member] of value.entries()) addField(fields, `${name}_${at}`, member)
+  else if (!isScalar(value)) for (const key of Object.keys(value)) addField(fields, `${name}_${key}`, value[key])
   else if (fields.has(name)) throw new RecordError(`the message produces the field ${JSON.stringify(name)} twice`)
   else if (fields.set(name, value).size > maxFields)
     throw new RecordError(`the message produces more than ${maxFields} fields`)

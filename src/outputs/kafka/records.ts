@@ -12,8 +12,8 @@ import { decodeMessageProperties } from '../../base/message/message-properties.t
 import type { Splitter } from '../../payloads/expressions/each.ts'
 import { type Expression, type Value, whyNoValue } from '../../payloads/expressions/expression.ts'
 import { toJson } from '../../payloads/expressions/json.ts'
-import { encodeText } from '../../payloads/expressions/pausable.ts'
 import { type OutputRecord, RecordError } from '../../payloads/expressions/record.ts'
+import { portable } from '../../payloads/formats/portable.ts'
 
 export interface RecordSettings {
   readonly each: Splitter | undefined
@@ -40,6 +40,12 @@ interface DefaultParts {
 
 const idName = Buffer.from('godwit-id')
 
+export const recordConverter = portable(
+  'recordConverter',
+  (key: RecordSettings['key'], value: RecordSettings['value']) => (record: OutputRecord) =>
+    outgoingRecord(record, { each: undefined, key, value }),
+)
+
 /** @throws RecordError */
 export function outgoingRecord(record: OutputRecord, settings: RecordSettings): OutgoingRecord {
   const { message, element, offset, atMs } = record
@@ -49,7 +55,7 @@ export function outgoingRecord(record: OutputRecord, settings: RecordSettings): 
     if (result === undefined) throw new RecordError(`${name}: ${whyNoValue(expression!, record)}`)
     if (result === null) return null
     if (result instanceof Uint8Array) return Buffer.from(result)
-    return Buffer.from(encodeText(typeof result === 'string' ? result : toJson(result)))
+    return Buffer.from(typeof result === 'string' ? result : toJson(result))
   }
   const id = record.id()
   const given = isRecord(message) ? producedParts(message) : publishedParts(message)

@@ -17,7 +17,7 @@ import {
 } from './failures.ts'
 import { MissingTopic, type Step } from './missing-topic.ts'
 import { PreviousProducers } from './previous-producers.ts'
-import { describeRecord, type OutgoingRecord, outgoingRecord, type RecordSettings } from './records.ts'
+import { describeRecord, type OutgoingRecord, recordConverter, type RecordSettings } from './records.ts'
 import { SizeTrials } from './size-trials.ts'
 import { Throttles } from './throttles.ts'
 
@@ -67,8 +67,8 @@ export class KafkaSink implements Sink {
     let bytes = 0
     const conversion: ElementConversion<OutgoingRecord> = {
       each: this.#settings.each,
-      part: (record) => outgoingRecord(record, this.#settings),
-      sizeOf: (part) => part.bytes,
+      content: recordConverter(this.#settings.key, this.#settings.value),
+      part: (content) => content,
       keep(parts) {
         for (const part of parts) {
           records.push(part)

@@ -1,5 +1,4 @@
 import { toJson } from '../../payloads/expressions/json.ts'
-import { encodeText, kept } from '../../payloads/expressions/pausable.ts'
 import { Payload } from '../../payloads/expressions/payload.ts'
 import { defaultRow, defaultShape, type RowShape } from './values.ts'
 
@@ -8,15 +7,8 @@ export const elementShape: RowShape = {
   columns: [...defaultShape.columns, { name: 'key', definition: 'text not null', isArrivalTime: false }],
   row(record) {
     const { item, key } = record.element!
-    const bytes = kept(() => encodeText(toJson(item)))
-    return [
-      ...defaultRow(
-        record,
-        kept(() => new Payload(bytes)),
-        bytes,
-      ),
-      String(key),
-    ]
+    const bytes = Buffer.from(toJson(item))
+    return [...defaultRow(record, new Payload(bytes), bytes), String(key)]
   },
 }
 

@@ -4,8 +4,6 @@ import { isMap } from '../../payloads/expressions/cel/types.ts'
 import { variables } from '../../payloads/expressions/cel/variables.ts'
 import type { Value } from '../../payloads/expressions/expression.ts'
 import { toJson } from '../../payloads/expressions/json.ts'
-import { keysIn, memberOf } from '../../payloads/expressions/large-object.ts'
-import { inSteps, mapList, once } from '../../payloads/expressions/pausable.ts'
 import { type OutputRecord, RecordError } from '../../payloads/expressions/record.ts'
 import type { StoredFields, StoredPart } from './stored-fields.ts'
 
@@ -18,29 +16,28 @@ const maxRepeatedCharacters = 1000
 const refusedEscapes = /\\\\|\\u(?:0000|d[89a-f])/g
 
 /**
- * It can pause.
  * @param isUnicode the database has the encoding UTF8
  * @returns JSON that `jsonb` accepts, or null if the columns take all fields
  */
 export function extraCell(record: OutputRecord, stored: StoredFields, isUnicode: boolean): string | null {
   if (record.message.payloadLength > maxPayloadBytes) return null
   const json = record.element ? restOfElement(record, record.element, stored) : restOfPayload(record, stored.payload)
-  return json === undefined ? null : once(json.length, () => storable(json, isUnicode))
+  return json === undefined ? null : storable(json, isUnicode)
 }
 
-/** Whether the payload has fields, and the columns read none of them. It can pause. */
+/** Whether the payload has fields, and the columns read none of them. */
 export function hasOnlyOtherFields(record: OutputRecord, { payload: stored }: StoredFields): boolean {
   const value = payloadValue(record)
-  return isMap(value) && keysIn(value).length > 0 && !hasStored(value, stored)
+  return isMap(value) && Object.keys(value).length > 0 && !hasStored(value, stored)
 }
 
 function hasStored(value: Value | undefined, stored: StoredPart): boolean {
   if (stored === 'whole' || value === null) return value !== undefined
   if (value === undefined || !isMap(value)) return false
-  return [...stored].some(([key, part]) => hasStored(memberOf<Value>(value, key), part))
+  return [...stored].some(([key, part]) => hasStored(value[key] as Value | undefined, part))
 }
 
-/** Null: it cannot be read. It can pause. */
+/** Null: it cannot be read. */
 export function payloadValue(record: OutputRecord): Value {
   try {
     return variables.get('payload')?.read(record) ?? null
@@ -59,10 +56,8 @@ function restOfElement(
   { item, index, shared }: NonNullable<OutputRecord['element']>,
   stored: StoredFields,
 ): string | undefined {
-  const payload = inSteps(() => () => {
-    if (!shared.has(restOfPayload)) shared.set(restOfPayload, restOfPayload(record, stored.payload))
-    return shared.get(restOfPayload) as string | undefined
-  })
+  const payload = shared.getOrInsertComputed(restOfPayload, () => restOfPayload(record, stored.payload)) as
+    string | undefined
   const hasPayload = payload !== undefined && (index === 0 || payload.length <= maxRepeatedCharacters)
   const ofItem = restOfObject(item, stored.item)
   return objectOf([ofItem && `"item":${ofItem}`, hasPayload ? `"payload":${payload}` : undefined])
@@ -71,11 +66,11 @@ function restOfElement(
 /** Undefined: the value has no fields, or the columns take them all. */
 function restOfObject(value: Value, stored: StoredPart): string | undefined {
   if (stored === 'whole' || !isMap(value)) return undefined
-  const members = mapList(keysIn(value), (key) => {
-    const rest = restOfMember(memberOf(value, key) as Value, stored.get(key))
+  const members = Object.keys(value).map((key) => {
+    const rest = restOfMember(value[key] as Value, stored.get(key))
     return rest && `${toJson(key)}:${rest}`
   })
-  return once(members.length, () => objectOf(members))
+  return objectOf(members)
 }
 
 function restOfMember(value: Value, stored: StoredPart | undefined): string | undefined {

@@ -1,8 +1,5 @@
 import { isMap } from '../../payloads/expressions/cel/types.ts'
-import { isLarge } from '../../payloads/expressions/each.ts'
 import type { Value } from '../../payloads/expressions/expression.ts'
-import { keysIn, memberOf } from '../../payloads/expressions/large-object.ts'
-import { atOnce } from '../../payloads/expressions/pausable.ts'
 import { copyOfText } from '../../payloads/expressions/payload-text.ts'
 import type { OutputRecord } from '../../payloads/expressions/record.ts'
 import type { SchemaField } from '../../payloads/formats/protobuf/outline.ts'
@@ -20,6 +17,10 @@ interface UnstoredField extends FieldPath {
   readonly values: Map<string, Value>
   topic: string
   seenMs: number
+}
+
+interface FieldNote extends FieldPath {
+  readonly example: Value
 }
 
 /** An object at this depth is proposed as one column. */
@@ -42,8 +43,6 @@ export class FieldWatcher {
   readonly #fields = new Map<string, UnstoredField>()
   /** Qualified and quoted. */
   #table = ''
-  #isChosen = false
-  #membersLeft = 0
   #sweptMs = 0
 
   /** @param columns the expressions by the name of their column @param each the expression whose elements become rows */
@@ -80,43 +79,17 @@ export class FieldWatcher {
   }
 
   /**
-   * Call it for each row, after the expressions have read the record. It does not pause.
+   * Call it before a message is converted. It asks the conversion for `noteNewFields` if the message belongs to the sample.
    * @param table the qualified and quoted name of the table
    */
   observe(record: OutputRecord, table: string): void {
     this.#table = table
-    const isFirstRow = (record.element?.index ?? 0) === 0
-    if (isFirstRow) this.#isChosen = this.#sampler.chooses(record.message.payloadLength, this.#clock.now())
-    if (this.#isChosen) this.#examine(record, isFirstRow)
+    const isChosen = this.#sampler.chooses(record.message.payloadLength, this.#clock.now())
+    record.note = isChosen ? (note: FieldNote) => this.#note(record, note) : undefined
+    if (isChosen && this.#clock.now() >= this.#sweptMs + sweepMs) this.#sweep()
   }
 
-  #examine(record: OutputRecord, withPayload: boolean): void {
-    if (this.#clock.now() >= this.#sweptMs + sweepMs) this.#sweep()
-    const { payload, item } = this.#stored
-    this.#membersLeft = maxMembers
-    if (record.element) this.#visit(record, 'item', [], record.element.item, item)
-    // A large payload that no expression has parsed would have to be parsed without a pause.
-    if (!withPayload || payload === 'whole' || (payload.size === 0 && isLarge(record))) return
-    const value = atOnce(() => payloadValue(record))
-    this.#visit(record, 'payload', [], value, payload)
-  }
-
-  #visit(record: OutputRecord, root: FieldPath['root'], path: string[], value: Value, stored?: StoredPart): void {
-    // Null does not show the type of the field, and a column would hold nothing else so far.
-    if (stored === 'whole' || value === null) return
-    if (!isMap(value) || (path.length >= maxDepth && stored === undefined)) {
-      if (path.length > 0) this.#note(record, { root, path }, value)
-      return
-    }
-    for (const key of keysIn(value)) {
-      if (this.#membersLeft-- <= 0) return
-      const inner = stored?.get(key)
-      if (inner !== 'whole' && isUsable(key))
-        this.#visit(record, root, [...path, key], memberOf(value, key) as Value, inner)
-    }
-  }
-
-  #note(record: OutputRecord, { root, path }: FieldPath, value: Value): void {
+  #note(record: OutputRecord, { root, path, example }: FieldNote): void {
     const id = JSON.stringify([root, path])
     let field = this.#fields.get(id)
     if (field === undefined) {
@@ -126,7 +99,7 @@ export class FieldWatcher {
       field = { root, path: path.map(copyOfText), kind, values: new Map(), topic: '', seenMs: 0 }
       this.#fields.set(id, field)
     }
-    field.values.set(Number.isInteger(value) ? 'integer' : typeof value, exampleOf(value))
+    field.values.set(kindOf(example), example)
     field.topic = record.message.topic.shown.slice(0, maxTextLength)
     field.seenMs = this.#clock.now()
   }
@@ -137,6 +110,32 @@ export class FieldWatcher {
     for (const [id, { seenMs }] of this.#fields) if (this.#sweptMs - seenMs > limitMs) this.#fields.delete(id)
   }
 }
+
+/** Tells the `FieldWatcher` that has set `record.note` which fields of a row are in no column. */
+export function noteNewFields(record: OutputRecord, { payload, item }: StoredFields): void {
+  const { element } = record
+  // The elements of a message mostly have the same fields.
+  const noted = element?.shared.getOrInsertComputed(noteNewFields, () => new Set()) as Set<string> | undefined
+  let membersLeft = maxMembers
+  const visit = (root: FieldPath['root'], path: string[], value: Value, stored?: StoredPart): void => {
+    // Null does not show the type of the field, and a column would hold nothing else so far.
+    if (stored === 'whole' || value === null) return
+    if (!isMap(value) || (path.length >= maxDepth && stored === undefined)) {
+      const id = noted && JSON.stringify([root, path, kindOf(value)])
+      if (path.length === 0 || (noted && (noted.size >= maxMembers || noted.has(id!)))) return
+      noted?.add(id!)
+      return record.note!({ root, path, example: exampleOf(value) } satisfies FieldNote as never)
+    }
+    for (const key of Object.keys(value)) {
+      if (membersLeft-- <= 0) return
+      if (isUsable(key)) visit(root, [...path, key], value[key] as Value, stored?.get(key))
+    }
+  }
+  if (element) visit('item', [], element.item, item)
+  if ((element?.index ?? 0) === 0 && payload !== 'whole') visit('payload', [], payloadValue(record), payload)
+}
+
+const kindOf = (value: Value): string => (Number.isInteger(value) ? 'integer' : typeof value)
 
 /** The name must survive a terminal, an expression and a configuration file. */
 function isUsable(key: string): boolean {

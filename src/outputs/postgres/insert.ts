@@ -1,7 +1,6 @@
 import type pg from 'pg'
 import { copyFrom } from '../../base/platform/postgres/copy.ts'
-import type { SliceClock } from '../../base/util/steps.ts'
-import { acrossTurns } from '../../payloads/expressions/pausable.ts'
+import { inSlices, type SliceClock } from '../../base/util/steps.ts'
 import { arrayLiteral } from './array-literal.ts'
 import { throwWithContext } from './failures.ts'
 import type { CopyRows } from './rows.ts'
@@ -34,9 +33,11 @@ export async function insertRows(client: pg.Client, insertion: RowInsertion): Pr
   if (table.takesCopy && !skipsConflicts && !table.key)
     return copyFrom(client, `${begin}; copy ${target} from stdin; ${last}; commit`, rows.bytes())
   await client.query(begin)
-  for (const cellsOf of rows.groups())
-    if (table.key) await upsertRows(client, table, table.key, await acrossTurns(clock, () => arrayLiteral(cellsOf())))
-    else await insertCells(client, table, await acrossTurns(clock, cellsOf), skipsConflicts)
+  for (const group of rows.groups()) {
+    const cells = await inSlices(group, clock)
+    if (table.key) await upsertRows(client, table, table.key, await inSlices(arrayLiteral(cells), clock))
+    else await insertCells(client, table, cells, skipsConflicts)
+  }
   await client.query(`${last}; commit`)
 }
 

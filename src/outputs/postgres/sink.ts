@@ -9,14 +9,10 @@ import type { SinkContext } from '../definition.ts'
 import { convert, type ElementConversion, type Splitter } from '../../payloads/expressions/each.ts'
 import type { Expression } from '../../payloads/expressions/expression.ts'
 import { toJson } from '../../payloads/expressions/json.ts'
-import { acrossTurns, mapList, someOf } from '../../payloads/expressions/pausable.ts'
 import type { Batch, BatchEnd, OpenResult, Position, PositionQuery, SendResult, Sink } from '../sink.ts'
-import { RecordError } from '../../payloads/expressions/record.ts'
 import type { ProposedTypes } from '../proposal/types.ts'
 import type { NewField } from '../new-fields.ts'
 import { readCoverage, recordCoverage } from './coverage.ts'
-import { elementShape } from './default-table.ts'
-import { extraCell, hasOnlyOtherFields } from './extra-column.ts'
 import { failureOf, isCausedByContent, isTooSlow, mayBeOfRow, reasonOf, summaryOf } from './failures.ts'
 import { FieldWatcher } from './field-watcher.ts'
 import { begin, insertRows } from './insert.ts'
@@ -24,12 +20,15 @@ import { type PooledConnection, PostgresPool } from './pool.ts'
 import { movePosition, placeOf, positionsAt, positionsName, readPositions } from './positions.ts'
 import { rejectionOf } from './rejections.ts'
 import { checkSchemaUse, type TableUse, throwIfDenied } from './rights.ts'
-import { copyLine, CopyRows } from './rows.ts'
+import { CopyRows } from './rows.ts'
 import { lackingPartition } from './partitions.ts'
 import { canConflict, prepareTable, type TargetTable } from './table.ts'
 import { isOfContent, type MessageRows, RowTrial } from './trial.ts'
-import { inUpsertOrder, upsertRow } from './upsert.ts'
-import { type Cell, type ColumnType, defaultShape, type RowShape, shapeOf } from './values.ts'
+import { inUpsertOrder } from './upsert.ts'
+import type { RowShape } from './values.ts'
+import { type RowContent, rowConverter, rowShape } from './row-content.ts'
+import { finish, inSlices, type Steps, visitInSteps } from '../../base/util/steps.ts'
+import type { OutputRecord } from '../../payloads/expressions/record.ts'
 
 export interface PostgresSinkSettings extends PostgresAccess {
   /** The name of the output. */
@@ -57,9 +56,6 @@ const notNullViolation = '23502'
 const positionChanged = 'the position in the database has changed'
 const unorderedWarning =
   'onConflict: update can keep an older value if the messages of a row are in several partitions. Add a column with the expression time'
-const noFieldStored =
-  'the payload has none of the fields that the columns read, so the row would lose its data. Correct columns, add the jsonb column godwit_extra, or skip such messages with when'
-const anyType: ColumnType = { kind: 'unknown', isArray: false }
 
 /** The time from `open` to `close`. */
 interface SinkSession {
@@ -102,6 +98,9 @@ export class PostgresSink implements Sink {
   readonly #watcher: FieldWatcher | undefined
   readonly #proposeTypes: (() => Promise<ProposedTypes>) | undefined
   #session: SinkSession | undefined = undefined
+  #converter:
+    { table: TargetTable | undefined; isPartitioned: boolean; content: ReturnType<typeof rowConverter> } | undefined =
+    undefined
   /** The latest message that the table has taken. Trying it again shows whether the table still takes any. */
   #lastTaken: { readonly table: TargetTable; message(): MessageRows } | undefined = undefined
   /** `RowFault.neededWrite` of the first message that has failed since the last commit. */
@@ -201,54 +200,57 @@ export class PostgresSink implements Sink {
     const watcher = this.#watcher
     const { each } = this.#settings
     const table = this.#session?.table
-    const types = table?.types ?? shape.columns.map(() => anyType)
     const rows = new CopyRows()
     const batch: BatchRows = { rows, offsets: [], counts: [], arrivalsMs: [], replayed: [], sample: undefined }
-    const isPartitioned = this.#buffer?.isPartitioned() === true
-    const stored = table?.hasExtra ? shape.stored : undefined
-    // A table with a key has only the latest values, which the next message repairs.
-    const unkept = table && !table.hasExtra && !table.key ? shape.stored : undefined
-    let keptCharacters = 0
-    let extra: Cell = null
     const addRow = (line: string): void => rows.add(line)
-    const conversion: ElementConversion<string> = {
+    const conversion: ElementConversion<RowContent, string> = {
       skipsDeletions: true,
       each,
-      part(record) {
-        const cells = shape.row(record, types)
-        // A conversion that has paused gets the same cells again, so they must not change.
-        const row = table && stored ? [...cells, (extra = extraCell(record, stored, table.isUnicode))] : cells
-        if (table) watcher?.observe(record, table.name)
-        if (unkept && shape.lacksPayload?.(cells) === true && hasOnlyOtherFields(record, unkept))
-          throw new RecordError(noFieldStored)
-        return copyLine(table?.key ? upsertRow(row, record, table, table.key, isPartitioned) : row)
-      },
-      // The extra column has its own limits, and must not make a message too large.
-      sizeOf: (line) => line.length - (extra === null ? 0 : copyLine([extra]).length),
+      content: this.#converterFor(table),
+      part: ({ line }) => line,
       keep(parts, record) {
         const { offset } = record
         const lines = inUpsertOrder(parts, record, table?.key)
-        someOf(lines, addRow)
         batch.offsets.push(offset)
         batch.arrivalsMs.push(record.atMs)
         batch.counts.push(lines.length)
         if (record.firstOffset !== undefined) batch.replayed.push([record.firstOffset, record.atMs])
-        if (rows.characters - keptCharacters <= maxKeptCharacters) batch.sample = { offset, lines }
-        keptCharacters = rows.characters
+        if (lines.reduce((sum, { length }) => sum + length, 0) <= maxKeptCharacters) batch.sample = { offset, lines }
+        return lines.length === 1 ? addRow(lines[0]!) : visitInSteps(lines, lines.length, addRow)
       },
+    }
+    function* previewInSteps(): Steps<string[]> {
+      const texts: string[] = []
+      const cells = yield* rows.cells()
+      yield* visitInSteps(cells, cells.length, (row) =>
+        texts.push(toJson(Object.fromEntries(shape.columns.map(({ name }, at) => [name, row[at]!])))),
+      )
+      return texts
     }
     return {
       get isFull() {
         return rows.characters >= batchCharacters
       },
-      add: (record) => convert(record, conversion),
+      add(record) {
+        if (table) watcher?.observe(record, table.name)
+        return convert(record, conversion)
+      },
       send: (end, done) => this.#run(batch, (client, session) => this.#commit(client, session, batch, end), done),
       test: (done) => this.#run(batch, (client, session) => this.#test(client, session.table!, batch), done),
-      preview: () =>
-        mapList(rows.cells(), (row) =>
-          toJson(Object.fromEntries(shape.columns.map(({ name }, at) => [name, row[at]!]))),
-        ),
+      preview: () => finish(previewInSteps()),
+      previewInSteps,
     }
+  }
+
+  /** Making one parses the expressions again, which takes too long for each batch. */
+  #converterFor(table: TargetTable | undefined): (record: OutputRecord) => RowContent {
+    const { columns, each } = this.#settings
+    const isPartitioned = this.#buffer?.isPartitioned() === true
+    const known = this.#converter
+    if (known && known.table === table && known.isPartitioned === isPartitioned) return known.content
+    const content = rowConverter(columns, each?.source, table, isPartitioned)
+    this.#converter = { table, isPartitioned, content }
+    return content
   }
 
   fence(position: Position, done: (result: SendResult) => void): void {
@@ -400,7 +402,7 @@ export class PostgresSink implements Sink {
   }
 
   async #messagesOf({ rows, offsets, counts }: BatchRows): Promise<MessageRows[]> {
-    const cells = await acrossTurns(this.#clock, () => rows.cells())
+    const cells = await inSlices(rows.cells(), this.#clock)
     let end = 0
     return offsets.map((offset, at) => ({ offset, rows: cells.slice(end, (end += counts[at]!)) }))
   }
@@ -433,7 +435,7 @@ export class PostgresSink implements Sink {
 }
 
 export function rowShapeOf({ columns, each }: PostgresSinkSettings): RowShape {
-  return columns ? shapeOf(columns, each?.source) : each ? elementShape : defaultShape
+  return rowShape(columns, each?.source)
 }
 
 export function tableUseOf(settings: PostgresSinkSettings, table?: TargetTable): TableUse {
@@ -444,7 +446,7 @@ export function tableUseOf(settings: PostgresSinkSettings, table?: TargetTable):
 function messageOf(offset: number, lines: readonly string[]): MessageRows {
   const rows = new CopyRows()
   for (const line of lines) rows.add(line)
-  return { offset, rows: rows.cells() }
+  return { offset, rows: finish(rows.cells()) }
 }
 
 function isSamePosition(one: Position | undefined, other: Position | undefined): boolean {

@@ -8,8 +8,7 @@
 // With `onConflict`, a row with a stored key fires other triggers than a new one. So the trial also records how each row was written.
 
 import pg from 'pg'
-import type { SliceClock } from '../../base/util/steps.ts'
-import { acrossTurns, joinList, once } from '../../payloads/expressions/pausable.ts'
+import { inSlices, type SliceClock, type Steps } from '../../base/util/steps.ts'
 import { proofs, Suspect } from '../bad-message.ts'
 import { arrayLiteral } from './array-literal.ts'
 import { isCausedByContent, passingCodes } from './failures.ts'
@@ -188,7 +187,7 @@ export class RowTrial {
   /** @param lastWrite it stops after the first message that has done this */
   async #insert(messages: readonly MessageRows[], lastWrite?: number): Promise<TrialRun> {
     const client = this.#client
-    const all = await acrossTurns(this.#clock, () => joinList(messages, encoded))
+    const all = await inSlices(encoded(messages), this.#clock)
     // DO takes no parameters. With Base64, a character that the database lacks fails only its own message.
     await client.query(`select set_config('godwit.rows', $1, true) is null`, [all])
     const statements = `do ${pg.escapeLiteral(this.#block(lastWrite))}; ${selectFaults}`
@@ -279,7 +278,11 @@ export function isOfContent({ error, column }: RowFault): boolean {
   return column !== undefined || isCausedByContent(error)
 }
 
-function encoded({ rows }: MessageRows): string {
-  const bytes = arrayLiteral(rows)
-  return once(bytes.length, () => bytes.toString('base64'))
+function* encoded(messages: readonly MessageRows[]): Steps<string> {
+  const texts: string[] = []
+  for (const { rows } of messages) {
+    texts.push((yield* arrayLiteral(rows)).toString('base64'))
+    yield
+  }
+  return texts.join()
 }

@@ -2,10 +2,10 @@
 // loop in the server writes the rows one by one, in their order.
 
 import pg from 'pg'
-import { type OutputRecord, RecordError } from '../../payloads/expressions/record.ts'
+import type { OutputRecord } from '../../payloads/expressions/record.ts'
 import { TableSetupError } from './failures.ts'
 import type { TargetTable } from './table.ts'
-import type { Cell, RowShape } from './values.ts'
+import type { RowShape } from './values.ts'
 
 /** The numbers are positions in `TargetTable.columns`. */
 export interface UpsertKey {
@@ -53,21 +53,6 @@ export async function findKey(client: pg.Client, table: TargetTable, shape: RowS
   const column = arrival ?? (times.length === 1 ? times[0] : undefined)
   const age = column === undefined ? undefined : { column, isArrivalTime: column === arrival }
   return { columns, refusesNull: !key.equatesNulls, age }
-}
-
-/** Appends a cell that tells why the message may be older than the stored row, if it can be. @throws RecordError */
-export function upsertRow(
-  row: Cell[],
-  record: OutputRecord,
-  table: TargetTable,
-  key: UpsertKey,
-  isPartitioned: boolean,
-): Cell[] {
-  const empty = key.refusesNull ? key.columns.find((at) => row[at] === null) : undefined
-  if (empty !== undefined) throw new RecordError(`column ${table.columns[empty]} is part of the key, but has no value`)
-  if (record.firstOffset !== undefined) return [...row, 'replayed']
-  // With a time from the payload, one wrong value could keep out all later messages.
-  return [...row, isPartitioned && key.age?.isArrivalTime ? 'partitioned' : null]
 }
 
 /** The rows of one message. Of replayed rows with one key and arrival time, the first that is written stays. */

@@ -1,6 +1,6 @@
 // Values as the text that the input function of a column's type reads. PostgreSQL checks them.
 
-import { type Buffer, isUtf8 } from 'node:buffer'
+import { isUtf8 } from 'node:buffer'
 import { conversionText } from './conversion-text.ts'
 import { typeOfValue } from '../../payloads/formats/value-type.ts'
 import { asBuffer } from '../../base/message/bytes.ts'
@@ -8,7 +8,6 @@ import { type Instant, isInYearRange, parseTime } from '../../base/platform/text
 import type { TimeZone } from '../../base/platform/text/time-zone.ts'
 import type { Expression, Value } from '../../payloads/expressions/expression.ts'
 import { isList, toJson } from '../../payloads/expressions/json.ts'
-import { addWork, encodeText, joinList, kept, mapList, once } from '../../payloads/expressions/pausable.ts'
 import { isNanText, Payload, type PayloadJson, payloadOf } from '../../payloads/expressions/payload.ts'
 import { readPaths } from '../../payloads/expressions/read-paths.ts'
 import { type OutputRecord, RecordError } from '../../payloads/expressions/record.ts'
@@ -66,7 +65,7 @@ export const defaultShape: RowShape = {
 
 /** With the bytes, because decoding leaves out unknown fields. */
 function decodedRow(record: OutputRecord, value: Value): Cell[] {
-  const json = kept(() => new Payload(encodeText(toJson(value))))
+  const json = new Payload(Buffer.from(toJson(value)))
   return defaultRow(record, json).with(3, hexOf(asBuffer(record.message.payload())))
 }
 
@@ -110,7 +109,7 @@ export function shapeOf(expressions: ReadonlyMap<string, Expression>, each?: str
       each === undefined && isRequired && cells.every((cell, at) => cell === null || !ofPayload[at]),
     stored: takesAll || columns.some(({ name }) => name.toLowerCase() === extraColumn) ? undefined : stored,
     row: (record, types) =>
-      mapList(columns, ({ name, expression, isPayload }, at) => {
+      columns.map(({ name, expression, isPayload }, at) => {
         const type = types[at]!
         try {
           const cell = isPayload && payloadCell(record, type)
@@ -131,7 +130,7 @@ function convertedCell(value: Value, { source, timezone }: Expression, type: Col
   try {
     if (type.timeFields) return cellOf(fieldTimesOf(value, type, timezone, arrivalMs), type)
     const text = cellOf(type.kind === 'time' ? timesOf(value, type.isArray, timezone, arrivalMs) : value, type)
-    return text !== null && hasZone(type.kind) ? once(text.length, () => checkedDates(text, type)) : text
+    return text !== null && hasZone(type.kind) ? checkedDates(text, type) : text
   } catch (error) {
     if (!(error instanceof RecordError) || type.typeName === undefined) throw error
     const conversion = conversionText(source, typeOfValue(value), type.typeName)
@@ -148,10 +147,7 @@ function payloadCell(record: OutputRecord, { kind, isArray }: ColumnType): strin
   const payload = payloadOf(record)
   const { plainText } = payload
   if (isJson(kind)) return payload.json(kind)?.json ?? toJson(plainText ?? textOf(bytes))
-  if (kind !== 'text')
-    return plainText !== undefined && once(plainText.length, () => /^-?\d[\d.]*$/.test(plainText))
-      ? plainText
-      : undefined
+  if (kind !== 'text') return plainText !== undefined && /^-?\d[\d.]*$/.test(plainText) ? plainText : undefined
   if (plainText === undefined) return payload.json('json')?.json
   // Only `text` lacks a byte order mark.
   const hasBom = bytes[0] === 0xef && plainText.length === payload.text!.length
@@ -163,8 +159,6 @@ const isJson = (kind: ColumnKind): kind is 'json' | 'jsonb' => kind === 'json' |
 /** Without the digits that PostgreSQL reads as a date, such as `260131`, `2026031` and `2026.031`. */
 const unixText = /^(?!\d{6,8}$|\d{4}\.\d{3}$)-?\d+(\.\d+)?$/
 
-const timeWork = 100
-
 /** A sensor that has failed reports `nan`. In a column, it would make each sum and average NaN. */
 const isNull = (value: Value, kind: ColumnKind): value is null =>
   value === null || Number.isNaN(value) || ((kind === 'number' || kind === 'integer') && isNanText(value))
@@ -175,9 +169,8 @@ const isNull = (value: Value, kind: ColumnKind): value is null =>
  */
 function timesOf(value: Value, isArray: boolean, zone: TimeZone | undefined, arrivalMs: number): Value {
   if (isNull(value, 'time')) return null
-  if (isArray && isList(value)) return mapList(value, (item) => timesOf(item, isList(item), zone, arrivalMs))
+  if (isArray && isList(value)) return value.map((item) => timesOf(item, isList(item), zone, arrivalMs))
   if (typeof value === 'string' && isArray) return value
-  addWork(timeWork)
   if (typeof value === 'string' && zone === undefined && !unixText.test(value))
     return isoTimeOf(value, zone, arrivalMs) ?? value
   // Only as a text does a number keep its digits below a millisecond.
@@ -194,14 +187,12 @@ function isoTimeOf(text: string, zone: TimeZone | undefined, arrivalMs: number):
 
 /** The same for the fields in a text such as `(a,"2030-01-31 12:00")`. The database reads other forms, such as `infinity`. */
 function fieldTimesOf(value: Value, type: ColumnType, zone: TimeZone | undefined, arrivalMs: number): Value {
-  if (isList(value)) return mapList(value, (item) => fieldTimesOf(item, type, zone, arrivalMs))
+  if (isList(value)) return value.map((item) => fieldTimesOf(item, type, zone, arrivalMs))
   if (typeof value !== 'string' || !/[)\]]$/.test(value.trim())) return value
-  return once(value.length + timeWork, () =>
-    mapFields(
-      value.trim(),
-      type.timeFields!,
-      (field) => isoTimeOf(field, zone, arrivalMs) ?? withIsoOffsets(checkedDates(field, type)),
-    ),
+  return mapFields(
+    value.trim(),
+    type.timeFields!,
+    (field) => isoTimeOf(field, zone, arrivalMs) ?? withIsoOffsets(checkedDates(field, type)),
   )
 }
 
@@ -240,10 +231,10 @@ function scalarOf(value: NonNullable<Value>, kind: ColumnKind): string {
   if (isJson(kind)) return toJson(value)
   if (value instanceof Uint8Array)
     return kind === 'bytes' || (kind === 'unknown' && !isUtf8(value)) ? hexOf(asBuffer(value)) : textOf(asBuffer(value))
-  if (kind === 'bytes') return hexOf(encodeText(scalarOf(value, 'text')))
+  if (kind === 'bytes') return hexOf(Buffer.from(scalarOf(value, 'text')))
   if (value instanceof Date) return timeOf(value.getTime())
   if (typeof value === 'object') return toJson(value)
-  return typeof value === 'string' && hasZone(kind) ? once(value.length, () => withIsoOffsets(value)) : String(value)
+  return typeof value === 'string' && hasZone(kind) ? withIsoOffsets(value) : String(value)
 }
 
 const hasZone = (kind: ColumnKind): boolean => kind === 'time' || kind === 'zoned'
@@ -276,11 +267,13 @@ function withIsoOffsets(text: string): string {
 }
 
 function arrayOf(values: readonly Value[], kind: ColumnKind): string {
-  const elements = joinList(values, (value) => {
-    if (isNull(value, kind)) return 'NULL'
-    if (isList(value) && !isJson(kind)) return arrayOf(value, kind)
-    return quoted(scalarOf(value, kind))
-  })
+  const elements = values
+    .map((value) => {
+      if (isNull(value, kind)) return 'NULL'
+      if (isList(value) && !isJson(kind)) return arrayOf(value, kind)
+      return quoted(scalarOf(value, kind))
+    })
+    .join()
   return `{${elements}}`
 }
 
@@ -296,10 +289,10 @@ function timeOf(ms: number): string {
 function hexOf(bytes: Buffer): string {
   // The text has twice the size, and strings of V8 are limited.
   if (bytes.length > 120 * 2 ** 20) throw new RecordError('the bytes exceed 120 MiB')
-  return once(bytes.length, () => `\\x${bytes.toString('hex')}`)
+  return `\\x${bytes.toString('hex')}`
 }
 
 function textOf(bytes: Buffer): string {
   if (!isUtf8(bytes)) throw new RecordError('the bytes are not UTF-8, so they need a bytea column')
-  return once(bytes.length, () => bytes.toString())
+  return bytes.toString()
 }

@@ -2,7 +2,6 @@
 
 import { isMap } from '../../payloads/expressions/cel/types.ts'
 import type { Value } from '../../payloads/expressions/expression.ts'
-import { keysIn, memberOf } from '../../payloads/expressions/large-object.ts'
 import { isNanText } from '../../payloads/expressions/payload.ts'
 import type { SchemaField } from '../../payloads/formats/protobuf/outline.ts'
 import type { columnTypes } from '../postgres/table-setup.ts'
@@ -60,11 +59,11 @@ function membersOf(values: readonly Value[]): Map<string, Value[]> | undefined {
   for (const value of values) {
     if (value === null) continue
     if (!isMap(value)) return undefined
-    for (const key of keysIn(value).slice(0, maxFields + 1)) {
+    for (const key of Object.keys(value).slice(0, maxFields + 1)) {
       // An expression cannot have half of a surrogate pair.
       if (key.length > maxKeyLength || /\p{Cs}/u.test(key)) return undefined
       const inner = members.get(key) ?? []
-      inner.push(memberOf(value, key) as Value)
+      inner.push(value[key] as Value)
       members.set(key, inner)
     }
   }

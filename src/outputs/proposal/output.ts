@@ -7,11 +7,13 @@ import { isList } from '../../payloads/expressions/json.ts'
 import { payloadOf } from '../../payloads/expressions/payload.ts'
 import type { OutputRecord } from '../../payloads/expressions/record.ts'
 import type { SchemaField } from '../../payloads/formats/protobuf/outline.ts'
-import type { Steps } from '../../base/util/steps.ts'
+import type { WaitingSteps } from '../../base/util/steps.ts'
 import { fieldsOf, isNumberText, maxFields, type ProposedColumn, proposeColumn, type SeenField } from './columns.ts'
 import { eachMetric, metricFields, metricName, metricTime } from './metrics.ts'
 import { maxElements, type Samples, unlessFailing, valuesOf } from './samples.ts'
 import type { RowSource } from './topic.ts'
+import { resultOf } from '../../payloads/expressions/jobs.ts'
+import { workerFunction } from '../../payloads/formats/portable.ts'
 
 interface Proposal extends RowSource {
   readonly each?: string
@@ -30,7 +32,7 @@ export function* proposeOutput(
   { records, format }: Samples,
   others: readonly OutputRecord[],
   nowMs: number,
-): Steps<Proposal> {
+): WaitingSteps<Proposal> {
   if (format?.name === 'sparkplug')
     return { ...source, each: eachMetric, time: metricTime, tags: [...source.tags, metricName], fields: metricFields }
   const withFields = (fields: readonly ProposedColumn[]): Proposal => ({ ...source, time: 'time', fields })
@@ -53,17 +55,25 @@ export function* proposeOutput(
 
 const isStructured = (value: unknown): boolean => isMap(value) || isList(value)
 
+const payloadKind = workerFunction(
+  'payloadKind',
+  (record: OutputRecord): 'structured' | 'scalar' | 'text' | 'bytes' => {
+    const readings = payloadOf(record)
+    const value = isNumberText(readings.plainText) ? readings.plainText : unlessFailing(() => readings.value())
+    if (value !== undefined) return isStructured(value) ? 'structured' : 'scalar'
+    return isUtf8(readings.bytes) ? 'text' : 'bytes'
+  },
+)
+
 /** The only column for payloads that are not JSON. Undefined: they are. */
-function* wholePayload(records: readonly OutputRecord[]): Steps<ProposedColumn | undefined> {
+function* wholePayload(records: readonly OutputRecord[]): WaitingSteps<ProposedColumn | undefined> {
   let hasText = false
   let hasBytes = false
   for (const record of records) {
-    const readings = payloadOf(record)
-    const value = yield* unlessFailing(() => (isNumberText(readings.plainText) ? readings.plainText : readings.value()))
-    if (isStructured(value)) return undefined
-    if (value !== undefined) continue
-    hasText = true
-    hasBytes ||= !isUtf8(readings.bytes)
+    const kind = yield* resultOf(payloadKind, record)
+    if (kind === 'structured') return undefined
+    hasText ||= kind === 'text'
+    hasBytes ||= kind === 'bytes'
   }
   if (hasBytes) return { name: 'payload', expression: 'raw', type: 'bytea' }
   return hasText ? { name: 'value', expression: 'text', type: 'text' } : undefined

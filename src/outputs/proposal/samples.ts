@@ -3,11 +3,13 @@
 import { contentBytesOf } from '../../payloads/expressions/decoded-payload.ts'
 import { type Splitter, withElement } from '../../payloads/expressions/each.ts'
 import type { Expression, Value } from '../../payloads/expressions/expression.ts'
-import { inTurns } from '../../payloads/expressions/pausable.ts'
 import { type OutputRecord, RecordError } from '../../payloads/expressions/record.ts'
 import type { Formats, PayloadFormat } from '../../payloads/formats/formats.ts'
-import type { Steps } from '../../base/util/steps.ts'
+import type { WaitingSteps } from '../../base/util/steps.ts'
 import type { OutputSource } from '../source/source.ts'
+import { eachResult, isLarge } from '../../payloads/expressions/jobs.ts'
+import { outlineOf } from '../../payloads/expressions/outline.ts'
+import { workerFunction } from '../../payloads/formats/portable.ts'
 
 export interface Samples {
   readonly records: readonly OutputRecord[]
@@ -45,34 +47,37 @@ export function* waitingRecords(source: Pick<OutputSource, 'progress' | 'read'>)
     if (record.isDone !== true) yield record
 }
 
-/** What an expression gives for each record. Records for which it fails are left out. */
-export function* valuesOf(expression: Expression, records: readonly OutputRecord[]): Steps<Value[]> {
+/** What an expression gives for each record, or for each of its first elements. Those for which it fails are left out. */
+export function* valuesOf(
+  expression: Expression,
+  records: readonly OutputRecord[],
+  each?: Splitter,
+): WaitingSteps<Value[]> {
   const values: Value[] = []
-  for (const record of records) {
-    const value = yield* unlessFailing(() => expression.evaluate(record))
-    if (value !== undefined) values.push(value)
-  }
+  for (const record of records)
+    yield* eachResult((value) => value === undefined || values.push(value), sampleValues, record, expression, each)
   return values
 }
 
-/** A record for each of the first elements of the messages. */
-export function* elementRecords(each: Splitter, records: readonly OutputRecord[]): Steps<OutputRecord[]> {
-  const elements: OutputRecord[] = []
-  for (const record of records) {
-    const shared = new Map<unknown, unknown>()
-    let index = 0
-    for (const [key, item] of (yield* unlessFailing(() => each.entries(record))) ?? []) {
-      elements.push(withElement(record, { key, item, index, shared }))
-      if (++index === maxElements) break
+const sampleValues = workerFunction(
+  'sampleValues',
+  function* (record: OutputRecord, expression: Expression, each: Splitter | undefined): Generator<Value | undefined> {
+    for (const row of each ? (unlessFailing(() => elementRecords(each, record)) ?? []) : [record]) {
+      const value = unlessFailing(() => expression.evaluate(row))
+      yield isLarge(record) ? outlineOf(value) : value
     }
-  }
-  return elements
+  },
+)
+
+function elementRecords(each: Splitter, record: OutputRecord): OutputRecord[] {
+  const shared = new Map<unknown, unknown>()
+  const entries = Iterator.from(each.entries(record)).take(maxElements)
+  return entries.map(([key, item], index) => withElement(record, { key, item, index, shared })).toArray()
 }
 
-export function* unlessFailing<T>(run: () => T): Steps<T | undefined> {
-  yield
+export function unlessFailing<T>(run: () => T): T | undefined {
   try {
-    return yield* inTurns(run)
+    return run()
   } catch (error) {
     if (error instanceof RecordError) return undefined
     throw error

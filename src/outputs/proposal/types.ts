@@ -2,11 +2,11 @@
 
 import type { Splitter } from '../../payloads/expressions/each.ts'
 import type { Expression } from '../../payloads/expressions/expression.ts'
-import type { Steps } from '../../base/util/steps.ts'
+import type { WaitingSteps } from '../../base/util/steps.ts'
 import { type ProposedType, proposeType } from './columns.ts'
 import { metricType } from './metrics.ts'
 import { pathOf } from './paths.ts'
-import { elementRecords, type Samples, valuesOf } from './samples.ts'
+import { type Samples, valuesOf } from './samples.ts'
 
 /** By the name of the column. A column is missing if nothing shows its type. */
 export type ProposedTypes = ReadonlyMap<string, ProposedType>
@@ -32,8 +32,7 @@ export function* proposeTypes(
   each: Splitter | undefined,
   { records, format }: Samples,
   nowMs: number,
-): Steps<ProposedTypes> {
-  const rows = each ? yield* elementRecords(each, records) : records
+): WaitingSteps<ProposedTypes> {
   const types = new Map<string, ProposedType>()
   for (const [name, expression] of columns) {
     const source = expression.source.trim()
@@ -45,7 +44,7 @@ export function* proposeTypes(
     const field = pathOf(source)
     const ofPayload = field?.root === 'payload' ? JSON.stringify(field.path) : undefined
     const kind = format?.fields?.find(({ path }) => JSON.stringify(path) === ofPayload)?.kind
-    const values = (yield* valuesOf(expression, rows)).filter((value) => value !== null)
+    const values = (yield* valuesOf(expression, records, each)).filter((value) => value !== null)
     if (kind === undefined && values.length === 0) continue
     // The name of the column, as well as that of the field, can say that a number is a time.
     const byColumn = proposeType({ path: [name], values, kind }, nowMs)

@@ -1,10 +1,11 @@
 import type { Log } from '../../base/host.ts'
-import { isLarge } from '../../payloads/expressions/each.ts'
-import type { Expression } from '../../payloads/expressions/expression.ts'
+import { type Expression, whyNoValue } from '../../payloads/expressions/expression.ts'
 import type { RecentOutcomes } from './outcomes.ts'
-import { inTurns, isPause } from '../../payloads/expressions/pausable.ts'
 import { NoFields, NothingToSend, type OutputRecord, RecordError } from '../../payloads/expressions/record.ts'
 import type { Batch, FailureReason, Position, Rejection } from '../sink.ts'
+import { isLarge, resultOf } from '../../payloads/expressions/jobs.ts'
+import { workerFunction } from '../../payloads/formats/portable.ts'
+import type { WaitingSteps } from '../../base/util/steps.ts'
 
 /** Dead letters are written in one step, which must be short. */
 const maxRejections = 256
@@ -14,9 +15,9 @@ interface ConditionFailure extends FailureReason {
   readonly isSkipped: boolean
 }
 
-type Judgement = 'met' | 'unmet' | ConditionFailure
+export type Judgement = 'met' | 'unmet' | ConditionFailure
 
-/** Whether a message meets the condition of an output. A field that it lacks makes the condition false. It can pause. */
+/** Whether a message meets the condition of an output. A field that it lacks makes the condition false. */
 export function judge(when: Expression | undefined, record: OutputRecord): Judgement {
   if (when === undefined) return 'met'
   try {
@@ -27,11 +28,27 @@ export function judge(when: Expression | undefined, record: OutputRecord): Judge
         ? 'unmet'
         : { why: `${when.source}: the value is not true or false`, isSkipped: false }
   } catch (error) {
-    if (isPause(error)) throw error
     const isEmpty = record.message.payloadLength === 0 && record.decoded === undefined
     return { ...reasonOf(error), isSkipped: isEmpty || error instanceof NoFields }
   }
 }
+
+const judgeJob = workerFunction('judge', (record: OutputRecord, when: Expression) => judge(when, record))
+
+/** As `judge`, for a payload that may be large. */
+export function* judgeInSteps(when: Expression, record: OutputRecord): WaitingSteps<Judgement> {
+  record.message.keep()
+  try {
+    return yield* resultOf(judgeJob, record, when)
+  } catch (error) {
+    return { ...reasonOf(error), isSkipped: false }
+  }
+}
+
+/** For a message whose judgement is `unmet`. */
+export const whyUnmet = workerFunction('whyUnmet', (record: OutputRecord, when: Expression): string =>
+  when.evaluate(record) === undefined ? whyNoValue(when, record) : `${when.source} is not true`,
+)
 
 function reasonOf(error: unknown): FailureReason {
   return { why: (error as Error).message, summary: error instanceof RecordError ? error.summary : undefined }
@@ -61,11 +78,13 @@ export class Draft {
   /** `end.offset` when the batch was sent. */
   batchEnd = 0
   readonly batch: Batch
+  /** After `continue`: the next step waits for the payload worker. */
+  awaited: Promise<void> | void = undefined
   readonly #context: DraftContext
   /** The last message, while `when` is evaluated in steps. */
-  #unjudged: { readonly record: OutputRecord; readonly steps: Iterator<void, Judgement> } | undefined = undefined
+  #unjudged: { readonly record: OutputRecord; readonly steps: WaitingSteps<Judgement> } | undefined = undefined
   /** The last message, while it is converted in steps. */
-  #unfinished: { readonly record: OutputRecord; readonly steps: Iterator<void> } | undefined = undefined
+  #unfinished: { readonly record: OutputRecord; readonly steps: WaitingSteps<void> } | undefined = undefined
 
   constructor(batch: Batch, start: Position, context: DraftContext) {
     const { stream, generation, offset, atMs } = start
@@ -74,9 +93,10 @@ export class Draft {
     this.#context = context
   }
 
-  /** The payload size of the message that `continue` works on. */
-  get unfinishedBytes(): number | undefined {
-    return (this.#unjudged ?? this.#unfinished)?.record.message.payloadLength
+  /** The size of the payload whose value this thread holds between two steps. */
+  get heldBytes(): number | undefined {
+    const record = this.#unfinished?.record
+    return record === undefined || isLarge(record) ? undefined : record.message.payloadLength
   }
 
   /** @param size most messages in the batch */
@@ -105,18 +125,19 @@ export class Draft {
     }
     outcomes?.examine(record)
     if (when === undefined || !isLarge(record)) return this.#judged(record, judge(when, record))
-    record.message.keep()
-    this.#unjudged = { record, steps: inTurns(() => judge(when, record)) }
+    this.#unjudged = { record, steps: judgeInSteps(when, record) }
   }
 
   /** Does one step of the work on the last message. False: there is none, so `add` may follow. */
   continue(): boolean {
+    this.awaited = undefined
     if (this.#unjudged !== undefined) {
       const { record, steps } = this.#unjudged
       const step = steps.next()
-      if (step.done !== true) return true
-      this.#unjudged = undefined
-      this.#judged(record, step.value)
+      if (step.done === true) {
+        this.#unjudged = undefined
+        this.#judged(record, step.value)
+      } else this.awaited = step.value
     } else if (this.#unfinished !== undefined) this.#convert(this.#unfinished.record, this.#unfinished.steps)
     else return false
     return true
@@ -135,14 +156,17 @@ export class Draft {
     outcomes?.judged(record, 'failed', verdict.why)
   }
 
-  #convert(record: OutputRecord, steps: Iterator<void> | undefined): void {
+  #convert(record: OutputRecord, steps: WaitingSteps<void> | undefined): void {
     const { log, outcomes } = this.#context
     const { offset } = record
     try {
       if (steps === undefined) {
         const rest = this.batch.add(record)
         if (rest) return void (this.#unfinished = { record, steps: rest })
-      } else if (steps.next().done !== true) return
+      } else {
+        const step = steps.next()
+        if (step.done !== true) return void (this.awaited = step.value)
+      }
       if (this.count++ === 0) this.first = offset
       outcomes?.judged(record, 'taken')
     } catch (err) {

@@ -61,7 +61,8 @@ export class PlannedDraft extends Draft {
   /**
    * Works for one time slice.
    * @param reader its place in the line for `memory`
-   * @returns `unfinished`: the slice is over, or other readers need the memory. `caughtUp`: complete, with the last message of the source
+   * @returns `unfinished`: the slice is over, other readers need the memory, or `awaited` is set.
+   * `caughtUp`: complete, with the last message of the source
    */
   fill(memory: ConversionMemory, reader: object): 'unfinished' | 'complete' | 'caughtUp' {
     const { clock } = this.#host
@@ -72,10 +73,11 @@ export class PlannedDraft extends Draft {
     const done = source.progress.rejected.length > 0 ? new Set(source.progress.rejected) : undefined
     const startMs = clock.now()
     for (let step = 1; ; step++) {
-      const bytes = this.unfinishedBytes
+      const bytes = this.heldBytes
       if (bytes === undefined) memory.leave(reader)
       else if (!memory.admits(reader, bytes)) return 'unfinished'
       const takesNext = !this.continue()
+      if (this.awaited) return 'unfinished'
       if (takesNext && this.isFull(size)) return 'complete'
       if (takesNext && this.plan.type === 'retry') {
         if (!this.#addRetried(this.plan.retry, startMs)) return 'complete'

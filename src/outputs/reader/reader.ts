@@ -183,8 +183,9 @@ export class OutputReader {
     if (draft === undefined) return false
     if (state.is('filling')) this.#fill(draft)
     if (state.is('sealed') && !progress.isSyncing) this.#send(connection, draft)
-    this.wake()
-    return state.is('filling')
+    if (draft.awaited) void draft.awaited.then(this.wake)
+    else this.wake()
+    return state.is('filling') && !draft.awaited
   }
 
   #open(sink: Sink): void {

@@ -342,8 +342,9 @@ export class StoredSource implements OutputSource, PositionHolder {
       message = new Message(topic, qos, retain, source, payloadStart, payloadEnd, properties, expiresAtMs)
       message.origin = origin
     }
-    const decoded = decodedPayload(this.#stream.context.formats, message)
-    return new StoredRecord(message, offset, atMs, this.#idPrefix, this.partition, decoded)
+    const { formats } = this.#stream.context
+    const decoded = decodedPayload(formats, message)
+    return new StoredRecord(message, offset, atMs, this.#idPrefix, this.partition, decoded, formats.worker)
   }
 }
 
@@ -363,6 +364,7 @@ class StoredRecord implements OutputRecord {
     idPrefix: string,
     readonly partition: number,
     readonly decoded: OutputRecord['decoded'],
+    readonly worker: OutputRecord['worker'],
   ) {
     const first = message.origin.firstArrival
     this.message = message

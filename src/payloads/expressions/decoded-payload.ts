@@ -1,56 +1,46 @@
 import { FormatError } from '../formats/decoded.ts'
 import type { Formats, PayloadFormat } from '../formats/formats.ts'
-import type { Steps } from '../../base/util/steps.ts'
 import type { Value } from './expression.ts'
-import { addWork, pauseIfDue } from './pausable.ts'
 import { isDeletion, type OutputRecord, RecordError } from './record.ts'
-
-const workPerStep = 10_000
 
 /** Decodes a payload once for all expressions and elements of its record. */
 export class DecodedPayload {
-  readonly #format: PayloadFormat
-  #steps: Steps<Value> | undefined = undefined
+  readonly format: PayloadFormat
   #outcome: Value | RecordError | undefined = undefined
   #contentBytes: number | undefined = undefined
 
   constructor(format: PayloadFormat) {
-    this.#format = format
+    this.format = format
   }
 
   /** Undefined: the format has no schema. */
   get schemaFields(): PayloadFormat['fields'] {
-    return this.#format.fields
+    return this.format.fields
   }
 
   contentBytes({ message }: OutputRecord): number {
-    this.#contentBytes ??= this.#format.contentBytes?.(message.payload(), message.origin.sparkplug?.birth)
+    this.#contentBytes ??= this.format.contentBytes?.(message.payload(), message.origin.sparkplug?.birth)
     return this.#contentBytes ?? message.payloadLength
   }
 
-  /** It can pause. @throws RecordError */
+  /** @throws RecordError */
   value({ message }: OutputRecord): Value {
-    // A copy, because the result has views of it.
-    this.#steps ??= this.#format.decode(Buffer.from(message.payload()), message.origin.sparkplug?.birth)
-    while (this.#outcome === undefined) this.#step(this.#steps)
+    if (this.#outcome === undefined) this.#outcome = this.#decode(message)
     if (this.#outcome instanceof RecordError) throw this.#outcome
     return this.#outcome
   }
 
-  #step(steps: Steps<Value>): void {
+  #decode(message: OutputRecord['message']): Value | RecordError {
     try {
-      const step = steps.next()
-      if (step.done === true) return void (this.#outcome = step.value)
+      // A copy, because the result has views of it.
+      return this.format.decode(Buffer.from(message.payload()), message.origin.sparkplug?.birth)
     } catch (error) {
-      const summary = error instanceof FormatError ? error.summary : undefined
-      return void (this.#outcome = new RecordError((error as Error).message, summary))
+      return new RecordError((error as Error).message, error instanceof FormatError ? error.summary : undefined)
     }
-    addWork(workPerStep)
-    pauseIfDue()
   }
 }
 
-/** The size by which the work for a record is limited and divided. It is known before the payload is decoded. */
+/** The size by which the work for a record is limited and assigned to a thread. It is known before the payload is decoded. */
 export const contentBytesOf = (record: OutputRecord): number =>
   record.decoded?.contentBytes(record) ?? record.message.payloadLength
 

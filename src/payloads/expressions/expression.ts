@@ -1,5 +1,5 @@
 import { isUtf8 } from 'node:buffer'
-import type { TimeZone } from '../../base/platform/text/time-zone.ts'
+import { findTimeZone, type TimeZone } from '../../base/platform/text/time-zone.ts'
 import { CelCompiler } from './cel/compiler.ts'
 import { CostBudget } from './cel/cost.ts'
 import { checkTypes, ExpressionError, parse } from './cel/library.ts'
@@ -7,9 +7,8 @@ import { keysOf } from './cel/operators.ts'
 import { CelDuration, isMap, Uint } from './cel/types.ts'
 import { publisherVariables } from './cel/variables.ts'
 import { contentBytesOf } from './decoded-payload.ts'
-import { isSmallPart, memberOf } from './large-object.ts'
-import { atOnce, canPause } from './pausable.ts'
 import { NoFields, type OutputRecord, RecordError } from './record.ts'
+import { portable } from '../formats/portable.ts'
 
 /** What an expression gives: JSON, with 64-bit integers, bytes and times. */
 export type Value =
@@ -28,19 +27,22 @@ export interface Expression {
   readonly usesElement: boolean
   /** The key `timezone` of its output: the zone of times that have none. */
   readonly timezone: TimeZone | undefined
-  /** It can pause. Undefined: it reads a field that is not there. @throws RecordError */
+  /** Undefined: it reads a field that is not there. @throws RecordError */
   evaluate(record: OutputRecord): Value | undefined
 }
 
 /** Loads the CEL library on first use. @throws ExpressionError */
-export function compileExpression(source: string, timezone?: TimeZone): Expression {
+export const compileExpression = portable('compileExpression', (source: string, timezone?: TimeZone): Expression => {
   try {
     return compile(source, timezone)
   } catch (error) {
     // The library limits brackets, but a chain like `1 + 1 + …` needs the stack just as much.
     throw error instanceof RangeError ? new ExpressionError('it has too many operators', 0) : error
   }
-}
+})
+
+/** A zone for `compileExpression` that can be sent to the payload worker. */
+export const expressionZone = portable('expressionZone', findTimeZone)
 
 function compile(source: string, timezone: TimeZone | undefined): Expression {
   const tree = parse(source)
@@ -60,7 +62,7 @@ function compile(source: string, timezone: TimeZone | undefined): Expression {
     evaluate(record) {
       try {
         budget.reset(contentBytesOf(record))
-        const result = canPause() ? budget.inSteps(() => () => run(record)) : run(record)
+        const result = run(record)
         return isVariable || typeof result !== 'object' ? (result as Value | undefined) : checkedValue(result, budget)
       } catch (error) {
         if (!(error instanceof RecordError)) throw error
@@ -85,19 +87,18 @@ function checkedValue(result: unknown, budget: CostBudget): Value {
     return result as Value
   if (result instanceof Uint) return result.value
   if (result instanceof CelDuration) return result.toString()
-  if (isSmallPart(result)) atOnce(() => checkMembers(result, budget))
-  else checkMembers(result, budget)
+  checkMembers(result, budget)
   return result as Value
 }
 
 function checkMembers(result: object, budget: CostBudget): void {
   const members = result as Record<string | number, unknown>
   const check = (key: string | number): void => {
-    const member = typeof key === 'string' ? memberOf(members, key) : members[key]
+    const member = members[key]
     const value = checkedValue(member, budget)
     if (typeof value !== 'object' && typeof member === 'object') members[key] = value
   }
-  if (Array.isArray(result)) budget.some(result, (_, at) => check(at))
-  else if (isMap(result)) budget.some(keysOf(result, budget, 12), (key) => check(checkedValue(key, budget) as string))
+  if (Array.isArray(result)) for (const at of result.keys()) check(at)
+  else if (isMap(result)) for (const key of keysOf(result, budget, 12)) check(checkedValue(key, budget) as string)
   else throw new RecordError('a type cannot be a result')
 }

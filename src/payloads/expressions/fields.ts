@@ -2,7 +2,6 @@ import type { Topic } from '../../base/message/topic.ts'
 import { closest } from '../../base/platform/text/spelling.ts'
 import { isMap } from './cel/types.ts'
 import { FieldArrivals } from './field-arrivals.ts'
-import { keysIn } from './large-object.ts'
 import type { OutputRecord } from './record.ts'
 import { type Replacement, TopicRenames, type WatchedField } from './topic-renames.ts'
 
@@ -330,7 +329,7 @@ function nestedAccess(container: unknown, key: string): string | undefined {
 
 function namesOf(container: unknown): string[] {
   if (!isMap(container)) return []
-  const names = keysIn(container).slice(0, searched.names)
+  const names = Object.keys(container).slice(0, searched.names)
   return names.filter((name) => name.length <= searched.length && !/\p{Cc}/u.test(name))
 }
 

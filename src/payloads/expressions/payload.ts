@@ -1,10 +1,12 @@
 import { asBuffer } from '../../base/message/bytes.ts'
 import type { Value } from './expression.ts'
-import { type JsonGoal, JsonLimitError, JsonReader, JsonSyntaxError, notParsed } from './json-reader.ts'
-import { largeSize } from './pausable.ts'
+import { type CheckedJson, checkedJson, exactValue, JsonLimitError, notParsed } from './parse-json.ts'
 import { decodePayload, type PayloadText } from './payload-text.ts'
 import { type OutputRecord, RecordError } from './record.ts'
+import { parseJson } from '../../base/util/attempt.ts'
 
+/** A smaller payload takes too little time to be worth another thread. */
+export const largeSize = 8192
 const maxJsonBytes = 4 * 1024 * 1024
 const maxJsonDepth = 100
 
@@ -32,29 +34,26 @@ export interface PayloadJson {
   readonly fits: boolean
 }
 
-/** The readings of a payload. Each is made once, and can pause. */
+/** The readings of a payload. Each is made once. */
 export class Payload {
   readonly bytes: Buffer
-  readonly #isTooLarge: boolean
-  readonly #decoded: PayloadText
+  readonly text: PayloadText['text']
+  readonly plainText: PayloadText['plainText']
+  /** Undefined: it does not begin like JSON. */
+  readonly #content: string | undefined
+  readonly #isAsPublished: boolean
   #isExact: boolean | undefined = undefined
-  #beginsLikeJson: boolean | undefined = undefined
-  #readers: { [Goal in JsonGoal]?: JsonReader | Error } | undefined = undefined
   #quick: { readonly value: Value } | false | undefined = undefined
+  #value: { readonly value: Value } | Error | undefined = undefined
+  #checked: { [Goal in 'json' | 'jsonb']?: CheckedJson | Error } | undefined = undefined
 
-  /** @param bytes must not change before the first reading is made */
   constructor(bytes: Uint8Array) {
     this.bytes = asBuffer(bytes)
-    this.#decoded = decodePayload(this.bytes)
-    this.#isTooLarge = bytes.length > maxJsonBytes
-  }
-
-  get text(): PayloadText['text'] {
-    return this.#decoded.text
-  }
-
-  get plainText(): PayloadText['plainText'] {
-    return this.#decoded.plainText
+    const { text, plainText, content, isAsPublished } = decodePayload(this.bytes)
+    this.text = text
+    this.plainText = plainText
+    this.#content = jsonStart.test(content ?? '') ? content : undefined
+    this.#isAsPublished = isAsPublished
   }
 
   /**
@@ -63,95 +62,64 @@ export class Payload {
    * @throws RecordError if it is broken, too large or too deep
    */
   value(): Value | undefined {
-    if (this.#isTooLarge && this.#mayBeJson()) throw new RecordError(`JSON of more than 4 MiB ${notParsed}`)
-    const quick = (this.#isExact ??= this.#isShortWithout(longNumber)) && this.#parseQuickly()
-    return quick ? quick.value : this.#read('value')?.value
+    const content = this.#content
+    if (content === undefined) return undefined
+    if (this.bytes.length > maxJsonBytes) throw new RecordError(`JSON of more than 4 MiB ${notParsed}`)
+    const quick = (this.#isExact ??= isShortWithout(content, longNumber)) && this.#parseQuickly(content)
+    if (quick) return quick.value
+    return this.#resultOf((this.#value ??= outcomeOf(() => ({ value: exactValue(content, maxJsonDepth) }))))?.value
   }
 
-  /** @returns undefined if it is not JSON @throws RecordError if it is broken */
+  /** @returns undefined if it is not JSON @throws RecordError if it is broken, or too large for the heap */
   json(goal: 'json' | 'jsonb'): PayloadJson | undefined {
-    const { content, isAsPublished } = this.#decoded
-    if (this.#isShortWithout(needsCheck) && this.#parseQuickly())
-      return { json: content!, isRepaired: !isAsPublished, fits: true }
-    const reader = this.#read(goal)
-    if (reader === undefined) return undefined
-    const fits = goal === 'jsonb' ? reader.fitsJsonb : reader.depth <= maxJsonDepth && !this.#isTooLarge
-    return { json: reader.json, isRepaired: reader.isRepaired || !isAsPublished, fits }
+    const content = this.#content
+    if (content === undefined) return undefined
+    if (isShortWithout(content, needsCheck) && this.#parseQuickly(content))
+      return { json: content, isRepaired: !this.#isAsPublished, fits: true }
+    const found = this.#resultOf(((this.#checked ??= {})[goal] ??= outcomeOf(() => checkedJson(content, goal))))
+    if (found === undefined) return undefined
+    const fits = goal === 'jsonb' ? found.fitsJsonb : found.depth <= maxJsonDepth && this.bytes.length <= maxJsonBytes
+    return { json: found.json, isRepaired: found.isRepaired || !this.#isAsPublished, fits }
   }
 
-  #isShortWithout(pattern: RegExp): boolean {
-    const { content = '' } = this.#decoded
-    return content.length < largeSize && !pattern.test(content)
-  }
-
-  #mayBeJson(): boolean {
-    return (this.#beginsLikeJson ??= jsonStart.test(this.#decoded.content ?? ''))
-  }
-
-  /** `JSON.parse` is several times as fast as the reader, and gives the same for usual payloads. */
-  #parseQuickly(): { readonly value: Value } | false {
+  /** Usual payloads need no scan, which takes longer than parsing them. */
+  #parseQuickly(content: string): { readonly value: Value } | false {
     if (this.#quick !== undefined) return this.#quick
-    const { content = '' } = this.#decoded
-    this.#quick = false
-    if (!this.#mayBeJson()) return false
-    if (content.length > 2 * maxJsonDepth && (content.match(/[[{]/g)?.length ?? 0) > maxJsonDepth) return false
-    try {
-      return (this.#quick = { value: JSON.parse(content) as Value })
-    } catch {
-      return false
-    }
+    const mayBeDeep = content.length > 2 * maxJsonDepth && (content.match(/[[{]/g)?.length ?? 0) > maxJsonDepth
+    const value = mayBeDeep ? undefined : (parseJson(content) as Value | undefined)
+    return (this.#quick = value !== undefined && { value })
   }
 
-  #read(goal: JsonGoal): JsonReader | undefined {
-    const { content } = this.#decoded
-    if (content === undefined || !this.#mayBeJson()) return undefined
-    const readers = (this.#readers ??= {})
-    let reader = (readers[goal] ??= new JsonReader(content, goal, goal === 'value' ? maxJsonDepth : Infinity))
-    try {
-      if (reader instanceof JsonReader) reader.read()
-    } catch (error) {
-      if (!(error instanceof JsonSyntaxError || error instanceof JsonLimitError)) throw error
-      // The frames of its stack refer to the reader, with all values so far.
-      error.stack = ''
-      reader = readers[goal] = error
-    }
-    if (reader instanceof JsonReader) return reader
-    if (reader instanceof JsonLimitError) throw new RecordError(reader.message)
-    if ((this.text === undefined ? meantAsJsonInBytes : meantAsJson).test(content.slice(0, 1024)))
-      throw new RecordError(`the payload is invalid JSON: ${reader.message}`)
+  #resultOf<T>(outcome: T | Error): T | undefined {
+    if (!(outcome instanceof Error)) return outcome
+    if (outcome instanceof JsonLimitError) throw new RecordError(outcome.message)
+    if ((this.text === undefined ? meantAsJsonInBytes : meantAsJson).test(this.#content!.slice(0, 1024)))
+      throw new RecordError(`the payload is invalid JSON: ${outcome.message}`)
     return undefined
   }
 }
 
-let last: { readonly message: object; readonly payload: Payload } | undefined
-const keptPayloads = new WeakMap<object, Payload>()
-/** Outputs share a large payload while one of them has it, because its value may need 30 times its size. */
-let recentLarge: WeakRef<Payload>[] = []
-const maxRecentLarge = 8
+const isShortWithout = (text: string, pattern: RegExp): boolean => text.length < largeSize && !pattern.test(text)
 
-/** The same object for all expressions and elements of a message. */
-export function payloadOf(record: Pick<OutputRecord, 'message' | 'element'>): Payload {
-  const { message, element } = record
-  const isLarge = message.payloadLength >= largeSize
-  if (!isLarge && element === undefined) {
-    if (last?.message !== message) last = { message, payload: new Payload(message.payload()) }
-    return last.payload
+function outcomeOf<T>(parse: () => T): T | Error {
+  try {
+    return parse()
+  } catch (error) {
+    if (error instanceof SyntaxError || error instanceof JsonLimitError) return error
+    throw error
   }
-  // Other outputs run during a pause, and between two elements.
-  const owner = element?.shared ?? record
-  const known = keptPayloads.get(owner)
-  if (known !== undefined) return known
-  const payload = isLarge ? sharedPayload(message.payload()) : payloadOf({ message })
-  keptPayloads.set(owner, payload)
-  return payload
 }
 
-function sharedPayload(bytes: Uint8Array): Payload {
-  for (const reference of recentLarge) {
-    const known = reference.deref()
-    if (known?.bytes.equals(bytes) === true) return known
-  }
-  const payload = new Payload(Buffer.from(bytes))
-  recentLarge = [new WeakRef(payload), ...recentLarge.slice(0, maxRecentLarge - 1)]
-  return payload
+let last: { readonly message: object; readonly payload: Payload } | undefined
+
+/** The same object for all expressions and elements of a message. */
+export function payloadOf({ message, element }: Pick<OutputRecord, 'message' | 'element'>): Payload {
+  // Other outputs run between two elements.
+  if (element) return element.shared.getOrInsertComputed(Payload, () => payloadOf({ message })) as Payload
+  if (last?.message === message) return last.payload
+  const bytes = message.payload()
+  if (bytes.length < largeSize) last = { message, payload: new Payload(bytes) }
+  // Each job of the worker has its own message. The bytes are copied for the comparison, because the store reuses its buffers.
+  else last = { message, payload: last?.payload.bytes.equals(bytes) ? last.payload : new Payload(Buffer.from(bytes)) }
+  return last.payload
 }

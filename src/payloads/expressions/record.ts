@@ -4,6 +4,7 @@ import { deletesRetained } from '../../base/message/origin.ts'
 import type { DecodedPayload } from './decoded-payload.ts'
 import type { Value } from './expression.ts'
 import type { FieldObserver } from './fields.ts'
+import type { JobWorker } from '../../base/util/steps.ts'
 
 /** A stored message. It and its payload are valid during the call that gets it. */
 export interface OutputRecord {
@@ -26,6 +27,10 @@ export interface OutputRecord {
   readonly element?: { key: bigint | string; item: Value; index: number; shared: Map<unknown, unknown> } | undefined
   /** Learns which fields the expressions read. */
   fields?: FieldObserver | undefined
+  /** Gets what a conversion finds out besides its result, also if it fails. Undefined: nobody is interested. */
+  note?: ((note: never) => void) | undefined
+  /** Runs the jobs for a large payload. Undefined: this thread does. */
+  readonly worker?: JobWorker | undefined
   /** The same in each attempt, and never that of another message. Has only letters, digits, `-` and `_`. */
   id(): string
 }

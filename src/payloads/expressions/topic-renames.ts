@@ -4,7 +4,6 @@
 //          └─ fields   for each field that it has had: the arrivals, and the messages without it
 
 import { isMap } from './cel/types.ts'
-import { keysIn, memberOf } from './large-object.ts'
 
 /** A field that the expressions of an output read. */
 export interface WatchedField {
@@ -89,7 +88,7 @@ export class TopicRenames {
     let known = this.#history?.fields.get(field)
     if (known === undefined) {
       if (typeof key !== 'string' || !isMap(container)) return
-      known = this.#addField((this.#history ??= this.#addTopic()), field, typeof memberOf(container, key))
+      known = this.#addField((this.#history ??= this.#addTopic()), field, typeof container[key])
     }
     const history = this.#history!
     if (known.isRenamed) this.#undoRename(history, field, known)
@@ -119,7 +118,7 @@ export class TopicRenames {
     if (!isPowerOfTwo(++known.lateMisses)) return undefined
     const newNames = namesIn(container).filter((name) => (history.names.get(name) ?? Infinity) > lastMessage)
     return {
-      newMembers: Object.fromEntries(newNames.map((name) => [name, memberOf(container, name)])),
+      newMembers: Object.fromEntries(newNames.map((name) => [name, container[name]])),
       type,
       isOverdue,
     }
@@ -194,5 +193,5 @@ export class TopicRenames {
 }
 
 const entriesOf = (name: string): number => 1 + Math.floor(name.length / charactersPerEntry)
-const namesIn = (container: object): string[] => keysIn(container).slice(0, maxNames)
+const namesIn = (container: object): string[] => Object.keys(container).slice(0, maxNames)
 const isPowerOfTwo = (count: number): boolean => (count & (count - 1)) === 0

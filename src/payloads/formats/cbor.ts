@@ -1,10 +1,10 @@
-// CBOR (RFC 8949). cborg reads the tokens. Its own decoder cannot pause, and refuses unknown tags and strings in chunks.
+// CBOR (RFC 8949). cborg reads the tokens. Its `decode` rejects strings in chunks, has no limit for depth or memory, and does not
+// name the field in an error.
 
 import type { Token, Tokenizer } from 'cborg'
 import { asBuffer } from '../../base/message/bytes.ts'
 import { loadModule } from '../../base/platform/load-package.ts'
 import { parseTime } from '../../base/platform/text/parse-time.ts'
-import type { Steps } from '../../base/util/steps.ts'
 import {
   checkDepth,
   checkKeyCount,
@@ -37,12 +37,12 @@ const tagContents: ReadonlyMap<number | bigint, readonly [type: string, need: st
 ])
 
 /** Loads the library. */
-export function cborDecoder(): (bytes: Buffer, budget: ValueBudget) => Steps<Decoded> {
+export function cborDecoder(): (bytes: Buffer, budget: ValueBudget) => Decoded {
   const library = loadModule('cborg', 'cborg.js') as { Tokenizer: typeof Tokenizer }
   const options = { allowBigInt: true, coerceUndefinedToNull: true, retainStringBytes: true }
-  return function* (bytes, budget) {
+  return (bytes, budget) => {
     const tokens = new library.Tokenizer(bytes, options)
-    const value = yield* new CborReader(tokens, budget).item(0)
+    const value = new CborReader(tokens, budget).item(0)
     if (!tokens.done()) throw new FormatError(`more data follows after byte ${tokens.pos()}`)
     return value
   }
@@ -57,11 +57,11 @@ class CborReader {
     this.#budget = budget
   }
 
-  *item(depth: number): Steps<Decoded> {
+  item(depth: number): Decoded {
     checkDepth(depth)
-    if (this.#budget.spend()) yield
-    if (this.#takes(Initial.byteChunks)) return yield* this.#chunks('bytes')
-    if (this.#takes(Initial.textChunks)) return utf8Of(yield* this.#chunks('string'))
+    this.#budget.spend()
+    if (this.#takes(Initial.byteChunks)) return this.#chunks('bytes')
+    if (this.#takes(Initial.textChunks)) return utf8Of(this.#chunks('string'))
     const isFloat32 = this.#tokens.data[this.#tokens.pos()] === Initial.float32
     const token = this.#next()
     switch (token.type.name) {
@@ -69,17 +69,17 @@ class CborReader {
         this.#budget.hold(heapCost.container)
         const list: Decoded[] = []
         try {
-          while (this.#hasMore(list.length, token)) list.push(this.#budget.member(yield* this.item(depth + 1)))
+          while (this.#hasMore(list.length, token)) list.push(this.#budget.member(this.item(depth + 1)))
         } catch (error) {
           throw inField(error, list.length)
         }
         return list
       }
       case 'map':
-        return yield* this.#map(token, depth)
+        return this.#map(token, depth)
       case 'tag':
         this.#budget.hold(heapCost.object)
-        return tagged(token.value as number | bigint, this.#budget.member(yield* this.item(depth + 1)))
+        return tagged(token.value as number | bigint, this.#budget.member(this.item(depth + 1)))
       case 'string':
         return utf8Of(bytesOf(token))
       case 'break':
@@ -89,14 +89,14 @@ class CborReader {
     }
   }
 
-  *#map(token: Token, depth: number): Steps<DecodedMap> {
+  #map(token: Token, depth: number): DecodedMap {
     const map = this.#budget.emptyMap()
     for (let count = 0; this.#hasMore(count, token);) {
       checkKeyCount(++count)
-      const key = this.#budget.member(keyText(yield* this.item(depth + 1)))
+      const key = this.#budget.member(keyText(this.item(depth + 1)))
       if (key in map) throw new FormatError(`a map has the key ${quoted(key)} twice`)
       try {
-        this.#budget.set(map, key, this.#budget.member(yield* this.item(depth + 1)))
+        this.#budget.set(map, key, this.#budget.member(this.item(depth + 1)))
       } catch (error) {
         throw inField(error, key)
       }
@@ -104,13 +104,13 @@ class CborReader {
     return map
   }
 
-  *#chunks(type: 'bytes' | 'string'): Steps<Buffer> {
+  #chunks(type: 'bytes' | 'string'): Buffer {
     const chunks: Buffer[] = []
     while (!this.#takes(Initial.end)) {
       const token = this.#next()
       if (token.type.name !== type) throw typeMismatch(`a chunk of a string needs the type ${type}`, token.type.name)
       chunks.push(this.#budget.member(bytesOf(token)))
-      if (this.#budget.spend(8)) yield
+      this.#budget.spend(8)
     }
     return Buffer.concat(chunks)
   }

@@ -32,7 +32,6 @@ const maxValues = 1_000_000
 const maxDepth = 64
 /** A larger object takes too long to grow, or to list its keys. */
 const maxKeys = 10_000
-const valuesPerStep = 2000
 
 /** Bounds the result by the heap, and by the size of the payload, because defaults and names let a few bytes stand for many values. */
 export class ValueBudget {
@@ -40,7 +39,6 @@ export class ValueBudget {
   readonly #limitBytes: number
   #spent = 0
   #heldBytes = 0
-  #pauseAt = valuesPerStep
 
   constructor(payloadBytes: number, limitBytes = maxValueBytes, most = maxValues) {
     if (payloadBytes > maxPayloadMiB * 2 ** 20) throw new FormatLimitError(`it is larger than ${maxPayloadMiB} MiB`)
@@ -76,13 +74,9 @@ export class ValueBudget {
     setMember(map, key, value)
   }
 
-  /** True: the decoder should pause. */
-  spend(values = 1): boolean {
+  spend(values = 1): void {
     this.#spent += values
     if (this.#spent > this.#limit) throw new FormatLimitError(`it has more than ${this.#limit} values`)
-    if (this.#spent < this.#pauseAt) return false
-    this.#pauseAt = this.#spent + valuesPerStep
-    return true
   }
 }
 

@@ -1,16 +1,17 @@
 import { asBuffer } from '../../base/message/bytes.ts'
 import { hiddenPrefixLength } from '../../base/message/tenant-name.ts'
 import { topicMatches } from '../../base/message/topic.ts'
-import type { Steps } from '../../base/util/steps.ts'
+import type { JobWorker } from '../../base/util/steps.ts'
 import { cborDecoder } from './cbor.ts'
 import { type Decoded, FormatError, ValueBudget } from './decoded.ts'
 import { isJsonText } from './json-text.ts'
 import { decodeProtobuf } from './protobuf/decode.ts'
 import { type SchemaField, schemaFields } from './protobuf/outline.ts'
-import type { ProtobufSchema } from './protobuf/schema.ts'
+import { ProtobufSchema } from './protobuf/schema.ts'
 import { mayBeCompressed, mostExpandedBytes } from './sparkplug/compression.ts'
 import { decodeSparkplug } from './sparkplug/decode.ts'
 import { certificatePrefix, isStateTopic, matchesEdge } from './sparkplug/topic.ts'
+import { portable } from './portable.ts'
 
 export const formatNames = ['sparkplug', 'protobuf', 'cbor'] as const
 
@@ -28,7 +29,7 @@ export interface PayloadFormat {
    * @param limitBytes of the heap, for the result
    * @throws FormatError
    */
-  decode(bytes: Uint8Array, birthNote?: string, limitBytes?: number): Steps<Decoded>
+  decode(bytes: Uint8Array, birthNote?: string, limitBytes?: number): Decoded
 }
 
 /** An entry of the key `formats`. */
@@ -39,39 +40,51 @@ export interface FormatRule {
   readonly requestsRebirth?: boolean | undefined
 }
 
-export const sparkplugFormat: PayloadFormat = {
+export const sparkplugFormat = portable('sparkplugFormat', (): PayloadFormat => ({
   name: 'sparkplug',
   contentBytes: (bytes, birthNote = '') =>
     (mayBeCompressed(bytes) ? mostExpandedBytes(bytes.length) : bytes.length) + birthNote.length,
   decode: explained('Sparkplug B', decodeSparkplug),
-}
+}))()
 
-export function cborFormat(): PayloadFormat {
-  return { name: 'cbor', decode: explained('CBOR', cborDecoder()) }
-}
+export const cborFormat = portable('cborFormat', (): PayloadFormat => ({
+  name: 'cbor',
+  decode: explained('CBOR', cborDecoder()),
+}))
 
 /** @throws Error if the schema lacks the type */
-export function protobufFormat(schema: ProtobufSchema, typeName: string): PayloadFormat {
-  const type = schema.type(typeName)
-  // These errors have only names of the schema, and no part of the payload.
-  const decode = explained(
-    type.name,
-    (bytes, budget) => decodeProtobuf(type, bytes, budget),
-    (error) => error.message,
-  )
-  return { name: 'protobuf', settings: [type.name, schema.definitions], fields: schemaFields(type), decode }
+export function protobufFormat({ path, files }: ProtobufSchema, typeName: string): PayloadFormat {
+  return formatOfFiles(path, files, typeName)
 }
+
+const formatOfFiles = portable(
+  'protobufFormat',
+  (path: string, files: ProtobufSchema['files'], typeName: string): PayloadFormat => {
+    const schema = new ProtobufSchema(path, (name) => {
+      if (!files.has(name)) throw new Error('no such file')
+      return files.get(name)!
+    })
+    const type = schema.type(typeName)
+    // These errors have only names of the schema, and no part of the payload.
+    const decode = explained(
+      type.name,
+      (bytes, budget) => decodeProtobuf(type, bytes, budget),
+      (error) => error.message,
+    )
+    return { name: 'protobuf', settings: [type.name, schema.definitions], fields: schemaFields(type), decode }
+  },
+)
 
 function explained(
   title: string,
-  decode: (bytes: Buffer, budget: ValueBudget, birthNote?: string) => Steps<Decoded>,
+  decode: (bytes: Buffer, budget: ValueBudget, birthNote?: string) => Decoded,
   summaryOf: (error: FormatError) => string | undefined = (error) => error.summary,
 ): PayloadFormat['decode'] {
   const failure = `cannot decode the payload as ${title}`
   const isJson = `${failure}: it is JSON. Set the format only for the topics that use it`
-  return function* (bytes, birthNote, limitBytes) {
+  return (bytes, birthNote, limitBytes) => {
     try {
-      return yield* decode(asBuffer(bytes), new ValueBudget(bytes.length, limitBytes), birthNote)
+      return decode(asBuffer(bytes), new ValueBudget(bytes.length, limitBytes), birthNote)
     } catch (error) {
       if (!(error instanceof FormatError)) throw error
       if (isJsonText(asBuffer(bytes))) throw new FormatError(isJson, isJson)
@@ -81,12 +94,15 @@ function explained(
   }
 }
 
-/** Which topics have which format. */
+/** Which topics have which format, and where payloads are decoded. */
 export class Formats {
   /** A reload replaces them. */
   rules: readonly FormatRule[]
+  /** Decodes and converts large payloads. Undefined: this thread does, as in simulations. */
+  readonly worker: JobWorker | undefined
 
-  constructor(rules: readonly FormatRule[] = []) {
+  constructor(rules: readonly FormatRule[] = [], worker?: JobWorker) {
+    this.worker = worker
     this.rules = rules
   }
 

@@ -1,6 +1,6 @@
 import { parseJson } from '../../base/util/attempt.ts'
 
-/** Parsing cannot pause. */
+/** A longer text could need much memory. */
 const mostParsedBytes = 64 * 1024
 const edgeBytes = 256
 

@@ -15,13 +15,14 @@ import { noOrigin } from '../../../src/base/message/origin.ts'
 import { BirthStore } from '../../../src/fleet/sparkplug/birth-store.ts'
 import { DiskStore } from '../../../src/store/disk-store.ts'
 import { ownerOf } from '../../../src/base/quotas/quotas.ts'
-import { finish } from '../../../src/base/util/steps.ts'
+import { finish, type Steps } from '../../../src/base/util/steps.ts'
 import { Godwit } from '../../cli/godwit.ts'
 import { birth, data, encoded } from '../../payloads/formats/sparkplug-payloads.ts'
 import { startBroker, temporaryFolder, type TestBrokerOptions } from '../../support/broker.ts'
 import { RawClient } from '../../support/raw.ts'
 import { received, rule, send, Site, topicsOf } from '../../broker/publish/admission/site.ts'
 import { goldenPart } from '../../store/golden/parts.ts'
+import type { RecentValues } from '../../../src/admin/api/topics.ts'
 
 const formats = [{ filter: 'spBv1.0/#', format: sparkplugFormat }]
 const topicOf = (kind: string): string =>
@@ -34,7 +35,7 @@ const bdSeq = (longValue: number) => ({ name: 'bdSeq', alias: 9, datatype: 8, lo
 function explore(broker: Broker, topic: string): () => string | undefined {
   new TopicTree(broker).watch()
   const read = (): string | undefined => {
-    const last = finish(recentValues(broker, topic, true)).values.at(-1)
+    const last = finish(recentValues(broker, topic, true) as Steps<RecentValues>).values.at(-1)
     return last?.decoded ?? last?.decodeError
   }
   read()

@@ -48,7 +48,7 @@ test.each([
 
 test('the default body says that JSON is broken', async () => {
   const { body } = await requestFor({}, recordOf('{"a":'))
-  const error = 'the payload is invalid JSON: unexpected end of input'
+  const error = 'the payload is invalid JSON: Unexpected end of JSON input'
   expect(JSON.parse(body.toString())).toMatchObject({ error, encoding: 'text', payload: '{"a":' })
 })
 

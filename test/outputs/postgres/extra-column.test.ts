@@ -1,7 +1,6 @@
 import { expect, test } from 'vitest'
 import { elementsOf, withElement } from '../../../src/payloads/expressions/each.ts'
 import { compileExpression } from '../../../src/payloads/expressions/expression.ts'
-import { inTurns } from '../../../src/payloads/expressions/pausable.ts'
 import type { OutputRecord } from '../../../src/payloads/expressions/record.ts'
 import { creationStatement } from '../../../src/outputs/postgres/create-table.ts'
 import { extraCell } from '../../../src/outputs/postgres/extra-column.ts'
@@ -9,13 +8,8 @@ import { storedFields } from '../../../src/outputs/postgres/stored-fields.ts'
 import { defaultShape, shapeOf } from '../../../src/outputs/postgres/values.ts'
 import { recordOf } from '../payload-record.ts'
 
-/** Converts as for a large message, with pauses. */
 function extraOf(record: OutputRecord, columns: string[], each?: string): unknown {
-  const steps = inTurns(() => extraCell(record, storedFields(columns, each), true))
-  for (;;) {
-    const step = steps.next()
-    if (step.done) return JSON.parse(step.value ?? 'null')
-  }
+  return JSON.parse(extraCell(record, storedFields(columns, each), true) ?? 'null')
 }
 
 test.each<[string, string | null]>([

@@ -3,18 +3,25 @@ import { parse } from 'yaml'
 import { columnLine, withColumns } from '../../../src/admin/api/new-fields.ts'
 import { compileExpression } from '../../../src/payloads/expressions/expression.ts'
 import { joinNewFields, maxNewFields } from '../../../src/outputs/new-fields.ts'
-import { FieldWatcher } from '../../../src/outputs/postgres/field-watcher.ts'
+import { FieldWatcher, noteNewFields } from '../../../src/outputs/postgres/field-watcher.ts'
 import { MessageSampler } from '../../../src/outputs/postgres/message-sampler.ts'
 import { recordOf } from '../payload-record.ts'
+import { storedFields } from '../../../src/outputs/postgres/stored-fields.ts'
+import type { OutputRecord } from '../../../src/payloads/expressions/record.ts'
 
 function watching(sources: readonly string[], each?: string) {
   const time = { ms: 0 }
   const columns = new Map(sources.map((source, at) => [`c${at}`, { source }]))
   const watcher = new FieldWatcher(columns, each, { now: () => time.ms, wall: () => Date.UTC(2026, 0) })
+  const observe = (record: OutputRecord): void => {
+    watcher.observe(record, 't')
+    if (record.note) noteNewFields(record, storedFields(sources, each))
+  }
   return {
     time,
+    observe,
     watcher,
-    send: (payload: unknown): void => watcher.observe(recordOf(JSON.stringify(payload)), 't'),
+    send: (payload: unknown): void => observe(recordOf(JSON.stringify(payload))),
     fields: (): string[] => watcher.list().map(({ field }) => field),
   }
 }
@@ -43,17 +50,17 @@ test.each<[sources: string[], unstored: string[]]>([
   [['item.v', 'payload.rows'], ['payload.site']],
   [['item.v', 'payload'], []],
 ])('with each, the columns %j leave %j unstored', (sources, unstored) => {
-  const { watcher, fields } = watching(sources, 'payload.rows')
+  const { observe, fields } = watching(sources, 'payload.rows')
   const rows = [{ v: 1 }, { v: 2, unit: 'K' }]
   const record = recordOf(JSON.stringify({ site: 'a', rows }))
   for (const [index, item] of rows.entries())
-    watcher.observe({ ...record, element: { key: BigInt(index), item, index, shared: new Map() } }, 't')
+    observe({ ...record, element: { key: BigInt(index), item, index, shared: new Map() } })
   expect(fields().sort()).toEqual(unstored)
 })
 
 test('a payload without fields lists none', () => {
-  const { watcher, fields } = watching(['time'])
-  for (const payload of ['', 'on', '21.5', '[{"a":1}]', '{"a":']) watcher.observe(recordOf(payload), 't')
+  const { observe, fields } = watching(['time'])
+  for (const payload of ['', 'on', '21.5', '[{"a":1}]', '{"a":']) observe(recordOf(payload))
   expect(fields()).toEqual([])
 })
 

@@ -1,7 +1,7 @@
 import * as fc from 'fast-check'
 import { expect, test } from 'vitest'
 import { compileExpression } from '../../../src/payloads/expressions/expression.ts'
-import { JsonReader } from '../../../src/payloads/expressions/json-reader.ts'
+import { checkedJson, exactValue } from '../../../src/payloads/expressions/parse-json.ts'
 import { Payload } from '../../../src/payloads/expressions/payload.ts'
 import { type ColumnType, defaultShape, shapeOf } from '../../../src/outputs/postgres/values.ts'
 import { recordOf } from '../../outputs/payload-record.ts'
@@ -32,24 +32,31 @@ test.for<[string | Buffer, unknown, string]>([
 })
 
 test.for<[string | Buffer, string]>([
-  ['{"a":1', 'unexpected end of input'],
-  ['{"a":"b', 'unexpected end of input'],
-  ['{', 'unexpected end of input'],
-  ['[1,2', 'unexpected end of input'],
-  ['{"a":1,}', 'unexpected character at position 8'],
-  [" {'a':1}", 'unexpected character at position 3'],
-  ['{a:1}', 'unexpected character at position 2'],
-  ['{"a":01}', 'unexpected character at position 7'],
-  ['{"a":21,5}', 'unexpected character at position 9'],
-  ['{"a":nano}', 'unexpected character at position 6'],
-  ['{"a":1}{"a":2}', 'unexpected character at position 8'],
-  ['{"a":1}\0x', 'unexpected character at position 8'],
-  ['{"a":"\n"}', 'unexpected character at position 7'],
-  ['[{"a":"\\x"}]', 'the string at character 7'],
-  [latin1('{"u":"°'), 'unexpected end of input'],
+  ['{"a":1', 'position 6'],
+  ['{"a":"b', 'Unterminated string'],
+  ['{', 'position 1'],
+  ['[1,2', 'position 4'],
+  ['{"a":', 'Unexpected end'],
+  ['{"a":1,}', 'position 7'],
+  [" {'a':1}", 'position 2'],
+  ['{a:1}', 'position 1'],
+  ['{"a":01}', 'position 6'],
+  ['{"a":012345678901234567890}', 'position 6'],
+  ['{"a":21,5}', 'position 8'],
+  ['{"a":nano}', "Unexpected token 'a'$"],
+  ['{"a":1nan}', 'position 6'],
+  ['{"a":nan,"b":12345678901234567890,}', 'position 34'],
+  ['{nan:1}', 'position 1'],
+  ['{"a":1}{"a":2}', 'position 7'],
+  ['{"a":1}\0x', 'position 7'],
+  ['{"a":"\n"}', 'position 6'],
+  ['[{"a":"\\x"}]', 'position 8'],
+  [latin1('{"u":"°'), 'Unterminated string'],
 ])('%j is reported as broken', ([given, why]) => {
   for (const source of ['payload', 'payload.?a.orValue(0)'])
-    expect(() => compileExpression(source).evaluate(recordOf(given))).toThrow(`the payload is invalid JSON: ${why}`)
+    expect(() => compileExpression(source).evaluate(recordOf(given))).toThrow(
+      new RegExp(`the payload is invalid JSON: .*${why}`),
+    )
   expect(compileExpression('raw').evaluate(recordOf(given))).toEqual(Buffer.from(given))
   expect(defaultShape.row(recordOf(given), [])[2]).toBeNull()
 })
@@ -85,7 +92,17 @@ test.for<[ColumnType['kind'], string, string | Buffer, string | null]>([
   expect(shape.row(recordOf(given), [{ kind, isArray: false }])).toEqual([cell])
 })
 
-test('a long key or text may be divided at any place of an escape', () => {
+test('long numbers keep their values, also beside those that stand for them while parsing', () => {
+  const json =
+    '{"__proto__":9007199254740993,"l":[9007199254740991,9007199254740992,9007199254740994.0,-1e300,nan],"s":"\\"nan"}'
+  expect(Object.entries(exactValue(json, 100)!)).toEqual([
+    ['__proto__', 9007199254740993n],
+    ['l', [9007199254740991, 9007199254740992n, 9007199254740994, -1e300, NaN]],
+    ['s', '"nan'],
+  ])
+})
+
+test('a long key or text keeps its escapes', () => {
   for (let padding = 0; padding < 14; padding++) {
     const text = `"${'a'.repeat(32_755 + padding)}\\ud83d\\ude00\\\\\\""`
     const json = `{${text}:${text}}`
@@ -95,7 +112,7 @@ test('a long key or text may be divided at any place of an escape', () => {
   }
 })
 
-test('the reader agrees with JSON.parse, also on damaged texts', async () => {
+test('the scan does not change what JSON.parse accepts, also on damaged texts', async () => {
   const attempt = (read: () => unknown): unknown => {
     try {
       return JSON.stringify(read(), (_, value: unknown) => (typeof value === 'bigint' ? Number(value) : value))
@@ -109,10 +126,8 @@ test('the reader agrees with JSON.parse, also on damaged texts', async () => {
       const at = place % json.length
       const text = json.slice(0, at) + added + json.slice(at + removed)
       const expected = attempt(() => JSON.parse(text))
-      for (const goal of ['value', 'jsonb'] as const) {
-        const reader = new JsonReader(text, goal)
-        expect(attempt(() => (reader.read(), goal === 'value' ? reader.value : JSON.parse(reader.json)))).toBe(expected)
-      }
+      expect(attempt(() => exactValue(text, Infinity))).toBe(expected)
+      expect(attempt(() => JSON.parse(checkedJson(text, 'jsonb').json))).toBe(expected)
     }),
     { numRuns: 500 },
   )

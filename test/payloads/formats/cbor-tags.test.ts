@@ -2,10 +2,9 @@ import { encode } from 'cborg'
 import { expect, test } from 'vitest'
 import { cborFormat } from '../../../src/payloads/formats/formats.ts'
 import { toJson } from '../../../src/payloads/expressions/json.ts'
-import { finish } from '../../../src/base/util/steps.ts'
 
 const tagged = (tag: number, value: unknown): string =>
-  toJson(finish(cborFormat().decode(Buffer.from([0xc0 + tag, ...encode(value)]))))
+  toJson(cborFormat().decode(Buffer.from([0xc0 + tag, ...encode(value)])))
 
 test.each([
   ['2016-12-31T23:59:60Z', '2017-01-01T00:00:00.000Z'],

@@ -11,21 +11,19 @@ import { cborFormat, Formats, type PayloadFormat, sparkplugFormat } from '../../
 import { EdgeNodes } from '../../../src/payloads/formats/sparkplug/edge-nodes.ts'
 import { comparedSettings } from '../../../src/node/compared-settings.ts'
 import { DecodedPayload, decodedPayload } from '../../../src/payloads/expressions/decoded-payload.ts'
-import { isLarge } from '../../../src/payloads/expressions/each.ts'
+import { isLarge } from '../../../src/payloads/expressions/jobs.ts'
 import { compileExpression } from '../../../src/payloads/expressions/expression.ts'
 import { toJson } from '../../../src/payloads/expressions/json.ts'
-import { inTurns } from '../../../src/payloads/expressions/pausable.ts'
 import { defaultShape, shapeOf } from '../../../src/outputs/postgres/values.ts'
 import { nodeHost } from '../../../src/base/platform/host.ts'
-import { finish } from '../../../src/base/util/steps.ts'
 import { recordOf } from '../../support/http-outputs.ts'
 import { birth, encoded } from './sparkplug-payloads.ts'
 import { noOrigin, sparkplugPart } from '../../../src/base/message/origin.ts'
 import { bySize } from '../../support/size.ts'
+import { finish } from '../../../src/base/util/steps.ts'
 
 const hex = (text: string): Buffer => Buffer.from(text, 'hex')
-const json = (format: PayloadFormat, bytes: Uint8Array, note?: string): string =>
-  toJson(finish(format.decode(bytes, note)))
+const json = (format: PayloadFormat, bytes: Uint8Array, note?: string): string => toJson(format.decode(bytes, note))
 
 function configOf(formats: object[], files: Record<string, string> = {}, config = 'godwit.yaml') {
   const all: Record<string, string> = { 'godwit.yaml': JSON.stringify({ formats }), ...files }
@@ -69,14 +67,10 @@ describe('CBOR', () => {
     ['4 MiB', '00'.repeat(2 ** 22 + 1)],
   ])('refusal: %s', (why, bytes) => expect(() => json(cborFormat(), hex(bytes))).toThrow(why))
 
-  test('a large payload pauses, and the default table gets its value and its bytes', () => {
+  test('the default table gets the value and the bytes of a payload', () => {
     const bytes = `994e20${'01'.repeat(20_000)}`
     const record = { ...recordOf(hex(bytes)), decoded: new DecodedPayload(cborFormat()) }
-    expect([...inTurns(() => record.decoded.value(record))].length).toBeGreaterThan(3)
-    expect(finish(inTurns(() => defaultShape.row(record, []))).slice(2)).toEqual([
-      JSON.stringify(Array(20_000).fill(1)),
-      `\\x${bytes}`,
-    ])
+    expect(defaultShape.row(record, []).slice(2)).toEqual([JSON.stringify(Array(20_000).fill(1)), `\\x${bytes}`])
   })
 })
 

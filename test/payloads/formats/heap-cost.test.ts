@@ -9,9 +9,8 @@ import {
 import { setMember } from '../../../src/payloads/formats/heap-cost.ts'
 import { ProtobufSchema } from '../../../src/payloads/formats/protobuf/schema.ts'
 import { compileExpression } from '../../../src/payloads/expressions/expression.ts'
-import { JsonReader } from '../../../src/payloads/expressions/json-reader.ts'
+import { exactValue } from '../../../src/payloads/expressions/parse-json.ts'
 import { garbageCollector, heapBytes } from '../../../src/base/platform/process/process.ts'
-import { finish } from '../../../src/base/util/steps.ts'
 import { recordOf } from '../../outputs/payload-record.ts'
 import { encoded } from './sparkplug-payloads.ts'
 
@@ -30,15 +29,11 @@ function heapOf(make: () => unknown): number {
 
 function json(item: string): Parse {
   const text = `[${Array.from({ length: count }, (_, at) => item.replace('#', `${at}`)).join()}]`
-  return (limitBytes) => {
-    const reader = new JsonReader(text, 'value', 100, limitBytes)
-    reader.read()
-    return reader.value
-  }
+  return (limitBytes) => exactValue(text, 100, limitBytes)
 }
 
 function binary(format: PayloadFormat, hex: string): Parse {
-  return (limitBytes) => finish(format.decode(Buffer.from(hex, 'hex'), undefined, limitBytes))
+  return (limitBytes) => format.decode(Buffer.from(hex, 'hex'), undefined, limitBytes)
 }
 
 const source = 'syntax = "proto3"; message R { repeated R r = 1; map<int32, int32> m = 2; repeated bytes b = 3; }'
@@ -56,6 +51,8 @@ const sparkplug = (metric: object): Parse =>
 test.each(
   Object.entries({
     'JSON with numeric keys': json('{"1000":0}'),
+    'JSON with low numeric keys': json('{"30":0}'),
+    'JSON with long integers': json('123456789012345678#'),
     'JSON with new keys': json('{"k#":0}'),
     'JSON with many keys': json(`{${Array.from({ length: 25 }, (_, at) => `"k${at}":0`).join()}}`),
     'JSON with empty containers': json('[[{}],{}]'),

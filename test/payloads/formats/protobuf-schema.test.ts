@@ -3,11 +3,10 @@ import { ValueBudget } from '../../../src/payloads/formats/decoded.ts'
 import { decodeProtobuf } from '../../../src/payloads/formats/protobuf/decode.ts'
 import { ProtobufSchema } from '../../../src/payloads/formats/protobuf/schema.ts'
 import { toJson } from '../../../src/payloads/expressions/json.ts'
-import { finish } from '../../../src/base/util/steps.ts'
 
 function decoded(source: string, hex = '', name = 'M'): string {
   const type = new ProtobufSchema('m.proto', () => source).type(name)
-  return toJson(finish(decodeProtobuf(type, Buffer.from(hex, 'hex'), new ValueBudget(hex.length))))
+  return toJson(decodeProtobuf(type, Buffer.from(hex, 'hex'), new ValueBudget(hex.length)))
 }
 
 const withDefault = (type: string, literal: string): string =>

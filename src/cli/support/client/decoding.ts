@@ -5,7 +5,6 @@ import { EdgeNodes } from '../../../payloads/formats/sparkplug/edge-nodes.ts'
 import { isStateTopic, parseSparkplugTopic } from '../../../payloads/formats/sparkplug/topic.ts'
 import { topicMatches } from '../../../base/message/topic.ts'
 import { toJson } from '../../../payloads/expressions/json.ts'
-import { finish } from '../../../base/util/steps.ts'
 import { type Io, note, usageError } from '../io.ts'
 import { readFile } from '../read-file.ts'
 import { escapeControls } from '../terminal.ts'
@@ -60,7 +59,7 @@ export class Decoding {
       try {
         return print({
           ...message,
-          payload: Buffer.from(toJson(finish(this.#format.decode(payload, this.#birthNote)))),
+          payload: Buffer.from(toJson(this.#format.decode(payload, this.#birthNote))),
         })
       } catch (error) {
         if (!(error instanceof FormatError)) throw error

@@ -8,8 +8,7 @@ import { TenantTopicPrefix } from '../../../mqtt/tenant-topic-prefix.ts'
 import type { BufferDefinition, OutputDefinition } from '../../../outputs/definition.ts'
 import { elementsOf, type Splitter } from '../../../payloads/expressions/each.ts'
 import { publisherVariables } from '../../../payloads/expressions/cel/variables.ts'
-import { compileExpression } from '../../../payloads/expressions/expression.ts'
-import { findTimeZone } from '../../../base/platform/text/time-zone.ts'
+import { compileExpression, expressionZone } from '../../../payloads/expressions/expression.ts'
 import type { ParsedFile } from '../file.ts'
 import { besideFile, type ReadFile, tryRead } from '../files.ts'
 import type { Problem } from '../problem.ts'
@@ -120,7 +119,7 @@ export class Entry implements EntryContext {
 
   readonly expression: EntryContext['expression'] = (key, source) => {
     const { timezone } = this.#values
-    const expression = compileExpression(source, timezone === undefined ? undefined : findTimeZone(timezone))
+    const expression = compileExpression(source, timezone === undefined ? undefined : expressionZone(timezone))
     if (expression.usesPublisher && this.#values.stream !== undefined)
       this.wrong(
         key,

@@ -2,7 +2,6 @@ import { setMember } from '../../formats/heap-cost.ts'
 import type { ASTNode } from '@marcbachmann/cel-js'
 import type { TimeZone } from '../../../base/platform/text/time-zone.ts'
 import { isList } from '../json.ts'
-import { canPause, more } from '../pausable.ts'
 import { NoFields, type OutputRecord, RecordError } from '../record.ts'
 import { instantOf } from '../time-value.ts'
 import { type CostBudget, CostError } from './cost.ts'
@@ -172,7 +171,7 @@ export class CelCompiler {
       const a = left(record)
       const b = right(record)
       if (a === undefined || b === undefined) return undefined
-      return canPause() ? this.#budget.once(sizeOf(a) + sizeOf(b), () => operate(a, b)) : operate(a, b)
+      return operate(a, b)
     }
   }
 
@@ -180,10 +179,7 @@ export class CelCompiler {
     const operands = nodes.map((node) => this.compile(node))
     return (record) => {
       const values = operands.map((operand) => operand(record))
-      if (values.includes(undefined)) return undefined
-      if (!canPause()) return operate(values)
-      const size = values.reduce((sum: number, value) => sum + sizeOf(value), 0)
-      return this.#budget.once(size, () => operate(values))
+      return values.includes(undefined) ? undefined : operate(values)
     }
   }
 
@@ -215,28 +211,21 @@ export class CelCompiler {
 
   /** In CEL, one decisive operand gives the result, even if others fail. */
   #decide<T>(decisive: boolean, items: readonly T[], test: (item: T) => boolean | undefined): boolean | undefined {
-    return this.#budget.inSteps(() => {
-      let failure: RecordError | undefined
-      let isMissing = false
-      let at = 0
-      return () => {
-        if (at === items.length) {
-          if (failure) throw failure
-          return isMissing ? undefined : !decisive
-        }
-        try {
-          const holds = test(items[at]!)
-          if (holds === decisive) return decisive
-          isMissing ||= holds === undefined
-        } catch (error) {
-          if (error instanceof CostError || !(error instanceof RecordError)) throw error
-          this.#budget.spend(errorSteps)
-          failure ??= error
-        }
-        at++
-        return more
+    let failure: RecordError | undefined
+    let isMissing = false
+    for (const item of items) {
+      try {
+        const holds = test(item)
+        if (holds === decisive) return decisive
+        isMissing ||= holds === undefined
+      } catch (error) {
+        if (error instanceof CostError || !(error instanceof RecordError)) throw error
+        this.#budget.spend(errorSteps)
+        failure ??= error
       }
-    })
+    }
+    if (failure) throw failure
+    return isMissing ? undefined : !decisive
   }
 
   #call(name: string, isMethod: boolean, nodes: readonly ASTNode[], at: number): Evaluation {
@@ -320,29 +309,17 @@ export class CelCompiler {
       if (!isList(items)) throw wrongTypes(`${name}()`, container)
       const test = (item: unknown): boolean | undefined => (predicate ? asCondition(predicate(record, item)) : true)
       if (name === 'all' || name === 'exists') return this.#decide(name === 'exists', items, test)
-      return this.#budget.inSteps(() => {
-        const results: unknown[] = []
-        let at = 0
-        return () => {
-          if (at === items.length) return name === 'exists_one' ? results.length === 1 : results
-          const item = items[at]
-          const holds = test(item)
-          if (holds !== false) {
-            const result = holds && (transform ? transform(record, item) : item)
-            if (result === undefined) return undefined
-            results.push(result)
-          }
-          at++
-          return more
-        }
-      })
+      const results: unknown[] = []
+      for (const item of items) {
+        const holds = test(item)
+        if (holds === false) continue
+        const result = holds && (transform ? transform(record, item) : item)
+        if (result === undefined) return undefined
+        results.push(result)
+      }
+      return name === 'exists_one' ? results.length === 1 : results
     }
   }
-}
-
-/** What an operation on the value may have to go through without a pause. */
-function sizeOf(value: unknown): number {
-  return typeof value === 'string' || isList(value) || value instanceof Uint8Array ? value.length : 0
 }
 
 function isOptionalChain(node: ASTNode): boolean {

@@ -1,11 +1,10 @@
 import { asBuffer } from '../../../base/message/bytes.ts'
-import { keysIn } from '../large-object.ts'
 import { isList } from '../json.ts'
 import { RecordError } from '../record.ts'
 import type { CostBudget } from './cost.ts'
 import { type CelNumber, CelDuration, isMap, isNumber, withoutUint, wrongTypes } from './types.ts'
 
-/** It cannot pause, so its price keeps it short. */
+/** Formatting a value takes much longer than other steps. */
 const stepsPerValue = 200
 const maxPrecision = 50
 const radixes: Readonly<Record<string, number>> = { b: 2, o: 8, x: 16, X: 16 }
@@ -60,7 +59,7 @@ function plain(given: unknown, budget: CostBudget): string {
   }
   if (isList(value)) return `[${value.map((item) => plain(item, budget)).join(', ')}]`
   if (!isMap(value)) return (value as { readonly name: string }).name
-  const entries = keysIn(value).map((key) => [plain(key, budget), plain(value[key], budget)] as const)
+  const entries = Object.keys(value).map((key) => [plain(key, budget), plain(value[key], budget)] as const)
   const sorted = entries.sort(([a], [b]) => (a < b ? -1 : 1))
   return `{${sorted.map((entry) => entry.join(': ')).join(', ')}}`
 }

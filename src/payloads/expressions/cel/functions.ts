@@ -1,13 +1,11 @@
 import { isUtf8 } from 'node:buffer'
 import type { RE2JS } from 're2js'
 import { isList } from '../json.ts'
-import { canPause, kept } from '../pausable.ts'
 import { Payload } from '../payload.ts'
 import { RecordError } from '../record.ts'
 import type { CostBudget } from './cost.ts'
 import { overloads } from './extensions.ts'
 import { type CelFunction, compilePattern, libraryFunction } from './library.ts'
-import { longMatch } from './long-match.ts'
 import { listFunctions } from './math.ts'
 import { keysOf } from './operators.ts'
 import { expandedSize } from './pattern-size.ts'
@@ -15,9 +13,8 @@ import { codePoints } from './strings.ts'
 import { checkedInt, CelDuration, isMap, Uint, withoutUint, wrongTypes } from './types.ts'
 
 const maxPatternLength = 256
-/** Compiling cannot pause. */
+/** Bounds the time to compile a pattern. */
 const maxExpandedSize = 6000
-const longMatchSteps = 20_000
 
 /** @param constant the pattern, if the expression has it as a literal */
 function matcher(budget: CostBudget, constant: unknown): CelFunction {
@@ -36,9 +33,8 @@ function matcher(budget: CostBudget, constant: unknown): CelFunction {
       budget.spend(compiled.programSize() * 10)
     }
     const program = compiled!
-    const steps = (program.programSize() * (text.length + 1)) / 4
-    budget.spend(steps)
-    return steps > longMatchSteps && canPause() ? budget.inSteps(() => longMatch(program, text)) : program.test(text)
+    budget.spend((program.programSize() * (text.length + 1)) / 4)
+    return program.test(text)
   }
 }
 
@@ -149,7 +145,7 @@ export function findFunction(
       return (bytes) => {
         if (!(bytes instanceof Uint8Array)) throw wrongTypes('json()', bytes)
         budget.spend(200 + bytes.length)
-        const value = kept(() => new Payload(bytes)).value()
+        const value = new Payload(bytes).value()
         if (value === undefined) throw new RecordError('json() needs valid JSON')
         return value
       }

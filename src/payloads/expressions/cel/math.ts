@@ -1,4 +1,3 @@
-import { kept, someOf } from '../pausable.ts'
 import { RecordError } from '../record.ts'
 import { type Overload, overload } from './overload.ts'
 import { type CelNumber, checkedInt, isInt, isNumber, Uint, withoutUint, wrongTypes } from './types.ts'
@@ -24,13 +23,11 @@ function extreme(name: string, sign: 1 | -1): Overload {
   return overload(name, ['list'], 'dyn', ([list], budget) => {
     if (list.length === 0) throw new RecordError(`${name}() is not defined for an empty list`)
     budget.spend(list.length)
-    const found = kept(() => ({ best: list[0] }))
-    someOf(list, (item) => {
-      const [number, best] = [withoutUint(item), withoutUint(found.best) as CelNumber]
+    return list.reduce((best, item) => {
+      const [number, bound] = [withoutUint(item), withoutUint(best) as CelNumber]
       if (!isNumber(number)) throw wrongTypes(`${name}()`, item)
-      if (Number.isNaN(number) || (sign > 0 ? number > best : number < best)) found.best = item
-    })
-    return found.best
+      return Number.isNaN(number) || (sign > 0 ? number > bound : number < bound) ? item : best
+    }, list[0])
   })
 }
 

@@ -1,7 +1,5 @@
 import type { BinaryOperator } from '@marcbachmann/cel-js'
-import { isSmallPart, keysIn, memberOf } from '../large-object.ts'
 import { isList } from '../json.ts'
-import { atOnce } from '../pausable.ts'
 import { RecordError } from '../record.ts'
 import type { CostBudget } from './cost.ts'
 import { compareTexts } from './strings.ts'
@@ -41,7 +39,7 @@ export function mapKey(key: unknown): string {
 
 /** The members of a large object take much longer than other steps. */
 export function keysOf(map: object, budget: CostBudget, stepsPerKey = 4): readonly string[] {
-  const keys = keysIn(map)
+  const keys = Object.keys(map)
   budget.spend(keys.length * stepsPerKey)
   return keys
 }
@@ -126,19 +124,11 @@ function equals(a: unknown, b: unknown, budget: CostBudget): boolean {
   budget.read(a)
   if (b instanceof Uint) return equals(a, b.value, budget)
   if (typeof a !== 'object' || a === null || a === b) return a === b
-  return isSmallPart(a) ? atOnce(() => equalObjects(a, b, budget)) : equalObjects(a, b, budget)
-}
-
-function equalObjects(a: object, b: unknown, budget: CostBudget): boolean {
-  if (isList(a))
-    return isList(b) && a.length === b.length && !budget.some(a, (item, at) => !equals(item, b[at], budget))
+  if (isList(a)) return isList(b) && a.length === b.length && a.every((item, at) => equals(item, b[at], budget))
   if (isMap(a)) {
     if (!isMap(b)) return false
     const keys = keysOf(a, budget)
-    return (
-      keys.length === keysOf(b, budget).length &&
-      !budget.some(keys, (key) => !equals(memberOf(a, key), member(b, key), budget))
-    )
+    return keys.length === keysOf(b, budget).length && keys.every((key) => equals(a[key], member(b, key), budget))
   }
   const ranks = ranksOf(a, b)
   return ranks !== undefined && ranks[0] <= ranks[1] && ranks[0] >= ranks[1]
@@ -149,7 +139,7 @@ export function binaryOperator(op: BinaryOperator, budget: CostBudget): CelOpera
   if (op === '!=') return (a, b) => !equals(a, b, budget)
   if (op === 'in')
     return (a, b) => {
-      if (isList(b)) return budget.some(b, (item) => equals(a, item, budget))
+      if (isList(b)) return b.some((item) => equals(a, item, budget))
       budget.read(a)
       if (isMap(b)) return member(b, a) !== undefined
       throw wrongTypes('"in"', a, b)

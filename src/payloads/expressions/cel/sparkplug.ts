@@ -40,7 +40,5 @@ function memberOf(template: Metric, member: Metric, name: string): Metric {
 }
 
 export const sparkplugFunctions: readonly Overload[] = [
-  overload('sparkplug.flatten', ['list'], 'list', ([metrics], budget) =>
-    budget.once(metrics.length, () => flatten(budget, metrics, [])),
-  ),
+  overload('sparkplug.flatten', ['list'], 'list', ([metrics], budget) => flatten(budget, metrics, [])),
 ]

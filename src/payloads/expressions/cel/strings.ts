@@ -1,5 +1,4 @@
 import { asBuffer } from '../../../base/message/bytes.ts'
-import { addWork, mapText, more } from '../pausable.ts'
 import { RecordError } from '../record.ts'
 import { charactersPerStep, type CostBudget } from './cost.ts'
 import { format } from './format.ts'
@@ -9,7 +8,6 @@ import { wrongTypes } from './types.ts'
 // The extensions `strings` and `encoders` of CEL. Its positions count code points, and those of JavaScript count units of UTF-16.
 
 const surrogate = /[\ud800-\udfff]/
-const partsPerStep = 1024
 const quoteEscapes = new Map([...'\x07\b\f\n\r\t\v\\"'].map((character, at) => [character, `\\${'abfnrtv\\"'[at]}`]))
 
 const widthAt = (text: string, unit: number): number => (text.codePointAt(unit)! > 0xffff ? 2 : 1)
@@ -66,37 +64,22 @@ function split(budget: CostBudget, text: string, separator: string, limit = -1):
   payForSearch(budget, text, separator)
   budget.spend(text.length / 2)
   if (limit === 0 || (text === '' && separator === '')) return []
-  return budget.inSteps(() => {
-    const parts: string[] = []
-    let start = 0
-    return () => {
-      addWork(partsPerStep * 2)
-      for (let count = 0; count < partsPerStep; count++) {
-        const end = separator === '' ? start + widthAt(text, start) : text.indexOf(separator, start)
-        const isLast = end < 0 || end >= text.length || parts.length + 1 === limit
-        parts.push(text.slice(start, isLast ? undefined : end))
-        if (isLast) return parts
-        start = end + separator.length
-      }
-      return more
-    }
-  })
+  const parts: string[] = []
+  for (let start = 0; ;) {
+    const end = separator === '' ? start + widthAt(text, start) : text.indexOf(separator, start)
+    const isLast = end < 0 || end >= text.length || parts.length + 1 === limit
+    parts.push(text.slice(start, isLast ? undefined : end))
+    if (isLast) return parts
+    start = end + separator.length
+  }
 }
 
 function join(budget: CostBudget, list: readonly unknown[], separator = ''): string {
-  return budget.inSteps(() => {
-    const pieces: string[] = []
-    return () => {
-      const items = list.slice(pieces.length * partsPerStep, (pieces.length + 1) * partsPerStep)
-      if (items.length === 0) return pieces.join(separator)
-      for (const item of items) {
-        if (typeof item !== 'string') throw wrongTypes('join()', item)
-        budget.spend(1 + (item.length + separator.length) / charactersPerStep)
-      }
-      pieces.push(items.join(separator))
-      return more
-    }
-  })
+  for (const item of list) {
+    if (typeof item !== 'string') throw wrongTypes('join()', item)
+    budget.spend(1 + (item.length + separator.length) / charactersPerStep)
+  }
+  return list.join(separator)
 }
 
 /** @param limit most replacements; negative: all */
@@ -107,13 +90,6 @@ function replace(budget: CostBudget, text: string, old: string, replacement: str
   const parts = split(budget, text, '', limit)
   const hasEnd = text !== '' && (limit < 0 || limit > parts.length)
   return replacement + join(budget, parts, replacement) + (hasEnd ? replacement : '')
-}
-
-function reverse(budget: CostBudget, text: string): string {
-  return join(
-    budget,
-    budget.once(text.length, () => split(budget, text, '').reverse()),
-  )
 }
 
 /** Unlike `String.trim`, with the white space of Unicode. */
@@ -128,12 +104,12 @@ function trim(text: string): string {
 
 function withCase(text: string, letters: RegExp, change: 'toLowerCase' | 'toUpperCase'): string {
   if (!/[^\0-\x7f]/.test(text)) return text[change]()
-  return mapText(text, (piece) => piece.replace(letters, (word) => word[change]()))
+  return text.replace(letters, (word) => word[change]())
 }
 
 function quote(text: string): string {
   const escape = (character: string): string => quoteEscapes.get(character) ?? '\uFFFD'
-  return `"${mapText(text, (piece) => piece.replace(/[\x07-\r\\"\p{Cs}]/gu, escape))}"`
+  return `"${text.replace(/[\x07-\r\\"\p{Cs}]/gu, escape)}"`
 }
 
 /** `Buffer` would leave out the characters that it does not know. */
@@ -171,7 +147,7 @@ export const stringFunctions: readonly Overload[] = [
   overload('.replace', ['string', 'string', 'string', 'index'], 'string', (values, budget) =>
     replace(budget, ...values),
   ),
-  overload('.reverse', ['string'], 'string', ([text], budget) => reverse(budget, text)),
+  overload('.reverse', ['string'], 'string', ([text], budget) => join(budget, split(budget, text, '').reverse())),
   overload('.trim', ['string'], 'string', ([text]) => trim(text)),
   overload('.lowerAscii', ['string'], 'string', ([text]) => withCase(text, /[A-Z]+/g, 'toLowerCase')),
   overload('.upperAscii', ['string'], 'string', ([text]) => withCase(text, /[a-z]+/g, 'toUpperCase')),

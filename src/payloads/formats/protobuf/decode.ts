@@ -1,18 +1,17 @@
-import type { Steps } from '../../../base/util/steps.ts'
 import { checkKeyCount, dateOf, type Decoded, type DecodedMap, FormatError, type ValueBudget } from '../decoded.ts'
 import { inField } from '../field-error.ts'
 import { heapCost, memberBytes } from '../heap-cost.ts'
 import { type MessageType, type ProtobufField, readFields } from './fields.ts'
 import { ProtobufReader } from './wire.ts'
 
-export function* decodeProtobuf(type: MessageType, bytes: Buffer, budget: ValueBudget): Steps<Decoded> {
-  const sent = yield* readFields(new ProtobufReader(bytes), type, budget)
+export function decodeProtobuf(type: MessageType, bytes: Buffer, budget: ValueBudget): Decoded {
+  const sent = readFields(new ProtobufReader(bytes), type, budget)
   // It is valid, but most likely of another type, and would be a reading of zeros.
   if (bytes.length > 0 && Object.keys(sent).length === 0)
     throw new FormatError(
       `none of its fields is in the schema; the first has the number ${new ProtobufReader(bytes).tag() >>> 3}`,
     )
-  return yield* messageValue(type, sent, budget)
+  return messageValue(type, sent, budget)
 }
 
 const onlyField = (message: DecodedMap): Decoded => Object.values(message)[0] ?? null
@@ -32,9 +31,9 @@ const wellKnownTypes = new Map<string, (message: DecodedMap) => Decoded>([
 ])
 
 /** Adds defaults, and converts enums, maps and well-known types. */
-function* messageValue(type: MessageType, sent: DecodedMap, budget: ValueBudget): Steps<Decoded> {
+function messageValue(type: MessageType, sent: DecodedMap, budget: ValueBudget): Decoded {
   const message: DecodedMap = {}
-  if (budget.spend(type.fields.size)) yield
+  budget.spend(type.fields.size)
   for (const field of type.fields.values()) {
     const { name } = field
     const value = Object.hasOwn(sent, name) ? sent[name] : field.fallback
@@ -42,8 +41,8 @@ function* messageValue(type: MessageType, sent: DecodedMap, budget: ValueBudget)
     if (field.isRepeated || value !== undefined) budget.hold(heapCost.entry + memberBytes(name))
     if (field.isRequired && value === undefined) throw inField(new FormatError('it is required, but missing'), name)
     try {
-      if (field.isRepeated) message[name] = yield* repeatedValue(field, (value ?? []) as Decoded[], budget)
-      else if (value !== undefined) message[name] = yield* fieldValue(field, value, budget)
+      if (field.isRepeated) message[name] = repeatedValue(field, (value ?? []) as Decoded[], budget)
+      else if (value !== undefined) message[name] = fieldValue(field, value, budget)
     } catch (error) {
       throw inField(error, name)
     }
@@ -52,28 +51,28 @@ function* messageValue(type: MessageType, sent: DecodedMap, budget: ValueBudget)
   return convert ? convert(message) : message
 }
 
-function* repeatedValue(field: ProtobufField, items: Decoded[], budget: ValueBudget): Steps<Decoded> {
+function repeatedValue(field: ProtobufField, items: Decoded[], budget: ValueBudget): Decoded {
   if (field.isMap) checkKeyCount(items.length)
   if ('wire' in field.type && field.enumNames === undefined) return items
   for (const [at, item] of items.entries()) {
     try {
-      items[at] = yield* fieldValue(field, item, budget)
+      items[at] = fieldValue(field, item, budget)
     } catch (error) {
       throw inField(error, at)
     }
-    if (budget.spend()) yield
+    budget.spend()
   }
   if (!field.isMap) return items
   const map = budget.emptyMap()
   for (const { key, value } of items as { key: string | number | bigint | boolean; value: Decoded }[]) {
     budget.set(map, String(key), value)
-    if (budget.spend()) yield
+    budget.spend()
   }
   return map
 }
 
-function* fieldValue({ type, enumNames }: ProtobufField, value: Decoded, budget: ValueBudget): Steps<Decoded> {
-  if ('fields' in type) return yield* messageValue(type, value as DecodedMap, budget)
+function fieldValue({ type, enumNames }: ProtobufField, value: Decoded, budget: ValueBudget): Decoded {
+  if ('fields' in type) return messageValue(type, value as DecodedMap, budget)
   const name = enumNames?.[value as number]
   return name === undefined ? value : budget.member(name)
 }

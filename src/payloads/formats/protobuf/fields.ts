@@ -1,6 +1,5 @@
-// The decoders that protobufjs generates can neither pause nor limit their result, and silently skip a field of the wrong type.
+// The decoders that protobufjs generates cannot limit their result, and silently skip a field of the wrong type.
 
-import type { Steps } from '../../../base/util/steps.ts'
 import { checkDepth, type Decoded, type DecodedMap, FormatError, type ValueBudget } from '../decoded.ts'
 import { inField } from '../field-error.ts'
 import { heapCost } from '../heap-cost.ts'
@@ -27,19 +26,19 @@ export interface ProtobufField {
 }
 
 /** The fields that a message has, by name. @param into an earlier occurrence of the message, which is merged with this one */
-export function* readFields(
+export function readFields(
   reader: ProtobufReader,
   message: MessageType,
   budget: ValueBudget,
   depth = 0,
   into: DecodedMap = {},
   endTag = 0,
-): Steps<DecodedMap> {
+): DecodedMap {
   checkDepth(depth)
   // With the value that it is converted to.
   budget.hold(heapCost.object + heapCost.container)
   while (reader.at < reader.end || endTag !== 0) {
-    if (budget.spend()) yield
+    budget.spend()
     const tag = reader.tag()
     if (tag === endTag) break
     const field = message.fields.get(tag >>> 3)
@@ -57,11 +56,11 @@ export function* readFields(
       if ('fields' in type && (wire === Wire.block || wire === Wire.group)) {
         const end = wire === Wire.block ? reader.enter() : reader.end
         const merged = list ? undefined : (earlier as DecodedMap | undefined)
-        value = yield* readFields(reader, type, budget, depth + 1, merged, wire === Wire.group ? tag + 1 : 0)
+        value = readFields(reader, type, budget, depth + 1, merged, wire === Wire.group ? tag + 1 : 0)
         reader.end = end
       } else if ('wire' in type && wire === type.wire) value = type.read(reader)
       else if ('wire' in type && wire === Wire.block && list) {
-        yield* readPacked(reader, type, budget, list)
+        readPacked(reader, type, budget, list)
         continue
       } else throw typeMismatch(field, wire, reader.at)
     } catch (error) {
@@ -83,11 +82,11 @@ function typeMismatch({ type, isMap, enumNames }: ProtobufField, wire: number, a
   return new FormatError(text, text)
 }
 
-function* readPacked(reader: ProtobufReader, type: ScalarType, budget: ValueBudget, list: Decoded[]): Steps<void> {
+function readPacked(reader: ProtobufReader, type: ScalarType, budget: ValueBudget, list: Decoded[]): void {
   const end = reader.enter()
   while (reader.at < reader.end) {
     list.push(budget.member(type.read(reader)))
-    if (budget.spend()) yield
+    budget.spend()
   }
   reader.end = end
 }

@@ -11,6 +11,9 @@ const library = (): typeof Protobuf => loadPackage('protobufjs') as typeof Proto
 
 /** A `.proto` file with its imports. */
 export class ProtobufSchema {
+  readonly path: string
+  /** The texts that were read, by path. */
+  readonly files = new Map<string, string>()
   readonly #root = new (library().Root)()
   readonly #read: (path: string) => string
   /** Texts, because several paths can lead to one file. */
@@ -19,8 +22,9 @@ export class ProtobufSchema {
 
   /** @throws Error that names the file, also those of `read` */
   constructor(path: string, read: (path: string) => string) {
-    this.#read = read
-    this.#add(path, read(path))
+    this.path = path
+    this.#read = (name) => this.files.getOrInsertComputed(name, read)
+    this.#add(path, this.#read(path))
     qualifyTypes(this.#root)
     this.#root.resolveAll()
   }

@@ -1,5 +1,4 @@
 import { asBuffer } from '../../../base/message/bytes.ts'
-import { finish } from '../../../base/util/steps.ts'
 import { FormatError, ValueBudget } from '../decoded.ts'
 import { maxValueBytes } from '../heap-cost.ts'
 import { readFields } from '../protobuf/fields.ts'
@@ -9,7 +8,7 @@ import { mayBeCompressed, uncompressed } from './compression.ts'
 import type { MetricDefinitions } from './decode.ts'
 import { dataTypes, outlineType, type SentMetric, type SentPayload, shortOutlineType } from './schema.ts'
 
-/** An outline is read without a pause. This is enough for about 40,000 metrics. */
+/** An outline is read on the main thread. This is enough for about 40,000 metrics. */
 const maxOutlineFields = 250_000
 /** V8 hashes a much longer text by its length alone. */
 const maxNameLength = 4096
@@ -35,7 +34,7 @@ export function readOutline(bytes: Uint8Array): SentPayload | FormatError {
 function outlineOf(bytes: Buffer, type = outlineType): SentPayload {
   try {
     const budget = new ValueBudget(bytes.length, maxValueBytes, maxOutlineFields)
-    return finish(readFields(new ProtobufReader(bytes), type, budget))
+    return readFields(new ProtobufReader(bytes), type, budget)
   } catch (error) {
     // Too many or invalid properties must not cost the names.
     if (error instanceof FormatError && type === outlineType) return outlineOf(bytes, shortOutlineType)

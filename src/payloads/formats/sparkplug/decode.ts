@@ -1,4 +1,3 @@
-import type { Steps } from '../../../base/util/steps.ts'
 import { checkKeyCount, type Decoded, type DecodedMap, FormatError, quoted, type ValueBudget } from '../decoded.ts'
 import { readFields } from '../protobuf/fields.ts'
 import { ProtobufReader } from '../protobuf/wire.ts'
@@ -27,16 +26,16 @@ export const unknownAlias =
   'no current birth defines an alias; with requestRebirth: true in formats, godwit asks the edge node for a new birth'
 
 /** @param birthNote JSON of `MetricDefinitions`, or of a text that says why there are none */
-export function* decodeSparkplug(
+export function decodeSparkplug(
   bytes: Buffer,
   budget: ValueBudget,
   birthNote = '"no birth is known for this message"',
-): Steps<Decoded> {
-  let payload = yield* readFields(new ProtobufReader(bytes), payloadType, budget)
+): Decoded {
+  let payload = readFields(new ProtobufReader(bytes), payloadType, budget)
   const inner = uncompressed(payload)
   if (inner) {
     budget = budget.renewed(inner.length)
-    payload = yield* readFields(new ProtobufReader(inner), payloadType, budget)
+    payload = readFields(new ProtobufReader(inner), payloadType, budget)
     if (uncompressed(payload)) throw new FormatError('it is compressed twice')
   }
   const { timestamp, metrics } = payload as SentPayload
@@ -48,11 +47,7 @@ export function* decodeSparkplug(
     budget,
     typeof definitions === 'string' ? definitions : 'its birth does not define it exactly once',
   )
-  payload['metrics'] = yield* converter.metrics(
-    metrics,
-    typeof definitions === 'string' ? undefined : definitions,
-    time,
-  )
+  payload['metrics'] = converter.metrics(metrics, typeof definitions === 'string' ? undefined : definitions, time)
   return payload
 }
 
@@ -66,7 +61,7 @@ class MetricConverter {
   }
 
   /** @param time for metrics without their own */
-  *metrics(all: readonly SentMetric[] = [], definitions?: MetricDefinitions, time?: Date): Steps<Decoded[]> {
+  metrics(all: readonly SentMetric[] = [], definitions?: MetricDefinitions, time?: Date): Decoded[] {
     const metrics: Decoded[] = []
     for (const sent of all) {
       const definition = definitions?.[metrics.length] || undefined
@@ -78,13 +73,13 @@ class MetricConverter {
       try {
         const type = this.#typeOf(sent.type || definition?.[1], sent)
         const timestamp = timeOf(sent.timestamp) ?? time
-        const metric: DecodedMap = { name, type, value: yield* this.#value(type, sent, definition, timestamp) }
+        const metric: DecodedMap = { name, type, value: this.#value(type, sent, definition, timestamp) }
         if (timestamp) metric['timestamp'] = timestamp
         if (sent.alias !== undefined) metric['alias'] = sent.alias
         if (sent.isHistorical) metric['isHistorical'] = true
         if (sent.isTransient) metric['isTransient'] = true
         if (sent.metadata) metric['metadata'] = sent.metadata
-        if (sent.properties) metric['properties'] = yield* this.#properties(sent.properties, definition, '')
+        if (sent.properties) metric['properties'] = this.#properties(sent.properties, definition, '')
         metrics.push(metric)
       } catch (error) {
         throw inPart(error, `metric ${quoted(name)}`)
@@ -100,25 +95,25 @@ class MetricConverter {
   }
 
   /** @param path of a property */
-  *#value(type: string, sent: SentValue, definition?: MetricDefinition, time?: Date, path = ''): Steps<Decoded> {
-    if (this.#budget.spend()) yield
+  #value(type: string, sent: SentValue, definition?: MetricDefinition, time?: Date, path = ''): Decoded {
+    this.#budget.spend()
     if (sent.isNull) return null
     const plain = plainValue(type, sent)
     if (plain !== undefined) return plain
-    if (sent.bytes && type.endsWith('Array')) return yield* arrayValue(type, sent.bytes, this.#budget)
-    if (sent.dataSet && type === 'DataSet') return yield* this.#dataSet(sent.dataSet)
-    if (sent.template && type === 'Template') return yield* this.#template(sent.template, definition, time)
-    if (sent.propertySet) return yield* this.#properties(sent.propertySet, definition, path)
+    if (sent.bytes && type.endsWith('Array')) return arrayValue(type, sent.bytes, this.#budget)
+    if (sent.dataSet && type === 'DataSet') return this.#dataSet(sent.dataSet)
+    if (sent.template && type === 'Template') return this.#template(sent.template, definition, time)
+    if (sent.propertySet) return this.#properties(sent.propertySet, definition, path)
     if (sent.propertySets) {
       const sets: Decoded[] = []
-      for (const set of sent.propertySets.sets ?? []) sets.push(yield* this.#properties(set, definition, path))
+      for (const set of sent.propertySets.sets ?? []) sets.push(this.#properties(set, definition, path))
       return sets
     }
     if (evidentType(sent) === 'Unknown') return null
     throw typeMismatch(type, sent)
   }
 
-  *#dataSet({ columns = [], types: numbers = [], rows: sent = [] }: SentDataSet): Steps<Decoded> {
+  #dataSet({ columns = [], types: numbers = [], rows: sent = [] }: SentDataSet): Decoded {
     if (numbers.length !== columns.length) throw new FormatError('its DataSet needs one type for each column')
     const types = numbers.map((number) => this.#typeOf(number, {}))
     const rows: Decoded[] = []
@@ -126,7 +121,7 @@ class MetricConverter {
       if (cells.length !== columns.length) throw new FormatError('a row of its DataSet needs one value for each column')
       const row: Decoded[] = []
       try {
-        for (const cell of cells) row.push(yield* this.#value(types[row.length]!, cell))
+        for (const cell of cells) row.push(this.#value(types[row.length]!, cell))
       } catch (error) {
         throw inPart(error, `column ${quoted(columns[row.length] ?? '')} of row ${rows.length + 1}`)
       }
@@ -135,36 +130,32 @@ class MetricConverter {
     return { columns, types, rows }
   }
 
-  *#template(
-    { metrics, parameters, ...rest }: SentTemplate,
-    definition?: MetricDefinition,
-    time?: Date,
-  ): Steps<Decoded> {
+  #template({ metrics, parameters, ...rest }: SentTemplate, definition?: MetricDefinition, time?: Date): Decoded {
     const types = parameters?.map(({ name }): MetricDefinition => [
       '',
       definedType(definition?.[3], parameterPath(name)),
     ])
     return {
       ...rest,
-      metrics: yield* this.metrics(metrics, definition?.[2], time),
-      parameters: yield* this.metrics(parameters, types),
+      metrics: this.metrics(metrics, definition?.[2], time),
+      parameters: this.metrics(parameters, types),
     }
   }
 
-  *#properties(
+  #properties(
     { keys = [], values = [] }: SentProperties,
     definition: MetricDefinition | undefined,
     parent: string,
-  ): Steps<Decoded> {
+  ): Decoded {
     if (keys.length !== values.length) throw new FormatError('its properties need one value for each key')
     checkKeyCount(keys.length)
-    if (this.#budget.spend()) yield
+    this.#budget.spend()
     const properties = this.#budget.emptyMap()
     for (const [at, sent] of values.entries()) {
       const path = propertyPath(parent, keys[at]!)
       try {
         const type = this.#typeOf(sent.type || definedType(definition?.[3], path), sent)
-        this.#budget.set(properties, keys[at]!, yield* this.#value(type, sent, definition, undefined, path))
+        this.#budget.set(properties, keys[at]!, this.#value(type, sent, definition, undefined, path))
       } catch (error) {
         throw inPart(error, `property ${quoted(keys[at] ?? '')}`)
       }

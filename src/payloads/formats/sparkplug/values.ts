@@ -1,4 +1,3 @@
-import type { Steps } from '../../../base/util/steps.ts'
 import { type Decoded, exactInteger, FormatError, shortFloat, type ValueBudget } from '../decoded.ts'
 import { signed64 } from '../protobuf/wire.ts'
 import type { SentValue } from './schema.ts'
@@ -94,11 +93,11 @@ const elements = new Map<string, readonly [bytes: number, read: (bytes: Buffer, 
   ['DateTimeArray', [8, (bytes, at) => dateTimeOf(bytes.readBigInt64LE(at))]],
 ])
 
-export function* arrayValue(type: string, bytes: Buffer, budget: ValueBudget): Steps<Decoded[]> {
+export function arrayValue(type: string, bytes: Buffer, budget: ValueBudget): Decoded[] {
   const list: Decoded[] = []
   for (const element of bytes.length === 0 ? [] : elementsIn(type, bytes)) {
     list.push(budget.member(element))
-    if (budget.spend()) yield
+    budget.spend()
   }
   return list
 }
