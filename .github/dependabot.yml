@@ -17,6 +17,7 @@ updates:
           - '@opentelemetry/resources'
           - '@opentelemetry/sdk-trace'
           - '@peculiar/x509'
+          - '@platformatic/wasm-utils'
           - commander
           - cookie
           - csv-parse

@@ -12,6 +12,7 @@ const bundled = [
   '@opentelemetry/resources',
   '@opentelemetry/sdk-trace',
   '@peculiar/x509',
+  '@platformatic/wasm-utils',
   'commander',
   'cookie',
   'csv-parse',

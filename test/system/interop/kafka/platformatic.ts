@@ -15,10 +15,6 @@ interface Library {
   readonly Reader: { from(bytes: Buffer): Reader }
   readonly ResponseError: new () => Error
   readonly describeClusterV1: LibraryApi
-  readonly compressionsAlgorithms: Record<
-    'gzip' | 'snappy' | 'lz4',
-    Record<'compressSync' | 'decompressSync', (bytes: Buffer) => Buffer>
-  >
 }
 
 const main = join(root, '.peers/platformatic/node_modules/@platformatic/kafka/dist/index.js')
