@@ -162,8 +162,7 @@ export class NodeAdmin {
     this.#control = control
     const refusals = (): Refusals => ({
       connections: pending.refused,
-      // Nothing is refused for this reason, but programs that were written for earlier releases read the field.
-      rates: { ...connectionRates.refused, 'too-many-neighbours': 0 },
+      rates: { ...connectionRates.refused },
       logIns: broker.clients.authentication.counts,
       reasons: Object.fromEntries(broker.ledger.refusals),
     })

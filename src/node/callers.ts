@@ -63,7 +63,7 @@ export class NodeCallers {
     this.ways.logIns.rehashed(this.ways.people.fingerprintsOf(hash))
   }
 
-  /** Earlier releases have created their first user without the group, so an upgrade gives it no access. */
+  /** The first user's group has full access only while the configured first user is a member. */
   #groupsOf({ people }: Config): ReadonlyMap<string, Scope> {
     const { firstUser } = this.#config
     const stored = firstUser && this.#parts.collections.of<StoredUser>('stored-users').get(firstUser.name)

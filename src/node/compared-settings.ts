@@ -34,7 +34,8 @@ function listenerRows(listeners: readonly Listener[]): SettingRow[] {
 
 /**
  * What the nodes of a cluster must agree on. Addresses of listeners and names of files are left out, and so is the order of users
- * and rules. In steps, because a users file or `acl_file` may have a million entries.
+ * and rules. In steps, because a users file or `acl_file` may have a million entries. A node of 0.9.0 compares these rows with its
+ * own, so equal settings must keep their keys, effects and digests.
  */
 export function* comparedSettings(config: Config, hooks: Hooks): Steps<ComparedSetting[]> {
   const { listeners, listenerAuth, destinations = [], outputs = [], overflow, limits } = config
@@ -59,7 +60,7 @@ export function* comparedSettings(config: Config, hooks: Hooks): Steps<ComparedS
     listeners: listenerRows(listeners),
     formats: [['formats', other, formatsOf(config)]],
     devices: deviceRows(config),
-    // The URLs may differ while they lead to one database. A node of 0.8.0 does not send this row, so only `accessIfBoth` fits.
+    // The URLs may differ while they lead to one database.
     replica: [['only one of them has a replica', accessIfBoth, config.replica ? 'on' : 'off']],
     outputs: named(
       'outputs and bridges',
@@ -88,7 +89,6 @@ function formatsOf({ formats }: Config): unknown {
   return formats?.map(({ filter, format }) => [filter, format.name, format.settings])
 }
 
-/** Defaults are left out, so that they equal the settings of a node of 0.8.0. */
 function sharedRows({ sharedSubscriptions = defaultSharedSettings }: Config): SettingRow[] {
   const { strategy, groups } = sharedSubscriptions
   return [
@@ -97,18 +97,15 @@ function sharedRows({ sharedSubscriptions = defaultSharedSettings }: Config): Se
   ]
 }
 
-/** Earlier releases cannot have these settings, and `accessIfBoth` is the only effect with which they ignore them. */
 function deviceRows({ devices }: Config): SettingRow[] {
   const { silentAfterMs, identifyBy, groups, topics, alarmBy, desired } = devices ?? defaultDeviceSettings
   const attributes = devices?.attributes.map(({ name, filter, source }) => [name, filter, source])
-  // An entry without `except` must equal that of a node of 0.8.0.
   const entries = topics.map((one) => [one.pattern, one.groups, one.silentAfterMs, ...one.except.toSorted()])
   return [
     ['devices.silentAfter', accessIfBoth, silentAfterMs],
     ['devices.identifyBy', accessIfBoth, identifyBy],
     ['devices.groups', accessIfBoth, setOf([...groups]) ?? []],
     ['devices.attributes', accessIfBoth, setOf(attributes ?? []) ?? []],
-    // A node of 0.6.0 counts no reports, so this difference must show.
     ['devices.topics', other, topics.length > 0 && entries],
     [
       'devices.desired',

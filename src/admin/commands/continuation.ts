@@ -1,6 +1,7 @@
 import type { CommandRequest } from '../api/commands.ts'
 import type { Command, CommandDraft, Progress, RecipientName } from '../../fleet/commands/command.ts'
 import type { Commands } from '../../fleet/commands/commands.ts'
+import { linksOf } from '../../fleet/commands/older-formats/headers.ts'
 import { isRemaining } from '../../fleet/commands/outcomes.ts'
 import type { DeviceName } from '../../fleet/devices/device.ts'
 import { ShardedMap } from '../../base/util/sharded-map.ts'
@@ -154,14 +155,6 @@ export class Continuation {
         } else if (conditions[field](progress)) candidates.set(name, true)
       })
     }
-  }
-}
-
-/** A command of 0.8.0 has its links only in the description of its selection. */
-function linksOf({ failedIn, remainingIn, selection }: Command): Links {
-  return {
-    failedIn: failedIn ?? /(?:^|, )failedIn=(\w{17})(?:,|$)/.exec(selection)?.[1],
-    remainingIn: remainingIn ?? /(?:^|, )remainingIn=(\w{17})(?:,|$)/.exec(selection)?.[1],
   }
 }
 

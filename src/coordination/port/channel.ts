@@ -1,6 +1,6 @@
 import type { RecordReader, RecordWriter } from '../../store/records/codec.ts'
 
-/** Features that exchange data between nodes. The numbers, up to 52, are on the wire and on disk, and are never reused, like 22 and 26. */
+/** Features that exchange data between nodes. The numbers, up to 52, are on the wire and on disk, and are never reused, like 22, 26 and 48. */
 export const ChannelKind = {
   queues: 0,
   deduplication: 1,
@@ -39,7 +39,6 @@ export const ChannelKind = {
   clocks: 41,
   kafkaTransactions: 42,
   admissions: 47,
-  certificateBans: 48,
   desired: 49,
   desiredCalls: 50,
   displacements: 51,

@@ -2,10 +2,11 @@ import { cutText } from '../../base/message/own-text.ts'
 import { attempt } from '../../base/util/attempt.ts'
 import type { Command, CommandAnswer, Control } from './command.ts'
 import { faultOfDraft } from './drafts.ts'
+import { withPlainDevice } from './older-formats/headers.ts'
 import { isOutcomes, mergeOutcomes, timeChars, timeText } from './outcomes.ts'
 import { isNames } from './recipient-names.ts'
 import { commandLimits } from './states.ts'
-import { namesDevice, withPlainDevice } from './topic-template.ts'
+import { namesDevice } from './topic-template.ts'
 
 // The rows of the table `commands`. An id is a time and 8 random hexadecimal digits.
 //
@@ -44,7 +45,7 @@ type LaterField = 'incomplete' | 'isMissingDevices'
 type HeaderFields = Omit<Command, 'payload' | LaterField> &
   Partial<Pick<Command, LaterField>> & {
     payload: string
-    /** Absent: `%d` is plain text, as in 0.6.0. */
+    /** Absent: `%d` is plain text, see `withPlainDevice`. */
     namesDevice?: true
   }
 
@@ -78,7 +79,7 @@ export function mergeRows(known: string, other: string, key: string): string {
   return theirs > own || (theirs === own && other < known) ? other : known
 }
 
-/** A final cancellation wins over each resume, and a resume over the stop before it. Without `control`, the order is that of 0.8.0. */
+/** A final cancellation wins over each resume, and a resume over the stop before it. */
 function rankOf(header: string): number {
   const { revision, isPaused, isRevocable } = controlOf(header) ?? noControl
   return header.startsWith(notCancelled) || isRevocable ? 2 * revision + Number(isPaused) : Infinity
@@ -96,7 +97,7 @@ export function isValidRow(key: string, row: string): boolean {
   return kind === rowKinds.names ? isNames(row) : isOutcomes(row)
 }
 
-/** Fields that 0.6.0 lacks are left out while they have their default. */
+/** Optional fields are left out while they have their default. */
 export function encodeHeader({
   id: _,
   cancelledMs,

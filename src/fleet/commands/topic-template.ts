@@ -24,11 +24,6 @@ export function namesDevice(template: string): boolean {
   return template.match(placeholder)?.includes('%d') === true
 }
 
-/** A template of 0.6.0, in which `%d` is plain text, with the same meaning in the present syntax. */
-export function withPlainDevice(template: string): string {
-  return template.replace(placeholder, (found) => (found === '%d' ? '%%d' : found))
-}
-
 /** What a topic has at the place of the first `%d`. The rest of the topic is not compared. */
 export function deviceIn(
   topic: string,

@@ -90,9 +90,8 @@ export interface DeviceRow {
   readonly refusal: RowRefusal | undefined
   /** Sorted by name. */
   readonly attributes: readonly RowAttribute[]
-  /** Only in the row of a nameless connection or a gateway, which 0.6.0 does not take. */
+  /** Only in the row of a nameless connection or a gateway. */
   readonly presence?: RowPresence | undefined
-  /** 0.6.0 does not take a row that has one. */
   readonly report?: RowReport | undefined
 }
 
@@ -157,8 +156,7 @@ const methodsByLetter = new Map(authenticationMethods.map((method) => [methodMar
 
 /**
  * `[newPasswordOf][~method[fingerprint[,earlier:expires]…]][.from.expires]`. The field follows the attributes, and is omitted with its separator if empty.
- * 0.8.0 rejects a row with a further field or part, but keeps any text before the first dot, which it only compares with
- * the id of a password change. That id implies a password, so it stays unmarked if possible, and 0.8.0 still recognizes it.
+ * The id of a password change implies a password, so it stays unmarked if possible.
  * The times are in seconds, because a certificate may expire in the year 9999.
  */
 export function credentialsText(credentials: RowCredentials): string {

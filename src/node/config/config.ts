@@ -15,7 +15,7 @@ import { type AdminConfig, adminListener, needsAllowPublic } from './admin.ts'
 import { type AuthConfig, authOf, listenerAuthOf } from './auth.ts'
 import { type ClusterConfig, clusterOf } from './cluster.ts'
 import { type Connectors, connectorsOf } from './connectors.ts'
-import { checkData, dataOf } from './data-directory.ts'
+import { checkData, checkHomeData, dataOf } from './data-directory.ts'
 import { type DevicesConfig, devicesOf } from './devices.ts'
 import { durabilitiesOf } from './durability.ts'
 import { type ParsedFile, parseFile, withoutPastedSecret } from './file.ts'
@@ -252,13 +252,15 @@ export function* readConfig(sources: ConfigSources): Steps<Config> {
   const limits = { ...defaultLimits, ...(limitBytes && limitsWithin(limitBytes, defaultLimits, memory?.heapBytes)) }
   const destinationEntries = [...(values?.queues ?? []), ...(values?.streams ?? [])]
   const choosesData = onDisk && (fromFlags.data ?? fromEnv.data) === undefined
+  const data = expandHome(fromFlags.data ?? fromEnv.data ?? dataOf(file, env))
+  if (onDisk && !running) checkHomeData(data, file, problems)
   // A reload keeps the directory of the start.
   const dataWarning = running ? running.config.dataWarning : choosesData ? checkData(file, env, problems) : undefined
   if (problems.length > 0) throw configError(problems, file)
 
   return {
     listeners,
-    data: expandHome(fromFlags.data ?? fromEnv.data ?? dataOf(file, env)),
+    data,
     dataWarning,
     mosquittoDb: file && values?.mosquittoDb && besideFile(file.source, values.mosquittoDb),
     store: onDisk

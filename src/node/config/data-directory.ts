@@ -1,7 +1,9 @@
 import { absolutePath } from '../../base/platform/files/absolute-path.ts'
 import { containsStore } from '../../base/platform/files/data-location.ts'
+import { expandHome } from '../../base/platform/files/home.ts'
 import { shellWord } from '../../base/platform/files/remedy.ts'
 import { isSameDirectory } from '../../base/platform/files/same-path.ts'
+import { attempt } from '../../base/util/attempt.ts'
 import type { ParsedFile } from './file.ts'
 import { besideFile } from './files.ts'
 import type { Environment } from './overrides.ts'
@@ -10,17 +12,8 @@ import type { Problem } from './problem.ts'
 /** Beside the configuration file, or else in the working directory. */
 const defaultData = './godwit-data'
 
-/**
- * The data directory of a start without `--data` and GODWIT_DATA. Images up to 0.8.0 ignored the directory of the file, so a
- * store in GODWIT_DEFAULT_DATA still takes precedence. Otherwise an upgrade would start with an empty store.
- */
+/** The data directory of a start without `--data` and GODWIT_DATA. */
 export function dataOf(file: ParsedFile | undefined, env: Environment): string {
-  const byDefault = env['GODWIT_DEFAULT_DATA']
-  return byDefault && containsStore(byDefault) ? byDefault : configuredDataOf(file, env)
-}
-
-/** The data directory that the file asks for, or the default. */
-function configuredDataOf(file: ParsedFile | undefined, env: Environment): string {
   const byDefault = env['GODWIT_DEFAULT_DATA']
   if (byDefault && !namesData(file)) return byDefault
   return file ? besideFile(file.source, file.values.data ?? defaultData) : defaultData
@@ -37,8 +30,8 @@ export function namesData(file: ParsedFile | undefined): boolean {
  */
 export function checkData(file: ParsedFile | undefined, env: Environment, problems: Problem[]): string | undefined {
   if (file === undefined) return undefined
-  const [used, configured] = [dataOf(file, env), configuredDataOf(file, env)]
-  const isDefault = !file.values.data && !env['GODWIT_DEFAULT_DATA']
+  const [used, inImage] = [dataOf(file, env), env['GODWIT_DEFAULT_DATA']]
+  const isDefault = !file.values.data && !inImage
   if (isDefault && containsStore(defaultData) && !isSameDirectory(used, defaultData)) {
     const [old, beside] = [absolutePath(defaultData), absolutePath(used)]
     const message =
@@ -47,11 +40,24 @@ export function checkData(file: ParsedFile | undefined, env: Environment, proble
     if (containsStore(used)) return `${file.source}: ${message}`
     return void problems.push({ source: file.source, message })
   }
-  if (isSameDirectory(used, configured)) return undefined
-  return (
-    `${file.source} sets the data directory to ${configured}, but the broker uses ${used}, which already contains a store. ` +
-    `Before you replace the container, make sure that ${used} is a named volume or a bind mount. ` +
-    `To switch, stop the broker and move the contents of ${used} to ${configured}. ` +
-    `To keep ${used} without this warning, set GODWIT_DATA=${shellWord(used)}`
-  )
+  // Images up to 0.8.0 stored their data there, whatever the file said.
+  if (!inImage || !containsStore(inImage) || isSameDirectory(used, inImage)) return undefined
+  const message =
+    `the data directory is ${used}, but ${inImage} has a broker's data. To keep using that data, set GODWIT_DATA=${shellWord(inImage)} ` +
+    `and make sure that ${inImage} is a named volume or a bind mount. To switch, move the contents of ${inImage} to ${used}`
+  return void problems.push({ source: file.source, message })
+}
+
+/** Earlier releases kept using a directory named `~`. Adds a mistake to `problems` if the broker would leave its data there behind. */
+export function checkHomeData(data: string, file: ParsedFile | undefined, problems: Problem[]): void {
+  // A container's user may have no home directory.
+  const home = attempt(() => expandHome('~'))
+  if (home === undefined || !data.startsWith(home)) return
+  const literal = `./~${data.slice(home.length)}`
+  const old = [...(file ? [besideFile(file.source, literal)] : []), literal].find((path) => containsStore(path))
+  if (old === undefined) return
+  const message =
+    `the data directory is ${data}, because ~ stands for the home directory, but ${absolutePath(old)} has a broker's data. ` +
+    'Move that directory, or use its full path as the data directory'
+  problems.push({ source: file?.source ?? '--data', message })
 }

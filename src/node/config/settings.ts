@@ -58,8 +58,6 @@ export function settingsWithSecrets(config: Config, given: GivenSources, withLin
     const override = overrideOf(key, given)
     // Rules in the file take precedence over GODWIT_PERMISSIONS.
     if (override && !(key.key === 'permissions' && config.permissions?.length)) return [override]
-    if (key.key === 'data' && config.dataWarning && given.env['GODWIT_DEFAULT_DATA'])
-      return [{ key: 'data', value: config.data, source: 'GODWIT_DEFAULT_DATA' }]
     const inFile = written.filter((setting) => isWithin(setting.key, key.key))
     if (inFile.length > 0) return key.schema.properties ? [] : inFile
     const value = defaultOf(key, inUse, written)

@@ -30,23 +30,40 @@ test.for([
   ['no data', false, 'image', false],
   ['no data', true, 'image', false],
   ['data', false, '/mounted/godwit', false],
-  ['data', true, 'image', true],
+  ['data', true, '/mounted/godwit', true],
   ['the default as data', true, 'image', false],
   ['no location', false, 'image', false],
   ['no location', true, 'image', false],
   ['location', false, '/mounted/godwit', false],
-  ['location', true, 'image', true],
+  ['location', true, '/mounted/godwit', true],
   ['a path as persistence_file', false, '/mounted/godwit', false],
-] as const)('a file with %s; a store in the default: %s; uses %s; warns: %s', ([kind, hasStore, expected, warns]) => {
-  const { folder, config, env } = prepare(kind, hasStore)
+] as const)('a file with %s; a store in the default: %s; means %s; stops: %s', ([kind, hasStore, expected, stops]) => {
+  const { folder, config, image, env } = prepare(kind, hasStore)
   const chosen = (flags: { data?: string }, more: Record<string, string>) => {
     const loaded = loadConfig({ flags: { config, ...flags }, env: { ...env, ...more }, readFile: readTextFile })
     return [loaded.data, loaded.dataWarning !== undefined]
   }
-  expect(chosen({}, {})).toEqual([resolve(folder, expected), warns])
+  if (stops) expect(() => chosen({}, {})).toThrow(`set GODWIT_DATA='${image}'`)
+  else expect(chosen({}, {})).toEqual([resolve(folder, expected), false])
   expect(defaultsFrom(config, {}, env).data).toBe(resolve(folder, expected))
   expect(chosen({}, { GODWIT_DATA: '/variable' })).toEqual(['/variable', false])
   expect(chosen({ data: '/flag' }, { GODWIT_DATA: '/variable' })).toEqual(['/flag', false])
+})
+
+test.for(['file', 'flag'])('a store below a directory named ~ stops the start, with the path in a %s', (place) => {
+  const folder = realpathSync(temporary())
+  const [config, old] = [join(folder, 'godwit.yaml'), join(folder, '~/godwit')]
+  mkdirSync(old, { recursive: true })
+  writeFileSync(join(old, 'store.json'), '{}')
+  const before = process.cwd()
+  if (place === 'flag') process.chdir(folder)
+  onTestFinished(() => process.chdir(before))
+  const load = (data: string) => {
+    writeFileSync(config, `data: ${data}`)
+    return loadConfig({ flags: place === 'flag' ? { data } : { config }, env: {}, readFile: readTextFile })
+  }
+  expect(() => load('~/godwit')).toThrow(`${old} has a broker's data`)
+  expect(load(old).data).toBe(old)
 })
 
 test.for<[stores: string[], text: string, data: string | undefined, outcome: 'starts' | 'warns' | 'stops']>([

@@ -1,13 +1,10 @@
-import { mkdirSync } from 'node:fs'
 import { homedir } from 'node:os'
 import { describe, expect, test } from 'vitest'
 import type { LineError } from '../../../src/clients/access/login/mosquitto-passwords.ts'
 import { parseUsers } from '../../../src/clients/access/login/users-file.ts'
 import { withRule } from '../../../src/cli/commands/acl/rules-text.ts'
 import { parseFile } from '../../../src/node/config/file.ts'
-import { besideFile } from '../../../src/node/config/files.ts'
 import { parseStart } from '../../../src/destinations/stream/start.ts'
-import { temporaryFolder } from '../../support/broker.ts'
 import { errorText, load } from './given.ts'
 
 const deny = (topics: string, who = 'everybody'): string =>
@@ -58,12 +55,6 @@ describe('values mean what they show', () => {
     const text = 'outputs: { a: { filter: a, to: "http://127.0.0.1/", headers: { X-Version: 1.100 } } }'
     expect(parseFile('a', text, [])?.written).toMatchObject({ outputs: { a: { headers: { 'X-Version': '1.100' } } } })
   })
-})
-
-test('data below a directory named ~ stays in use', () => {
-  const folder = temporaryFolder()
-  mkdirSync(`${folder}/~/godwit`, { recursive: true })
-  expect(besideFile(`${folder}/godwit.yaml`, '~/godwit')).toBe(`${folder}/~/godwit`)
 })
 
 test('a new rule keeps the meaning of all values', () => {

@@ -72,12 +72,11 @@ test.each<[object[], boolean]>([
     ],
     false,
   ],
-])('the configuration accepts the bridges %j, and warns of a loop: %s', (list, isLoop) => {
+])('the configuration rejects the bridges %j as a loop: %s', (list, isLoop) => {
   const bridges = Object.fromEntries(list.map((bridge, at) => [`b${at}`, bridge]))
-  const config = load({ file: JSON.stringify({ data: 'data', tenants: { north: {} }, bridges }) })
-  const expected = isLoop ? [expect.stringContaining('in an endless loop')] : []
-  expect(outputWarnings(config).map(([, text]) => text)).toEqual(expected)
-  expect(config.outputs!.flatMap(({ warning }) => warning ?? [])).toEqual(expected)
+  const loading = () => load({ file: JSON.stringify({ data: 'data', tenants: { north: {} }, bridges }) })
+  if (isLoop) expect(loading).toThrow(/bridges\.b\d: .* in an endless loop/)
+  else expect(outputWarnings(loading())).toEqual([])
 })
 
 test.each(['3.1.1', 'auto'])('a stored bridge that closes a loop is refused with the protocol %s', async (protocol) => {

@@ -55,7 +55,7 @@ test('an installation of 0.6.0 upgrades, and changes its policy without losing a
   await expect.poll(() => pods(kubectl), patient).toEqual(['godwit-0'])
   await expect(applyTemplate()).rejects.toThrow('updates to statefulset spec')
   await applyTemplate('--set=podManagementPolicy=OrderedReady')
-  for (const values of ['--reuse-values', image]) {
+  for (const values of ['--reset-then-reuse-values', image]) {
     expect(await helm('upgrade', 'godwit', chart, values)).toContain('--cascade=orphan')
     expect(await policy()).toBe('OrderedReady')
   }

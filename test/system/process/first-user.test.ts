@@ -49,7 +49,6 @@ test('a start adds the first user once, and undoes neither a new password nor it
   await whileRunning(async (port) => {
     expect([await logsIn(port, second), await logsIn(port, first)]).toEqual([true, false])
     expect(await adminStatus(second)).toBe(200)
-    // The first user of an earlier release is not in this group.
     await command(['users', 'edit', 'ann', '--no-group', '--yes'])
     expect(await adminStatus(second)).toBe(401)
     await command(['users', 'rm', 'ann', '--yes'])

@@ -72,37 +72,9 @@ securityContext:
   capabilities: { drop: [ALL] }
 {{- end }}
 
-{{/*
-helm upgrade --reuse-values replaces values.yaml with the values of the installed chart. So each value that was added to
-values.yaml needs its default here too. A key that is absent from current values was removed with null, and stays absent.
-*/}}
 {{- define "godwit.config" -}}
 {{- $config := deepCopy .Values.config -}}
-{{- if and (not .Values.valuesVersion) (or (not (hasKey $config "limits")) (kindIs "map" $config.limits)) -}}
-{{- $limits := include "godwit.withDefaults" (list $config.limits (dict "probeSeconds" 120)) | fromYaml -}}
-{{- $_ := set $config "limits" $limits -}}
-{{- end -}}
 {{- if not $config.limits }}{{ $_ := unset $config "limits" }}{{ end -}}
 {{- if not (kindIs "slice" $config.permissions) }}{{ $_ := unset $config "permissions" }}{{ end -}}
 {{- toYaml $config -}}
-{{- end }}
-
-{{/* The values of 0.5.0 have fsGroupChangePolicy, and may lack the ids on purpose. */}}
-{{- define "godwit.podSecurityContext" -}}
-{{- $given := .Values.podSecurityContext | default dict -}}
-{{- $isRemoved := and (hasKey .Values "podSecurityContext") (not $given) -}}
-{{- $defaults := dict -}}
-{{- if not (or .Values.valuesVersion $isRemoved (hasKey $given "fsGroupChangePolicy")) -}}
-{{- $defaults = dict "runAsNonRoot" true "runAsUser" 1883 "runAsGroup" 1883 "fsGroup" 1883 "fsGroupChangePolicy" "OnRootMismatch" "seccompProfile" (dict "type" "RuntimeDefault") -}}
-{{- end -}}
-{{- include "godwit.withDefaults" (list $given $defaults) -}}
-{{- end }}
-
-{{/* Takes a map and its defaults. As in Helm, null removes a key; the function merge would also replace false and 0. */}}
-{{- define "godwit.withDefaults" -}}
-{{- $result := index . 1 -}}
-{{- range $key, $value := index . 0 | default dict -}}
-{{- if kindIs "invalid" $value }}{{ $_ := unset $result $key }}{{ else }}{{ $_ := set $result $key $value }}{{ end -}}
-{{- end -}}
-{{- toYaml $result -}}
 {{- end }}

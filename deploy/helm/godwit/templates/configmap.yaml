@@ -1,3 +1,6 @@
+{{- if not .Values.valuesVersion }}
+{{- fail "these values are those of an older chart: use --reset-then-reuse-values instead of --reuse-values" }}
+{{- end }}
 {{- if not (or .Values.config.auth .Values.firstUser .Values.config.allowPublic) }}
 {{- fail "clients could connect without authentication: set config.auth, firstUser, or config.allowPublic=true" }}
 {{- end }}

@@ -35,7 +35,7 @@ spec:
                 labelSelector:
                   matchLabels: {{- include "godwit.selector" . | nindent 20 }}
         {{- end }}
-      securityContext: {{- include "godwit.podSecurityContext" . | nindent 8 }}
+      securityContext: {{- .Values.podSecurityContext | default dict | toYaml | nindent 8 }}
       initContainers:
         # A node writes to its cluster directory, and a Secret is read-only.
         - name: cluster-directory

@@ -4,6 +4,7 @@
 import { readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { parseJson } from '../../util/attempt.ts'
+import { oldHandoverName } from '../older-formats/replica-files.ts'
 import { DataFolderError } from './data-folder.ts'
 import { ifPresent, sync } from './file-system.ts'
 import { shellWord } from './remedy.ts'
@@ -20,8 +21,7 @@ export interface HandedOver {
 }
 
 const fileName = 'replica-handover'
-/** Release 0.7.0 wrote the second one. Its manual told operators to delete that file, which must not turn off the check. */
-export const handedOverNames = [fileName, 'handed-over']
+export const handedOverNames = [fileName, oldHandoverName]
 
 export function readHandedOver(data: string): HandedOver | undefined {
   const [text = ''] = handedOverNames.flatMap((name) => ifPresent(() => readFileSync(join(data, name), 'utf8')) ?? [])

@@ -1,10 +1,9 @@
-import { existsSync } from 'node:fs'
 import { homedir } from 'node:os'
 
 /**
  * Replaces a leading `~` with the home directory, as a shell does.
- * @param literal the path if `~` is an ordinary name. It is used if it exists, because earlier versions stored data there.
+ * @param literal the result for a path that does not begin with `~`
  */
 export function expandHome(path: string, literal = path): string {
-  return /^~($|[/\\])/.test(path) && !existsSync(literal) ? homedir() + path.slice(1) : literal
+  return /^~($|[/\\])/.test(path) ? homedir() + path.slice(1) : literal
 }

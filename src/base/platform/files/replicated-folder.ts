@@ -2,6 +2,7 @@ import { existsSync, linkSync, readFileSync, rmSync, writeFileSync } from 'node:
 import { basename, join } from 'node:path'
 import type { Disk } from '../../host.ts'
 import { attempt, parseJson } from '../../util/attempt.ts'
+import { markerOf } from '../older-formats/replica-files.ts'
 import { type DataFolder, writeIdentity } from './data-folder.ts'
 import { createFolder, ifPresent, namesIn, rename, sync } from './file-system.ts'
 import { NodeDisk } from './node-disk.ts'
@@ -13,11 +14,9 @@ const historyName = 'replica-history'
 const acknowledgedName = 'replica-acknowledged'
 const storeEntries = ['log', 'index']
 
-/** The content of the file `replica-history`. Earlier releases write the same keys. */
+/** The content of the file `replica-history`. */
 interface StoredHistory<Entry> {
   readonly mark: string
-  /** Development versions of 0.5.0 wrote this key instead of `mark`. */
-  readonly marker?: string
   readonly history: readonly Entry[]
 }
 
@@ -89,7 +88,7 @@ export class MarkedFolder<Entry> {
   #readHistory(): readonly Entry[] | undefined {
     const text = ifPresent(() => readFileSync(join(this.#root, historyName), 'utf8')) ?? ''
     const stored = parseJson(text) as StoredHistory<Entry> | undefined
-    return (stored?.mark ?? stored?.marker) === this.marker ? stored?.history : undefined
+    return markerOf(stored) === this.marker ? stored?.history : undefined
   }
 
   #replace(name: string, line: string): void {

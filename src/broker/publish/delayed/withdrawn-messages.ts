@@ -9,6 +9,7 @@ import {
 } from '../../../clients/access/authorization/stored-publisher.ts'
 import type { BrokerServices } from '../../../clients/broker-services.ts'
 import { skipsWaiting } from '../../../store/port.ts'
+import { delayedFactsOf } from '../older-formats/delayed-letters.ts'
 import type { DueMessage } from './delayed-schedule.ts'
 import type { DelayedMessages } from './delayed.ts'
 
@@ -50,8 +51,7 @@ export class WithdrawnMessages {
     const letter = deadLetters.letter(id)
     if (origin === undefined || letter === undefined) return undefined
     const { topic, qos, source, payloadStart, payloadEnd, properties } = letter.message
-    // A node of 0.7.0 that has held the letter has kept only its message.
-    const facts = letter.delayed ?? { retain: false, isOfExchange: letter.amqpProperties !== undefined }
+    const facts = delayedFactsOf(letter)
     const publisher = checkedPublisher(facts.storedPublisher)
     const expiresAtMs = clock.now() + (facts.lifetimeMs ?? Infinity)
     const session = delayed.sessionOf(letter.message, publisher)

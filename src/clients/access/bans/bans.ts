@@ -35,7 +35,7 @@ export interface StoredBan extends Ban {
   readonly target?: BanTarget
 }
 
-/** The ban of a fingerprint is stored as 0.8.0 stores it: with its target in `target`, and a client id that no device has. */
+/** The ban of a fingerprint is stored with its target in `target`, and a client id that no device has. */
 export function storedBan(ban: Ban): StoredBan {
   const { client, user, address, tenant, fingerprint, ...terms } = ban
   if (fingerprint === undefined) return ban

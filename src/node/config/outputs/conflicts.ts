@@ -2,6 +2,7 @@ import type { BridgeRule } from '../../../outputs/bridge-topics.ts'
 import { filtersOverlap } from '../../../outputs/bridges/settings.ts'
 import type { OutputDefinition } from '../../../outputs/definition.ts'
 import { defaultPorts } from '../../../base/platform/net/default-ports.ts'
+import type { Problem } from '../problem.ts'
 
 // Outputs that are valid alone, and do harm together.
 
@@ -25,12 +26,14 @@ interface SeriesSettings {
   readonly retentionPolicy?: string
 }
 
-/** Gives a `warning` to each output that conflicts with an earlier one. It still runs, because earlier releases have accepted it. */
-export function withConflictWarnings(outputs: readonly OutputDefinition[]): OutputDefinition[] {
+/** Rejects bridges that form a loop. Outputs that write one InfluxDB series get a `warning`, because their messages may never collide. */
+export function withConflictsChecked(outputs: readonly OutputDefinition[], problems: Problem[]): OutputDefinition[] {
   return outputs.map((output, at) => {
     const earlier = outputs.slice(0, at)
-    // With `auto`, the alarm would be false for each remote broker that has MQTT 5.
-    const warning = loopProblem(output, earlier, ['3.1.1']) ?? seriesProblem(output, earlier)
+    // With `auto`, the error would be false for each remote broker that has MQTT 5.
+    const loop = loopProblem(output, earlier, ['3.1.1'])
+    if (loop !== undefined) problems.push({ source: `bridges.${output.name}`, message: loop })
+    const warning = seriesProblem(output, earlier)
     return warning === undefined ? output : { ...output, warning }
   })
 }

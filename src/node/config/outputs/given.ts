@@ -7,7 +7,7 @@ import type { ReadFile } from '../files.ts'
 import { optionPrefix } from '../options.ts'
 import { outputsOf } from '../outputs.ts'
 import type { Problem } from '../problem.ts'
-import { withConflictWarnings } from './conflicts.ts'
+import { withConflictsChecked } from './conflicts.ts'
 import type { OutputSections } from './sections.ts'
 
 /** Adds the outputs of a program to those of the file, and replaces those with the same name. */
@@ -17,9 +17,12 @@ export function withGivenOutputs(
   readFile: ReadFile,
   problems: Problem[],
 ): readonly OutputDefinition[] {
-  if (sections?.outputs === undefined && sections?.bridges === undefined) return withConflictWarnings(inFile)
+  if (sections?.outputs === undefined && sections?.bridges === undefined) return withConflictsChecked(inFile, problems)
   const given = readGiven({ outputs: sections.outputs, bridges: sections.bridges }, outputsOf, readFile, problems)
-  return withConflictWarnings([...new Map([...inFile, ...given].map((output) => [output.name, output])).values()])
+  return withConflictsChecked(
+    [...new Map([...inFile, ...given].map((output) => [output.name, output])).values()],
+    problems,
+  )
 }
 
 export function givenConnectors(

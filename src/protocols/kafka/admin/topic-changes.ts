@@ -1,6 +1,7 @@
 import { maxPartitions, type StreamDefinition } from '../../../destinations/definition.ts'
 import type { HostedDestination } from '../../../destinations/hosted-destination.ts'
 import { isKafkaTopic } from '../../../destinations/kafka-topic.ts'
+import { isTakenOver } from '../../../destinations/older-formats/kafka-topic-owners.ts'
 import { whyFull } from '../../../store/port.ts'
 import { userOfOwner } from '../../../base/quotas/quotas.ts'
 import type { KafkaContext } from '../api.ts'
@@ -39,9 +40,8 @@ export function refused(errorCode: ErrorCode, errorMessage: string): Outcome {
 }
 
 export function isCreatedBy({ broker }: KafkaContext, { state }: HostedDestination, owner: string): boolean {
-  const { definition, origin } = state
-  // With the origin `api`, an operator has taken the topic over in release 0.4.0.
-  if (!isKafkaTopic(definition) || origin === 'api' || state.owner !== owner) return false
+  const { definition } = state
+  if (!isKafkaTopic(definition) || isTakenOver(state) || state.owner !== owner) return false
   return !broker.parts.accounts.hasEnded(userOfOwner(owner) || undefined, definition.account)
 }
 

@@ -1,5 +1,5 @@
 // @run first
-import { chmodSync, cpSync, mkdirSync, readdirSync, readFileSync, writeFileSync } from 'node:fs'
+import { chmodSync, mkdirSync, readdirSync, readFileSync, writeFileSync } from 'node:fs'
 import { createServer } from 'node:https'
 import type { AddressInfo } from 'node:net'
 import { join } from 'node:path'
@@ -167,30 +167,10 @@ test.for([
   })
 })
 
-/** The chart as `helm upgrade --reuse-values` renders it: with the values.yaml of the first chart, and what a later one has added. */
-function withEarlierValues(added: string): string {
-  const copy = temporary()
-  cpSync(chart, copy, { recursive: true })
-  writeFileSync(join(copy, 'values.yaml'), readFileSync(join(import.meta.dirname, 'first-values.yaml'), 'utf8') + added)
-  return copy
-}
-
-const withoutIds = 'runAsNonRoot: true, fsGroupChangePolicy: OnRootMismatch, seccompProfile: { type: RuntimeDefault }'
-const nullIds = 'podSecurityContext.runAsUser=null,podSecurityContext.runAsGroup=null,podSecurityContext.fsGroup=null'
-
-test.for([
-  ['replicaCount=3', ''],
-  ['podSecurityContext.runAsGroup=0,config.limits.packetBytes=2000', ''],
-  ['config.limits.probeSeconds=60,firstUser=ann', ''],
-  ['config.limits.probeSeconds=null', ''],
-  ['config.limits=null', ''],
-  ['podSecurityContext=null', ''],
-  [nullIds, ''],
-  [nullIds, `podSecurityContext: { ${withoutIds} }`],
-] as const)('earlier values with %s give the same objects as the current ones', async ([setting, added], context) => {
-  const helm = tool('helm', context)
-  const args = ['--set', setting]
-  expect(await renderChart(helm, withEarlierValues(added), args)).toEqual(await render(helm, ...args))
+test('the values of an older chart, which helm upgrade --reuse-values substitutes, are rejected', async (context) => {
+  const args = ['template', 'mqtt', chart, '--set', 'image.repository=godwit,valuesVersion=null']
+  const { code, err } = await run(tool('helm', context), args)
+  expect([code, err]).toEqual([1, expect.stringContaining('use --reset-then-reuse-values')])
 })
 
 test.for([
