@@ -15,7 +15,6 @@ import type { StandIn } from './cluster.ts'
 import { FileUsers } from './file-users.ts'
 import { addFirstUser } from './first-user.ts'
 import { policySetOf, type StoredView } from './policy-set.ts'
-import { warnOfSessionsWithoutTenant } from './sessions-without-tenant.ts'
 import { SettingsComparison } from './settings-comparison.ts'
 import { recordedSettings } from './recorded-settings.ts'
 import type { ReloadStep } from './reload-steps.ts'
@@ -260,7 +259,6 @@ export class NodeAssembly<L extends Listeners = Listeners> {
     this.fileUsers.start()
     this.#restricted?.record(this.#config)
     this.broker.revocation.start()
-    if (!this.#host.standIn) void warnOfSessionsWithoutTenant(this.#config, this.broker.parts, this.access.sql)
   }
 
   /** Clients, wills and stored messages must not be judged by the users, rules and bans that this node had before its start. */

@@ -243,17 +243,16 @@ describe.each(inMqtt)('with %s', (method) => {
 
   // As in 0.7.0, the session of an unlisted name has no tenant and the account "x".
   test.each([
-    [{ tenant: 'north' }, [{ sessions: 1, clients: ['panel'] }]],
-    [{}, []],
-  ])('a session from before its user had %j is kept, and a start warns of %j', async (user, warnings) => {
+    [{ tenant: 'north' }, false],
+    [{}, true],
+  ])('a session from before its user had %j is kept, and is resumed: %s', async (user, isResumed) => {
     const first = await siteOf(method, 'users file')
     expect((await first.enter())!.session).toMatchObject({ clientId: 'panel', username: 'lamp', account: 'x' })
     await first.node.close()
     const site = await siteOf(method, 'users file', first.files, user)
     const before = site.parts.sessions.get('panel')!
-    expect((await site.enter())!.session === before).toBe(warnings.length === 0)
+    expect((await site.enter())!.session === before).toBe(isResumed)
     expect(site.parts.sessions.get('panel') === before).toBe(true)
-    expect(site.warnings.filter((fields) => 'sessions' in fields)).toMatchObject(warnings)
   })
 
   test('after a restart, an offline session has its groups, and a removed user is still refused', async () => {

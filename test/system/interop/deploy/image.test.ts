@@ -98,11 +98,10 @@ test.for(['draining', 'evicted', 'left'])('a node in the state %s is unhealthy',
   expect(await health()).toBe(1)
 })
 
-test('a store in /data stays in use, with a warning, although the file names another directory', async () => {
+test('a store in /data stops the start if the file names another directory', async () => {
   const { root, godwit, start } = await containerWith({ file: `${tcp}data: mounted` })
   await (await start(`-c ROOT/file --data ROOT/data --admin off`)).kill()
-  const broker = await start(`-c ROOT/file ${admin}`)
-  await broker.err.until(`but the broker uses ${root}/data, which already contains a store`)
-  for (const line of ['status', 'status -c ROOT/file']) await output(godwit(line))
+  const { code, err } = await godwit(`start -c ROOT/file ${admin}`).ended()
+  expect([code, err]).toEqual([3, expect.stringContaining(`but ${root}/data has a broker's data`)])
   expect(readdirSync(root)).not.toContain('mounted')
 })
