@@ -5,6 +5,9 @@ import { expect, test } from 'vitest'
 import { Announcements } from '../../src/admin/alarms/announcements.ts'
 import { DashboardLogIns } from '../../src/admin/dashboard/log-ins.ts'
 import type { FleetBroker } from '../../src/fleet/fleet-broker.ts'
+import { noControl } from '../../src/fleet/commands/rows.ts'
+import { trialKey, trialRow } from '../../src/fleet/desired/rows.ts'
+import { deviceKey } from '../../src/fleet/devices/keys.ts'
 import { streamDefaults } from '../../src/destinations/definition.ts'
 import { format } from '../../src/base/platform/files/store-format.ts'
 import { readStore } from '../../src/store/inspect/offline.ts'
@@ -47,6 +50,7 @@ const alarm = {
   since: '',
   node: 'a',
 }
+const attempt = { signature: 1, state: 'stuck', reason: 'no-report', copies: 4, sentMs: 1, sinceMs: 0, relapses: 0 } as const
 const shelves = ['a', 'b', 'c', 'd']
 
 goldenPart('state', (to) => makePartition(join(to, 'partition')))
@@ -106,6 +110,7 @@ function makePartition(to: string): void {
   expect([...events]).toEqual([['raised', alarm]])
   const command = send(broker, [sleeping('pump'), sleeping('valve')], { expectsAnswer: true, expiresSeconds: 86_400 })
   broker.commands.answered({ command, index: 0 }, Buffer.from('done'))
+  writeDesired(broker)
   topologyOn(cluster)
     .exchange('logs', 'topic')
     .link('amq.fanout', 'logs')
@@ -151,6 +156,7 @@ function expectPartition(golden: string): void {
   const outputs = new SimulatedOutputs([output])
   const cluster = machinesOf(nodeFolders(golden), { logIns: true, withBroker: withAmqp(outputs.attach) })
   startAll(cluster)
+  if (!/state-(7|8|9|10|11|12|13)\b/.test(golden)) expectDesired(cluster.machine('a').broker)
   cluster.run(20_000)
   expect(outputs.table('far').rows).toMatchObject([{ text: 'QoS 0', user: 'ann' }])
   for (const { broker } of cluster.machines.values())
@@ -196,6 +202,26 @@ function expectPartition(golden: string): void {
   unfinished.publish('in/a', 'not released', 2, { dup: true })
   cluster.run(200)
   expect(received(cluster, 'a', 'inbox', ann)).toEqual(['not released'])
+}
+
+function writeDesired({ desired: { values, attempts } }: FleetBroker): void {
+  values.write(values.nextId(), { id: 'sensor', user: 'ann' }, [['interval', '60']])
+  values.write(values.nextId(), { where: 'site=north' }, [['mode', 'eco']])
+  const id = values.nextId()
+  const stages = { size: 9, stopAfter: { amount: 5, isPercent: true }, control: noControl, hasEnded: false }
+  values.writeRollout(id, { to: {}, values: { level: '3' }, ...stages })
+  values.rows.merge(trialKey(id, deviceKey(device)), trialRow({ state: 'succeeded', atMs: 1 }))
+  values.setPaused(true)
+  attempts.set(deviceKey(device), new Map([['config', attempt]]))
+}
+
+function expectDesired(broker: FleetBroker): void {
+  const { values, attempts } = broker.desired
+  const sensor = listOf(broker).find(({ id }) => id === device.id)!
+  const { now } = values.wantedBy(sensor, deviceKey(device))
+  const wanted = Object.fromEntries(Array.from(now, ([name, change]) => [name, change.values.get(name)]))
+  expect([wanted, values.isPaused]).toEqual([{ interval: '60', mode: 'eco', level: '3' }, true])
+  expect(attempts.get(deviceKey(device)).get('config')).toEqual(attempt)
 }
 
 function withAmqp(attach: SimulatedOutputs['attach']): SimulatedOutputs['attach'] {

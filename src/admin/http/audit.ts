@@ -113,7 +113,7 @@ function withoutContent(body: object): Fields {
     if (name === 'to' && typeof value === 'object' && value !== null) return [[name, withoutContent(value)]]
     if (!Array.isArray(value)) return [[name, value]]
     if (name === 'messages' || name === 'lines') return [[name, value.length]]
-    if (name === 'attributes')
+    if (name === 'attributes' && typeof value[0] !== 'string')
       return Object.entries(
         listed(
           'attributesOf',

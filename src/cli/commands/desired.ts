@@ -157,13 +157,13 @@ const columns: readonly Column<DesiredChange>[] = [
 ]
 
 function listCommand(io: Io): Command {
+  const explainPause = (changes: readonly DesiredChange[]): void => {
+    if (changes.some(({ reasons }) => reasons.paused))
+      note(io, 'sending is paused after a restore: run godwit desired resume when these values are right')
+  }
   return listFlags(
     adminCommand('ls', 'list the desired values, the latest first, and how far devices have converged'),
-  ).action(async (flags: ListFlags) => {
-    await showList(api.desired.list, {}, columns, flags, io)
-    const { paused } = await callAdmin(flags, io, api.desired.settings, {})
-    if (paused) note(io, 'sending is paused after a restore: run godwit desired resume when these values are right')
-  })
+  ).action((flags: ListFlags) => showList(api.desired.list, {}, columns, flags, io, explainPause))
 }
 
 const removeHelp = `

@@ -29,10 +29,10 @@ const reviewPause = { leastMs: 1000, perRowMs: 0.2 } as const
 /** Desired state: builds its parts, and tells them what has changed. See the README of this group. */
 export class Desired {
   readonly values: DesiredValues
+  readonly attempts: Attempts
   readonly agreement: Agreement
   readonly rollouts: Rollouts
   readonly #parts: DesiredParts
-  readonly #attempts: Attempts
   readonly #reconciler: Reconciler
   readonly #survey: Survey
   readonly #work: BackgroundWork
@@ -50,7 +50,7 @@ export class Desired {
   constructor(parts: DesiredParts, settings: DeviceSettings | undefined) {
     const { clock, devices } = (this.#parts = parts)
     const values = (this.values = new DesiredValues(parts))
-    const attempts = (this.#attempts = new Attempts(parts))
+    const attempts = (this.attempts = new Attempts(parts))
     const agreement = (this.agreement = new Agreement({
       ...parts,
       values,
@@ -74,7 +74,7 @@ export class Desired {
 
   /** An estimate of the memory that desired state takes. */
   get bytes(): number {
-    return this.values.bytes + this.#attempts.bytes
+    return this.values.bytes + this.attempts.bytes
   }
 
   get messages(): readonly DesiredMessage[] {
@@ -98,10 +98,10 @@ export class Desired {
   /** Keeps the tables equal to those of the other nodes. Call it before the cluster is restored. */
   share(): void {
     const { cluster, clock } = this.#parts
-    const sync = (this.#sync = new LargeTableSync([this.values.rows, this.#attempts.rows], cluster, clock, {
+    const sync = (this.#sync = new LargeTableSync([this.values.rows, this.attempts.rows], cluster, clock, {
       kind: ChannelKind.desired,
       pullPauseMs,
-      accepts: (key, row) => (key[0] === 'd' ? this.#attempts : this.values).accepts(key, row),
+      accepts: (key, row) => (key[0] === 'd' ? this.attempts : this.values).accepts(key, row),
     }))
     let targets: readonly string[] = []
     cluster.onDrain({
@@ -150,7 +150,7 @@ export class Desired {
   tick(nowMs: number): void {
     const { sessions, devices } = this.#parts
     this.agreement.tick()
-    if (devices.isStopped || (this.values.rows.size === 0 && this.#attempts.rows.size === 0)) return
+    if (devices.isStopped || (this.values.rows.size === 0 && this.attempts.rows.size === 0)) return
     const { hasMajority } = this.agreement
     const mayProceed = sessions.rulesVersion !== this.#rulesVersion || (hasMajority && !this.#hadMajority)
     if (mayProceed && this.#survey.last.drifted > 0) this.#survey.request('gateway')
@@ -198,7 +198,7 @@ export class Desired {
     })
     // The groups of a user can change.
     collections.of('stored-users').onChange((user) => void (this.#isActive && survey.add(user)))
-    this.#attempts.rows.onChange(({ row }) => void (row !== undefined && survey.request('routine')))
+    this.attempts.rows.onChange(({ row }) => void (row !== undefined && survey.request('routine')))
     this.values.rows.onChange(({ key, before, row }) => {
       if (key[0] === 't' && before === undefined && row !== undefined) this.#reconciler.add(trialNameOf(key).device)
       else if (key[0] === 'o' && this.#isActive && !this.values.isEmpty) survey.add(key.slice(1))
@@ -237,7 +237,7 @@ export class Desired {
 
   /** Saves reading the row. If the values are those of another selection, they have changed, and the row will show that. */
   #looksInSync(key: string, readings: ReportedValues): boolean {
-    if (this.#attempts.has(key) || this.values.rollouts.size > 0) return false
+    if (this.attempts.has(key) || this.values.rollouts.size > 0) return false
     const isSelected = readings.every(([name, value]) => this.#selected.get(name)?.has(value) !== false)
     return isSelected && this.values.ownChanges(nameOf(key).id).length === 0
   }
@@ -251,7 +251,7 @@ export class Desired {
       if (!this.#hadMajority) return 'no-majority'
       return device.isConnected ? undefined : 'offline'
     }
-    return statusOf(messages, device, values.wantedBy(device, key), this.#attempts.get(key), waitsFor)
+    return statusOf(messages, device, values.wantedBy(device, key), this.attempts.get(key), waitsFor)
   }
 
   #surveyEnded({ awaited }: SurveyResult, isCurrent: boolean): void {
@@ -263,12 +263,12 @@ export class Desired {
 
   /** The leader also closes the attempts that no report ends, such as those of removed values and devices. */
   *#reviewAll(): Steps<void> {
-    const { rows } = this.#attempts
+    const { rows } = this.attempts
     const { leads } = this.agreement
     yield* this.rollouts.review()
     if (rows.size > 0 && !this.#parts.store.full)
       yield* visitInSteps(rows, rows.size, ([key, row]) => {
-        const age = this.#attempts.ageOf(row)
+        const age = this.attempts.ageOf(row)
         if (age === 'expired') rows.forget(key)
         else if (age === 'old' && leads && !this.#hasDrifted(key)) this.#reconciler.add(key, { isInformed: true })
       })

@@ -4,6 +4,7 @@ import { ExpressionError, parse } from '../../payloads/expressions/cel/library.t
 import { variables } from '../../payloads/expressions/cel/variables.ts'
 import { compileExpression, type Value } from '../../payloads/expressions/expression.ts'
 import { toJson } from '../../payloads/expressions/json.ts'
+import { RecordError } from '../../payloads/expressions/record.ts'
 import type { DesiredMessage } from '../devices/settings.ts'
 
 /** A macro binds `desired`, so that the expressions of outputs do not get this variable. */
@@ -18,8 +19,13 @@ export function payloadWriter(source: string | undefined): DesiredMessage['paylo
   const message = new Message(new TopicTable().named('desired'), 0, false, new Uint8Array())
   return (values) => {
     const element = { key: '', item: objectOf(values, (text) => text), index: 0, shared: new Map() }
-    const result = expression.evaluate({ message, element, offset: 0, atMs: 0, id: () => '' })
-    return result === undefined ? undefined : bytesOf(result)
+    try {
+      const result = expression.evaluate({ message, element, offset: 0, atMs: 0, id: () => '' })
+      return result === undefined ? undefined : bytesOf(result)
+    } catch (error) {
+      if (error instanceof RecordError) error.message = error.message.replace(`${expression.source}: `, '')
+      throw error
+    }
   }
 }
 

@@ -17,6 +17,7 @@ import { transactionCall } from '../../../src/protocols/kafka/transactions/calls
 import { offsetCall } from '../../../src/protocols/kafka/groups/offset-call.ts'
 import { readFrame } from '../../../src/broker/publish/deduplication/frames.ts'
 import { admissionCall } from '../../../src/fleet/commands/admissions.ts'
+import { desiredCall } from '../../../src/fleet/desired/agreement.ts'
 import { CorruptRecordError, type RecordWriter } from '../../../src/store/records/codec.ts'
 
 function hexOf(write: (writer: RecordWriter) => void): string {
@@ -39,6 +40,14 @@ test.each([
 ] as const)('a call for the turns of a command keeps its bytes: %j', (call, hex) => {
   const write = writing(admissionCall, call)
   expect([hexOf(write), admissionCall.read(readerOf(write))]).toEqual([hex, call])
+})
+
+test.each([
+  [{ type: 'confirm', digest: 1 }, '00000000000000f03f'],
+  [{ type: 'admit', change: 'i', devices: ['d'] }, '010169010164'],
+] as const)('a call about desired values keeps its bytes: %j', (call, hex) => {
+  const write = writing(desiredCall, call)
+  expect([hexOf(write), desiredCall.read(readerOf(write))]).toEqual([hex, call])
 })
 
 test('an encoded frame does not change with its value', () => {
