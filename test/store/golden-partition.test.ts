@@ -50,7 +50,15 @@ const alarm = {
   since: '',
   node: 'a',
 }
-const attempt = { signature: 1, state: 'stuck', reason: 'no-report', copies: 4, sentMs: 1, sinceMs: 0, relapses: 0 } as const
+const attempt = {
+  signature: 1,
+  state: 'stuck',
+  reason: 'no-report',
+  copies: 4,
+  sentMs: 1,
+  sinceMs: 0,
+  relapses: 0,
+} as const
 const shelves = ['a', 'b', 'c', 'd']
 
 goldenPart('state', (to) => makePartition(join(to, 'partition')))

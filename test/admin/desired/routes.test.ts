@@ -16,7 +16,15 @@ async function withMeter() {
   const node = await adminNode({ config: { devices } })
   const meter = await RawClient.connect(node.broker, 5, { clientId: 'm1' })
   const report = async (values: object): Promise<void> => {
-    meter.send({ cmd: 'publish', topic: 'status/m1', payload: JSON.stringify(values), qos: 1, messageId: 1, dup: false, retain: false })
+    meter.send({
+      cmd: 'publish',
+      topic: 'status/m1',
+      payload: JSON.stringify(values),
+      qos: 1,
+      messageId: 1,
+      dup: false,
+      retain: false,
+    })
     await meter.expect('puback')
   }
   await meter.subscribe('config/m1', 0)
@@ -31,18 +39,27 @@ test('the commands, the REST API and the metrics follow a change until the devic
   )
   const id = (await run('desired', 'set', 'interval=300', '--where', 'site=north')).out.trim()
   expect(String((await meter.expect('publish')).payload)).toBe('{"interval":300}')
-  expect((await run('devices', 'ls', '--drifted')).out).toMatch(/^m1\t.*\tpending\tinterval=300\tinterval=900\t\S+Z\tno-report$/m)
-  expect((await run('devices', 'show', 'm1')).out).toMatch(
-    new RegExp(`desired state\tpending since .*\nreason\tthe values were sent.*\ndesired\tinterval=300 since .* by change ${id}\nreported\tinterval=900 since`),
+  expect((await run('devices', 'ls', '--drifted')).out).toMatch(
+    /^m1\t.*\tpending\tinterval=300\tinterval=900\t\S+Z\tno-report$/m,
   )
-  expect((await run('devices', 'summary')).out).toContain('Of 1 with desired values, 0 are in sync, 1 is pending, and 0 are stuck.')
+  expect((await run('devices', 'show', 'm1')).out).toMatch(
+    new RegExp(
+      `desired state\tpending since .*\nreason\tthe values were sent.*\ndesired\tinterval=300 since .* by change ${id}\nreported\tinterval=900 since`,
+    ),
+  )
+  expect((await run('devices', 'summary')).out).toContain(
+    'Of 1 with desired values, 0 are in sync, 1 is pending, and 0 are stuck.',
+  )
   expect((await run('desired', 'ls')).out).toContain(`${id}\tinterval=300\tsite=north\t1\t0\t1\t0\t-\t`)
   const metric = async (name: string) => samplesOf(await scrape(broker, data)).get(name)
   await expect.poll(() => metric('godwit_desired_devices{state="pending"}')).toBe(1)
   expect(await metric('godwit_desired_messages_total')).toBe(1)
 
   await report({ interval: 300 })
-  expect(await ask('GET', `/v1/desired/${id}`)).toMatchObject({ to: { where: 'site=north' }, counts: { total: 1, 'in-sync': 1 } })
+  expect(await ask('GET', `/v1/desired/${id}`)).toMatchObject({
+    to: { where: 'site=north' },
+    counts: { total: 1, 'in-sync': 1 },
+  })
   expect(await ask('GET', `/v1/devices?change=${id}&drifted=false`)).toMatchObject({
     items: [{ desired: { state: 'in-sync', values: { interval: { desired: '300', reported: '300', inSync: true } } } }],
   })
@@ -54,7 +71,8 @@ test('the commands, the REST API and the metrics follow a change until the devic
 
 test('a number is stored as the device will report it, and pages list the latest change first', async () => {
   const { ask } = await withMeter()
-  for (const values of [{ mode: '21.50' }, { interval: '060' }]) await ask('POST', '/v1/desired', { to: { id: 'm1' }, values })
+  for (const values of [{ mode: '21.50' }, { interval: '060' }])
+    await ask('POST', '/v1/desired', { to: { id: 'm1' }, values })
   const first = await ask('GET', '/v1/desired?limit=1')
   expect([first, await ask('GET', `/v1/desired?cursor=${String(first['next'])}`)]).toMatchObject([
     { total: 2, items: [{ values: { interval: '60' }, forDevice: true, selection: 'id=m1' }] },
@@ -65,7 +83,10 @@ test('a number is stored as the device will report it, and pages list the latest
 test('a wrong request names its field, and stores nothing', async () => {
   const { ask } = await withMeter()
   for (const [request, detail] of [
-    [{ values: { interval: 'soon' } }, /^values: devices.desired.config.payload cannot convert interval="soon": [^[]*$/],
+    [
+      { values: { interval: 'soon' } },
+      /^values: devices.desired.config.payload cannot convert interval="soon": [^[]*$/,
+    ],
     [{ values: { interval: 1.5 } }, /cannot convert interval="1.5"/],
     [{ values: { intervall: 1 } }, /^values: devices.desired has no attribute "intervall", only interval, mode/],
     [{ values: { interval: '' } }, /^values.interval: must be a string/],
@@ -93,7 +114,10 @@ test.each([
   [{ attributes: [] }, 'must name at least one attribute'],
   [{ topic: 'config/#' }, 'devices.desired.config.topic'],
   [{ payload: 'payload.interval' }, 'it can use only desired, not payload (column 1)'],
-  [{ payload: '1 + wanted.interval' }, '"wanted" is unknown: the values are in desired; a string needs quotes inside the expression (column 5)'],
+  [
+    { payload: '1 + wanted.interval' },
+    '"wanted" is unknown: the values are in desired; a string needs quotes inside the expression (column 5)',
+  ],
   [{ payload: '{' }, 'is not a valid expression'],
 ])('the configuration %j is rejected', (wrong, message) => {
   const config = { ...meterSettings.desired.config, ...wrong }

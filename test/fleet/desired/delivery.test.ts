@@ -76,7 +76,9 @@ test('a connected device follows a change of the values, and of its own attribut
   await meters.want(30, { where: 'site=north' })
   await meters.want(300, { user: 'm*', where: 'floor=,site=' })
   meters.report(client, {})
-  meters.cluster.machine('a').broker.devices.setAttributes({ id: 'm1', user: 'm1', tenant: undefined }, new Map([['floor', '2']]))
+  meters.cluster
+    .machine('a')
+    .broker.devices.setAttributes({ id: 'm1', user: 'm1', tenant: undefined }, new Map([['floor', '2']]))
   meters.cluster.run(50)
   meters.report(client, { site: 'north' })
   expect(intervalsOf(client)).toEqual([300, 60, 30])
@@ -91,14 +93,19 @@ test('a device that does not comply is retried with a growing pause, is then stu
   await meters.want(300, { id: 'm1' })
   const startMs = meters.cluster.time.now()
   const seconds: number[] = []
-  client.onPacket = ({ cmd }) => void (cmd === 'publish' && seconds.push(Math.round((meters.cluster.time.now() - startMs) / 10_000) * 10))
+  client.onPacket = ({ cmd }) =>
+    void (cmd === 'publish' && seconds.push(Math.round((meters.cluster.time.now() - startMs) / 10_000) * 10))
   meters.cluster.run(100)
   expect(meters.states()).toEqual({ m1: 'pending no-report' })
   for (let second = 0; second < 410; second++) {
     meters.report(client, { interval: 900 + (second % 2) })
     meters.cluster.run(950)
   }
-  expect([seconds.slice(-4), client.received.length, meters.states()]).toEqual([[10, 40, 130, 400], 5, { m1: 'stuck no-report' }])
+  expect([seconds.slice(-4), client.received.length, meters.states()]).toEqual([
+    [10, 40, 130, 400],
+    5,
+    { m1: 'stuck no-report' },
+  ])
   meters.report(client, { interval: 300 })
   expect(events.texts.map((text) => JSON.parse(text) as object)).toMatchObject([
     { event: 'desired', id: 'm1', state: 'pending', desired: { interval: '300' }, reported: { interval: '900' } },
@@ -167,7 +174,10 @@ test('a subscriber to the topic of a device gets nothing', async () => {
   const other = meters.cluster.client('a', 'other', { username: 'other' })
   meters.cluster.subscribe(other, '#', 1)
   await meters.want(300, { id: 'm1' })
-  expect([meters.wake('m1', 900), other.received.filter(({ topic }) => topic.startsWith('config/'))]).toEqual([[300], []])
+  expect([meters.wake('m1', 900), other.received.filter(({ topic }) => topic.startsWith('config/'))]).toEqual([
+    [300],
+    [],
+  ])
 })
 
 test('a device with a new generated client ID in each wake-up is one device', async () => {
@@ -182,7 +192,12 @@ test('a device with a new generated client ID in each wake-up is one device', as
   }
   wake(0, 900)
   await meters.want(300, { id: 'm1' })
-  expect([wake(1, 900), wake(2, 900), wake(3, 300), meters.states()]).toEqual([['{"interval":300}'], [], [], { m1: 'in-sync' }])
+  expect([wake(1, 900), wake(2, 900), wake(3, 300), meters.states()]).toEqual([
+    ['{"interval":300}'],
+    [],
+    [],
+    { m1: 'in-sync' },
+  ])
 })
 
 test.each([
@@ -214,7 +229,12 @@ test('a gateway gets the values of its devices within its window, also of those 
   meters.cluster.run(100)
   const gateway = gatewayOf(meters, 2)
   meters.cluster.run(1500)
-  expect(gateway.received.map(({ topic }) => topic).sort()).toEqual(ids.slice(1).map((id) => `config/${id}`).sort())
+  expect(gateway.received.map(({ topic }) => topic).sort()).toEqual(
+    ids
+      .slice(1)
+      .map((id) => `config/${id}`)
+      .sort(),
+  )
   for (const id of ids) meters.report(gateway, { interval: 300 }, `site/${id}`)
   expect(new Set(Object.values(meters.states()))).toEqual(new Set(['in-sync']))
   meters.cluster.audit()

@@ -88,7 +88,11 @@ export class Meters {
   }
 
   /** One wake-up of a tenth of a second, in which the meter applies and reports what it gets. @returns what it has got */
-  wake(id: string, interval: number, options: SessionOptions & { node?: string; site?: string; obeys?: false } = {}): number[] {
+  wake(
+    id: string,
+    interval: number,
+    options: SessionOptions & { node?: string; site?: string; obeys?: false } = {},
+  ): number[] {
     const client = this.connect(id, options)
     this.report(client, { interval, site: options.site })
     const got = intervalsOf(client)

@@ -23,7 +23,8 @@ class Site extends Meters {
 
   pass(seconds: number): void {
     for (let second = 0; second < seconds; second += 2) {
-      for (const [client, interval] of this.#intervals) client.publish(`status/${client.id}`, `{"interval":${interval}}`, 0)
+      for (const [client, interval] of this.#intervals)
+        client.publish(`status/${client.id}`, `{"interval":${interval}}`, 0)
       this.cluster.run(2000)
     }
   }
@@ -45,21 +46,29 @@ class Site extends Meters {
   }
 }
 
-test.each([[['a']], [['a', 'b', 'c']]])('stages double on the nodes %j, and then leave nothing but the value', async (nodes) => {
-  const site = new Site(nodes)
-  const id = await site.want(300, { all: true }, { stopAfterFailures: 2 })
-  const reached = new Set<number>()
-  for (let second = 0; second < 40; second += 2) {
-    site.pass(2)
-    reached.add(site.reached(300))
-  }
-  expect([...reached]).toEqual([2, 6, 12])
-  for (const node of nodes) {
-    expect(await site.ask((admin) => admin.show(id), node)).toEqual(expect.not.objectContaining({ stages: expect.anything() }))
-    expect([...site.cluster.machine(node).broker.desired.values.rows].map(([key]) => key[0]).sort()).toEqual(['r', 's'])
-  }
-  expect(site.wake('new', 900)).toEqual([300])
-})
+test.each([[['a']], [['a', 'b', 'c']]])(
+  'stages double on the nodes %j, and then leave nothing but the value',
+  async (nodes) => {
+    const site = new Site(nodes)
+    const id = await site.want(300, { all: true }, { stopAfterFailures: 2 })
+    const reached = new Set<number>()
+    for (let second = 0; second < 40; second += 2) {
+      site.pass(2)
+      reached.add(site.reached(300))
+    }
+    expect([...reached]).toEqual([2, 6, 12])
+    for (const node of nodes) {
+      expect(await site.ask((admin) => admin.show(id), node)).toEqual(
+        expect.not.objectContaining({ stages: expect.anything() }),
+      )
+      expect([...site.cluster.machine(node).broker.desired.values.rows].map(([key]) => key[0]).sort()).toEqual([
+        'r',
+        's',
+      ])
+    }
+    expect(site.wake('new', 900)).toEqual([300])
+  },
+)
 
 test.each([
   ['dies', {}, 30],

@@ -6,7 +6,12 @@ import type { Machine } from '../../cluster/support/machine.ts'
 import { TestCluster } from '../../cluster/support/test-cluster.ts'
 import { adminOf, meterOptions, outcomeOf } from '../../fleet/desired/kit.ts'
 import { listOf } from '../../fleet/devices/kit.ts'
-import { ConnectingDevice, type Connection, type DeviceProfile, type Surroundings } from '../commands/connecting-device.ts'
+import {
+  ConnectingDevice,
+  type Connection,
+  type DeviceProfile,
+  type Surroundings,
+} from '../commands/connecting-device.ts'
 import type { SimulationRandom } from '../random.ts'
 
 // An operator sets ever greater intervals while meters wake, sleep and are reset, and nodes crash or are cut off. The model is the
@@ -47,7 +52,8 @@ class Modem extends ConnectingDevice {
 
   report(meters = this.meters): void {
     if (!this.isOpen || this.connection!.client.state !== 'connected') return
-    for (const { topic, interval, site } of meters) this.connection!.client.publish(topic, JSON.stringify({ interval, site }), 0)
+    for (const { topic, interval, site } of meters)
+      this.connection!.client.publish(topic, JSON.stringify({ interval, site }), 0)
   }
 
   protected override start({ afterWork }: Connection, subscribe: () => unknown): void {
@@ -86,12 +92,17 @@ export class DesiredSimulation implements Surroundings {
     const cluster = (this.#cluster = new TestCluster(nodes, { ...meterOptions(), networkConditions }, seed))
     const random = (this.random = cluster.random.fork(77))
     this.log = (line) => print?.(`${cluster.time.now()} ${line}`)
-    const meter = (id: string, level: string): Meter => new Meter(id, random.pick(['north', 'south']), `${level}/${id}`, id !== 'm0')
+    const meter = (id: string, level: string): Meter =>
+      new Meter(id, random.pick(['north', 'south']), `${level}/${id}`, id !== 'm0')
     const modem = (id: string, filter: string, meters: readonly Meter[]): Modem =>
       new Modem({ id, user: id, filter, qos: random.pick([0, 1, 1] as const) }, meters, this)
     this.#modems = [
       ...['m0', 'm1', 'm2', 'm3', 'm4'].map((id) => modem(id, `config/${id}`, [meter(id, 'status')])),
-      modem('gateway', 'config/+', ['t1', 't2', 't3'].map((id) => meter(id, 'site'))),
+      modem(
+        'gateway',
+        'config/+',
+        ['t1', 't2', 't3'].map((id) => meter(id, 'site')),
+      ),
     ]
     this.#meters = this.#modems.flatMap(({ meters }) => meters)
   }
@@ -216,7 +227,10 @@ export class DesiredSimulation implements Surroundings {
       const stored = this.#changes.filter(({ isStored, meters }) => isStored && meters.includes(meter))
       const states = lists.map((list) => list.find(({ id }) => id === meter.id)?.desired)
       const hasBest = rankOf(this.#changes[meter.interval - 1]) >= Math.max(0, ...stored.map(rankOf))
-      const isShown = states.every((status) => (status?.state ?? 'in-sync') === 'in-sync' && (status?.values[0]!.desired ?? '0') === String(meter.interval))
+      const isShown = states.every(
+        (status) =>
+          (status?.state ?? 'in-sync') === 'in-sync' && (status?.values[0]!.desired ?? '0') === String(meter.interval),
+      )
       assert(meter.obeys || states.every((status) => status?.state !== 'in-sync'), `${meter.id} is shown as in sync`)
       return !meter.obeys || (hasBest && isShown) ? [] : `${meter.id} has ${meter.interval}: ${JSON.stringify(states)}`
     })
