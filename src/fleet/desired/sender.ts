@@ -1,5 +1,6 @@
 import { Message } from '../../base/message/message.ts'
 import { MqttError, orRefusal } from '../../base/message/reason.ts'
+import { topicMatches } from '../../base/message/topic.ts'
 import type { BrokerServices } from '../../clients/broker-services.ts'
 import type { MqttClient } from '../../clients/connections/mqtt-client.ts'
 import { RecordError } from '../../payloads/expressions/record.ts'
@@ -12,6 +13,7 @@ import { namesDevice, topicFor } from '../commands/topic-template.ts'
 import type { LiveDevice } from '../devices/live-devices.ts'
 import type { DesiredMessage } from '../devices/settings.ts'
 import type { DesiredReason } from '../devices/desired-status.ts'
+import { isForDevice } from './rows.ts'
 import type { Change } from './values.ts'
 
 /** A message that a client can take. */
@@ -79,7 +81,13 @@ export class DesiredSender<Job> {
     if (device.sharesGateway && !namesDevice(entry.topic)) return 'unnamed-device'
     const payload = payloadFor(device, entry, changes)
     if (payload === undefined) return 'bad-value'
-    const copies = device.clients.map((client) => this.#copyFor(client, device, entry.topic, payload))
+    const isProven =
+      device.isBehindGateway ||
+      entry.attributes.some((name) => device.reported(name) !== undefined || isForDevice(changes.get(name)?.to ?? {}))
+    const copies = device.clients.map((client) => {
+      const copy = this.#copyFor(client, device, entry.topic, payload)
+      return typeof copy === 'string' || isProven || hasOwnSubscription(copy, entry.topic) ? copy : 'never-reported'
+    })
     return copies.find((copy) => typeof copy !== 'string') ?? copies[0] ?? 'offline'
   }
 
@@ -181,6 +189,14 @@ export class DesiredSender<Job> {
     const fits = sender.maximumPacketBytes === Infinity || sender.fits(message, delivery.qos, delivery.subscriptionIds)
     return fits ? { client, message, delivery } : 'too-large'
   }
+}
+
+/** A backend or a gateway subscribes to the topics of all devices. It must neither get values nor fail in a rollout. */
+function hasOwnSubscription({ client, message }: Copy, template: string): boolean {
+  const shown = topicFor(template, '\u0001', '\u0001', '\u0001')!
+  const [own, ofOther] = [message.topic.name, client.topicPrefix?.topic(shown) ?? shown]
+  const filters = client.session!.subscriptions.keys()
+  return own === ofOther || filters.some((filter) => topicMatches(filter, own) && !topicMatches(filter, ofOther))
 }
 
 /** If the expression needs attributes that have no desired value, the device gets back what it has reported for them. */

@@ -17,6 +17,8 @@ export const desiredReasons = {
   reverts: 'the device keeps returning to other values after it has reported the desired ones',
   'not-subscribed': 'the device connected, but has no subscription that matches the topic',
   'not-permitted': 'the ACL rules do not permit the device to receive the topic, or its subscription was rejected',
+  'never-reported':
+    'the client subscribes to the topics of all devices and has never reported the attributes, so it may be a backend or a gateway',
   'too-large': "the message is larger than the device's maximum packet size",
   'bad-name': 'the topic needs a user name or client ID that is missing, or contains /, + or #',
   'bad-value': 'the payload expression needs a value that is missing, or that it cannot convert',

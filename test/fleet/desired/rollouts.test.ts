@@ -116,6 +116,18 @@ test('the devices that wait keep the earlier value, and all return to it when th
   expect(new Set(site.clients.map((client) => intervalsOf(client).join()))).toEqual(new Set(['60', '60,300,60']))
 })
 
+test('a backend that subscribes to all topics takes no turn, until it reports like a device', async () => {
+  const meters = new Meters()
+  const backend = meters.cluster.client('a', 'backend', { username: 'backend' })
+  meters.cluster.subscribe(backend, 'config/+', 1)
+  await meters.want(60)
+  await meters.want(300, { all: true }, { stopAfterFailures: 1 })
+  meters.cluster.run(3000)
+  expect([meters.wake('m1', 900), backend.texts]).toEqual([[300], []])
+  meters.report(backend, { interval: 900 })
+  expect(intervalsOf(backend)).toEqual([60])
+})
+
 test('a sleeper gets its turn within a short wake-up, and succeeds with a later one', async () => {
   const meters = new Meters()
   for (const id of ['m1', 'm2']) meters.wake(id, 900)

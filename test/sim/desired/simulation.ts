@@ -151,7 +151,7 @@ export class DesiredSimulation implements Surroundings {
     const { name, process } = random.pick(this.#ready)
     const one = random.pick(this.#meters)
     const [to, meters] = random.pick<[DesiredRequest['to'], readonly Meter[]]>([
-      [{ where: 'site=*' }, this.#meters],
+      [{ all: true }, this.#meters],
       [{ where: `site=${one.site}` }, this.#meters.filter(({ site }) => site === one.site)],
       [{ user: 'gateway', id: 't*' }, this.#modems.at(-1)!.meters],
       [{ id: one.id }, [one]],
