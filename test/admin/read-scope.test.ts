@@ -123,8 +123,8 @@ test('no route shows text of a payload to the scope read, and the scope inspect 
     else if (status !== 200) unanswered.push(name)
     expect((await asReader(route, { ...input, payload: 'true' })).text, name).not.toMatch(planted)
   }
-  // They need a cluster or a code, and have no messages.
-  expect(unanswered).toEqual(['GET /v1/cluster/routes', 'POST /v1/login'])
+  // They need a cluster, a desired value or a code, and have no messages.
+  expect(unanswered).toEqual(['GET /v1/cluster/routes', 'GET /v1/desired/:id', 'POST /v1/login'])
   expect((await asReader(contracts.outputs.show, { name: 'x' })).text).toContain('"lastError":"HTTP 500"')
 
   // Whether a search finds something tells what a message contains.

@@ -262,7 +262,7 @@ test('a full disk refuses a command, and one that could not be stored is named',
   vi.restoreAllMocks()
 })
 
-test('the scope command adds only the routes of commands, also after a log-in to the dashboard', async () => {
+test('the scope command adds only the routes of commands and desired values, also after a log-in to the dashboard', async () => {
   const routes = Object.values(contracts).flatMap((contract) => Object.values<RouteAddress & RouteSpec>(contract))
   const added = routes.filter(({ scope, payloadScope = scope }) => scope === 'command' || payloadScope === 'command')
   expect(added.map(({ path }) => path)).toEqual([
@@ -271,6 +271,11 @@ test('the scope command adds only the routes of commands, also after a log-in to
     '/v1/commands/:id/cancel',
     '/v1/commands/:id/pause',
     '/v1/commands/:id/resume',
+    '/v1/desired',
+    '/v1/desired/:id',
+    '/v1/desired/delete',
+    '/v1/desired/resume',
+    '/v1/desired/:id/resume',
   ])
   const { ask } = await fleet()
   // Only `godwit start` has the routes of the configuration and of the log level.
