@@ -20,7 +20,7 @@ import type { ListPage, PageRequest } from '../api/pages.ts'
 import { ForbiddenTopics, type RuleServices } from '../commands/forbidden-topics.ts'
 import { selectDevices, selectionText } from '../commands/selection.ts'
 import type { DeviceScans } from '../devices/scans.ts'
-import { choicesText, conditionsIn } from '../devices/selection.ts'
+import { ambiguousId, conditionsIn } from '../devices/selection.ts'
 import { refuseStalled, untilStored } from '../full-disk.ts'
 import { AdminProblem, malformed } from '../http/problem.ts'
 import { PageSelection } from '../page-selection.ts'
@@ -210,7 +210,7 @@ export class DesiredAdmin {
 
   /** Names the owner of the device too, so that another user does not get its values by taking its ID. */
   #oneDevice(to: Selection, found: readonly Device[]): Selection {
-    if (found.length > 1) throw new AdminProblem(409, 'ambiguous', `to.id: ${choicesText(found)}`)
+    if (found.length > 1) throw ambiguousId(found, 'to.id')
     if (found[0] === undefined) return to
     const { user = '', tenant = '', mayHaveAnyId } = found[0]
     const account = user && this.#services.devices.accountOf(user)
