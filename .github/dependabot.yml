@@ -30,7 +30,6 @@ updates:
           - reflect-metadata
           - socks
           - strftime
-          - undici
           - uplot
           - yaml
           - zod

@@ -25,7 +25,6 @@ const bundled = [
   'reflect-metadata',
   'socks',
   'strftime',
-  'undici',
   'uplot',
   'yaml',
   'zod',

@@ -54,13 +54,10 @@ export function resultOfAnswer({ status, body, retryAfterMs: afterMs }: PostAnsw
 }
 
 export function resultOfError({ code = '', message: why }: Error & { readonly code?: string }): SendResult {
+  if (code === 'EPROTO') return { type: 'blocked', why: 'the TLS handshake failed; the server may not use TLS' }
   if (/CERT|UNABLE_TO_/.test(code)) return { type: 'blocked', why }
-  // A corrupt record is a fault of one connection.
-  if (/^ERR_SSL_(?!.*BAD_RECORD_MAC)/.test(code))
-    return { type: 'blocked', why: 'the TLS handshake failed; the server may not use TLS' }
   if (why.startsWith('no response within')) return { type: 'retry', why, symptom: 'late' }
-  const isUnanswered = /^(ECONNRESET|EPIPE|HPE_|UND_ERR_(SOCKET|HEADERS_OVERFLOW|RES_))/.test(code)
-  return isUnanswered ? { type: 'retry', why, symptom: 'unanswered' } : { type: 'retry', why }
+  return /^(ECONNRESET|EPIPE|HPE_)/.test(code) ? { type: 'retry', why, symptom: 'unanswered' } : { type: 'retry', why }
 }
 
 function failureOf(status: number): Failure {

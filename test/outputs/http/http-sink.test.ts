@@ -55,7 +55,7 @@ test('no answer, a closed connection and a closed port lead to a retry', async (
   })
   expect(await resultOf((response) => response.destroy())).toEqual({
     type: 'retry',
-    why: 'other side closed',
+    why: 'socket hang up',
     symptom: 'unanswered',
   })
   const result = await send(await sinkOf({ to: `http://127.0.0.1:${await freePort()}` }), recordOf(''))

@@ -1,9 +1,9 @@
-import type { Socket } from 'node:net'
-import type { Readable } from 'node:stream'
-import type { SecureContext } from 'node:tls'
-import type { buildConnector, Dispatcher } from 'undici'
+// This uses node:http. undici 8 needs half the CPU time, but fails each request to a server that sends `100 Continue` unasked, so an
+// output would repeat its messages for ever.
+import { Agent as HttpAgent, type ClientRequest, type IncomingMessage, request as httpRequest } from 'node:http'
+import { Agent as HttpsAgent, request as httpsRequest } from 'node:https'
 import type { Bytes, PostAnswer, HttpSender, HttpService } from '../../host.ts'
-import { lazyModule } from '../process/descriptors.ts'
+import { readWhole } from '../files/read-whole.ts'
 import { trustingContext } from '../tls/trust.ts'
 import { retryAfterMs } from './retry-after.ts'
 
@@ -26,157 +26,156 @@ type Headers = Readonly<Record<string, string>>
 const maxBytes = 65_536
 /** How long `send` waits for the body after the status. */
 const bodyMs = 1000
-/** A larger request may not fit into the buffer of the socket. */
-const streamedBytes = 65_536
-/** For a server that announces no `Keep-Alive` timeout. */
-const idleMs = 60_000
-const minVersion = 'TLSv1.2'
 const jsonHeaders = { 'content-type': 'application/json', accept: 'application/json' }
 
-const loadUndici = lazyModule(() =>
-  Promise.all([import('undici/lib/dispatcher/pool.js'), import('undici/lib/core/connect.js')]),
-)
+const minVersion = 'TLSv1.2'
 
-/**
- * Sends requests to one server with undici's `dispatch`, its interface with the lowest CPU cost. It follows no redirects, which
- * could send the token to another server.
- */
+/** Trusts the authorities that the system has when a connection is opened. */
+class SystemAgent extends HttpsAgent {
+  override createConnection(...[options, done]: Parameters<HttpsAgent['createConnection']>) {
+    return super.createConnection(
+      { ...options, secureContext: trustingContext({ minVersion }) } as typeof options,
+      done,
+    )
+  }
+}
+
+/** Sends requests to one server. It follows no redirects, which could send the token to another server. */
 export class HttpClient implements HttpService, HttpSender {
   readonly #options: HttpClientOptions
+  readonly #agent: HttpAgent | HttpsAgent
+  /** Opens a new connection for each request, without keep-alive. */
+  readonly #singleUseAgent: HttpAgent | HttpsAgent
+  /** Connections that were used before. Node's `reusedSocket` is not set when a request had to wait for the connection. */
+  readonly #used = new WeakSet<object>()
   readonly #url: URL
-  readonly #closer = new AbortController()
-  /** The errors of connections that had already received something. */
-  readonly #errorsAfterUse = new WeakSet<Error>()
-  /** The first keeps its connections, and the second opens one for each request. */
-  #pools: Promise<[kept: Dispatcher, singleUse: Dispatcher]> | undefined
+  #closed = false
 
   constructor(options: HttpClientOptions) {
     this.#options = options
     this.#url = new URL(options.url)
+    const kept = { keepAlive: true, maxSockets: options.sockets, maxFreeSockets: options.sockets }
+    const SecureAgent = options.ca === undefined ? SystemAgent : HttpsAgent
+    const tls = { minVersion, ...(options.ca !== undefined && { ca: options.ca }) } as const
+    const isSecure = this.#url.protocol === 'https:'
+    this.#agent = isSecure ? new SecureAgent({ ...kept, ...tls }) : new HttpAgent(kept)
+    this.#singleUseAgent = isSecure ? new SecureAgent(tls) : new HttpAgent()
   }
 
   post(json: string): Promise<PostAnswer> {
-    return this.#exchange(Buffer.from(json), jsonHeaders, 'whole')
+    return this.#exchange(Buffer.from(json), jsonHeaders, wholeBody)
   }
 
   /** Rejects when the answer is late or too large. */
   get(): Promise<PostAnswer> {
-    return this.#exchange(undefined, { accept: 'application/json, application/jwk-set+json' }, 'whole')
+    return this.#exchange(undefined, { accept: 'application/json, application/jwk-set+json' }, wholeBody)
   }
 
   /** @param path with its query, in place of those of the URL */
   send(body: Bytes, headers: Headers, path?: string): Promise<PostAnswer> {
-    return this.#exchange(body, headers, 'start', path)
+    return this.#exchange(body, headers, startOfBody, path)
   }
 
   /** Closes all connections, and aborts requests. */
   close(): void {
-    void this.#pools?.then((pools) => pools.forEach((pool) => void pool.destroy())).catch(() => {})
-    this.#closer.abort()
+    this.#closed = true
+    this.#agent.destroy()
+    this.#singleUseAgent.destroy()
   }
 
-  /** @param wanted `start` accepts a response body that is endless, slow or cut off */
-  async #exchange(
+  #exchange(
     body: Bytes | undefined,
-    own: Headers,
-    wanted: 'whole' | 'start',
+    headers: Headers,
+    read: (response: IncomingMessage) => Promise<Bytes>,
     path = this.#url.pathname + this.#url.search,
   ): Promise<PostAnswer> {
-    const [kept, singleUse] = await (this.#pools ??= this.#open())
-    this.#closer.signal.throwIfAborted()
-    const { token, timeoutMs } = this.#options
-    const headers = {
-      ...this.#options.headers,
-      ...own,
-      ...(body && { 'content-length': String(body.length) }),
-      ...(token !== undefined && { authorization: `Bearer ${token}` }),
-    }
-    const { promise, resolve, reject } = Promise.withResolvers<PostAnswer>()
-    const chunks: Buffer[] = []
-    let bytes = 0
-    let head: Omit<PostAnswer, 'body'> | undefined
-    let request: Dispatcher.DispatchController | undefined
-    let failure: Error | undefined
-    let isAnswered = false
-    const end = (error?: Error): void => {
-      clearTimeout(timer)
-      clearTimeout(bodyTimer)
-      if (head && (!error || wanted === 'start'))
-        resolve({ ...head, body: Buffer.concat(chunks, Math.min(bytes, maxBytes)) })
-      else reject(error)
-    }
-    const abort = (error = new Error(`no response within ${timeoutMs} ms`)): void => {
-      end((failure = error))
-      request?.abort(error)
-    }
-    // A timer of its own, because undici's body timeout restarts with each byte.
-    const timer = setTimeout(abort, timeoutMs)
-    let bodyTimer: NodeJS.Timeout | undefined
-    const ask = (pool: Dispatcher): void => {
-      // A server may answer early and never read the rest. undici discards such a connection only for an iterable body.
-      const content = body && body.length > streamedBytes ? ([body] as unknown as Readable) : (body ?? null)
-      pool.dispatch(
-        { method: body ? 'POST' : 'GET', path, headers, body: content },
-        {
-          onRequestStart: (controller) => (failure ? controller.abort(failure) : (request = controller)),
-          onResponseStarted: () => (isAnswered = true),
-          onResponseStart(_, status, fields) {
-            if (status < 200) return
-            head = { status, retryAfterMs: retryAfterMs(fields) }
-            if (wanted === 'start') bodyTimer = setTimeout(abort, bodyMs)
-          },
-          onResponseData(_, chunk) {
-            chunks.push(chunk)
-            bytes += chunk.length
-            if (bytes > maxBytes) abort(new Error(`a response of more than ${maxBytes} bytes`))
-          },
-          onResponseEnd: () => end(),
-          onResponseError: (_, error) => {
-            // The service may have closed an idle connection while the request was sent. It was not processed, so repeat it.
-            const isStale = !isAnswered && this.#errorsAfterUse.has(error)
-            if (isStale && !failure && !this.#closer.signal.aborted) ask(singleUse)
-            else end(error)
-          },
-        },
-      )
-    }
-    ask(kept)
-    return promise
-  }
-
-  async #open(): Promise<[Dispatcher, Dispatcher]> {
-    const [{ default: Pool }, { default: build }] = await loadUndici().catch((error: unknown) => {
-      this.#pools = undefined
-      throw error
-    })
-    const { origin } = this.#url
-    const options = { connect: this.#connector(build), allowH2: false, headersTimeout: 0, bodyTimeout: 0 }
-    return [
-      new Pool(origin, { ...options, connections: this.#options.sockets, keepAliveTimeout: idleMs }),
-      new Pool(origin, { ...options, pipelining: 0 }),
-    ]
-  }
-
-  #connector(build: typeof buildConnector): buildConnector.connector {
-    const { ca, timeoutMs } = this.#options
-    const options = { ca, minVersion, timeout: 0, signal: this.#closer.signal } as const
-    const usesSystem = this.#url.protocol === 'https:' && ca === undefined
-    let connect = build(options)
-    let trusted: SecureContext | undefined
-    return (target, done) => {
-      // The authorities of the system can change. A connector is kept otherwise, because it has the TLS sessions.
-      const secureContext = usesSystem ? trustingContext({ minVersion }) : undefined
-      if (secureContext !== trusted) connect = build({ ...options, secureContext: (trusted = secureContext) })
-      const socket = connect(target, (...result) => {
-        const [error] = result
+    return new Promise((resolve, reject) => {
+      let request: ClientRequest
+      let late: Error | undefined
+      // A timer of its own, because a socket timeout restarts with each byte.
+      const timer = setTimeout(() => {
+        late = new Error(`no response within ${this.#options.timeoutMs} ms`)
+        request.destroy(late)
+      }, this.#options.timeoutMs)
+      const failed = (error: Error): void => {
         clearTimeout(timer)
         // An attempt at several addresses of one name fails without a message.
         if (error instanceof AggregateError) error.message ||= error.errors.map((one: Error) => one.message).join(', ')
-        done(...result)
-      }) as unknown as Socket
-      // undici's own timer is up to a second late, so expired requests would accumulate in the pool during an outage.
-      const timer = setTimeout(() => socket.destroy(new Error(`no response within ${timeoutMs} ms`)), timeoutMs)
-      socket.prependListener('error', (error) => socket.bytesRead > 0 && this.#errorsAfterUse.add(error))
-    }
+        reject(late ?? error)
+      }
+      const ask = (agent: HttpAgent): void => {
+        request = this.#request(path, body?.length, headers, agent)
+        let isAnswered = false
+        let isUsed = false
+        request.once('socket', (socket) => (isUsed = this.#used.has(socket)))
+        request.on('error', (error: Error & { readonly code?: string }) => {
+          // From here on, `read` decides.
+          if (isAnswered) return
+          // The service may have closed an idle connection while the request was sent. It was not processed, so repeat it.
+          const isStale = isUsed && (error.code === 'ECONNRESET' || error.code === 'EPIPE')
+          if (isStale && late === undefined && !this.#closed) ask(this.#singleUseAgent)
+          else failed(error)
+        })
+        // Without a listener, Node.js ends the request with neither a response nor an error.
+        request.once('upgrade', (_, socket) => {
+          socket.destroy()
+          failed(new Error('HTTP 101: the server has switched to another protocol'))
+        })
+        request.once('response', (response) => {
+          isAnswered = true
+          this.#used.add(response.socket)
+          read(response).then(
+            (body) => {
+              clearTimeout(timer)
+              // The server has answered before it has read the request, and may never read the rest.
+              if (!request.writableFinished) request.destroy()
+              resolve({ status: response.statusCode ?? 0, body, retryAfterMs: retryAfterMs(response.headers) })
+            },
+            (error: Error) => {
+              failed(error)
+              request.destroy()
+            },
+          )
+        })
+        request.end(body)
+      }
+      ask(this.#agent)
+    })
   }
+
+  /** @param length of the body; undefined: a GET */
+  #request(path: string, length: number | undefined, own: Headers, agent: HttpAgent): ClientRequest {
+    const { token } = this.#options
+    const headers = {
+      ...this.#options.headers,
+      ...own,
+      ...(length !== undefined && { 'content-length': length }),
+      ...(token !== undefined && { authorization: `Bearer ${token}` }),
+    }
+    const send = this.#url.protocol === 'https:' ? httpsRequest : httpRequest
+    return send(this.#url, { method: length === undefined ? 'GET' : 'POST', path, agent, headers })
+  }
+}
+
+function wholeBody(response: IncomingMessage): Promise<Bytes> {
+  return readWhole(response, maxBytes, () => new Error(`a response of more than ${maxBytes} bytes`))
+}
+
+/** What arrives of a body that may be endless, slow or cut off. */
+function startOfBody(response: IncomingMessage): Promise<Bytes> {
+  return new Promise((resolve) => {
+    const chunks: Buffer[] = []
+    let bytes = 0
+    const timer = setTimeout(() => response.destroy(), bodyMs)
+    response.on('data', (chunk: Buffer) => {
+      chunks.push(chunk)
+      bytes += chunk.length
+      if (bytes > maxBytes) response.destroy()
+    })
+    response.on('error', () => {})
+    response.once('close', () => {
+      clearTimeout(timer)
+      resolve(Buffer.concat(chunks, Math.min(bytes, maxBytes)))
+    })
+  })
 }

@@ -2,9 +2,11 @@
 const maxMs = 600_000
 
 /** The wait that `Retry-After` asks for, in seconds or as a date (RFC 9110, 10.2.3). Undefined: none, or not in the future. */
-export function retryAfterMs(headers: Readonly<Record<string, string | string[] | undefined>>): number | undefined {
-  if (headers['retry-after'] === undefined) return undefined
-  const [text = '', date = ''] = [headers['retry-after'], headers['date']].map((values) => [values].flat()[0])
+export function retryAfterMs(headers: {
+  readonly 'retry-after'?: string | undefined
+  readonly date?: string | undefined
+}): number | undefined {
+  const { 'retry-after': text = '', date = '' } = headers
   // A date is compared with the clock of the server, which may differ from ours.
   const ms = /^\d+(\.\d+)?$/.test(text) ? Number(text) * 1000 : timeOf(text) - (timeOf(date) || Date.now())
   return ms > 0 ? Math.min(ms, maxMs) : undefined

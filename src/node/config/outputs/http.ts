@@ -41,8 +41,7 @@ export const httpShape = {
 
 type HttpValues = z.output<z.ZodObject<typeof httpShape>>
 
-const ownHeaders =
-  /^(content-length|transfer-encoding|connection|keep-alive|upgrade|expect|webhook-(id|timestamp|signature))$/
+const ownHeaders = /^(content-length|transfer-encoding|connection|upgrade|expect|webhook-(id|timestamp|signature))$/
 
 /** `to` as a URL. Undefined: a mistake is reported. */
 export function urlOf(to: string, example: string, entry: EntryContext): URL | undefined {
