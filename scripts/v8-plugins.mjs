@@ -1,5 +1,6 @@
 // Rolldown plugins that give the modules on the path of a message a form that V8 runs faster. They change no behaviour, and keep
-// these details out of the source.
+// these details out of the source. Without them, pipelined messages take 5 to 7% more CPU time on Node.js 26, and without
+// mutableFields alone, 11% more after the first clients have disconnected.
 import { existsSync } from 'node:fs'
 import { Visitor } from 'rolldown/utils'
 

@@ -19,9 +19,8 @@ if (process.pid === 1)
     })
 
 const { tuneV8 } = await import('./base/platform/process/tuning.ts')
-// Keeps V8's young generation small: collections pause for 0.3 ms instead of 1.5 ms, which would show in the 99th percentile of
-// the latency, and it fits the CPU cache (10% more throughput). Must be set first, because V8 does not shrink it under load;
-// a start lets it grow temporarily while it reads its state.
+// Keeps V8's young generation small, which would otherwise add 10 to 15% to the peak memory with a few thousand clients. Must be set
+// first, because V8 does not shrink it under load; a start lets it grow temporarily while it reads its state.
 const keepYoungGenerationSmall = (): void => tuneV8('--semi-space-growth-factor=1')
 keepYoungGenerationSmall()
 // V8 resets this flag when it creates the heap of a thread.

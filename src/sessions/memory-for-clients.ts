@@ -1,6 +1,6 @@
 import { MiB } from '../base/util/units.ts'
 
-/** Node.js 24 and the program take 45 MiB once the admin API is loaded. */
+/** What Node.js 26 and the program take without mapped files, once the admin API is loaded. */
 const programBytes = 48 * MiB
 /** The discovery messages and the device list of a large home, with the room that their publisher must leave. */
 const minRetainedBytes = 14 * MiB

@@ -64,11 +64,6 @@ export function writeVarint(to: Uint8Array, at: number, value: number): number {
 
 /** Copies between the same two arrays before views of them are worth their creation. */
 const copiesBeforeViews = 4
-/**
- * Maglev of Node.js 24 takes a valid access to the last bytes of a view for one that is out of bounds, if it follows another access.
- * V8 then compiles all accesses of that function as calls, which halves their speed.
- */
-const viewMarginBytes = 16
 export const dataViewOf = ({ buffer, byteOffset, length }: Uint8Array): DataView =>
   new DataView(buffer, byteOffset, length)
 
@@ -85,8 +80,7 @@ export class RepeatedCopy {
 
   into(to: Uint8Array, at: number, from: Uint8Array, start: number, end: number): void {
     const length = end - start
-    const isNearEnd = end + viewMarginBytes > from.length || at + length + viewMarginBytes > to.length
-    if (length < 32 || length > 192 || isNearEnd || !this.#hasViews(to, from)) return copyInto(to, at, from, start, end)
+    if (length < 32 || length > 192 || !this.#hasViews(to, from)) return copyInto(to, at, from, start, end)
     const target = this.#toView
     const source = this.#fromView
     for (let copied = 0; copied < length; copied += 16) {

@@ -87,19 +87,12 @@ test.skipIf(process.platform !== 'linux').each([1, 2])(
   },
 )
 
-/** Prints each change of V8, of a thread's heap and of a priority. */
+/** Prints each change of V8 and of a priority. */
 const tuningSpy = `
 const report = (what) => require('node:fs').writeSync(1, 'tuned ' + what + '\\n')
 for (const [owner, name] of [[require('node:v8'), 'setFlagsFromString'], [require('node:os'), 'setPriority']]) {
   const original = owner[name]
   owner[name] = (...all) => (report(name === 'setPriority' ? 'priority' : all[0]), original(...all))
-}
-const threads = require('node:worker_threads')
-threads.Worker = class extends threads.Worker {
-  constructor(script, options) {
-    if (options?.resourceLimits?.maxYoungGenerationSizeMb) report('thread')
-    super(script, options)
-  }
 }
 require('node:module').syncBuiltinESMExports()`
 
@@ -120,7 +113,7 @@ async function tuningsWith(setting: string): Promise<string[]> {
 }
 
 test.skipIf(process.platform !== 'linux')('GODWIT_TUNING=off leaves V8 and the priorities unchanged', async () => {
-  const usual = ['--semi-space-growth-factor=1', '--no-turbofan', '--no-parallel-scavenge', 'priority', 'thread']
+  const usual = ['--semi-space-growth-factor=1', '--no-turbofan', '--no-parallel-scavenge', 'priority']
   expect(await tuningsWith('auto')).toEqual(expect.arrayContaining(usual))
   // The memory limit needs the function that collects garbage.
   expect(await tuningsWith('off')).toEqual(['--expose-gc', '--no-expose-gc'])

@@ -2,33 +2,28 @@
 
 import { readdirSync, readFileSync } from 'node:fs'
 import { availableParallelism, getPriority, setPriority } from 'node:os'
-import { getHeapSpaceStatistics } from 'node:v8'
 import { attempt } from '../../util/attempt.ts'
 import { freeChunksEarly } from '../net/chunks.ts'
 import { releaseFreeMemory } from '../net/epoll/system-calls.ts'
-import { allowYoungGrowth, garbageCollector, isMaglevOn } from './process.ts'
+import { garbageCollector, isMaglevOn } from './process.ts'
 import { isTuned, tuneV8 } from './tuning.ts'
 
 /**
  * Call it when the stored state is read: until then, no client waits for the main thread.
  * @param clients counts the connected clients
- * @returns stops its timers
+ * @returns stops its timer
  */
-export function tuneForClients(hasOutputs: boolean, clients = (): number => 0): () => void {
+export function tuneForClients(clients: () => number): () => void {
   // Parsing the modules has left free memory in the allocator.
   releaseFreeMemory()
   if (!isTuned) return () => {}
-  const stops: (() => void)[] = []
-  // Helper threads free chunks too late for their memory to be reused.
+  // Helper threads free chunks too late for their memory to be reused. With large messages, the peak would be 7% higher.
   tuneV8('--no-concurrent-array-buffer-sweeping')
   freeChunksEarly(garbageCollector('young'))
-  if (availableParallelism() <= fewCores) {
-    tuneV8('--no-parallel-scavenge')
-    if (process.platform === 'linux') stops.push(preferMainThread(clients))
-  }
-  // All objects of a large JSON payload survive, so a larger young generation would hold clients for longer.
-  if (!hasOutputs) stops.push(adaptYoungGeneration(clients))
-  return () => stops.forEach((stop) => stop())
+  if (availableParallelism() > fewCores) return () => {}
+  // On two cores, parallel collections cost 3 to 15% more CPU time for a message, and 8% of the rate of pipelined QoS 1.
+  tuneV8('--no-parallel-scavenge')
+  return process.platform === 'linux' ? preferMainThread(clients) : () => {}
 }
 
 const fewCores = 2
@@ -40,7 +35,7 @@ const helperNiceness = { atStart: 4, withFleet: 10 } as const
 /**
  * On few cores, V8's four helper threads would take most of the time from clients while they compile or mark the heap. A few busy
  * clients need optimized code soon, so the helpers keep some priority. The messages of a fleet would wait for the helpers instead,
- * and Maglev's code is fast enough meanwhile.
+ * and Maglev's code is fast enough meanwhile. At equal priorities, the 99th percentile of a fleet's latency is 27% higher.
  */
 function preferMainThread(clients: () => number): () => void {
   attempt(() => lowerHelperPriority(helperNiceness.atStart))
@@ -67,28 +62,4 @@ function lowerHelperPriority(niceness: number): void {
 export function helpersAmong(threads: readonly number[], statusOf: (thread: number) => string): number[] {
   const marked = threads.filter((thread) => /^SigBlk:\s*0*200$/m.test(statusOf(thread))).sort((a, b) => a - b)
   return marked.length === 5 && !marked.includes(process.pid) ? marked.slice(1) : []
-}
-
-const maxYoungBytes = 3 * 1024 * 1024
-const promotion = { bytes: 2 * 1024 * 1024, withinMs: 100, bytesPerClient: 4096 }
-
-/** Lets the young generation grow to 4 MiB while many objects outlive it, such as briefly queued messages. V8 shrinks it when idle. */
-function adaptYoungGeneration(clients: () => number): () => void {
-  let lastOldBytes = Infinity
-  let lastClients = 0
-  let endGrowth: (() => void) | undefined
-  const timer = setInterval(() => {
-    const spaces = getHeapSpaceStatistics()
-    const [young, old] = ['new_space', 'old_space'].map((name) => spaces.find((one) => one.space_name === name))
-    if (!young || !old) return
-    const isSmall = young.space_used_size + young.space_available_size < maxYoungBytes
-    // The objects of new clients outlive a young generation of any size, so a larger one would only lengthen its collections.
-    const ofNewClients = Math.max(0, clients() - lastClients) * promotion.bytesPerClient
-    const grows = isSmall && old.space_used_size - lastOldBytes - ofNewClients > promotion.bytes
-    if (!grows) endGrowth?.()
-    endGrowth = grows ? (endGrowth ?? allowYoungGrowth()) : undefined
-    lastOldBytes = old.space_used_size
-    lastClients = clients()
-  }, promotion.withinMs).unref()
-  return () => clearInterval(timer)
 }

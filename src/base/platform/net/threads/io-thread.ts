@@ -1,5 +1,4 @@
 import { Worker } from 'node:worker_threads'
-import { isTuned } from '../../process/tuning.ts'
 import type { Bytes } from '../../../host.ts'
 import { chunkOf, countReceived } from '../chunks.ts'
 import { MqttError, type Reason } from '../../../message/reason.ts'
@@ -64,9 +63,7 @@ export class IoThread extends RingChannel {
   /** @throws the system's error */
   constructor(engine: EpollEngine, script: URL, data: ThreadData) {
     super(engine, data.toCore, data.toThread, framesPerTurn)
-    // The thread's objects are small and short-lived.
-    const resourceLimits = isTuned ? { maxYoungGenerationSizeMb: 3 } : {}
-    this.worker = new Worker(script, { workerData: data, execArgv: [], resourceLimits })
+    this.worker = new Worker(script, { workerData: data, execArgv: [] })
   }
 
   /** Gives an accepted socket to the thread. @param first bytes that the core has read */
