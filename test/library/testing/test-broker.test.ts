@@ -279,7 +279,7 @@ test('works while the test uses fake timers', async () => {
   }
 })
 
-test.each<[unknown]>([['30'], ['-1s'], [-1], [Infinity], [NaN], ['1 s'], [undefined]])(
+test.each<[unknown]>([['30'], ['-1s'], [-1], [Infinity], [NaN], ['1 x'], [undefined]])(
   'refuses the duration %j',
   async (duration) => {
     const broker = await start()
