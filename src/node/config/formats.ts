@@ -13,6 +13,7 @@ import type { ParsedFile } from './file.ts'
 import { besideFile, type ReadFile, tryRead } from './files.ts'
 import type { Problem } from './problem.ts'
 import { fileName, nonEmptyText, object } from './schema-parts.ts'
+import { wireLibrary } from '../../payloads/formats/protobuf/wire.ts'
 
 const filterRule = 'must be a topic filter like meter/+/data'
 
@@ -52,6 +53,8 @@ export function formatsOf(
             ? `the protobuf format requires a ${key}`
             : `${key} is only valid with the protobuf format`,
         )
+    // A PUBLISH needs it for Sparkplug, and loading can fail when file descriptors run out.
+    if (format !== 'cbor') wireLibrary()
     if (format === 'sparkplug') return { filter, format: sparkplugFormat, requestsRebirth: requestRebirth }
     if (requestRebirth !== undefined)
       return wrong('requestRebirth', 'requestRebirth is only valid with the sparkplug format')

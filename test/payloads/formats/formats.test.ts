@@ -1,6 +1,7 @@
 import { readFileSync } from 'node:fs'
 import { deflateSync, gzipSync } from 'node:zlib'
 import { posix } from 'node:path'
+import { decode as decodeCbor } from 'cborg'
 import protobuf from 'protobufjs'
 import { describe, expect, test } from 'vitest'
 import { Preview, sampleRecord } from '../../../src/admin/outputs/preview.ts'
@@ -66,6 +67,11 @@ describe('CBOR', () => {
     ['64 levels', '81'.repeat(100_000)],
     ['4 MiB', '00'.repeat(2 ** 22 + 1)],
   ])('refusal: %s', (why, bytes) => expect(() => json(cborFormat(), hex(bytes))).toThrow(why))
+
+  test('a string in chunks is read, although `decode` of the library rejects it', () => {
+    expect(() => decodeCbor(hex('7f61616162ff'))).toThrow('indefinite length')
+    expect(json(cborFormat(), hex('7f61616162ff'))).toBe('"ab"')
+  })
 
   test('the default table gets the value and the bytes of a payload', () => {
     const bytes = `994e20${'01'.repeat(20_000)}`
@@ -140,6 +146,13 @@ describe('Protobuf', () => {
     )
     expect(json(format, hex('080123080224'))).toBe('{"r":1,"e":"ON","n":-5,"g":{"x":2}}')
     expect(() => json(format, hex(''))).toThrow('field r: it is required')
+  })
+
+  test('a field of the wrong type is an error, although the decoder of the library reads it as zero', () => {
+    const [text, bytes] = [source('double temp = 1; int32 id = 2;'), hex('0d0000ac411007')]
+    const reference = protobuf.parse(text).root.lookupType('M')
+    expect(reference.toObject(reference.decode(bytes), { defaults: true })).toEqual({ temp: 0, id: 7 })
+    expect(() => json(formatOf(text), bytes)).toThrow('field temp: the schema has the type double')
   })
 
   test('an import is found from the root of its project', () => {

@@ -1,15 +1,15 @@
 import { checkKeyCount, dateOf, type Decoded, type DecodedMap, FormatError, type ValueBudget } from '../decoded.ts'
 import { inField } from '../field-error.ts'
 import { heapCost, memberBytes } from '../heap-cost.ts'
-import { type MessageType, type ProtobufField, readFields } from './fields.ts'
-import { ProtobufReader } from './wire.ts'
+import { type MessageType, type ProtobufField, readMessage } from './fields.ts'
+import { wireLibrary } from './wire.ts'
 
 export function decodeProtobuf(type: MessageType, bytes: Buffer, budget: ValueBudget): Decoded {
-  const sent = readFields(new ProtobufReader(bytes), type, budget)
+  const sent = readMessage(bytes, type, budget)
   // It is valid, but most likely of another type, and would be a reading of zeros.
   if (bytes.length > 0 && Object.keys(sent).length === 0)
     throw new FormatError(
-      `none of its fields is in the schema; the first has the number ${new ProtobufReader(bytes).tag() >>> 3}`,
+      `none of its fields is in the schema; the first has the number ${wireLibrary().Reader.create(bytes).tag() >>> 3}`,
     )
   return messageValue(type, sent, budget)
 }

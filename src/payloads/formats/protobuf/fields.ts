@@ -1,9 +1,11 @@
-// The decoders that protobufjs generates cannot limit their result, and silently skip a field of the wrong type.
+// protobufjs parses the schema and reads the values. Its generated decoders are not used: they have no limit for memory, and skip a
+// field of the wrong type, so a device with another version of the schema would seem to send zeros.
 
+import type { Reader } from 'protobufjs'
 import { checkDepth, type Decoded, type DecodedMap, FormatError, type ValueBudget } from '../decoded.ts'
 import { inField } from '../field-error.ts'
 import { heapCost } from '../heap-cost.ts'
-import { type ProtobufReader, type ScalarType, Wire, wireNames } from './wire.ts'
+import { enterBlock, type ScalarType, Wire, wireError, wireLibrary, wireNames } from './wire.ts'
 
 export interface MessageType {
   readonly name: string
@@ -25,9 +27,19 @@ export interface ProtobufField {
   readonly enumNames?: Readonly<Record<number, string | null>> | undefined
 }
 
-/** The fields that a message has, by name. @param into an earlier occurrence of the message, which is merged with this one */
-export function readFields(
-  reader: ProtobufReader,
+/** The fields that a message has, by name. @throws FormatError */
+export function readMessage(bytes: Buffer, message: MessageType, budget: ValueBudget): DecodedMap {
+  const reader = wireLibrary().Reader.create(bytes)
+  try {
+    return readFields(reader, message, budget)
+  } catch (error) {
+    throw wireError(error)
+  }
+}
+
+/** @param into an earlier occurrence of the message, which is merged with this one */
+function readFields(
+  reader: Reader,
   message: MessageType,
   budget: ValueBudget,
   depth = 0,
@@ -37,13 +49,14 @@ export function readFields(
   checkDepth(depth)
   // With the value that it is converted to.
   budget.hold(heapCost.object + heapCost.container)
-  while (reader.at < reader.end || endTag !== 0) {
+  while (reader.pos < reader.len || endTag !== 0) {
     budget.spend()
     const tag = reader.tag()
+    if (tag < 8) throw new FormatError(`no field begins at byte ${reader.pos}`)
     if (tag === endTag) break
     const field = message.fields.get(tag >>> 3)
     if (field === undefined) {
-      reader.skip(tag)
+      reader.skipType(tag & 7, depth, tag >>> 3)
       continue
     }
     const { name, type } = field
@@ -54,17 +67,17 @@ export function readFields(
     let value: Decoded
     try {
       if ('fields' in type && (wire === Wire.block || wire === Wire.group)) {
-        const end = wire === Wire.block ? reader.enter() : reader.end
+        const end = wire === Wire.block ? enterBlock(reader) : reader.len
         const merged = list ? undefined : (earlier as DecodedMap | undefined)
         value = readFields(reader, type, budget, depth + 1, merged, wire === Wire.group ? tag + 1 : 0)
-        reader.end = end
+        reader.len = end
       } else if ('wire' in type && wire === type.wire) value = type.read(reader)
       else if ('wire' in type && wire === Wire.block && list) {
         readPacked(reader, type, budget, list)
         continue
-      } else throw typeMismatch(field, wire, reader.at)
+      } else throw typeMismatch(field, wire, reader.pos)
     } catch (error) {
-      throw inField(list ? inField(error, list.length) : error, name)
+      throw inField(list ? inField(wireError(error), list.length) : wireError(error), name)
     }
     if (field.excludes) for (const other of field.excludes) delete into[other]
     budget.member(value)
@@ -82,11 +95,11 @@ function typeMismatch({ type, isMap, enumNames }: ProtobufField, wire: number, a
   return new FormatError(text, text)
 }
 
-function readPacked(reader: ProtobufReader, type: ScalarType, budget: ValueBudget, list: Decoded[]): void {
-  const end = reader.enter()
-  while (reader.at < reader.end) {
+function readPacked(reader: Reader, type: ScalarType, budget: ValueBudget, list: Decoded[]): void {
+  const end = enterBlock(reader)
+  while (reader.pos < reader.len) {
     list.push(budget.member(type.read(reader)))
     budget.spend()
   }
-  reader.end = end
+  reader.len = end
 }

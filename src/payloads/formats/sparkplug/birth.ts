@@ -1,8 +1,7 @@
 import { asBuffer } from '../../../base/message/bytes.ts'
 import { FormatError, ValueBudget } from '../decoded.ts'
 import { maxValueBytes } from '../heap-cost.ts'
-import { readFields } from '../protobuf/fields.ts'
-import { ProtobufReader } from '../protobuf/wire.ts'
+import { readMessage } from '../protobuf/fields.ts'
 import { type Attribute, attributesOf, type AttributeTypes, lacksType, definedType } from './attributes.ts'
 import { mayBeCompressed, uncompressed } from './compression.ts'
 import type { MetricDefinitions } from './decode.ts'
@@ -34,7 +33,7 @@ export function readOutline(bytes: Uint8Array): SentPayload | FormatError {
 function outlineOf(bytes: Buffer, type = outlineType): SentPayload {
   try {
     const budget = new ValueBudget(bytes.length, maxValueBytes, maxOutlineFields)
-    return readFields(new ProtobufReader(bytes), type, budget)
+    return readMessage(bytes, type, budget)
   } catch (error) {
     // Too many or invalid properties must not cost the names.
     if (error instanceof FormatError && type === outlineType) return outlineOf(bytes, shortOutlineType)

@@ -1,6 +1,5 @@
 import { checkKeyCount, type Decoded, type DecodedMap, FormatError, quoted, type ValueBudget } from '../decoded.ts'
-import { readFields } from '../protobuf/fields.ts'
-import { ProtobufReader } from '../protobuf/wire.ts'
+import { readMessage } from '../protobuf/fields.ts'
 import { type AttributeTypes, definedType, parameterPath, propertyPath } from './attributes.ts'
 import { uncompressed } from './compression.ts'
 import {
@@ -31,11 +30,11 @@ export function decodeSparkplug(
   budget: ValueBudget,
   birthNote = '"no birth is known for this message"',
 ): Decoded {
-  let payload = readFields(new ProtobufReader(bytes), payloadType, budget)
+  let payload = readMessage(bytes, payloadType, budget)
   const inner = uncompressed(payload)
   if (inner) {
     budget = budget.renewed(inner.length)
-    payload = readFields(new ProtobufReader(inner), payloadType, budget)
+    payload = readMessage(inner, payloadType, budget)
     if (uncompressed(payload)) throw new FormatError('it is compressed twice')
   }
   const { timestamp, metrics } = payload as SentPayload

@@ -2,7 +2,7 @@
 
 import type { DecodedMap } from '../decoded.ts'
 import type { MessageType } from '../protobuf/fields.ts'
-import { type ScalarType, scalarTypes } from '../protobuf/wire.ts'
+import { readText, type ScalarType, scalarTypes } from '../protobuf/wire.ts'
 import { textOf } from './texts.ts'
 
 /** At most one of these is sent. */
@@ -71,7 +71,7 @@ function define(type: MessageType, table: FieldTable): MessageType {
 const message = (name: string, table: FieldTable = {}): MessageType => define({ name, fields: new Map() }, table)
 
 const { uint32, uint64, float, double, bool, bytes } = scalarTypes
-const string: ScalarType = { ...scalarTypes.string, read: (reader) => reader.text(textOf) }
+const string: ScalarType = { ...scalarTypes.string, read: (reader) => readText(reader, textOf) }
 const plainValue = { int: uint32, long: uint64, float, double, boolean: bool, string }
 const metric = message('Metric')
 const propertySet = message('PropertySet')
