@@ -34,7 +34,7 @@ export function hasOnlyOtherFields(record: OutputRecord, { payload: stored }: St
 function hasStored(value: Value | undefined, stored: StoredPart): boolean {
   if (stored === 'whole' || value === null) return value !== undefined
   if (value === undefined || !isMap(value)) return false
-  return [...stored].some(([key, part]) => hasStored(value[key] as Value | undefined, part))
+  return [...stored].some(([key, part]) => hasStored(value[key], part))
 }
 
 /** Null: it cannot be read. */

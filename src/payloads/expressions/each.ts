@@ -122,7 +122,7 @@ const contentsOf = workerFunction(
     each: Splitter | undefined,
     contentOf: (record: OutputRecord) => Content,
   ): Generator<Converted> {
-    if (each === undefined) return yield { content: contentOf(record) }
+    if (each === undefined) return void (yield { content: contentOf(record) })
     const shared = new Map<unknown, unknown>()
     let [bytes, count, converted] = [0, 0, 0]
     let nothing: NothingToSend | undefined

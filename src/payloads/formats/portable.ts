@@ -37,7 +37,7 @@ export function portable<A extends unknown[], R extends object | undefined>(
   name: string,
   make: (...args: A) => R,
 ): (...args: A) => R {
-  workerFunction(name, make as () => R)
+  workerFunction(name, make)
   return (...args) => {
     const made = make(...args)
     if (made !== undefined) recipes.set(made, { name, args, id: ++lastId })

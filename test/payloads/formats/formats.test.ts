@@ -69,7 +69,7 @@ describe('CBOR', () => {
   ])('refusal: %s', (why, bytes) => expect(() => json(cborFormat(), hex(bytes))).toThrow(why))
 
   test('a string in chunks is read, although `decode` of the library rejects it', () => {
-    expect(() => decodeCbor(hex('7f61616162ff'))).toThrow('indefinite length')
+    expect(() => void decodeCbor(hex('7f61616162ff'))).toThrow('indefinite length')
     expect(json(cborFormat(), hex('7f61616162ff'))).toBe('"ab"')
   })
 
