@@ -25,6 +25,7 @@ export function SetValues({ names }: { names: readonly string[] }): VNode {
   const hasTenants = useHasTenants()
   const send = (form: Values, dryRun: boolean) =>
     call(api.desired.set, { ...requestOf(form, names), dryRun }).catch((error: Error) => {
+      error.message = error.message.replace(/^where:/, 'to.where:')
       for (const [field, label] of Object.entries(labels)) error.message = error.message.replaceAll(field, label)
       throw error
     })
