@@ -162,9 +162,15 @@ function makePartition(to: string): void {
 
 function expectPartition(golden: string): void {
   const outputs = new SimulatedOutputs([output])
-  const cluster = machinesOf(nodeFolders(golden), { logIns: true, withBroker: withAmqp(outputs.attach) })
+  // A running node closes the attempt, because its configuration has no such message.
+  const loadedAttempts: unknown[] = []
+  const withBroker = withAmqp((broker, ...rest) => {
+    loadedAttempts.push(broker.desired.attempts.get(deviceKey(device)).get('config'))
+    return outputs.attach(broker, ...rest)
+  })
+  const cluster = machinesOf(nodeFolders(golden), { logIns: true, withBroker })
   startAll(cluster)
-  if (!/state-(7|8|9|10|11|12|13)\b/.test(golden)) expectDesired(cluster.machine('a').broker)
+  if (!/state-(7|8|9|10|11|12|13)\b/.test(golden)) expectDesired(cluster.machine('a').broker, loadedAttempts)
   cluster.run(20_000)
   expect(outputs.table('far').rows).toMatchObject([{ text: 'QoS 0', user: 'ann' }])
   for (const { broker } of cluster.machines.values())
@@ -223,13 +229,13 @@ function writeDesired({ desired: { values, attempts } }: FleetBroker): void {
   attempts.set(deviceKey(device), new Map([['config', attempt]]))
 }
 
-function expectDesired(broker: FleetBroker): void {
-  const { values, attempts } = broker.desired
+function expectDesired(broker: FleetBroker, loadedAttempts: readonly unknown[]): void {
+  const { values } = broker.desired
   const sensor = listOf(broker).find(({ id }) => id === device.id)!
   const { now } = values.wantedBy(sensor, deviceKey(device))
   const wanted = Object.fromEntries(Array.from(now, ([name, change]) => [name, change.values.get(name)]))
   expect([wanted, values.isPaused]).toEqual([{ interval: '60', mode: 'eco', level: '3' }, true])
-  expect(attempts.get(deviceKey(device)).get('config')).toEqual(attempt)
+  expect(loadedAttempts).toContainEqual(attempt)
 }
 
 function withAmqp(attach: SimulatedOutputs['attach']): SimulatedOutputs['attach'] {
