@@ -13,7 +13,6 @@ import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { parseArgs } from 'node:util'
 import { connectAsync } from 'mqtt'
-import { aligned } from './support/report.mjs'
 import { countOption, isTiny, sized } from './support/size.mjs'
 
 const { values } = parseArgs({
@@ -31,7 +30,6 @@ const rounds = countOption(values, 'rounds')
 const readingsPerTurn = 25_000
 /** The registry writes the rows of the last readings within this time. */
 const settleMs = sized(5000, 100)
-const lines = []
 
 function start(kind, hasDesired) {
   const data = mkdtempSync(join(tmpdir(), 'godwit-bench-'))
@@ -54,7 +52,7 @@ function start(kind, hasDesired) {
 
 function record(title, figure, unit, limit, detail = '') {
   const isMet = figure < limit
-  lines.push([title, figure.toFixed(1), unit, `under ${limit}`, isMet ? 'met' : 'short', detail])
+  console.log(`${title}: ${figure.toFixed(1)} ${unit} (under ${limit}: ${isMet ? 'met' : 'short'}) ${detail}`)
   if (!isMet && !isTiny) process.exitCode = 1
 }
 
@@ -115,4 +113,3 @@ for (const kind of values.only === undefined ? Object.keys(counts) : [values.onl
   }
   if (kind === 'connections') await measureChange(desired)
 }
-console.log(aligned(lines, (column) => column !== 1))
