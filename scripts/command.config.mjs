@@ -76,6 +76,8 @@ function licenseOf(folder) {
   const { name, version, license } = JSON.parse(readFileSync(join(folder, 'package.json'), 'utf8'))
   const files = readdirSync(folder).filter((own) => /^(licen[cs]e|(copyright)?notice)/i.test(own))
   const texts = files.map((file) => readFileSync(join(folder, file), 'utf8'))
+  // It has no licence file. Its notice is the last section of its README.
+  if (name === 'strftime') texts.push(/^License\n[^]*/m.exec(readFileSync(join(folder, 'Readme.md'), 'utf8'))[0])
   return `# ${name} ${version} (${license})\n\n${texts.join('\n')}`
 }
 
