@@ -65,6 +65,9 @@ async function measureInSync(kind, pair) {
   await all('report', 0, count)
   await pair[1].call('untilInSync')
 
+  // Setting the value has caused a scan and garbage in only one broker, which are no cost of a reading.
+  await all('list')
+  await all('bytes')
   const before = await all('cpuMicroseconds')
   for (let round = 0; round < rounds; round++)
     for (let from = 0; from < count; from += readingsPerTurn)
@@ -84,9 +87,7 @@ async function measureInSync(kind, pair) {
   if (copies > 0) throw new Error(`devices that were in sync have received ${copies} messages`)
 }
 
-async function measureChange(broker) {
-  const client = await connectAsync(await broker.call('url'), { clientId: 'other', reconnectPeriod: 0 })
-  client.stream.setNoDelay(true)
+async function measureChange(broker, client) {
   const startMs = performance.now()
   let [longestMs, seconds] = [0, undefined]
   const change = broker.call('change', 300).finally(() => (seconds = (performance.now() - startMs) / 1000))
@@ -99,7 +100,6 @@ async function measureChange(broker) {
     await sleep(5)
   }
   await change
-  await client.endAsync()
   const copies = await broker.call('received')
   const title = `a change for ${counts.connections.toLocaleString('en-US')} awake devices: longest wait of another client`
   record(title, longestMs, 'ms', 100, `in sync after ${seconds.toFixed(1)} s and ${copies} messages`)
@@ -107,9 +107,13 @@ async function measureChange(broker) {
 
 for (const kind of values.only === undefined ? Object.keys(counts) : [values.only]) {
   await using desired = start(kind, true)
+  // It connects first, because the simulated connections count towards the broker's limit of open files.
+  const other = await connectAsync(await desired.call('url'), { clientId: 'other', keepalive: 0, reconnectPeriod: 0 })
+  other.stream.setNoDelay(true)
   {
     await using plain = start(kind, false)
     await measureInSync(kind, [plain, desired])
   }
-  if (kind === 'connections') await measureChange(desired)
+  if (kind === 'connections') await measureChange(desired, other)
+  await other.endAsync()
 }
