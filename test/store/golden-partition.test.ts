@@ -165,7 +165,7 @@ function expectPartition(golden: string): void {
   // A running node closes the attempt, because its configuration has no such message.
   const loadedAttempts: unknown[] = []
   const withBroker = withAmqp((broker, ...rest) => {
-    loadedAttempts.push(broker.desired.attempts.get(deviceKey(device)).get('config'))
+    loadedAttempts.push(broker.desired.attempts.get(deviceKey(sleeping('pump'))).get('config'))
     return outputs.attach(broker, ...rest)
   })
   const cluster = machinesOf(nodeFolders(golden), { logIns: true, withBroker })
@@ -226,7 +226,7 @@ function writeDesired({ desired: { values, attempts } }: FleetBroker): void {
   values.writeRollout(id, { to: {}, values: { level: '3' }, ...stages })
   values.rows.merge(trialKey(id, deviceKey(device)), trialRow({ state: 'succeeded', atMs: 1 }))
   values.setPaused(true)
-  attempts.set(deviceKey(device), new Map([['config', attempt]]))
+  attempts.set(deviceKey(sleeping('pump')), new Map([['config', attempt]]))
 }
 
 function expectDesired(broker: FleetBroker, loadedAttempts: readonly unknown[]): void {

@@ -4,7 +4,12 @@ import { inSlices, itemsPerStep, type Steps } from '../../base/util/steps.ts'
 import { failureLimitOf } from '../../fleet/commands/drafts.ts'
 import { noControl } from '../../fleet/commands/rows.ts'
 import { isForDevice, type Selection, selectionKey, timeOfChange } from '../../fleet/desired/rows.ts'
-import { type DesiredReason, desiredLimits, noDesiredCounts } from '../../fleet/devices/desired-status.ts'
+import {
+  type DesiredCounts,
+  type DesiredReason,
+  desiredLimits,
+  noDesiredCounts,
+} from '../../fleet/devices/desired-status.ts'
 import { worstOf } from '../../fleet/desired/status.ts'
 import type { Change } from '../../fleet/desired/values.ts'
 import type { Device } from '../../fleet/devices/device.ts'
@@ -311,11 +316,8 @@ export class DesiredAdmin {
 
   /** Counts the devices of some changes in one scan. @returns shows one of the changes */
   async #withCounts(changes: readonly Change[]): Promise<(change: Change) => DesiredChange> {
-    const tallies = new Map(
-      changes.map(({ id }) => [
-        id,
-        { counts: noDesiredCounts(), reasons: {} as Partial<Record<DesiredReason, number>> },
-      ]),
+    const tallies = new Map<string, { counts: DesiredCounts; reasons: Partial<Record<DesiredReason, number>> }>(
+      changes.map(({ id }) => [id, { counts: noDesiredCounts(), reasons: {} }]),
     )
     const visit = ({ desired }: Device): void => {
       for (const [id, values] of Map.groupBy(desired?.values ?? [], ({ change }) => change)) {

@@ -195,7 +195,7 @@ export class DesiredSender<Job> {
 function hasOwnSubscription({ client, message }: Copy, template: string): boolean {
   const shown = topicFor(template, '\u0001', '\u0001', '\u0001')!
   const [own, ofOther] = [message.topic.name, client.topicPrefix?.topic(shown) ?? shown]
-  const filters = client.session!.subscriptions.keys()
+  const filters = [...client.session!.subscriptions.keys()]
   return own === ofOther || filters.some((filter) => topicMatches(filter, own) && !topicMatches(filter, ofOther))
 }
 

@@ -1,5 +1,4 @@
 import { expect, test } from 'vitest'
-import type { IPublishPacket } from 'mqtt-packet'
 import { intervalsOf, Meters } from './kit.ts'
 
 test.each(['kill', 'power'] as const)('a sleeper gets only the newest value, also after a crash (%s)', async (how) => {
@@ -136,7 +135,7 @@ test('a rejection in PUBACK is the reason', async () => {
   const meters = new Meters()
   await meters.want(300)
   const client = meters.connect('m1', { acks: false })
-  client.onPacket = (packet) => void (packet.cmd === 'publish' && client.answer(packet as IPublishPacket, 0x99))
+  client.onPacket = (packet) => void (packet.cmd === 'publish' && client.answer(packet, 0x99))
   meters.report(client, { interval: 900 })
   expect(meters.states()).toEqual({ m1: 'pending refused-by-device' })
   meters.cluster.audit()

@@ -58,9 +58,7 @@ test.each([[['a']], [['a', 'b', 'c']]])(
     }
     expect([...reached]).toEqual([2, 6, 12])
     for (const node of nodes) {
-      expect(await site.ask((admin) => admin.show(id), node)).toEqual(
-        expect.not.objectContaining({ stages: expect.anything() }),
-      )
+      expect(await site.stagesOf(id, node)).toBeUndefined()
       expect([...site.cluster.machine(node).broker.desired.values.rows].map(([key]) => key[0]).sort()).toEqual([
         'r',
         's',

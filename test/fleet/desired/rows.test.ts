@@ -21,9 +21,9 @@ test.each([
         JSON.stringify({ to: {}, values: {}, size: 1, control: { ...noControl, revision, isPaused }, hasEnded }),
       ),
   ],
-])('versions of the row %s merge to one valid text in any order', (key, row) => {
+])('versions of the row %s merge to one valid text in any order', async (key, row) => {
   const merged = (...rows: string[]): string => rows.reduce((one, other) => mergeRows(one, other, key))
-  fc.assert(
+  await fc.assert(
     fc.property(row, row, row, (a, b, c) => {
       expect([merged(c, a, b, a), merged(a, merged(b, c))]).toEqual([merged(a, b, c), merged(a, b, c)])
       expect(isValidRow(key, merged(a, b))).toBe(true)
