@@ -4,7 +4,7 @@
 // A process can open only some ten thousand sockets, so the devices are simulated inside the broker's process: `--devices` behind 100
 // gateways, and `--awake` with a connection each. Without system calls a reading is cheaper than usual, which raises the ratio.
 // Two brokers read the same attribute, and only one has a desired value. They take turns, and their background work counts.
-// The other client has a real TCP connection from this process, and publishes with QoS 1 every 5 ms.
+// The other client is simulated too. It publishes to itself every 5 ms, and its wait counts from when the message was due.
 import { fork } from 'node:child_process'
 import { once } from 'node:events'
 import { mkdtempSync, rmSync } from 'node:fs'
@@ -12,7 +12,6 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { parseArgs } from 'node:util'
-import { connectAsync } from 'mqtt'
 import { countOption, isTiny, sized } from './support/size.mjs'
 
 const { values } = parseArgs({
@@ -87,19 +86,8 @@ async function measureInSync(kind, pair) {
   if (copies > 0) throw new Error(`devices that were in sync have received ${copies} messages`)
 }
 
-async function measureChange(broker, client) {
-  const startMs = performance.now()
-  let [longestMs, seconds] = [0, undefined]
-  const change = broker.call('change', 300).finally(() => (seconds = (performance.now() - startMs) / 1000))
-  // An error is thrown below.
-  change.catch(() => {})
-  while (seconds === undefined) {
-    const sentMs = performance.now()
-    await client.publishAsync('other', '', { qos: 1 })
-    longestMs = Math.max(longestMs, performance.now() - sentMs)
-    await sleep(5)
-  }
-  await change
+async function measureChange(broker) {
+  const { longestMs, seconds } = await broker.call('change', 300)
   const copies = await broker.call('received')
   const title = `a change for ${counts.connections.toLocaleString('en-US')} awake devices: longest wait of another client`
   record(title, longestMs, 'ms', 100, `in sync after ${seconds.toFixed(1)} s and ${copies} messages`)
@@ -107,13 +95,9 @@ async function measureChange(broker, client) {
 
 for (const kind of values.only === undefined ? Object.keys(counts) : [values.only]) {
   await using desired = start(kind, true)
-  // It connects first, because the simulated connections count towards the broker's limit of open files.
-  const other = await connectAsync(await desired.call('url'), { clientId: 'other', keepalive: 0, reconnectPeriod: 0 })
-  other.stream.setNoDelay(true)
   {
     await using plain = start(kind, false)
     await measureInSync(kind, [plain, desired])
   }
-  if (kind === 'connections') await measureChange(desired, other)
-  await other.endAsync()
+  if (kind === 'connections') await measureChange(desired)
 }

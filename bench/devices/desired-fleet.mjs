@@ -93,10 +93,29 @@ async function connectAll() {
   await endTurn()
 }
 
+/** @returns stops the probe, and returns its longest wait in milliseconds */
+function startProbe() {
+  const pauseMs = 5
+  const packet = generate({ cmd: 'publish', topic: 'other', payload: '' })
+  let [longestMs, dueMs, timer] = [0, 0, undefined]
+  const schedule = () => {
+    dueMs = performance.now() + pauseMs
+    timer = setTimeout(() => client.data(packet), pauseMs)
+  }
+  const client = connect('other', 'other', 0, () => {
+    longestMs = Math.max(longestMs, performance.now() - dueMs)
+    schedule()
+  })
+  schedule()
+  return () => {
+    clearTimeout(timer)
+    return Math.max(longestMs, performance.now() - dueMs)
+  }
+}
+
 const deviceCounts = () => node.api.call('GET', '/v1/device-counts?id=meter-*')
 
 const steps = {
-  url: () => node.listeners[0].url,
   received: () => received,
   async report(from, to) {
     if (clients.length === 0) await connectAll()
@@ -110,6 +129,8 @@ const steps = {
   set: (interval) => node.api.call('POST', '/v1/desired', { to: { id: 'meter-*' }, values: { interval } }),
   untilInSync: () => until(async () => (await deviceCounts()).desired?.['in-sync'] === count),
   async change(interval) {
+    const startMs = performance.now()
+    const stopProbe = startProbe()
     const set = steps.set(interval)
     for (let responded = 0; responded < count; await (responses.length > 0 ? nextTurn() : sleep(1)))
       for (const response of responses.splice(0, packetsPerTurn)) {
@@ -118,6 +139,7 @@ const steps = {
       }
     await set
     await steps.untilInSync()
+    return { longestMs: stopProbe(), seconds: (performance.now() - startMs) / 1000 }
   },
   cpuMicroseconds() {
     const { user, system } = process.cpuUsage()
