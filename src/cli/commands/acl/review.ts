@@ -1,11 +1,4 @@
-import {
-  Act,
-  type Action,
-  compileRules,
-  refinementsOf,
-  type Rule,
-  type Who,
-} from '../../../clients/access/rules/rules.ts'
+import { Act, type Action, compileRules, refinementsOf, type Rule } from '../../../clients/access/rules/rules.ts'
 import type { RulePage } from '../../../admin/api/access.ts'
 import { api, type ApiCall, pagesOf } from '../../../admin/api/index.ts'
 import type { Config } from '../../../node/config/config.ts'
@@ -132,7 +125,7 @@ async function firstItems<Item>(
 function ruleOf({ id, effect, clients, actions, topics, source, line, priority, filters }: ListedRule): Rule {
   return {
     effect,
-    who: clients as Who,
+    who: clients,
     actions: actions as readonly Action[],
     topics,
     place: id === undefined ? { source: `${source}:${line}` } : { source: `stored rule ${id}` },
