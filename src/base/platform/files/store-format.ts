@@ -18,6 +18,7 @@
  *       policies, CC, and delayed and hash exchanges of AMQP
  *   13  reservations, times for answers and the reason `nameless-client` of commands; messages name the command that they follow;
  *       dead letters of delayed messages; the table `listed-names`; the index has the time of each retained message
- *   14  dead letters of denied messages; the table `restricted-listeners`; `allowQos0` of queues and streams
+ *   14  dead letters of denied messages; the table `restricted-listeners`; `allowQos0` of queues and streams;
+ *       the tables `alarm-events`, `desired` and `desired-attempts`
  */
 export const format = 14
