@@ -13,7 +13,8 @@ export class BackgroundWork {
   readonly #clock: WorkClock
   readonly #slice: SliceSize
   readonly #step: () => boolean
-  #isAwake = false
+  /** What begins the next slice. */
+  #next: 'nothing' | 'end-of-turn' | 'timer' = 'nothing'
   #isStopped = false
 
   /** @param step does a small part of the work, and returns whether there was any */
@@ -25,17 +26,19 @@ export class BackgroundWork {
 
   /** Begins at the end of this turn. */
   wake(): void {
-    if (this.#isAwake) return
-    this.#isAwake = true
+    if (this.#next !== 'nothing') return
+    this.#next = 'end-of-turn'
     this.#clock.endOfTurn(() => {
-      this.#isAwake = false
+      // A step has woken the work, and its slice has then paused. If both went on, the slices would double in each turn.
+      if (this.#next === 'timer') return
+      this.#next = 'nothing'
       this.run()
     })
   }
 
   /** Begins at once, unless the next slice is already scheduled. */
   run(): void {
-    if (this.#isAwake) return
+    if (this.#next !== 'nothing') return
     const untilMs = this.#clock.now() + this.#slice.ms
     for (let steps = 0; steps < this.#slice.steps; steps++) {
       if (this.#isStopped || !this.#step()) return
@@ -46,10 +49,10 @@ export class BackgroundWork {
 
   /** On few cores, a main thread without pauses keeps the I/O threads waiting, and then waits as long for them. */
   #pause(): void {
-    this.#isAwake = true
+    this.#next = 'timer'
     const cancel = this.#clock.every(Math.ceil(this.#slice.ms), () => {
       cancel()
-      this.#isAwake = false
+      this.#next = 'nothing'
       this.run()
     })
   }
