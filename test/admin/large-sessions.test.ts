@@ -112,7 +112,7 @@ test.for(['bytes', 'unsentBytes', 'sessionBytes'] as const)('the order by bytes 
   server.client('publisher').publish('t', 'x'.repeat(50_000), { qos: 1, messageId: 1 })
   const { items } = await sessions.list({ sort: 'bytes', descending: true, limit: 1, cursor: undefined })
   expect(items[0]!.client).toBe('culprit')
-  expect(items[0]![field]! / items[0]!.totalBytes!).toBeGreaterThan(0.9)
+  expect(items[0]![field] / items[0]!.totalBytes).toBeGreaterThan(0.9)
 })
 
 test('the commands put the largest session first, and say what they leave out', { tags: ['slow'] }, async () => {

@@ -33,7 +33,8 @@ describe('on one node', () => {
       site.advance(100)
       return watcher
         .takePackets()
-        .flatMap((one) => (one.cmd === 'publish' ? { topic: one.topic, ...JSON.parse(String(one.payload)) } : []))
+        .filter((one) => one.cmd === 'publish')
+        .map((one) => ({ topic: one.topic, ...(JSON.parse(String(one.payload)) as Record<string, unknown>) }))
     }
     return { site, run }
   }
