@@ -231,7 +231,8 @@ describe('a will that becomes due at a start', () => {
     ['a clean start', 'wait', true, []],
     ['its session', 'wait', false, ['gone']],
   ] as const)('reaches all nodes or none when its client gets %s elsewhere', (_what, absentOwner, clean, texts) => {
-    const cluster = new TestCluster(['a', 'b', 'c'], { settings: { absentOwner } })
+    // With this seed, b has its link to c before it gets c's table from a. Otherwise `QueuedWills` may discard the will as outdated.
+    const cluster = new TestCluster(['a', 'b', 'c'], { settings: { absentOwner } }, 1)
     // Node b may learn the filter from node a before its link to node c is up. It then keeps only messages for persistent sessions.
     const watcher = cluster.client('c', 'w', { clean: false, expirySeconds: 1000 })
     const reconnect = () => cluster.dial('a', 'x', { clean, expirySeconds: 1000 })

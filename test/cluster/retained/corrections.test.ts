@@ -144,7 +144,10 @@ describe('after a partition', () => {
     retain(cluster, plug, 'online', 2)
     if (afterMs >= 0) {
       cluster.heal()
-      cluster.until(() => [...cluster.node('a').reachable()].length === 2, outageMs)
+      // Before node a has the claim of the session, the client would get a second one, as during the partition.
+      const { gossip } = cluster.node('a')
+      const isAsNewAsAtB = () => gossip.replica('b')?.version === cluster.node('b').gossip.own.version
+      cluster.until(() => [...cluster.node('a').reachable()].length === 2 && isAsNewAsAtB(), outageMs)
       cluster.run(afterMs)
     }
     const home = cluster.client(node, 'home', lasting)
@@ -265,8 +268,9 @@ test('subscribers on all nodes end with the state that a connected client keeps 
 test('a subscription that all nodes know gets no further copy when a comparison overtakes the forwarded messages', () => {
   // With little credit and a slow disk, forwarding to b falls behind the replication to c.
   const networkConditions = { ...slowLinks, syncMs: [150, 150] } as const
-  // Only some comparisons overtake the messages, so the publisher starts at several times.
-  const repairs = [0, 100, 200, 300, 400, 500].map((delayMs) => {
+  // Only some comparisons overtake the messages, so the publisher starts ever later until one does.
+  const delaysMs = Array.from({ length: 40 }, (_, step) => step * 100)
+  const wasOvertaken = delaysMs.some((delayMs) => {
     const cluster = new TestCluster(['a', 'b', 'c'], { networkConditions, creditBytes: 100 })
     const plug = cluster.client('a', 'plug')
     const homes = levels.map((qos) => subscriber(cluster, 'b', `home${qos}`, qos, lasting))
@@ -275,9 +279,9 @@ test('a subscription that all nodes know gets no further copy when a comparison 
     for (const text of texts) retain(cluster, plug, text, 2)
     cluster.run(outageMs)
     for (const home of homes) expect(home.texts).toEqual(texts)
-    return cluster.node('c').retained.counts.repaired
+    return cluster.node('c').retained.counts.repaired > 0
   })
-  expect(Math.max(...repairs)).toBeGreaterThan(0)
+  expect(wasOvertaken).toBe(true)
 })
 
 // After a crash of node a, its publisher would repeat the message, and subscribers would have got it as a correction before.
