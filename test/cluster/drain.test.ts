@@ -130,7 +130,7 @@ describe('sessions', () => {
     for (const id of numbers(100)) cluster.persistentSubscriber('a', id, 't').disconnect()
     cluster.publish(cluster.client('b', 'p'), 't', ['x'], 2)
     const result = drain(cluster, 'a')
-    cluster.run(150)
+    cluster.run(60)
     cluster.crash('c')
     cluster.until(() => result.told !== undefined, 60_000)
     // The crashed node may have stored messages for them.
