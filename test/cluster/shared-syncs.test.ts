@@ -134,11 +134,13 @@ test('a barrier syncs the table of its node without waiting for a tick', () => {
   for (const id of ['d1', 'd2', 'd3']) {
     cluster.client('a', id, { clean: false, expirySeconds: 1000 })
     cluster.until(() => cluster.node('a').gossip.confirmed(['b']))
+    const { barrierLsn } = persistedTables
+    expect(cluster.machine('b').store.durable).toBeLessThanOrEqual(barrierLsn)
     const beganMs = cluster.time.now()
     let hasPassed = false
     cluster.node('a').forwarding.barrier('b', 'sent', (passed) => (hasPassed = passed))
     cluster.until(() => hasPassed)
     expect(cluster.time.now() - beganMs).toBeLessThan(tickMs / 4)
-    expect(cluster.machine('b').store.durable).toBeGreaterThan(persistedTables.barrierLsn)
+    expect(cluster.machine('b').store.durable).toBeGreaterThan(barrierLsn)
   }
 })

@@ -22,6 +22,7 @@ test('an empty section has the defaults, and a group only what it sets', () => {
     ]),
     attributes: [],
     topics: [],
+    desired: [],
     alarmBy: [],
   })
 })
