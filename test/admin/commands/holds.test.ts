@@ -60,5 +60,5 @@ test('counts only the devices that both commands have, each for its earliest com
   expect(warnings(1, 5)).toEqual(['1 device: first', '3 devices: second'])
   expect(warnings(1, 5, 'devices/pump-3/set')).toEqual(['1 device: second'])
   expect(warnings(-1)).toEqual([])
-  expect(warnings(2)).toEqual(['At least 10000 devices: second'])
+  expect(warnings(2)).toEqual(['At least 10,000 devices: second'])
 })
