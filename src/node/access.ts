@@ -257,6 +257,8 @@ export function accessInUse(
   return {
     methods: auth ? logInMethodsOf(auth) : [],
     nameProofs: nameProofsOf(sectionsOf({ auth, listenerAuth })),
+    certificateGroups: auth?.certificateGroups,
+    hasCertificateGroups: sectionsOf({ auth, listenerAuth }).some((one) => one.certificateGroups),
     scram: auth?.scram ?? false,
     users: auth?.users?.users,
     mosquitto: auth?.mosquitto,

@@ -166,6 +166,7 @@ function* logInRows({ tenants }: Config, entrances: readonly Entrance[], hooks: 
     ['auth.scram', other, auths.some(({ scram }) => scram)],
     ['auth.sameClientId', other, auths.some(({ sameClientId }) => sameClientId === 'separate')],
     ['auth.certificate', access, each(({ certificate }) => certificate)],
+    ['auth.certificate.groups', access, each(({ certificateGroups = [] }) => setOf(certificateGroups))],
     ['auth.http', access, each(({ http }) => http?.url)],
     // Not its constants: their digest would let its reader test guesses of an API key.
     ['auth.http.body', access, each(({ http }) => http?.body && bodyShape(http.body))],

@@ -16,7 +16,9 @@ import { filesOf, has, sectionsOf, type UserFile } from './user-files.ts'
 
 // A certificate or a pre-shared key proves only a name. The rest of the identity is that of the user with this name:
 //
-//   file of the listener ─▶ general files ─▶ store ─▶ files of other listeners ─▶ database ─▶ unlisted: no groups, no tenant
+//   file of the listener ─▶ general files ─▶ store ─▶ files of other listeners ─▶ database ─▶ unlisted
+//
+// An unlisted name has no tenant, and no groups except those of `auth.certificate.groups`.
 //
 // A name is refused when it is unlisted if it has once logged in as a listed user, in any way, or if the node has seen the removal of
 // its user, also at a start. Otherwise the removal of a user would free its certificate from the rules of its groups, and from its tenant.
@@ -82,7 +84,8 @@ export function listedUserOf(
 /** The current identity of a connected client with a proven name; undefined: it must log in again. */
 export function reviewListed(scope: ListingScope, stored: UserLookup, identity: Identity): Identity | undefined {
   const now = provenUserOf(scope, stored, identity.user)
-  if (!now) return identity.listedIn === 'sql' || identity.listedIn === 'nowhere' ? identity : undefined
+  if (!now && identity.listedIn === 'nowhere') return asUnlisted(identity, scope)
+  if (!now) return identity.listedIn === 'sql' ? identity : undefined
   // A connected client can change neither its account nor its tenant.
   return now.listedIn === identity.listedIn && now.traits.tenant === identity.tenant
     ? withUser(identity, now)
@@ -162,7 +165,7 @@ export class ListedUsers {
     return { identity }
   }
 
-  #unlisted(identity: Identity, scope: AuthSections): AuthenticationResult {
+  #unlisted(identity: Identity, scope: ListingScope): AuthenticationResult {
     const { user } = identity
     const listsUsers = (one: AuthConfig | undefined) => one?.stored || (one?.users ?? one?.mosquitto ?? one?.sql)
     const isRemoved = ignoresPasswordFiles(scope)
@@ -170,8 +173,13 @@ export class ListedUsers {
       : this.wasListed(user) || this.isLostFromFiles(user)
     if (isRemoved && sectionsOf(scope).some(listsUsers))
       return { denied: 'its user was removed; add the user again to restore access', verifiedUser: user }
-    return { identity: { ...identity, listedIn: 'nowhere' } }
+    return { identity: asUnlisted(identity, scope) }
   }
+}
+
+function asUnlisted({ groups: _, ...proven }: Identity, { own }: ListingScope): Identity {
+  const groups = proven.source === 'certificate' ? own?.certificateGroups : undefined
+  return { ...proven, ...(groups && { groups }), listedIn: 'nowhere' }
 }
 
 function withUser(identity: Identity, { traits, listedIn }: ListedUser): Identity {

@@ -63,7 +63,9 @@ function setOf(
       if (known) return { user, ...(known.groups && { groups: known.groups }) }
       // The permissions may come from a token, an HTTP answer or a database, which are not stored. Without log-ins the name was not verified.
       if (auth ? auth.jwt || auth.http || scope.auth?.sql : policies.length > 0 && !hooks.authenticate) return undefined
-      return { user }
+      if (!auth?.certificateGroups) return { user }
+      // Only a certificate gives these groups, and the method of the last authentication is not stored.
+      return auth.psk || hooks.authenticate ? undefined : { user, groups: auth.certificateGroups }
     },
   }
 }

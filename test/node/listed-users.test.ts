@@ -196,6 +196,50 @@ describe.each(Object.keys(methods))('with %s', (method) => {
   )
 })
 
+describe('auth.certificate.groups', () => {
+  const textOf = (groups: string[], onListener = false): string => {
+    const auth = { certificate: { ...certificate, groups } }
+    const sections = {
+      listeners: [{ url: 'tls://127.0.0.1:0', tls, ...(onListener && { name: 'own', auth }) }],
+      auth: { stored: true, ...(!onListener && auth) },
+      permissions: [{ effect: 'allow', who: { groups: ['lamps'] }, actions: ['publish'], topics: ['light'] }],
+    }
+    return Object.entries(sections)
+      .map(([key, value]) => `${key}: ${JSON.stringify(value)}`)
+      .join('\n')
+  }
+
+  test.each([false, true])('apply to a name until it becomes a user; on a listener: %s', async (onListener) => {
+    const files = new AuthFiles()
+    for (const [name, { pem }] of Object.entries({ cert: server.cert, key: server.key, ca: authority.cert }))
+      files.write(name, pem)
+    const { node, ports, reload } = await nodeOf(files, textOf(['lamps'], onListener))
+    const { sessions, topics } = node.broker.parts
+    const enter = async (id: string) => {
+      const leave = sending(mqtt)(ports[0]!, id, () => {})
+      onTestFinished(leave)
+      await expect.poll(() => sessions.get(id)?.connection, often).toBeDefined()
+      return leave
+    }
+    const publishes = (id: string): boolean => sessions.get(id)!.rights!.publishes(topics.named('light'))
+    const tested = () => node.api.call('GET', '/v1/permissions/test?user=lamp&action=pub&topic=light')
+
+    const leave = await enter('new')
+    expect([publishes('new'), await tested()]).toMatchObject([true, { allowed: true }])
+    await reload(textOf(['others'], onListener))
+    expect([publishes('new'), sessions.get('new')!.connection?.state]).toEqual([false, 'connected'])
+
+    leave()
+    await expect.poll(() => sessions.get('new')!.connection, often).toBeUndefined()
+    await reload()
+    expect(publishes('new'), 'the offline session').toBe(true)
+
+    await node.stored.change({ users: [['lamp', { password }]] })
+    await enter('listed')
+    expect([publishes('listed'), await tested()]).toMatchObject([false, { allowed: false }])
+  })
+})
+
 const inMqtt = ['a certificate in MQTT', 'a certificate at a listener with its own log-in']
 
 describe.each(inMqtt)('with %s', (method) => {

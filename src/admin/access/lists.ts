@@ -96,11 +96,12 @@ export class AccessLists {
         return user && storedUserItem(name, user, this.#hasOldPassword(name, user))
       },
     })
-    const { methods, nameProofs = [], scram } = access
+    const { methods, nameProofs = [], hasCertificateGroups, scram } = access
     return {
       ...page,
       methods,
       ...(nameProofs.length > 0 && { nameProofs }),
+      ...(hasCertificateGroups && { hasCertificateGroups }),
       scram,
       file: access.usersFile,
       unused: access.stored.unused('users'),

@@ -54,7 +54,8 @@ export async function testRules(
     const other = await nodeOfClient(call, query)
     if (other !== undefined && other !== node) return call(api.access.test, { ...query, node: other })
   }
-  const groups = [...(known?.groups ?? []), ...added.split('\n').filter(Boolean)]
+  const ownGroups = known || user === '' ? known?.groups : access.certificateGroups
+  const groups = [...(ownGroups ?? []), ...added.split('\n').filter(Boolean)]
   const subject = { user, groups, clientId: client, address }
   const answer = parseField('topic', () =>
     answerOf(policies, subject, {

@@ -70,6 +70,7 @@ const userPage = pageSchema(
     .array(z.enum(nameProofs))
     .optional()
     .describe('The methods, on any listener, that authenticate a user by name regardless of its password.'),
+  hasCertificateGroups: z.boolean().optional().describe('`auth.certificate.groups` is set, on any listener.'),
   scram: z.boolean().optional().describe('SCRAM authentication is enabled.'),
   file: z.string().optional().describe('Absolute path of the users file.'),
   unused,

@@ -21,6 +21,10 @@ import { bind, type Route } from '../http/route.ts'
 export interface AccessInUse extends Record<(typeof userSources)[number], ReadonlyMap<string, ListedUser> | undefined> {
   readonly methods: readonly string[]
   readonly nameProofs?: readonly NameProof[]
+  /** Those of the general `auth` section. */
+  readonly certificateGroups?: readonly string[] | undefined
+  /** Also true if only a listener's own `auth` has them. */
+  readonly hasCertificateGroups?: boolean
   readonly scram: boolean
   readonly policies: readonly Policy[]
   /** Rules of the configuration file. The rules of an acl_file follow. */

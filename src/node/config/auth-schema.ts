@@ -71,6 +71,8 @@ const jwt = object(
   'a map with a key, an issuer and an audience',
 )
 
+const groupRule = 'must be a group name'
+
 const certificate = object(
   {
     user: z
@@ -79,6 +81,10 @@ const certificate = object(
         'Certificate field used as the user name: the common name, a subject alternative name of this type, ' +
           'or the whole subject (RFC 2253).',
       ),
+    groups: z
+      .array(z.string(groupRule).refine(isName, groupRule), 'must be a list of groups, such as [meters]')
+      .optional()
+      .describe('Groups for a certificate whose name is not a user. A user has only its own groups. Default: none.'),
   },
   'a map with user: the certificate field that contains the user name',
 )

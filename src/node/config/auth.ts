@@ -39,6 +39,8 @@ export interface AuthConfig {
   readonly acl: Policy | undefined
   readonly jwt: JwtSettings | undefined
   readonly certificate: CertificateName | undefined
+  /** For certificates whose name is not a user. Never empty. */
+  readonly certificateGroups?: readonly string[]
   /** The identity of a pre-shared key is a user name. */
   readonly psk?: true
   /** SCRAM-SHA-256 is enabled for users with a verifier. */
@@ -160,6 +162,7 @@ function* openAuth(auth: FileAuth, asksForCertificates: boolean, reader: SecretR
     acl: mosquitto?.acl_file === undefined ? undefined : yield* reader.acl(mosquitto.acl_file),
     jwt: jwt && jwtOf(jwt, reader),
     certificate: certificate?.user,
+    ...(certificate?.groups?.length && { certificateGroups: [...new Set(certificate.groups)] }),
     ...(auth.psk && { psk: true }),
     scram: scram ?? false,
     sql: sql && sqlOf(sql, reader),

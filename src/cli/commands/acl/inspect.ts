@@ -1,7 +1,7 @@
 import { existsSync } from 'node:fs'
 import { join } from 'node:path'
 import { isSameDirectory } from '../../../base/platform/files/same-path.ts'
-import { logInRefusal } from '../../../clients/access/identity.ts'
+import { logInRefusal, type UserTraits } from '../../../clients/access/identity.ts'
 import { parseAddress } from '../../../clients/access/rules/conditions.ts'
 import { readAclFile } from '../../../clients/access/rules/acl-file.ts'
 import type { LineError } from '../../../clients/access/login/mosquitto-passwords.ts'
@@ -167,7 +167,10 @@ export async function testAccess(question: Question, flags: AclTestFlags, io: Io
 }
 
 function answerOfFiles({ policies, config }: Rules, question: Question, flags: AclTestFlags): RuleVerdict {
-  const { groups = [], tenant, ...limits } = config?.auth?.users?.users.get(question.user) ?? {}
+  const auth = config?.auth
+  const isUnlisted = question.user !== '' && !auth?.mosquitto?.has(question.user)
+  const unlisted: UserTraits = { groups: (isUnlisted && auth?.certificateGroups) || [] }
+  const { groups = [], tenant, ...limits } = auth?.users?.users.get(question.user) ?? unlisted
   const subject = {
     user: question.user,
     groups: [...groups, ...(flags.group ?? [])],

@@ -84,7 +84,7 @@ export async function warnOfStoredRule(rule: Rule, replaces: string | undefined,
     hasOtherRules: hasClaims || !listed.isComplete,
     users: users.items,
     userCoverage: hasClaims || isOpenBy('certificate', 'psk') ? 'open' : known,
-    groupCoverage: hasClaims ? 'open' : known,
+    groupCoverage: hasClaims || users.hasCertificateGroups ? 'open' : known,
   }
   warnOfRule(context, 0, io)
 }
@@ -99,12 +99,14 @@ export function warnOfRule(context: ReviewContext, index: number, io: Io): void 
 
 async function usersIn(call: ApiCall, stored: boolean) {
   let methods: readonly string[] = []
+  let hasCertificateGroups = false
   const { items, isComplete } = await firstItems(async (cursor) => {
     const page = await call(api.access.users, { limit: pageSize, cursor, stored })
     methods = page.methods
+    hasCertificateGroups = page.hasCertificateGroups === true
     return page
   })
-  return { items: items.map(({ name, groups }) => [name, groups] as const), isComplete, methods }
+  return { items: items.map(({ name, groups }) => [name, groups] as const), isComplete, methods, hasCertificateGroups }
 }
 
 function rulesIn(call: ApiCall, stored: boolean): Promise<{ items: ListedRule[]; isComplete: boolean }> {

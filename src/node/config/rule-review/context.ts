@@ -34,7 +34,7 @@ export function reviewContextOf(config: AccessConfig, stored: StoredEntries): Re
       auth?.jwt?.claims.permissions !== undefined,
     users: usersOf(auths, auth?.stored ? stored.users : []),
     userCoverage: hasService || isTrusting || auths.some(({ jwt, certificate }) => jwt ?? certificate) ? 'open' : known,
-    groupCoverage: hasService || auth?.jwt?.claims.groups !== undefined ? 'open' : known,
+    groupCoverage: hasService || auths.some((one) => one.jwt?.claims.groups ?? one.certificateGroups) ? 'open' : known,
   }
 }
 
