@@ -29,7 +29,8 @@ export class NodeCallers {
       replacedBy: (hash) => access.replacedBy(hash),
     })
     const logIns = new DashboardLogIns(host, replicatedTables, node)
-    this.ways = { people, basic: new BasicLogIns(people, host), logIns }
+    const isReported = (attribute: string): boolean => broker.devices.isReported(attribute)
+    this.ways = { people, basic: new BasicLogIns(people, host), logIns, isReported }
     this.#config = config
     this.#parts = parts
   }

@@ -17,6 +17,11 @@ export type Nodes = 'this' | 'first' | 'pages' | 'all'
 export interface RouteSpec {
   readonly summary: string
   readonly scope: Scope
+  /**
+   * How the handler keeps a limited caller to its devices, as a sentence for the reference. Without it, such a caller is denied.
+   * The handler gets the limit as `sender.limit`, or as `exchange.caller.limit` in a `direct` route.
+   */
+  readonly limited?: string
   /** The parameter `payload` is accepted only from tokens with this scope. */
   readonly payloadScope?: Scope
   /** Query parameters that test payloads or properties, and so need the scope `inspect`. */

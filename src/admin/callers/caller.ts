@@ -1,3 +1,4 @@
+import type { DeviceLimit } from '../api/device-limit.ts'
 import type { Scope } from '../api/scopes.ts'
 import { AdminProblem } from '../http/problem.ts'
 
@@ -23,6 +24,8 @@ export interface Person {
 /** A scope, and the token or person that it was given to. */
 export interface Grant {
   readonly scope: Scope
+  /** Undefined: all devices, and all routes of the scope. */
+  readonly limit?: DeviceLimit | undefined
   readonly token?: TokenMark | undefined
   readonly person?: Person | undefined
 }

@@ -15,6 +15,8 @@ export interface LogInWays {
   readonly basic: BasicLogIns
   readonly logIns: DashboardLogIns
   readonly publicUrl?: URL | undefined
+  /** Whether devices report this attribute themselves, so that no limit can rest on it. */
+  readonly isReported: (attribute: string) => boolean
 }
 
 export interface CallerOptions {
@@ -107,8 +109,8 @@ export class Callers {
     const secret = cookieOf(head)
     const found = secret === undefined ? undefined : logIns.find(secret)
     if (!found || !(await this.#review(...found))) return undefined
-    const [key, { scope, token, person, expiresMs }] = found
-    return { scope, token, person, cookie: { key, expiresMs } }
+    const [key, { scope, limit, token, person, expiresMs }] = found
+    return { scope, limit, token, person, cookie: { key, expiresMs } }
   }
 
   /** Ends a log-in that is no longer valid. @throws AdminProblem if that is not known */

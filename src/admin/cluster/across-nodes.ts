@@ -1,6 +1,8 @@
+import type { DeviceLimit } from '../api/device-limit.ts'
 import type { Page, PageRequest } from '../api/pages.ts'
 import type { Bytes } from '../../base/host.ts'
 import type { HttpRequest } from '../../base/platform/http/server.ts'
+import { beyondLimit } from '../callers/limit.ts'
 import { mergePages, parsePage } from '../pages.ts'
 import { AdminProblem, knownProblem } from '../http/problem.ts'
 import type { Route } from '../http/route.ts'
@@ -29,12 +31,13 @@ export interface ForwardedRequest extends Omit<HttpRequest, 'header'> {
   readonly sender?: RequestSender | undefined
 }
 
-/** What the audit log says about the caller. */
+/** What handlers and the audit log know about the caller. */
 export interface RequestSender {
   readonly scope?: string | undefined
   readonly user?: string | undefined
   /** The name of the token's file. */
   readonly token?: string | undefined
+  readonly limit?: DeviceLimit | undefined
 }
 
 export type PeerRequest = ForwardedRequest & { readonly body: string }
@@ -72,6 +75,10 @@ export class AcrossNodes {
     request: ForwardedRequest,
     body: Bytes,
   ): Promise<unknown> {
+    const limit = request.sender?.limit
+    // Every node has all devices. Another node may have other settings, and one of 0.9.0 would ignore the limit.
+    if (limit && (node !== undefined || route.hosts || (route.nodes ?? 'this') !== 'this'))
+      throw beyondLimit(limit, 'a request cannot be passed to a node')
     const delegated = node === undefined && route.delegate?.(input)
     if (delegated) return delegated
     const { nodes = 'this', slow = false } = route

@@ -2,9 +2,15 @@ import { ChannelKind } from '../../coordination/port/channel.ts'
 import { NodeCalls, type NodeCallsContext, servingJson } from '../../coordination/port/node-calls.ts'
 import { anything, number, object, optional, record, string } from '../../coordination/port/wire/shapes.ts'
 import type { ClusterNode } from '../../cluster/cluster.ts'
+import { limitShape } from '../callers/limit.ts'
 import type { OtherNodes, PeerAnswer, PeerRequest, RequestSender } from './across-nodes.ts'
 
-const sender = object<RequestSender>({ scope: optional(string), user: optional(string), token: optional(string) })
+const sender = object<RequestSender>({
+  scope: optional(string),
+  user: optional(string),
+  token: optional(string),
+  limit: optional(limitShape),
+})
 const adminCall = {
   request: object<PeerRequest>({
     method: string,

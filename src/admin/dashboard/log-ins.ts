@@ -7,6 +7,7 @@ import { fingerprint } from '../../base/platform/fingerprint.ts'
 import type { ReplicatedTable } from '../../coordination/tables/table.ts'
 import type { ReplicatedTables } from '../../coordination/tables/tables.ts'
 import type { Grant, Person, TokenMark } from '../callers/caller.ts'
+import { limitShape } from '../callers/limit.ts'
 
 /** A row of the table, under the fingerprint of its cookie. Times are Unix times, so that the sleep of a computer counts. */
 export interface StoredLogIn extends Grant {
@@ -32,6 +33,7 @@ interface LogInHost {
 const logInShape = object<StoredLogIn>({
   // A scope of a later release includes nothing here.
   scope: string as Shape<Scope>,
+  limit: optional(limitShape),
   token: optional(object<TokenMark>({ name: optional(string), fingerprint: string })),
   person: optional(
     object<Person>({
@@ -47,6 +49,13 @@ const logInShape = object<StoredLogIn>({
   expiresMs: number,
   isEnded: boolean,
 })
+
+/** 0.9.0 ignores `limit`, so the row of a limited log-in has a scope that it does not know. */
+const limitedPrefix = 'limited:'
+
+function withPlainScope(row: StoredLogIn): StoredLogIn {
+  return row.limit ? { ...row, scope: row.scope.slice(limitedPrefix.length) as Scope } : row
+}
 
 const maxRehashed = 1000
 const codeMs = 10 * 60_000
@@ -89,10 +98,11 @@ export class DashboardLogIns {
     return code && this.#host.clock.wall() < code.expiresMs ? code.grant : undefined
   }
 
-  create({ scope, token, person }: Grant): Credential {
+  create({ limit, token, person, ...grant }: Grant): Credential {
+    const scope = limit ? ((limitedPrefix + grant.scope) as Scope) : grant.scope
     const [secret, createdMs] = [this.#newSecret(), this.#host.clock.wall()]
     const expiresMs = Math.min(createdMs + cookieMs, person?.untilMs ?? Infinity)
-    const row = { scope, token, person, node: this.#node, createdMs, expiresMs, isEnded: false }
+    const row = { scope, limit, token, person, node: this.#node, createdMs, expiresMs, isEnded: false }
     this.#rows.merge(fingerprint(secret), row)
     for (const hash of person?.hashes ?? []) this.#addHashes(this.#rehashed.get(hash) ?? [])
     return { secret, expiresMs }
@@ -102,11 +112,11 @@ export class DashboardLogIns {
   find(secret: string): readonly [key: string, logIn: StoredLogIn] | undefined {
     const key = fingerprint(secret)
     const row = this.#rows.get(key)
-    return row && this.#isOpen(row) ? [key, row] : undefined
+    return row && this.#isOpen(row) ? [key, withPlainScope(row)] : undefined
   }
 
   all(): readonly (readonly [key: string, logIn: StoredLogIn])[] {
-    return [...this.#rows].filter(([, row]) => this.#isOpen(row))
+    return this.#openRows().map(([key, row]) => [key, withPlainScope(row)])
   }
 
   end(key: string): void {
@@ -121,9 +131,13 @@ export class DashboardLogIns {
   }
 
   #addHashes(hashes: readonly string[]): void {
-    for (const [key, { person, ...row }] of this.all())
+    for (const [key, { person, ...row }] of this.#openRows())
       if (person?.hashes.some((one) => hashes.includes(one)))
         this.#rows.merge(key, { ...row, person: { ...person, hashes } })
+  }
+
+  #openRows(): (readonly [key: string, row: StoredLogIn])[] {
+    return [...this.#rows].filter(([, row]) => this.#isOpen(row))
   }
 
   #isOpen({ isEnded, expiresMs }: StoredLogIn): boolean {

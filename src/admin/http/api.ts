@@ -1,6 +1,7 @@
 import findMyWay from 'find-my-way'
 import { z } from 'zod'
 import type { AdminEvent } from '../../clients/access/audit.ts'
+import { type DeviceLimit, limitKey, reportedFault } from '../api/device-limit.ts'
 import { type ApiCall, httpRequestOf } from '../api/index.ts'
 import { paths } from '../api/paths.ts'
 import { includes, type Scope } from '../api/scopes.ts'
@@ -11,6 +12,7 @@ import { RequestAudit } from './audit.ts'
 import { parseBody } from './body.ts'
 import { type Caller, RefusedCaller } from '../callers/caller.ts'
 import { type CallerOptions, Callers } from '../callers/callers.ts'
+import { beyondLimit } from '../callers/limit.ts'
 import type { Dashboard } from '../dashboard/dashboard.ts'
 import { foreignHost, isAllowedHost, type ListenerNames } from './hosts.ts'
 import { AdminProblem, checkedBy, knownProblem, malformed } from './problem.ts'
@@ -39,7 +41,7 @@ interface FoundRoute {
 /**
  * The admin API: JSON over HTTP, for the tokens and people that `Callers` finds. `routes/` declares its paths.
  *
- *   request ─▶ Host allowed? ─▶ route ─▶ caller has its scope? ─▶ schemas ─▶ this node, or others (`across-nodes.ts`)
+ *   request ─▶ Host allowed? ─▶ route ─▶ caller's scope and limit? ─▶ schemas ─▶ this node, or others (`across-nodes.ts`)
  */
 export class AdminApi {
   readonly callers: Callers
@@ -109,6 +111,7 @@ export class AdminApi {
       this.#checkHost(head)
       const found = await this.#findFor(head, audit)
       const caller = await this.#authorize(head, scopeOf(found), audit)
+      this.#checkLimit(found.route, caller.limit)
       const { bodyBytes = defaultBodyBytes } = found.route
       const failed = (error: unknown): AdminResponse => this.#failure(head, error)
       return { bodyBytes, answer: (body) => this.#handle(head, found, body, caller, audit).catch(failed) }
@@ -147,6 +150,15 @@ export class AdminApi {
     const holder = caller.person ? 'user' : 'token'
     const detail = `this ${holder} has the ${caller.scope} scope, but this request requires ${needed}`
     throw new AdminProblem(403, 'scope', detail)
+  }
+
+  /** @throws AdminProblem */
+  #checkLimit(route: Route, limit: DeviceLimit | undefined): void {
+    if (limit === undefined) return
+    if (route.limited === undefined) throw beyondLimit(limit, 'this request is not allowed')
+    // The configuration may have changed since the limit was made.
+    const fault = reportedFault(limit, (name) => this.#options.ways?.isReported(name) ?? true)
+    if (fault !== undefined) throw new AdminProblem(403, 'limited', fault)
   }
 
   #identify(head: HttpRequest): Promise<Caller> {
@@ -205,10 +217,12 @@ export class AdminApi {
       callers: this.callers,
       audit,
       isStillAllowed: () =>
-        this.#identify(head).then(
-          ({ scope }) => scope === caller.scope,
-          () => false,
-        ),
+        this.#identify(head)
+          .then(({ scope, limit }) => {
+            this.#checkLimit(route, limit)
+            return scope === caller.scope && limitKey(limit) === limitKey(caller.limit)
+          })
+          .catch(() => false),
     }
     const request = audit.forwarded
     const value = await audit.run(async () => {
@@ -256,6 +270,8 @@ export class AdminApi {
     const { method, target, remote, sender } = head
     const { route, query } = found
     if (route.direct) throw noSuchPath
+    // A handler's own requests have the limit of its caller.
+    this.#checkLimit(route, sender?.limit)
     const node = query.get('node') ?? undefined
     query.delete('node')
     const request = { ...inputOf(found, body, audit), call: this.#callsFor(head), sender }

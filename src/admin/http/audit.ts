@@ -32,8 +32,8 @@ export class RequestAudit {
     return { method, target, remote, sender: this.#sender }
   }
 
-  sentBy({ scope, person, token }: Grant): void {
-    this.#sender = { scope, user: person?.user, token: token?.name }
+  sentBy({ scope, limit, person, token }: Grant): void {
+    this.#sender = { scope, user: person?.user, token: token?.name, ...(limit && { limit }) }
   }
 
   /** The route is known. */

@@ -18,7 +18,7 @@ export interface Exchange {
   events?: HttpAnswer['events']
   readonly callers: Pick<Callers, 'ofToken' | 'ofCode' | 'remoteOf'>
   readonly audit: Pick<RequestAudit, 'describe' | 'sentBy'>
-  /** Whether the same request would still have the scope of `caller`. Never rejects. */
+  /** Whether the same request would still have the scope and the limit of `caller`. Never rejects. */
   isStillAllowed(): Promise<boolean>
 }
 
