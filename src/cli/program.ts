@@ -51,6 +51,7 @@ const groups: Readonly<Record<string, Readonly<Record<string, CommandMaker>>>> =
   'Users and permissions:': {
     users: async (io) => (await import('./commands/users.ts')).usersCommand(io),
     acl: async (io) => (await import('./commands/acl.ts')).aclCommand(io),
+    tokens: async (io) => (await import('./commands/tokens.ts')).tokensCommand(io),
     bans: async (io) => (await import('./commands/bans.ts')).bansCommand(io),
     tenants: async (io) => (await import('./commands/tenants.ts')).tenantsCommand(io),
   },

@@ -71,6 +71,7 @@ export class NodeAdmin {
     this.#delays = new LoopDelays(node.host.clock)
     this.#busiest = new BusiestSampler(node.assembly.broker)
     this.#waits = new RequestWaits(node.host.clock)
+    this.callers.ways.tokens.onDelete(() => this.#dashboard?.feed.endLoggedOut())
   }
 
   /** Undefined: there is no listener. */
@@ -212,6 +213,10 @@ export class NodeAdmin {
           logLevels: this.#node.logLevels,
           dashboard,
           access: () => assembly.accessInUse,
+          ways,
+          people: ways.people,
+          directories: () => access.logIns?.chain.directories ?? [],
+          isTokenFile: (name) => this.api.callers.hasTokenFile(name),
           name: nodes.self,
           copy: config.replica?.node,
         }),

@@ -3,6 +3,7 @@ import { join } from 'node:path'
 import { fileURLToPath } from 'node:url'
 import { expect, test } from 'vitest'
 import { Announcements } from '../../src/admin/alarms/announcements.ts'
+import { StoredTokens } from '../../src/admin/callers/stored-tokens.ts'
 import { DashboardLogIns } from '../../src/admin/dashboard/log-ins.ts'
 import type { FleetBroker } from '../../src/fleet/fleet-broker.ts'
 import { noControl } from '../../src/fleet/commands/rows.ts'
@@ -40,6 +41,7 @@ const stored = {
 }
 const device = { id: 'sensor', user: 'ann', tenant: undefined }
 const person = { user: 'ann', source: 'users', groups: ['admins'], hashes: ['fingerprint'] }
+const token = { name: 'portal', rights: { scope: 'command', limit: { where: 'site=north' } }, createdMs: 1 } as const
 const alarm = {
   id: '1',
   alarm: 'disk',
@@ -114,6 +116,7 @@ function makePartition(to: string): void {
   cluster.machine('a').broker.devices.setAttributes(device, new Map([['site', 'north']]))
   const { broker } = cluster.machine('a')
   logInsOf(broker).create({ scope: 'admin', person })
+  tokensOf(broker).add(token)
   const events = new Announcements(broker.parts.replicatedTables).update([alarm], () => true, 0, 0)
   expect([...events]).toEqual([['raised', alarm]])
   const command = send(broker, [sleeping('pump'), sleeping('valve')], { expectsAnswer: true, expiresSeconds: 86_400 })
@@ -190,6 +193,8 @@ function expectPartition(golden: string): void {
   expect(logInsOf(broker).all()).toMatchObject(
     /state-(7|8|9|10)\b/.test(golden) ? [] : [[expect.any(String), { scope: 'admin', node: 'a', person }]],
   )
+  const tokens = Array.from(tokensOf(broker).all(), ([, one]) => one)
+  expect(tokens).toEqual(/state-(7|8|9|10|11|12|13)\b/.test(golden) ? [] : [token])
   const raised = new Announcements(broker.parts.replicatedTables).raised()
   expect(raised).toEqual(/state-(7|8|9|10|11|12|13)\b/.test(golden) ? [] : [alarm])
   const commands = Array.from(broker.commands.latest(Infinity).reverse(), (command) => [
@@ -251,6 +256,10 @@ function topologyOn(cluster: TestCluster): Topology {
 
 function logInsOf({ parts }: FleetBroker): DashboardLogIns {
   return new DashboardLogIns({ clock: parts.clock, random: new SeededRandom(1) }, parts.replicatedTables, 'a')
+}
+
+function tokensOf({ parts }: FleetBroker): StoredTokens {
+  return new StoredTokens(parts.collections, parts.store, { clock: parts.clock, random: new SeededRandom(1) })
 }
 
 function storedOutputs(cluster: TestCluster) {

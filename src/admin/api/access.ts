@@ -217,7 +217,7 @@ export const accessContract = contractOf(paths.access, () => ({
     answer: userPage,
   },
   addUser: {
-    scope: 'admin',
+    scope: 'enrol',
     summary:
       'Creates a user in the built-in database; generates a password unless a password or `certificate` is given',
     body: z.strictObject({

@@ -30,6 +30,7 @@ export {
 } from './destinations.ts'
 export { metricsContract as metrics, statsContract as stats } from './stats.ts'
 export { subscriptionContract as subscriptions } from './subscriptions.ts'
+export { tokenContract as tokens } from './tokens.ts'
 export { topicContract as topics } from './topics.ts'
 export { traceContract as traces } from './events.ts'
 export { userCsvContract as userCsv } from './user-csv.ts'

@@ -91,7 +91,7 @@ const published = accepted.extend({
     .optional()
     .describe(
       'Positions in `messages` of the accepted messages that no subscription, queue, stream or output matches. ' +
-        'Absent if there are none. Retained and delayed messages are never listed.',
+        'Absent if there are none, and for the scope `publish`. Retained and delayed messages are never listed.',
     ),
 })
 
@@ -103,7 +103,7 @@ export type AcceptOptions = Omit<Infer<ReturnType<typeof messagesOf>>, 'messages
 export const messageContract = contractOf(paths.messages, () => ({
   publish: {
     summary: 'Publishes messages. If one is invalid, none is published, unless `skipInvalid` is set',
-    scope: 'operate',
+    scope: 'publish',
     slow: true,
     bodyBytes,
     body: z.strictObject(messagesOf(publication)),

@@ -50,6 +50,7 @@ export const paths = {
     preview: post('/v1/access/preview'),
   },
   userCsv: { read: post('/v1/users/csv/read'), import: post('/v1/users/csv/import') },
+  tokens: { list: get('/v1/tokens'), add: post('/v1/tokens'), delete: post('/v1/tokens/delete') },
   bans: { list: get('/v1/bans'), add: post('/v1/bans'), delete: post('/v1/bans/delete'), loops: get('/v1/bans/loops') },
   cluster: {
     status: get('/v1/cluster'),

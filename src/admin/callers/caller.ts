@@ -1,11 +1,16 @@
 import type { DeviceLimit } from '../api/device-limit.ts'
 import type { Scope } from '../api/scopes.ts'
 import { AdminProblem } from '../http/problem.ts'
+import type { TokenBounds } from './bounds.ts'
 
 /** What is kept of a token in place of its secret. */
 export interface TokenMark {
   readonly name?: string | undefined
   readonly fingerprint: string
+  /** It is one of `StoredTokens`, and not in a file. */
+  readonly isStored?: boolean | undefined
+  /** Unix time. */
+  readonly expiresMs?: number | undefined
 }
 
 /** A user at the time of its log-in. */
@@ -26,6 +31,8 @@ export interface Grant {
   readonly scope: Scope
   /** Undefined: all devices, and all routes of the scope. */
   readonly limit?: DeviceLimit | undefined
+  /** Present for the scopes `enrol` and `publish`. */
+  readonly bounds?: TokenBounds | undefined
   readonly token?: TokenMark | undefined
   readonly person?: Person | undefined
 }

@@ -7,10 +7,12 @@ import type { BasicLogIns } from './basic.ts'
 import { type Caller, type Grant, unauthorized } from './caller.ts'
 import type { People } from './people.ts'
 import { ProxyHeaders } from './proxy.ts'
+import type { StoredTokens } from './stored-tokens.ts'
 import type { AdminToken } from './tokens.ts'
 
-/** The ways to log in besides a token in the request. */
+/** The ways to log in besides the token of a file. */
 export interface LogInWays {
+  readonly tokens: StoredTokens
   readonly people: People
   readonly basic: BasicLogIns
   readonly logIns: DashboardLogIns
@@ -93,23 +95,35 @@ export class Callers {
     return caller
   }
 
+  /** @throws RefusedCaller for a token that has expired */
   ofToken(given: string): Grant | undefined {
     // Compares with every token, so that the time does not tell which one is similar.
     const [token] = this.#tokens.filter(({ secret }) => this.#options.sameSecret(given, secret))
-    return token && grantOf(token)
+    return token ? grantOf(token) : this.#options.ways?.tokens.use(fingerprint(given))
+  }
+
+  /** Whether a stored token has been revoked, or has expired, since it gave this grant. */
+  hasEnded({ token }: Grant): boolean {
+    return token?.isStored === true && !this.#options.ways?.tokens.isValid(token.fingerprint)
+  }
+
+  hasTokenFile(name: string): boolean {
+    return this.#tokens.some((token) => token.name === name)
   }
 
   /** The grant of a code, which cannot be used again. Undefined: the code or its token is no longer valid. */
   ofCode(code: string): Grant | undefined {
     const grant = this.#options.ways?.logIns.redeem(code)
+    if (grant?.token?.isStored) return this.hasEnded(grant) ? undefined : grant
     return grant && this.#hasToken(grant) ? grant : undefined
   }
 
-  async #byCookie(head: HttpRequest, { logIns }: LogInWays): Promise<Caller | undefined> {
+  async #byCookie(head: HttpRequest, { logIns, tokens }: LogInWays): Promise<Caller | undefined> {
     const secret = cookieOf(head)
     const found = secret === undefined ? undefined : logIns.find(secret)
     if (!found || !(await this.#review(...found))) return undefined
     const [key, { scope, limit, token, person, expiresMs }] = found
+    if (token?.isStored) tokens.use(token.fingerprint)
     return { scope, limit, token, person, cookie: { key, expiresMs } }
   }
 
@@ -117,7 +131,9 @@ export class Callers {
   async #review(key: string, logIn: StoredLogIn): Promise<boolean> {
     const { ways, nodes } = this.#options
     const { person, scope, node } = logIn
-    // Each node has tokens of its own, which work for the whole cluster. That node ends the log-in when it loses the token.
+    // The row stays, because a new token may not have reached this node yet. A revoked one never returns.
+    if (logIn.token?.isStored) return !this.hasEnded(logIn)
+    // Each node has token files of its own, which work for the whole cluster. That node ends the log-in when it loses the token.
     const isValid = person
       ? await ways!.people.isCurrent(person, scope)
       : this.#hasToken(logIn) || nodes.names().includes(node)

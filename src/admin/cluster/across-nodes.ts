@@ -2,6 +2,7 @@ import type { DeviceLimit } from '../api/device-limit.ts'
 import type { Page, PageRequest } from '../api/pages.ts'
 import type { Bytes } from '../../base/host.ts'
 import type { HttpRequest } from '../../base/platform/http/server.ts'
+import type { TokenBounds } from '../callers/bounds.ts'
 import { beyondLimit } from '../callers/limit.ts'
 import { mergePages, parsePage } from '../pages.ts'
 import { AdminProblem, knownProblem } from '../http/problem.ts'
@@ -35,9 +36,11 @@ export interface ForwardedRequest extends Omit<HttpRequest, 'header'> {
 export interface RequestSender {
   readonly scope?: string | undefined
   readonly user?: string | undefined
-  /** The name of the token's file. */
+  /** The name of the token, or of its file. */
   readonly token?: string | undefined
   readonly limit?: DeviceLimit | undefined
+  /** Applies only on the node that got the request. */
+  readonly bounds?: TokenBounds | undefined
 }
 
 export type PeerRequest = ForwardedRequest & { readonly body: string }

@@ -5,7 +5,7 @@ import type { ClusterNode } from '../../cluster/cluster.ts'
 import { limitShape } from '../callers/limit.ts'
 import type { OtherNodes, PeerAnswer, PeerRequest, RequestSender } from './across-nodes.ts'
 
-const sender = object<RequestSender>({
+const sender = object<Omit<RequestSender, 'bounds'>>({
   scope: optional(string),
   user: optional(string),
   token: optional(string),

@@ -10,7 +10,7 @@ import type { Grant, Person, TokenMark } from '../callers/caller.ts'
 import { limitShape } from '../callers/limit.ts'
 
 /** A row of the table, under the fingerprint of its cookie. Times are Unix times, so that the sleep of a computer counts. */
-export interface StoredLogIn extends Grant {
+export interface StoredLogIn extends Omit<Grant, 'bounds'> {
   /** The node that has checked the token or password. */
   readonly node: string
   readonly createdMs: number
@@ -34,7 +34,14 @@ const logInShape = object<StoredLogIn>({
   // A scope of a later release includes nothing here.
   scope: string as Shape<Scope>,
   limit: optional(limitShape),
-  token: optional(object<TokenMark>({ name: optional(string), fingerprint: string })),
+  token: optional(
+    object<TokenMark>({
+      name: optional(string),
+      fingerprint: string,
+      isStored: optional(boolean),
+      expiresMs: optional(number),
+    }),
+  ),
   person: optional(
     object<Person>({
       user: string,
@@ -101,7 +108,7 @@ export class DashboardLogIns {
   create({ limit, token, person, ...grant }: Grant): Credential {
     const scope = limit ? ((limitedPrefix + grant.scope) as Scope) : grant.scope
     const [secret, createdMs] = [this.#newSecret(), this.#host.clock.wall()]
-    const expiresMs = Math.min(createdMs + cookieMs, person?.untilMs ?? Infinity)
+    const expiresMs = Math.min(createdMs + cookieMs, person?.untilMs ?? token?.expiresMs ?? Infinity)
     const row = { scope, limit, token, person, node: this.#node, createdMs, expiresMs, isEnded: false }
     this.#rows.merge(fingerprint(secret), row)
     for (const hash of person?.hashes ?? []) this.#addHashes(this.#rehashed.get(hash) ?? [])

@@ -4,13 +4,13 @@ import type { AdminEvent } from '../../clients/access/audit.ts'
 import { type DeviceLimit, limitKey, reportedFault } from '../api/device-limit.ts'
 import { type ApiCall, httpRequestOf } from '../api/index.ts'
 import { paths } from '../api/paths.ts'
-import { includes, type Scope } from '../api/scopes.ts'
+import { includes, neededText, type Scope } from '../api/scopes.ts'
 import type { Bytes, Log } from '../../base/host.ts'
 import type { HttpAnswer, HttpRequest, OpenHttpRequest } from '../../base/platform/http/server.ts'
 import { AcrossNodes, type ForwardedRequest, type OtherNodes } from '../cluster/across-nodes.ts'
 import { RequestAudit } from './audit.ts'
 import { parseBody } from './body.ts'
-import { type Caller, RefusedCaller } from '../callers/caller.ts'
+import { type Caller, RefusedCaller, unauthorized } from '../callers/caller.ts'
 import { type CallerOptions, Callers } from '../callers/callers.ts'
 import { beyondLimit } from '../callers/limit.ts'
 import type { Dashboard } from '../dashboard/dashboard.ts'
@@ -148,7 +148,7 @@ export class AdminApi {
     audit.sentBy(caller)
     if (includes(caller.scope, needed)) return caller
     const holder = caller.person ? 'user' : 'token'
-    const detail = `this ${holder} has the ${caller.scope} scope, but this request requires ${needed}`
+    const detail = `this ${holder} has the ${caller.scope} scope, but this request requires ${neededText(needed)}`
     throw new AdminProblem(403, 'scope', detail)
   }
 
@@ -159,6 +159,11 @@ export class AdminApi {
     // The configuration may have changed since the limit was made.
     const fault = reportedFault(limit, (name) => this.#options.ways?.isReported(name) ?? true)
     if (fault !== undefined) throw new AdminProblem(403, 'limited', fault)
+  }
+
+  /** A token can be revoked while the body of its request arrives, or while the request waits for an answer. */
+  #checkNotEnded(caller: Caller): void {
+    if (this.callers.hasEnded(caller)) throw unauthorized('the API token has been revoked or has expired')
   }
 
   #identify(head: HttpRequest): Promise<Caller> {
@@ -226,12 +231,17 @@ export class AdminApi {
     }
     const request = audit.forwarded
     const value = await audit.run(async () => {
+      this.#checkNotEnded(caller)
+      // The bounds are not sent to other nodes.
+      if (caller.bounds && found.query.has('node'))
+        throw new AdminProblem(403, 'scope', `a token with the ${caller.scope} scope cannot choose a node`)
       // Prevents requests by forms of web pages, which cannot send JSON.
       if (body.length > 0 && head.header('content-type')?.split(';')[0]?.trim().toLowerCase() !== 'application/json')
         throw new AdminProblem(415, 'content-type', 'the body must be application/json')
       if (!route.direct) return this.#answer(request, found, body, audit)
       return route.handle({ ...inputOf(found, body), call: this.#callsFor(request), exchange })
     })
+    if (route.method === 'GET') this.#checkNotEnded(caller)
     const hides = !includes(caller.scope, 'inspect') && route.withoutPayloads
     const answer = routeAnswer(route, hides ? hides(value as never) : value)
     return route.direct

@@ -32,8 +32,8 @@ export class RequestAudit {
     return { method, target, remote, sender: this.#sender }
   }
 
-  sentBy({ scope, limit, person, token }: Grant): void {
-    this.#sender = { scope, user: person?.user, token: token?.name, ...(limit && { limit }) }
+  sentBy({ scope, limit, bounds, person, token }: Grant): void {
+    this.#sender = { scope, user: person?.user, token: token?.name, ...(limit && { limit }), ...(bounds && { bounds }) }
   }
 
   /** The route is known. */

@@ -3,6 +3,7 @@ import { type Accepted, type AcceptOptions, publication, type Published, type Re
 import type { Message } from '../../base/message/message.ts'
 import { Reason, MqttError } from '../../base/message/reason.ts'
 import { type Lsn, type Store, takesDeletions, whyFull } from '../../store/port.ts'
+import { messagesWithin, type TokenBounds } from '../callers/bounds.ts'
 import { requestMessage, requestTopic } from './messages.ts'
 import { AdminProblem, checkedBy, malformed } from '../http/problem.ts'
 import { untilStored } from '../full-disk.ts'
@@ -34,6 +35,16 @@ export async function publishAll(
     pause: (message) => services.publishing.laggingLogs.pause(message),
   })
   return { ...answer, ...(noRecipient.length > 0 && { noRecipient }) }
+}
+
+/** For a token with the scope `publish`, which must not learn who subscribes. */
+export async function publishWithin(
+  services: Parameters<typeof publishAll>[0],
+  bounds: TokenBounds,
+  { messages, ...options }: AcceptOptions & { readonly messages: readonly unknown[] },
+): Promise<Accepted> {
+  const { noRecipient: _, ...answer } = await publishAll(services, messagesWithin(bounds, messages), options)
+  return answer
 }
 
 /**

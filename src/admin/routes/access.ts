@@ -7,9 +7,11 @@ import type { NameProof } from '../api/name-proofs.ts'
 import type { Reservations } from '../../broker/publish/admission/permission-checks.ts'
 import type { ConfiguredTenants } from '../../clients/limits/tenants.ts'
 import { AccessAdmin, type PasswordTools } from '../access/changes.ts'
+import { checkEnrolment, type Enrolment } from '../access/enrolment.ts'
 import { AccessLists } from '../access/lists.ts'
 import { type RuleTestServices, testRules } from '../access/test.ts'
 import { userIn } from '../access/user-in.ts'
+import { affiliationWithin } from '../callers/bounds.ts'
 import type { DeviceServices } from '../devices/device-admin.ts'
 import { prepareRevocation } from '../devices/removed-user.ts'
 import type { DeviceScans } from '../devices/scans.ts'
@@ -44,14 +46,20 @@ export function accessRoutes(
   access: () => AccessInUse,
   services: DeviceServices & RuleTestServices,
   scans: DeviceScans,
-  node: PasswordTools & { readonly name: string },
+  node: PasswordTools & Enrolment & { readonly name: string },
 ): readonly Route[] {
   const { clock } = services
   const lists = new AccessLists(access, clock)
   const admin = new AccessAdmin(access, clock, node)
   return bind(accessContract, {
     users: ({ query }) => lists.users(query),
-    addUser: (request) => admin.addUser(request),
+    async addUser(request) {
+      const { body, sender, call } = request
+      if (!sender?.bounds) return admin.addUser(request)
+      const user = { ...body, ...affiliationWithin(sender.bounds, body) }
+      await checkEnrolment(node, { devices: services.devices, access: access(), call }, user)
+      return admin.addUser({ ...request, body: user })
+    },
     updateUser: (request) => admin.updateUser(request),
     async deleteUser(request) {
       const { name, dryRun } = request.body

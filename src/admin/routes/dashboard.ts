@@ -1,6 +1,6 @@
 import type { z } from 'zod'
 import { liveContract, logInContract, type credentials, type logIn } from '../api/dashboard.ts'
-import { includes, type Scope } from '../api/scopes.ts'
+import { includes } from '../api/scopes.ts'
 import type { Clock } from '../../base/host.ts'
 import { timeText } from '../../base/platform/host.ts'
 import { type Grant, unauthorized } from '../callers/caller.ts'
@@ -80,8 +80,8 @@ function end({ logIns, feed, publicUrl }: LogInParts, { caller, head, headers }:
 
 function shown(parts: LogInParts, { head }: Exchange, grant: Grant, expiresMs?: number): z.input<typeof logIn> {
   return {
-    // No token or person has the scope `public`.
-    scope: grant.scope as Exclude<Scope, 'public'>,
+    // A login has at least the scope `read`.
+    scope: grant.scope as z.input<typeof logIn>['scope'],
     ...(grant.person && { user: grant.person.user }),
     ...(expiresMs !== undefined && { expiresAt: timeText(expiresMs) }),
     node: parts.name,

@@ -3,6 +3,7 @@ import { messageContract } from '../api/messages.ts'
 import { metricsContract, statsContract } from '../api/stats.ts'
 import { subscriptionContract } from '../api/subscriptions.ts'
 import type { PasswordHasher, Random } from '../../base/host.ts'
+import type { Enrolment } from '../access/enrolment.ts'
 import type { ConfigurationControl } from '../configuration.ts'
 import type { Dashboard } from '../dashboard/dashboard.ts'
 import type { LogLevels } from '../log-levels.ts'
@@ -10,7 +11,7 @@ import { scrape, type ScrapedNode } from '../metrics/scrape.ts'
 import { openApiRoutes } from '../http/openapi.ts'
 import { OutputAdmin } from '../outputs/output-admin.ts'
 import type { OutputStore } from '../outputs/store.ts'
-import { publishAll, unlessStopped } from '../messages/publishing.ts'
+import { publishAll, publishWithin, unlessStopped } from '../messages/publishing.ts'
 import type { BusiestSampler } from '../sessions/busiest.ts'
 import { QueueAdmin } from '../sessions/queue.ts'
 import { RetainedAdmin } from '../messages/retained.ts'
@@ -41,12 +42,13 @@ import { replicaRoutes } from './replica.ts'
 import { workQueueRoutes } from './destinations.ts'
 import { storedOutputRoutes } from './stored-outputs.ts'
 import { streamRoutes } from './streams.ts'
+import { type TokenParts, tokenRoutes } from './tokens.ts'
 import { topicRoutes } from './topics.ts'
 import { userCsvRoutes } from './user-csv.ts'
 import { tenantStats } from '../../clients/statistics/tenant-stats.ts'
 
 /** The parts of a node that the admin API shows and changes. */
-export interface AdminParts extends ScrapedNode {
+export interface AdminParts extends ScrapedNode, TokenParts, Enrolment {
   /** The name of its copy in the replica. */
   readonly copy?: string | undefined
   /** A host program has its own settings and log. */
@@ -101,7 +103,11 @@ export function adminRoutes(node: AdminParts): readonly Route[] {
     ...queueRoutes(new QueueAdmin(services, sessions)),
     ...retainedRoutes(new RetainedAdmin(services)),
     ...bind(messageContract, {
-      publish: { handle: ({ body }) => publishAll(services, body.messages, body), supplement: unlessStopped },
+      publish: {
+        handle: ({ body, sender }) =>
+          sender?.bounds ? publishWithin(services, sender.bounds, body) : publishAll(services, body.messages, body),
+        supplement: unlessStopped,
+      },
     }),
     ...banRoutes(broker, node.name),
     ...deadLetterRoutes(services, node.name),
@@ -118,6 +124,7 @@ export function adminRoutes(node: AdminParts): readonly Route[] {
     ...storedOutputRoutes(broker, node.storedOutputs, node.outputs, node.name),
     ...topicRoutes(broker, new DestinationAdmin('stream', services, node.name)),
     ...accessRoutes(node.access, services, scans, node),
+    ...tokenRoutes(services, node),
     ...userCsvRoutes(node, services, scans),
     ...historyRoutes(node.dashboard.history, clock, (source) => broker.destinations.partitions.addressesOf(source)),
     ...liveRoutes(node.dashboard),

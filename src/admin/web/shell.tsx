@@ -51,6 +51,7 @@ const Diagnostics = onDemand(async () => (await import('./pages/diagnostics.tsx'
 const Exchange = onDemand(async () => (await import('./pages/exchanges.tsx')).Exchange)
 const Exchanges = onDemand(async () => (await import('./pages/exchanges.tsx')).Exchanges)
 const OutputForm = onDemand(async () => (await import('./pages/output-form.tsx')).OutputForm)
+const Tokens = onDemand(async () => (await import('./pages/tokens.tsx')).Tokens)
 const TestClient = onDemand(async () => (await import('./pages/test-client.tsx')).TestClient)
 
 const menu: readonly { readonly heading?: string; readonly pages: readonly Page[] }[] = [
@@ -105,6 +106,7 @@ const menu: readonly { readonly heading?: string; readonly pages: readonly Page[
       { path: 'cluster', title: 'Cluster', View: Cluster },
       { path: 'diagnostics', title: 'Diagnostics', View: Diagnostics },
       { path: 'access', title: 'Users and permissions', View: Access, scope: 'admin' },
+      { path: 'tokens', title: 'API tokens', View: Tokens, scope: 'admin' },
       { path: 'bans', title: 'Bans', View: Bans },
       { path: 'configuration', title: 'Configuration', View: Configuration, scope: 'admin' },
     ],

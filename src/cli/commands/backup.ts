@@ -63,8 +63,8 @@ function listCommand(io: Io): Command {
 }
 
 const restoreHelp = `
-Stored users, rules and bans are restored together with sessions and messages. With --replace, later user removals,
-password changes, bans and revoked rules stay in effect, and are listed. The configuration and the files with
+Stored users, rules, bans and tokens are restored together with sessions and messages. With --replace, later user removals,
+password changes, bans, and revoked rules and tokens stay in effect, and are listed. The configuration and the files with
 users and rules never replace an existing file. Outside of --config-to, the command lists those that are missing, and
 creates them only if you agree on a terminal; --yes does not create them.`
 
@@ -76,7 +76,10 @@ export function restoreCommand(io: Io): Command {
     .addOption(locatingOption())
     .option('--data <directory>', dataHelp)
     .option('--replace', 'replace existing data, which is moved to replaced-TIME in the data directory')
-    .option('--exact', 'with --replace, also undo later user removals, password changes, bans and rule changes')
+    .option(
+      '--exact',
+      'with --replace, also undo later user removals, password changes, bans, rule changes and token revocations',
+    )
     .option(
       '--stream-gap <offsets>',
       'number of offsets that each stream skips; must cover the most that any stream has used since the backup, or readers miss messages (default: up to a 15-digit offset)',

@@ -224,6 +224,11 @@ godwit subs match plant/1/temperature
 godwit subs match plant/1/temperature --tenant north
 godwit tenants
 godwit tenants --data ./a --json
+godwit tokens add portal --scope command --where customer=acme --expires 90d
+godwit tokens add factory --scope enrol --group meters
+godwit tokens add prices --scope publish --filter 'tariffs/#'
+godwit tokens ls
+godwit tokens rm portal --yes
 godwit top
 godwit top --interval 10 > busy.txt
 godwit trace client lamp-7

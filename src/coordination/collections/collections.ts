@@ -60,9 +60,10 @@ const mergeRules: Record<CollectionName, MergeRules> = {
   'known-devices': {},
   'used-passwords': { fields: [['ids']] },
   'listed-names': {},
+  'api-tokens': { fields: [['name', 'rights', 'createdMs', 'expiresMs'], ['lastUsedMs']] },
 }
 
-/** Objects by key that every node has completely and may change: users, rules, bans, outputs and known devices. */
+/** Objects by key that every node has completely and may change: users, rules, bans, tokens, outputs and known devices. */
 export class Collections {
   /** Undefined: the node has no cluster. */
   sync: Pick<LargeTableSync, 'whenApplied' | 'whenCopied' | 'channel'> | undefined = undefined

@@ -109,6 +109,8 @@ export const tableNumbers = {
   desired: 175,
   /** How often the devices that have drifted have got their desired values. */
   'desired-attempts': 176,
+  /** The API tokens that are created at run time. */
+  'api-tokens': 180,
   /** Who is logged in to the dashboard. */
   'dashboard-log-ins': 153,
   /** The last event that was published for each alarm. */
@@ -145,6 +147,7 @@ export const collectionTables = [
   'known-devices',
   'used-passwords',
   'listed-names',
+  'api-tokens',
 ] as const
 
 /** Each is a `LargeTable`, and has `textCodec`. */

@@ -19,6 +19,6 @@
  *   13  reservations, times for answers and the reason `nameless-client` of commands; messages name the command that they follow;
  *       dead letters of delayed messages; the table `listed-names`; the index has the time of each retained message
  *   14  dead letters of denied messages; the table `restricted-listeners`; `allowQos0` of queues and streams;
- *       the tables `alarm-events`, `desired` and `desired-attempts`
+ *       the tables `alarm-events`, `api-tokens`, `desired` and `desired-attempts`
  */
 export const format = 14

@@ -1,4 +1,5 @@
 import { join } from 'node:path'
+import type { StoredToken } from '../../../admin/callers/stored-tokens.ts'
 import { clock } from '../../../base/platform/host.ts'
 import { type KeptRow, readKeptAccess } from '../../../base/platform/files/kept-access.ts'
 import { banIn, banTargetText, isActiveBan, type StoredBan } from '../../../clients/access/bans/bans.ts'
@@ -20,11 +21,12 @@ const tables = [
   'stored-rules',
   'bans',
   'past-bans',
+  'api-tokens',
 ] as const
 type Table = (typeof tables)[number]
 
-/** Users and rules of another broker say nothing about those of the backup, even if they have the same names. */
-const tablesOfOtherStore: readonly Table[] = ['bans', 'past-bans']
+/** Users and rules of another broker say nothing about those of the backup, even if they have the same names. A token has a unique key. */
+const tablesOfOtherStore: readonly Table[] = ['bans', 'past-bans', 'api-tokens']
 
 export interface LaterAccess {
   readonly rows: readonly KeptRow[]
@@ -104,6 +106,7 @@ function isKept({ table, before, after }: Change): boolean {
   // A new password revokes the old one, and a change of the groups or the tenant revokes permissions.
   if (table === 'stored-users') return before !== undefined || after === undefined
   if (table === 'stored-rules') return after ? effectOf(after) === 'deny' : effectOf(before) === 'allow'
+  if (table === 'api-tokens') return after === undefined
   if (table !== 'bans') return true
   const ban = after as StoredBan | undefined
   return ban !== undefined && !ban.automatic && isActiveBan(ban, clock.wall())
@@ -129,6 +132,7 @@ function lineOf({ table, key, before, after }: Change): string | undefined {
   if (table === 'stored-users') return after ? `changed the password or settings of user ${key}` : `removed user ${key}`
   if (table === 'removed-users') return `removed user ${key} from the files`
   if (table === 'used-passwords') return `ended the old password of user ${key}`
+  if (table === 'api-tokens') return `revoked the token ${(before as StoredToken).name}`
   if (table === 'bans') return `banned ${banTargetText(banIn(after as StoredBan))}`
   if (table !== 'stored-rules') return undefined
   return `${after ? 'added' : 'removed'} the rule ${ruleText((after ?? before) as StoredRule)}`

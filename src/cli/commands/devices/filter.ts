@@ -75,7 +75,7 @@ export function filterFlags(command: Command): Command {
 }
 
 /** As the admin API takes it. A comma belongs to the value, unless another condition follows it. */
-function condition(text: string): string {
+export function condition(text: string): string {
   if (!/^[^=]+[=<>]/.test(text))
     throw new InvalidArgumentError(
       'Expected NAME=VALUE or NAME!=VALUE, such as firmware=1.2, or a comparison in quotes, such as "firmware<v1.10".',

@@ -43,9 +43,12 @@ export async function add(name: string, flags: AddUserFlags, io: Io): Promise<vo
     groups,
   })
   note(io, `${escapeControls(name)} was added to the built-in database`)
-  if ((password ?? generate) === undefined) await checkCertificates(call, io)
   showGenerated(added.password, io)
-  warnOfProofs(await proofsOfBroker(call), 'listed', [name], io)
+  // An enrol token cannot read the methods, and the command must not fail because of a warning.
+  const proofs = await proofsOfBroker(call).catch(() => undefined)
+  if (proofs === undefined) return
+  if ((password ?? generate) === undefined && !proofs.includes('certificate')) warnOfNoCertificates(io)
+  warnOfProofs(proofs, 'listed', [name], io)
 }
 
 export async function passwd(name: string, flags: PasswdFlags, io: Io): Promise<void> {
