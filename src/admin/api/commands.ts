@@ -9,7 +9,7 @@ import {
 } from '../../fleet/commands/states.ts'
 import { deviceSearch, oneDevice } from './devices.ts'
 import { duration, int, wholeNumber } from './fields.ts'
-import { pageQuery, pageSchema } from './pages.ts'
+import { naturalQuery, pageQuery, pageSchema } from './pages.ts'
 import { paths } from './paths.ts'
 import { contractOf, type Infer } from './route.ts'
 
@@ -35,7 +35,7 @@ const recipients = z
       .string()
       .optional()
       .describe(
-        'The ID or name of a command: its recipients with the result `failed` or the reason `restored`, unless a retry has succeeded or is still open. A retry on the same topic inherits the settings that it omits.',
+        'The ID or name of a command: the recipients on which it or a retry has failed, unless a retry has succeeded or is still open. Add `remainingIn` to also select those to which it was not sent. A retry on the same topic inherits the settings that it omits.',
       ),
     remainingIn: z
       .string()
@@ -122,6 +122,8 @@ const request = z.strictObject({
 
 const previewRequest = request.extend({ payload: z.string().default('') })
 
+const commandLink = z.object({ id: z.string(), name: z.string().optional() })
+
 const recipient = z.object({
   id: z.string(),
   user: z.string().optional(),
@@ -140,6 +142,10 @@ const recipient = z.object({
       'While the result is open: what goes wrong each time the device connects, and the remedy. With `connection-rejected` and `answer-rejected`: its latest rejection.',
     ),
   since: z.iso.datetime(),
+  retry: commandLink
+    .extend({ status })
+    .optional()
+    .describe("The latest retry that has reached the device or will reach it, with the device's status there."),
   answer: z.object({ payload: z.string(), encoding, isCut: z.boolean() }).optional().describe(onlyForSenders),
   progress: z
     .object({ payload: z.string(), encoding, isCut: z.boolean() })
@@ -184,6 +190,15 @@ const command = z.object({
     .describe(
       'The past, current and planned stages of a rollout. Beyond 50 stages, the first and last entries each combine several. Omitted from lists.',
     ),
+  continues: z
+    .array(commandLink)
+    .optional()
+    .describe('The commands that `failedIn` and `remainingIn` have named. Omitted from lists.'),
+  retries: z.array(commandLink).optional().describe('The later commands that continue it. Omitted from lists.'),
+  afterRetries: z
+    .record(status, counted)
+    .optional()
+    .describe('With `retries`: its recipients by the status of their latest attempt.'),
   warnings: z
     .array(z.string())
     .optional()
@@ -278,7 +293,7 @@ export const commandContract = contractOf(paths.commands, () => ({
     summary: "Lists a command's recipients by device ID",
     scope: 'read',
     parameters,
-    query: pageQuery.extend(recipientFilter),
+    query: pageQuery.extend(recipientFilter).extend(naturalQuery),
     answer: pageSchema(recipient),
   },
   ofDevice: {
@@ -310,6 +325,7 @@ export const commandContract = contractOf(paths.commands, () => ({
 }))
 
 export type CommandRequest = Infer<typeof request>
+export type CommandLink = Infer<typeof commandLink>
 export type CommandItem = Infer<typeof command>
 export type DeviceCommand = Infer<typeof deviceCommand>
 export type SentCommand = Infer<typeof sent>

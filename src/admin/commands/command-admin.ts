@@ -2,6 +2,7 @@ import type { CommandItem, DeviceCommand, RecipientItem, RecipientFilter } from 
 import type { ListPage, PageRequest } from '../api/pages.ts'
 import type { Command, Progress, Recipient } from '../../fleet/commands/command.ts'
 import type { Commands } from '../../fleet/commands/commands.ts'
+import { linksOf } from '../../fleet/commands/older-formats/headers.ts'
 import { isRemaining, shownResultOf, statusOf } from '../../fleet/commands/outcomes.ts'
 import type { Device, DeviceName } from '../../fleet/devices/device.ts'
 import type { Devices } from '../../fleet/devices/devices.ts'
@@ -14,8 +15,9 @@ import { PageSelection } from '../page-selection.ts'
 import { mergePages, pageSteps, shortKey, showPage } from '../pages.ts'
 import type { AdminServices } from '../services.ts'
 import { withOtherIds } from './doubts.ts'
-import { commandItem, payloadFields, recipientItem } from './items.ts'
+import { commandItem, commandLink, payloadFields, recipientItem } from './items.ts'
 import { commandBy, searchTest } from './names.ts'
+import { Retries } from './related.ts'
 import { stagesOf } from './stages.ts'
 import { holdText, holdWarnings, pauseWarnings } from './warnings.ts'
 
@@ -85,7 +87,8 @@ export class CommandAdmin {
   async showWithOtherIds(command: Command): Promise<CommandItem> {
     const { commands, clock } = this.#services
     const stages = await inSlices(stagesOf(commands, command), clock)
-    const shown = { ...(await this.#showWithWarnings(command)), ...(stages && { stages }) }
+    const related = await inSlices(this.#related(command), clock)
+    const shown = { ...(await this.#showWithWarnings(command)), ...related, ...(stages && { stages }) }
     if (shown.reasons.offline === undefined) return shown
     const offline = new Map<string, string>()
     const note = (name: DeviceName, { reason }: Progress): void => {
@@ -98,6 +101,16 @@ export class CommandAdmin {
     }
     await this.#scans.read({ names: [...offline.values()], visit })
     return { ...shown, incomplete }
+  }
+
+  *#related(command: Command): Steps<Pick<CommandItem, 'continues' | 'retries' | 'afterRetries'>> {
+    const { commands } = this.#services
+    const originals = [...new Set(Object.values(linksOf(command)))].flatMap((id) => (id && commands.get(id)) || [])
+    const continues = originals.length > 0 ? { continues: originals.map(commandLink) } : {}
+    const retries = yield* Retries.of(commands, command)
+    if (retries.commands.length === 0) return continues
+    const afterRetries = yield* retries.statuses(commands, command)
+    return { ...continues, retries: retries.commands.map(commandLink), afterRetries }
   }
 
   /** Sorted by the id of the device. */
@@ -200,7 +213,12 @@ export class CommandAdmin {
       if (selection.isOverfull) yield* selection.trim()
       yield
     }
-    const page = showPage(yield* selection.page(), (recipient) => this.#recipientItem(command, recipient))
-    return mergePages([page], request.limit) as ListPage<RecipientItem>
+    const retries = yield* Retries.of(commands, command)
+    const page = showPage(yield* selection.page(), (recipient) => {
+      const retry = retries.of(recipient.name, recipient.progress)
+      const item = this.#recipientItem(command, recipient)
+      return retry ? { ...item, retry: { ...commandLink(retry.command), status: retry.status } } : item
+    })
+    return mergePages([page], request.limit, request.natural) as ListPage<RecipientItem>
   }
 }

@@ -1,5 +1,5 @@
 import { isUtf8 } from 'node:buffer'
-import type { CommandItem, RecipientItem } from '../api/commands.ts'
+import type { CommandItem, CommandLink, RecipientItem } from '../api/commands.ts'
 import type { Command, CommandAnswer, Progress } from '../../fleet/commands/command.ts'
 import type { Commands } from '../../fleet/commands/commands.ts'
 import { causeOf, shownResultOf, statusOf } from '../../fleet/commands/outcomes.ts'
@@ -13,6 +13,10 @@ import { timeText } from '../../base/platform/host.ts'
 export function payloadFields(bytes: Uint8Array): { payload: string; encoding: 'utf8' | 'base64' } {
   const encoding = isUtf8(bytes) ? 'utf8' : 'base64'
   return { payload: Buffer.from(bytes).toString(encoding), encoding }
+}
+
+export function commandLink({ id, name }: Command): CommandLink {
+  return { id, ...(name !== undefined && { name }) }
 }
 
 /** Without the payload. */

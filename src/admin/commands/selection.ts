@@ -249,9 +249,11 @@ function listText<Item>(items: readonly Item[], textOf: (item: Item) => string):
   return items.length > maxListed ? `${listed} and ${items.length - maxListed} more` : listed
 }
 
-/** The selection for people, such as `group=pumps, firmware=1.2`. */
-export function selectionText({ devices, all: _, where, ...others }: Selection): string {
+/** The selection for people, such as `group=pumps, firmware=1.2`. @param continued describes `failedIn` and `remainingIn` */
+export function selectionText(to: Selection, continued = ''): string {
+  const { devices, all: _, failedIn: __, remainingIn: ___, where, ...others } = to
   const parts = [
+    continued,
     devices && listText(devices, (given) => (typeof given === 'string' ? given : given.id)),
     ...Object.entries(others).map(([name, value]) => value !== undefined && `${name}=${value}`),
     where,

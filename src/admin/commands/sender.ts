@@ -165,7 +165,8 @@ export class CommandSender {
     }
     const doubts = await selectDevices(this.#parts, request.to, add, continuation)
     const warnings = [...forbidden.warnings, ...continuation.warnings, ...drafted.warnings]
-    return { draft: { ...draft, ...doubts, ...continuation.links }, recipients, continuation, warnings }
+    const selection = selectionText(request.to, continuation.description)
+    return { draft: { ...draft, selection, ...doubts, ...continuation.links }, recipients, continuation, warnings }
   }
 
   async #create(drafted: Drafted): Promise<Acceptance> {

@@ -13,17 +13,21 @@ const listedStages = 25
 const kinds = recipientStatuses.length
 
 /**
- * The past, current and planned stages of a rollout. Devices are assigned by the time of their latest outcome, so a late answer moves
- * its device to a later stage.
+ * The past, current and planned stages of a rollout. A stage begins when all devices of the previous one have a result or have run out
+ * of time, so devices are assigned in the order of these times.
  */
-export function* stagesOf(commands: Pick<Commands, 'visit'>, command: Command): Steps<CommandItem['stages']> {
+export function* stagesOf(
+  commands: Pick<Commands, 'visit' | 'settledMs'>,
+  command: Command,
+): Steps<CommandItem['stages']> {
   if (!isBounded(command)) return undefined
   // Each number holds a time and a status, because a typed array sorts fast enough for a large fleet.
   const [started, others]: [number[], number[]] = [[], []]
-  yield* commands.visit(command, (_, progress) => {
+  yield* commands.visit(command, (_, progress, index) => {
     const status = statusOf(progress)
     const list = status === 'waiting' || status === 'not-sent' ? others : started
-    list.push(Math.floor(progress.atMs) * kinds + recipientStatuses.indexOf(status))
+    const atMs = (progress.state === 'answered' ? commands.settledMs({ command, index }) : undefined) ?? progress.atMs
+    list.push(Math.floor(atMs) * kinds + recipientStatuses.indexOf(status))
   })
   const ordered = Float64Array.from(started).sort()
   const ends = [0]

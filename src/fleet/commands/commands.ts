@@ -26,6 +26,7 @@ import {
   deriveProgress,
   isLate,
   isReserved,
+  isUnanswered,
   marksOf,
   noWitness,
   outcomeOf,
@@ -311,6 +312,12 @@ export class Commands {
     }
   }
 
+  /** When an answered recipient stopped holding back its stage: at its answer, or earlier if it had run out of time. */
+  settledMs(recipient: Recipient): number | undefined {
+    const [chunk, offset] = this.#placeOf(recipient)
+    return chunk && this.#writer.answerMsAt(chunk, offset)
+  }
+
   /** Before the state `answered`, the latest progress report. */
   answerOf(recipient: Recipient): CommandAnswer | undefined {
     const [chunk, offset] = this.#placeOf(recipient)
@@ -452,7 +459,9 @@ export class Commands {
     if (chunk === undefined || stateOf(chunk.outcomeAt(offset)) === 'answered') return
     const maxBytes = store.full ? unwrittenAnswerBytes : commandLimits.answerBytes
     chunk.answers ??= new Map()
-    chunk.answers.set(offset, encodeAnswer(payload, maxBytes, clock.wall()))
+    const before = chunk.outcomeAt(offset)
+    const isLate = isUnanswered(before) || chunk.owner.overdue?.has(recipient.index)
+    chunk.answers.set(offset, encodeAnswer(payload, maxBytes, isLate ? timeOf(before) : clock.wall()))
     this.advance(recipient, 'answered', reason)
   }
 

@@ -13,7 +13,7 @@ import {
   stateOf,
   timeOf,
 } from './outcomes.ts'
-import { decodeAnswer, encodeReport, isReport, rowKey, rowKinds } from './rows.ts'
+import { decodeAnswer, encodeReport, isReport, rowKey, rowKinds, timeOfAnswer } from './rows.ts'
 import { commandLimits, type RecipientReason } from './states.ts'
 import type { Chunk, StoredCommand } from './stored-command.ts'
 
@@ -103,11 +103,21 @@ export class OutcomeWriter {
 
   answerAt(chunk: Chunk, offset: number): CommandAnswer | undefined {
     const isAnswered = stateOf(chunk.outcomeAt(offset)) === 'answered'
-    const rows = [this.#catalog.rows.get(answerKey(chunk, offset)), chunk.answers?.get(offset)]
-    const [row] = rows.filter((one) => one !== undefined && isReport(one) !== isAnswered).sort()
+    const row = this.#answerRow(chunk, offset, isAnswered)
     // Another node can send the state, and be cut off before it sends the answer. That answer must not show as cut.
     const isMissing = row === undefined && (!isAnswered || this.#hasRoomFor(2 * commandLimits.answerBytes))
     return isMissing ? undefined : decodeAnswer(row)
+  }
+
+  /** The time in the row of an answer. Undefined: it has no row. */
+  answerMsAt(chunk: Chunk, offset: number): number | undefined {
+    const row = this.#answerRow(chunk, offset, true)
+    return row === undefined ? undefined : timeOfAnswer(row)
+  }
+
+  #answerRow(chunk: Chunk, offset: number, isAnswered: boolean): string | undefined {
+    const rows = [this.#catalog.rows.get(answerKey(chunk, offset)), chunk.answers?.get(offset)]
+    return rows.filter((one) => one !== undefined && isReport(one) !== isAnswered).sort()[0]
   }
 
   /** Begins the next batch. On a full store, outcomes stay in memory. */

@@ -209,9 +209,14 @@ export function decodeHeader(id: string, row: string): Header | undefined {
   })
 }
 
+/** @param atMs for a late answer, the time of the outcome that it replaces, which keeps the device in its stage */
 export function encodeAnswer(payload: Uint8Array, maxBytes: number, atMs: number): string {
   const kept = Buffer.from(payload.subarray(0, maxBytes))
   return [timeText(atMs), Number(payload.length > maxBytes), kept.toString('base64')].join('')
+}
+
+export function timeOfAnswer(row: string): number {
+  return parseInt(row.slice(0, timeChars), 36)
 }
 
 /** Its time counts down, so a later report wins over it, and so does any answer. */

@@ -10,7 +10,7 @@ import { type Values, valuesOf } from './form.tsx'
 import { toast, Toasts } from './toast.tsx'
 
 /** The children are fields of the dialog. */
-interface ActionProps extends Parent {
+export interface ActionProps extends Parent {
   readonly label: string
   readonly question: string
   readonly scope?: Scope
@@ -24,9 +24,22 @@ interface ActionProps extends Parent {
   readonly preview?: (values: Values) => Promise<ComponentChildren>
   /** The action can be confirmed only while the preview of its present input is shown. */
   readonly needsPreview?: boolean
+  /** The preview follows the input, so the dialog has no button for it. */
+  readonly previewsLive?: boolean
   /** @returns what was done: a text for a toast, or an element that stays in the dialog */
   readonly run: (values: Values) => Promise<string | VNode>
 }
+
+/** Thrown by `run` if the action was not carried out because its preview is out of date. */
+export class OutdatedPreview extends Error {
+  constructor(readonly preview: VNode) {
+    super(
+      'Nothing was changed, because the state has changed since the preview. Check the new preview, and confirm again.',
+    )
+  }
+}
+
+const typingPauseMs = 400
 
 const Confirm = createContext<((action: ActionProps) => void) | undefined>(undefined)
 
@@ -82,7 +95,7 @@ interface Progress {
 
 /** Stays open until the action has succeeded, so that the input can be corrected. */
 function Dialog({ action, onClose }: { action: ActionProps; onClose: () => void }): VNode {
-  const { label, question, submit = label, needsPreview, children } = action
+  const { label, question, submit = label, needsPreview, previewsLive, children } = action
   const dialog = useRef<HTMLDialogElement>(null)
   const form = useRef<HTMLFormElement>(null)
   const [{ isBusy, error, preview, result }, setProgress] = useState<Progress>({})
@@ -100,8 +113,10 @@ function Dialog({ action, onClose }: { action: ActionProps; onClose: () => void 
     if (turn === latest.current) setProgress(shown)
   }
   const forgetPreview = (): void => {
-    latest.current++
+    const turn = ++latest.current
     if (preview) setProgress({ isBusy })
+    if (previewsLive)
+      setTimeout(() => turn === latest.current && form.current?.checkValidity() && void showPreview(), typingPauseMs)
   }
   const confirm = async (event: SubmitEvent): Promise<void> => {
     event.preventDefault()
@@ -117,7 +132,8 @@ function Dialog({ action, onClose }: { action: ActionProps; onClose: () => void 
       } else if (dialog.current?.open) setProgress({ result: outcome })
       else toast(`${label} succeeded. The result is not shown because the dialog was closed.`, 'warn')
     } catch (fault) {
-      const kept = needsPreview && turn === latest.current ? preview : undefined
+      const current = fault instanceof OutdatedPreview ? fault.preview : preview
+      const kept = needsPreview && turn === latest.current ? current : undefined
       if (dialog.current?.open) setProgress({ error: (fault as Error).message, preview: kept })
       else toast((fault as Error).message, 'bad')
     }
@@ -139,7 +155,7 @@ function Dialog({ action, onClose }: { action: ActionProps; onClose: () => void 
           <Problem text={error} />
         </div>
         <div class="buttons">
-          {!result && action.preview && children && (
+          {!result && action.preview && children && !previewsLive && (
             <button
               type={awaitsPreview ? 'submit' : 'button'}
               disabled={isBusy}

@@ -1,5 +1,5 @@
 import type { ComponentChildren, VNode } from 'preact'
-import { useState } from 'preact/hooks'
+import { useEffect, useState } from 'preact/hooks'
 import type { ApiRoute } from '../../api/index.ts'
 import type { SearchReport } from '../../api/pages.ts'
 import { number, plural, visible } from '../format.ts'
@@ -126,12 +126,17 @@ export function PagedTable<Input extends object, Row>({ route, query, pace, ...t
   const start = route.method === 'POST' ? { from: cursor } : { cursor }
   const page = useAnswer(route, { ...query!, ...table.order, limit, ...start }, pace)
   const { next, total, isPartial, search } = page.data ?? {}
+  // Consumers or deletions can empty a later page, although the list has items.
+  const isPastEnd = cursor !== undefined && page.data?.items.length === 0 && next === undefined && !search
+  useEffect(() => {
+    if (isPastEnd) setPosition({ list, cursors: [] })
+  }, [page.data])
   return (
     <>
       {search && <Untested {...search} />}
       <Loaded from={page}>
         {({ items }) =>
-          isPartial && items.length === 0 && next !== undefined ? (
+          isPastEnd ? null : isPartial && items.length === 0 && next !== undefined ? (
             <Empty>No matches so far. Choose Next to continue the search.</Empty>
           ) : (
             <Table {...table} rows={items} />

@@ -61,11 +61,11 @@ export function sendCommand(io: Io): Command {
   filterFlags(command)
     .option(
       '--failed-in <id>',
-      'only devices for which this command failed or was not sent, unless a retry has succeeded or is in progress',
+      'only devices on which this command failed, unless a retry has succeeded or is in progress',
     )
     .option(
       '--remaining-in <id>',
-      'only the devices that neither this command nor a continuation has reached or will reach',
+      'only the devices that neither this command nor a continuation has reached or will reach; with --failed-in, both sets',
     )
     .option('--all', 'all devices')
     .optionsGroup('Command:')

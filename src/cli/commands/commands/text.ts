@@ -54,6 +54,7 @@ export function recipientColumns(isForScreen: boolean): readonly Column<Recipien
     shortened('ANSWER', ({ answer }) => answer && payloadText(answer)),
     ...(isForScreen ? [] : [status]),
     shortened('PROGRESS', ({ progress }) => progress && payloadText(progress)),
+    shortened('RETRY', ({ retry }) => retry && `${wordsOf(retry.status)} in ${retry.name ?? retry.id}`),
   ]
 }
 
@@ -90,6 +91,8 @@ export function detailRows(command: CommandItem, isForScreen: boolean): readonly
     ['name', command.name],
     ['state', stateOf(command)],
     ['status', statusText(command)],
+    ['after retries', command.afterRetries && countsText(command.afterRetries)],
+    ['retried by', command.retries?.map(({ id, name }) => name ?? id).join(', ')],
     ['to', command.selection],
     ...command.incomplete.map((sentence) => ['incomplete', sentence] as const),
     ['topic', command.topic],
