@@ -15,6 +15,9 @@ import { exchangeRoutes } from '../../src/admin/routes/exchanges.ts'
 import { kafkaTransactionRoutes } from '../../src/admin/routes/kafka-transactions.ts'
 import { sessionRoutes } from '../../src/admin/routes/sessions.ts'
 import { streamRoutes } from '../../src/admin/routes/streams.ts'
+import { tokenRoutes } from '../../src/admin/routes/tokens.ts'
+import { StoredTokens } from '../../src/admin/callers/stored-tokens.ts'
+import type { People } from '../../src/admin/callers/people.ts'
 import { adminServices } from '../../src/admin/services.ts'
 import { SessionAdmin } from '../../src/admin/sessions/sessions.ts'
 import type { OverviewParts } from '../../src/admin/status.ts'
@@ -65,6 +68,11 @@ export class SimOperator {
     return (this.#starts.mock.contexts as FleetBroker[]).findLast(({ destinations }) => destinations.self === node)!
   }
 
+  tokensOf(node: string): StoredTokens {
+    const { collections, store, host } = this.brokerOf(node).parts
+    return new StoredTokens(collections, store, host)
+  }
+
   #adminOf(node: string): NodeAdmin {
     const broker = this.brokerOf(node)
     const admin = this.#admins.get(broker) ?? this.#createAdmin(broker, node)
@@ -81,6 +89,11 @@ export class SimOperator {
       sessions: broker.sessions,
       left() {},
     })
+    const ways = {
+      tokens: this.tokensOf(self),
+      people: { groups: new Map() } as unknown as People,
+      isReported: () => false,
+    }
     const routes = [
       ...messageRoutes(
         { broker, control, version: 'test', outputs, alarms: { read: () => [] } },
@@ -93,6 +106,7 @@ export class SimOperator {
       ...sessionRoutes(new SessionAdmin(services, self), services, control),
       ...exchangeRoutes(broker),
       ...banRoutes(broker, self),
+      ...tokenRoutes(services, { ways, isTokenFile: () => false }),
       ...deviceRoutes(services, new DeviceScans(services.devices, services.clock), () => noUsers),
       ...deadLetterRoutes(services, self),
       ...delayedRoutes(services, self),

@@ -1,0 +1,127 @@
+import { expect, test } from 'vitest'
+import * as contracts from '../../../src/admin/api/contracts.ts'
+import type { RouteAddress } from '../../../src/admin/api/paths.ts'
+import type { RouteSpec } from '../../../src/admin/api/route.ts'
+import { storedScopes } from '../../../src/admin/api/scopes.ts'
+import { checkEnrolment } from '../../../src/admin/access/enrolment.ts'
+import type { Authenticator } from '../../../src/clients/access/identity.ts'
+import { logIn } from '../dashboard/kit.ts'
+import { groups } from '../people/kit.ts'
+import { bearer, tokenFiles, tokenNode } from './kit.ts'
+
+const tenants = { north: {}, south: {} }
+const needed = { enrol: { groups: ['meters'] }, publish: { filters: ['#'] } } as Record<string, object>
+
+test('enrol and publish open one route each, and only an unlimited admin manages tokens', async () => {
+  const { node, url, add } = await tokenNode()
+  const routes = Object.values(contracts).flatMap((contract) => Object.values<RouteAddress & RouteSpec>(contract))
+  const openTo = async (token: string): Promise<string[]> => {
+    const headers: Record<string, string> = { ...bearer(token), host: new URL(url).host }
+    const open: string[] = []
+    for (const { method, path } of routes.filter(({ scope }) => scope !== 'public')) {
+      const target = path.replace(/:\w+/g, 'x')
+      const opened = await node.api.open({ method, target, remote: '127.0.0.1:1', header: (name) => headers[name] })
+      // A body that is no JSON stops an allowed request before its handler.
+      if ((await opened.answer(Buffer.from('x'))).status !== 403) open.push(`${method} ${path}`)
+    }
+    return open
+  }
+  const ofScope: Record<string, string[]> = {}
+  for (const scope of storedScopes) ofScope[scope] = await openTo(await add({ name: scope, scope, ...needed[scope] }))
+  expect(ofScope).toMatchObject({ enrol: ['POST /v1/users'], publish: ['POST /v1/messages'] })
+  const scopesOf = (route: string) => storedScopes.filter((scope) => ofScope[scope]!.includes(route))
+  expect(scopesOf('POST /v1/users')).toEqual(['admin', 'enrol'])
+  expect(scopesOf('POST /v1/messages')).toEqual(['operate', 'admin', 'publish'])
+  for (const route of ['GET /v1/tokens', 'POST /v1/tokens', 'POST /v1/tokens/delete'])
+    expect(scopesOf(route), route).toEqual(['admin'])
+  const limited = await openTo(await add({ name: 'limited', scope: 'operate', group: 'meters' }))
+  expect(limited.filter((route) => /tokens|users|messages/.test(route))).toEqual([])
+  const token = await add({ name: 'station', scope: 'enrol', groups: ['meters'] })
+  expect((await logIn(url, { token })).status).toBe(403)
+})
+
+test('an enrol token creates new users in its groups and tenant, and replaces none', async () => {
+  const { node, add, post, reload } = await tokenNode(tokenFiles(), { tenants })
+  const plain = await add({ name: 'plain', scope: 'enrol', groups: ['meters', 'pumps'] })
+  const north = await add({ name: 'north', scope: 'enrol', groups: ['meters'], tenant: 'north' })
+  const users = () => Object.fromEntries(node.stored.users.entries())
+  for (const [token, body] of [
+    [plain, { name: 'both' }],
+    [plain, { name: 'pump', groups: ['pumps'], certificate: true }],
+    [north, { name: 'meter' }],
+  ] as const)
+    expect(await post(token, '/v1/users', body)).toMatchObject({ status: 200 })
+  const created = users()
+  expect(created).toMatchObject({
+    both: { groups: ['meters', 'pumps'] },
+    pump: { groups: ['pumps'] },
+    meter: { groups: ['meters'], tenant: 'north' },
+  })
+
+  for (const [token, fields, status] of [
+    [plain, { name: 'both' }, 409],
+    [plain, { name: 'meter' }, 409],
+    [plain, { name: 'ann' }, 409],
+    [plain, { groups: [] }, 403],
+    [plain, { groups: ['meters', 'admins'] }, 403],
+    [plain, { tenant: 'north' }, 403],
+    [north, { tenant: 'south' }, 403],
+  ] as const)
+    expect(await post(token, '/v1/users', { name: 'new', ...fields }), JSON.stringify(fields)).toMatchObject({ status })
+  expect(await post(plain, '/v1/users?node=alone', { name: 'new' })).toMatchObject({ status: 403 })
+  await reload({ groups: { ...groups, pumps: 'read' } })
+  expect(await post(plain, '/v1/users', { name: 'new' })).toMatchObject({ status: 403 })
+  expect(users()).toEqual(created)
+})
+
+test.each([
+  ['no method', undefined, [], 'accepted'],
+  ['a database', () => Promise.resolve({}), [], 409],
+  ['a database that is down', () => Promise.reject(new Error('down')), [], 503],
+  ['a session of a certificate', undefined, ['/v1/sessions'], 409],
+  ['a device of a certificate', undefined, ['/v1/devices'], 409],
+])('enrolling a name that %s knows', async (_, lookUp, listedBy: string[], expected) => {
+  const directories = () => (lookUp ? [{ lookUp } as unknown as Authenticator] : [])
+  const checked = checkEnrolment(
+    { people: { groups: new Map() }, directories },
+    {
+      devices: { accountOf: () => '' },
+      access: { methods: [], nameProofs: ['certificate'] },
+      call: ({ path }) => Promise.resolve({ items: listedBy.includes(path) ? [{}] : [] } as never),
+    },
+    { name: 'meter', groups: ['meters'] },
+  )
+  expect(await checked.then(() => 'accepted').catch(({ status }: { status: number }) => status)).toBe(expected)
+})
+
+test('a publish token reaches only its filters and tenant, and learns of no subscriber', async () => {
+  const { node, add, post, owner } = await tokenNode(tokenFiles(), { tenants })
+  const plain = await add({ name: 'plain', scope: 'publish', filters: ['prices/+', '$delayed/+/later'] })
+  const all = await add({ name: 'all', scope: 'publish', filters: ['#'] })
+  const north = await add({ name: 'north', scope: 'publish', filters: ['#'], tenant: 'north' })
+  const publish = (token: string, ...messages: object[]) =>
+    post(token, '/v1/messages', { messages: messages.map((one) => ({ payload: 'x', ...one })), skipInvalid: true })
+  const retained = (topic: string) => node.broker.parts.retained.get(topic) !== undefined
+
+  for (const [token, message] of [
+    [plain, { topic: 'prices/a/b' }],
+    [plain, { topic: 'prices' }],
+    [plain, { topic: '$delayed/1/other' }],
+    [all, { topic: '$delayed/1/prices/a' }],
+    [all, { topic: '$tenant/north/a' }],
+    [all, { topic: 'a', tenant: 'north' }],
+    [north, { topic: 'a', tenant: 'south' }],
+  ] as const)
+    expect(await publish(token, { topic: 'prices/first', retain: true }, message)).toMatchObject({
+      status: 403,
+      detail: expect.stringMatching(/^messages\.1\./) as string,
+    })
+  expect(['prices/first', '$tenant/north/prices/first'].filter(retained)).toEqual([])
+
+  const answer = await publish(plain, { topic: 'prices/a' }, { topic: '$delayed/60/later' }, { topic: 7 })
+  expect(answer).toMatchObject({ status: 200, accepted: 2, refused: [{ index: 2 }] })
+  expect(answer).not.toHaveProperty('noRecipient')
+  expect(await publish(owner, { topic: 'prices/a' })).toMatchObject({ noRecipient: [0] })
+  await publish(north, { topic: 'a', retain: true })
+  expect(['a', '$tenant/north/a'].filter(retained)).toEqual(['$tenant/north/a'])
+})
