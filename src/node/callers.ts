@@ -5,8 +5,7 @@ import { People } from '../admin/callers/people.ts'
 import { StoredTokens } from '../admin/callers/stored-tokens.ts'
 import { openTokens } from '../admin/callers/tokens.ts'
 import { DashboardLogIns } from '../admin/dashboard/log-ins.ts'
-import { reportedFault } from '../admin/api/device-limit.ts'
-import type { Scope } from '../admin/api/scopes.ts'
+import { type GroupAccess, reportedFault } from '../admin/api/device-limit.ts'
 import type { NodeAssembly } from './assembly.ts'
 import type { Config } from './config/config.ts'
 import { firstUserGroup } from './config/first-user.ts'
@@ -84,11 +83,12 @@ export class NodeCallers {
   }
 
   /** The first user's group has full access only while the configured first user is a member. */
-  #groupsOf({ people }: Config): ReadonlyMap<string, Scope> {
+  #groupsOf({ people }: Config): ReadonlyMap<string, GroupAccess> {
     const { firstUser } = this.#config
     const stored = firstUser && this.#parts.collections.of<StoredUser>('stored-users').get(firstUser.name)
     const groups = new Map(people?.groups)
-    if (stored?.groups?.includes(firstUserGroup) && !groups.has(firstUserGroup)) groups.set(firstUserGroup, 'admin')
+    if (stored?.groups?.includes(firstUserGroup) && !groups.has(firstUserGroup))
+      groups.set(firstUserGroup, { scope: 'admin' })
     return groups
   }
 }

@@ -7,7 +7,7 @@ import {
   recipientStates,
   recipientStatuses,
 } from '../../fleet/commands/states.ts'
-import { deviceSearch, oneDevice } from './devices.ts'
+import { deviceSearch, oneDevice, onlyOwnDevice } from './devices.ts'
 import { duration, int, wholeNumber } from './fields.ts'
 import { naturalQuery, pageQuery, pageSchema } from './pages.ts'
 import { paths } from './paths.ts'
@@ -184,6 +184,12 @@ const command = z.object({
   resumable: z
     .boolean()
     .describe('The command is paused, has stopped itself, or is held back by unknown outcomes, and can be resumed.'),
+  readOnly: z
+    .literal(true)
+    .optional()
+    .describe(
+      'Only for a limited caller: the command has another sender, and shows only the recipients within the limit.',
+    ),
   stages: z
     .array(z.object({ size: counted, statuses: z.record(status, counted) }))
     .optional()
@@ -258,11 +264,15 @@ const search = z
 
 const parameters = z.object({ id: z.string().describe('The ID or name of the command.') })
 const bodyBytes = 4 * 1024 * 1024
+const toOwnDevices = 'Selects only among its devices.'
+const ownRecipients = 'Shows only the commands for its devices, without other recipients.'
+const ownCommand = 'Only for a command that was sent with the same limit.'
 
 export const commandContract = contractOf(paths.commands, () => ({
   send: {
     summary: 'Sends a command to devices, and queues it for those that are offline',
     scope: 'command',
+    limited: toOwnDevices,
     slow: true,
     bodyBytes,
     body: request,
@@ -271,6 +281,7 @@ export const commandContract = contractOf(paths.commands, () => ({
   preview: {
     summary: 'Validates a command and counts its recipients, without sending it',
     scope: 'command',
+    limited: toOwnDevices,
     onlyReads: true,
     slow: true,
     bodyBytes,
@@ -280,18 +291,21 @@ export const commandContract = contractOf(paths.commands, () => ({
   list: {
     summary: 'Lists commands, newest first',
     scope: 'read',
+    limited: ownRecipients,
     query: pageQuery.extend({ search }),
     answer: pageSchema(command),
   },
   show: {
     summary: 'Returns a command with its recipient counts by status',
     scope: 'read',
+    limited: ownRecipients,
     parameters,
     answer: command,
   },
   devices: {
     summary: "Lists a command's recipients by device ID",
     scope: 'read',
+    limited: ownRecipients,
     parameters,
     query: pageQuery.extend(recipientFilter).extend(naturalQuery),
     answer: pageSchema(recipient),
@@ -299,6 +313,7 @@ export const commandContract = contractOf(paths.commands, () => ({
   ofDevice: {
     summary: "Lists a device's commands: open ones first, then the others, each newest first",
     scope: 'read',
+    limited: onlyOwnDevice,
     parameters: oneDevice.parameters,
     query: pageQuery.extend(oneDevice.query.shape),
     answer: pageSchema(deviceCommand),
@@ -306,12 +321,14 @@ export const commandContract = contractOf(paths.commands, () => ({
   cancel: {
     summary: 'Cancels a command permanently; also clears the alarm if the command has stopped itself',
     scope: 'command',
+    limited: ownCommand,
     parameters,
     answer: command,
   },
   pause: {
     summary: 'Pauses a command, so that it is sent to no more devices until it is resumed',
     scope: 'command',
+    limited: ownCommand,
     slow: true,
     parameters,
     answer: command,
@@ -319,6 +336,7 @@ export const commandContract = contractOf(paths.commands, () => ({
   resume: {
     summary: 'Resumes a command that is paused or has stopped itself',
     scope: 'command',
+    limited: ownCommand,
     parameters,
     answer: command,
   },

@@ -1,5 +1,6 @@
 import { z } from 'zod'
 import { successor } from './cluster.ts'
+import { deviceLimit } from './device-limit.ts'
 import { int } from './fields.ts'
 import { paths } from './paths.ts'
 import { contractOf, type OfNodes } from './route.ts'
@@ -8,6 +9,7 @@ import { nodeOverview } from './status.ts'
 
 export const logIn = z.object({
   scope: z.enum(tokenScopes),
+  limit: deviceLimit.optional().describe('The devices to which the caller is limited.'),
   user: z.string().optional().describe('Absent for a token.'),
   expiresAt: z.iso.datetime().optional().describe('Only for a cookie.'),
   node: z.string(),
@@ -42,16 +44,19 @@ export const logInContract = contractOf(paths.logIn, () => ({
   show: {
     ...own,
     summary: "Returns the caller's scope and user, and the WebSocket listeners",
+    limited: 'Also returns the limit.',
     answer: logIn,
   },
   delete: {
     ...own,
     summary: 'Logs the browser out, and closes its event streams',
+    limited: 'Affects only the caller.',
     answer: z.object({}),
   },
   code: {
     ...own,
     summary: "Creates a single-use login code, valid for 10 minutes, with the token's scope",
+    limited: 'The login has the same limit.',
     answer: z.object({
       code: z.string(),
       expiresAt: z.iso.datetime(),

@@ -72,6 +72,10 @@ const change = z.object({
   selection: acceptance.shape.selection,
   forDevice: z.boolean().describe('It names one device, and so beats every selection.'),
   values: z.record(z.string(), z.string()).describe('Without those that were removed or set again.'),
+  readOnly: z
+    .literal(true)
+    .optional()
+    .describe('Only for a limited caller: someone else has made the change, so its selection and stages are hidden.'),
   stages: stages.optional().describe('Only until a staged change has reached all devices that are not silent.'),
   counts: desiredCounts.describe('The devices for which it decides a value.'),
   reasons: z.partialRecord(desiredReason, counted).describe('Why the others are not in sync.'),
@@ -88,23 +92,34 @@ const settings = z.object({
 })
 
 const oneChange = { parameters: z.object({ id: z.string() }) }
+const forOwnDevices = 'Shows only the changes for its devices, and counts only those.'
+const ownChange = 'Only for a change that was made with the same limit.'
 
 export const desiredContract = contractOf(paths.desired, () => ({
   list: {
     summary: 'Lists the desired values by change, the latest first, with how far each has converged',
     scope: 'read',
+    limited: forOwnDevices,
     query: pageQuery,
     answer: pageSchema(change).extend(settings.shape),
   },
   settings: {
     summary: 'Shows which attributes can be set and whether sending is paused, without counting devices',
     scope: 'read',
+    limited: 'The response says nothing about devices.',
     answer: settings,
   },
-  show: { ...oneChange, summary: 'One change of desired values', scope: 'read', answer: change },
+  show: {
+    ...oneChange,
+    summary: 'One change of desired values',
+    scope: 'read',
+    limited: forOwnDevices,
+    answer: change,
+  },
   set: {
     summary: 'Sets desired values for one device or a selection, and responds when they are durable',
     scope: 'command',
+    limited: 'The values apply to a device only while it is within the limit.',
     slow: true,
     body: request,
     answer: acceptance,
@@ -113,11 +128,13 @@ export const desiredContract = contractOf(paths.desired, () => ({
     ...oneChange,
     summary: 'Removes a change, so that earlier values apply again',
     scope: 'command',
+    limited: ownChange,
     answer: removal,
   },
   unset: {
     summary: 'Removes the desired values that were set for exactly this device or selection',
     scope: 'command',
+    limited: ownChange,
     body: z.strictObject({
       to: selection,
       attributes: z.array(z.string()).min(1, 'is empty').optional().describe('Default: all.'),
@@ -134,6 +151,7 @@ export const desiredContract = contractOf(paths.desired, () => ({
     ...oneChange,
     summary: 'Continues a staged change with a new first stage. The devices in progress count as failed',
     scope: 'command',
+    limited: ownChange,
     answer: z.object({ warnings }),
   },
 }))

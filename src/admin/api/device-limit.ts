@@ -1,6 +1,7 @@
 import { z } from 'zod'
 import { conditionTexts, parseCondition } from './attribute-conditions.ts'
 import type { Infer } from './route.ts'
+import type { Scope } from './scopes.ts'
 
 const maxChars = 1000
 const maxConditions = 8
@@ -26,6 +27,12 @@ export const deviceLimitFields = {
 
 /** The devices to which a token or a login is limited. They meet all conditions. */
 export type DeviceLimit = Infer<typeof deviceLimitFields>
+
+/** An entry of `admin.groups`. */
+export interface GroupAccess {
+  readonly scope: Scope
+  readonly limit?: DeviceLimit | undefined
+}
 
 export const deviceLimit = z
   .strictObject(deviceLimitFields)

@@ -228,6 +228,8 @@ export const oneDevice = {
   answer: device,
 }
 
+export const onlyOwnDevice = 'Finds only its devices.'
+
 const revocationRequest = z.strictObject({
   reason: z.string().max(500, 'exceeds 500 characters').optional().describe('Shown in the ban list.'),
   fingerprint: parsedText('must be the SHA-256 fingerprint of a certificate', parseFingerprint)
@@ -246,6 +248,7 @@ export const deviceContract = contractOf(paths.devices, () => ({
   list: {
     summary: 'Lists the devices in the device registry, with their states',
     scope: 'read',
+    limited: 'Lists only its devices.',
     query: pageQuery.extend({
       ...filterFields,
       sort: z.enum(deviceOrders).default('id'),
@@ -257,6 +260,7 @@ export const deviceContract = contractOf(paths.devices, () => ({
   summary: {
     summary: 'Counts the devices in each state',
     scope: 'read',
+    limited: 'Counts only its devices.',
     query: z.object({
       ...filterFields,
       by: z
@@ -267,11 +271,12 @@ export const deviceContract = contractOf(paths.devices, () => ({
     }),
     answer: summary,
   },
-  show: { ...oneDevice, summary: 'One device', scope: 'read' },
+  show: { ...oneDevice, summary: 'One device', scope: 'read', limited: onlyOwnDevice },
   set: {
     ...oneDevice,
     summary: "Sets a device's attributes, leaving the others unchanged",
     scope: 'operate',
+    limited: `${onlyOwnDevice} Cannot change an attribute of its limit.`,
     body: z.strictObject({ attributes: attributeValues }),
   },
   delete: {

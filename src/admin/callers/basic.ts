@@ -47,7 +47,7 @@ export class BasicLogIns {
     const known = this.#recent.get(pair)
     if (known?.secret === secret && clock.now() < known.untilMs) {
       const grant = await known.grant
-      if (await this.#people.isCurrent(grant.person!, grant.scope)) return grant
+      if (await this.#people.isCurrent(grant.person!, grant)) return grant
       // Simultaneous requests share the next attempt too.
       this.#forget(pair, known)
       return this.logIn(encoded, remote)

@@ -130,12 +130,12 @@ export class Callers {
   /** Ends a log-in that is no longer valid. @throws AdminProblem if that is not known */
   async #review(key: string, logIn: StoredLogIn): Promise<boolean> {
     const { ways, nodes } = this.#options
-    const { person, scope, node } = logIn
+    const { person, node } = logIn
     // The row stays, because a new token may not have reached this node yet. A revoked one never returns.
     if (logIn.token?.isStored) return !this.hasEnded(logIn)
     // Each node has token files of its own, which work for the whole cluster. That node ends the log-in when it loses the token.
     const isValid = person
-      ? await ways!.people.isCurrent(person, scope)
+      ? await ways!.people.isCurrent(person, logIn)
       : this.#hasToken(logIn) || nodes.names().includes(node)
     if (!isValid) ways!.logIns.end(key)
     return isValid

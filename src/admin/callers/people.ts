@@ -2,7 +2,8 @@ import { hostOf } from '../../clients/connections/address.ts'
 import type { BanIndex } from '../../clients/access/bans/bans.ts'
 import type { Denial, Identity, PasswordTurn, UserRecord, UserTraits } from '../../clients/access/identity.ts'
 import type { Chain } from '../../clients/access/login/chain.ts'
-import { includes, type Scope } from '../api/scopes.ts'
+import { type GroupAccess, limitKey } from '../api/device-limit.ts'
+import { includes } from '../api/scopes.ts'
 import type { RequestClaim, RequestLogIns } from '../../broker/connect/request-log-ins.ts'
 import type { Clock } from '../../base/host.ts'
 import { fingerprint } from '../../base/platform/fingerprint.ts'
@@ -29,6 +30,7 @@ export interface PeopleParts {
 
 const wrongPassword = 'wrong user name or password, or the user is not in any group in admin.groups'
 const noGroup = 'the user is not in any group in admin.groups'
+const severalLimits = 'the user is in several groups in admin.groups that have the same scope, but different limits'
 const delayed = new AdminProblem(
   429,
   'delayed',
@@ -41,10 +43,10 @@ const unavailable = new AdminProblem(
   'user authentication is currently unavailable; try again later, or use an API token',
 )
 
-/** Gives users the scope of their groups, and tells whether they still have it. */
+/** Gives users the scope and the limit of their groups, and tells whether they still have those. */
 export class People {
   /** A reload replaces them. */
-  groups: ReadonlyMap<string, Scope> = new Map()
+  groups: ReadonlyMap<string, GroupAccess> = new Map()
   readonly #parts: PeopleParts
   readonly #records: UserRecords
 
@@ -85,16 +87,18 @@ export class People {
   vouchedFor(user: string, groups: readonly string[]): Grant {
     const refusal = this.#refusalOf({ groups }) ?? this.#refusalInFile(user)
     if (refusal === undefined)
-      return { scope: this.#scopeOf(groups)!, person: { user, source: 'proxy', groups, hashes: [] } }
+      return { ...this.#accessOf(groups)[0]!, person: { user, source: 'proxy', groups, hashes: [] } }
     const detail = `the proxy authenticated ${JSON.stringify(user)} with the groups ${JSON.stringify(groups)}, but ${refusal}`
     throw new RefusedCaller(403, 'scope', detail, refusal, user)
   }
 
-  /** Whether the user still has the password, the groups and the scope of its log-in. @throws AdminProblem if that is not known */
-  async isCurrent(person: Person, scope: Scope): Promise<boolean> {
+  /** Whether the user still has the password, the groups, the scope and the limit of its log-in. @throws AdminProblem if that is not known */
+  async isCurrent(person: Person, { scope, limit }: GroupAccess): Promise<boolean> {
     const { user, source, groups, hashes, untilMs = Infinity } = person
     const sources = this.#parts.sources()
-    if (!sources || this.#scopeOf(groups) !== scope || this.#parts.clock.wall() >= untilMs) return false
+    const [access, other] = this.#accessOf(groups)
+    if (other || access?.scope !== scope || limitKey(access.limit) !== limitKey(limit)) return false
+    if (!sources || this.#parts.clock.wall() >= untilMs) return false
     if (this.#refusalInFile(user) !== undefined) return false
     if (hashes.length === 0) return sources.methods.includes(source)
     try {
@@ -154,7 +158,7 @@ export class People {
     const groups = sorted(identity.groups)
     const hashes = record ? this.fingerprintsOf(record.password.text) : []
     const person = { user, source, groups, hashes, ...(expiresAt !== undefined && { untilMs: expiresAt * 1000 }) }
-    return { scope: this.#scopeOf(groups)!, person }
+    return { ...this.#accessOf(groups)[0]!, person }
   }
 
   #isUnchanged({ source, groups, hashes }: Person, found: FoundUser | undefined): boolean {
@@ -166,7 +170,8 @@ export class People {
   /** A scope covers all tenants, and the groups of a tenant are not the operator's. */
   #refusalOf({ tenant, groups = [], ...limits }: UserTraits): string | undefined {
     if (tenant !== undefined) return 'the user belongs to a tenant'
-    return limitOf(limits) ?? (this.#scopeOf(groups) === undefined ? noGroup : undefined)
+    const [access, other] = this.#accessOf(groups)
+    return limitOf(limits) ?? (access === undefined ? noGroup : other && severalLimits)
   }
 
   /** The limits of a name in the users file also apply when another source vouches for it, as they do for clients. */
@@ -175,9 +180,12 @@ export class People {
     return entry && entry.tenant === undefined ? limitOf(entry) : undefined
   }
 
-  #scopeOf(groups: readonly string[]): Scope | undefined {
-    const scopes = groups.flatMap((group) => this.groups.get(group) ?? [])
-    return scopes.find((scope) => scopes.every((other) => includes(scope, other)))
+  /** The distinct entries with the highest scope, or the one of those without a limit. A scope never gets the limit of another entry. */
+  #accessOf(groups: readonly string[]): GroupAccess[] {
+    const entries = groups.flatMap((group) => this.groups.get(group) ?? [])
+    const highest = entries.filter(({ scope }) => entries.every((other) => includes(scope, other.scope)))
+    const unlimited = highest.find(({ limit }) => limit === undefined)
+    return unlimited ? [unlimited] : [...new Map(highest.map((entry) => [limitKey(entry.limit), entry])).values()]
   }
 }
 

@@ -1,6 +1,6 @@
 import type { CommandItem, DeviceCommand, RecipientItem, RecipientFilter } from '../api/commands.ts'
 import type { ListPage, PageRequest } from '../api/pages.ts'
-import type { Command, Progress, Recipient } from '../../fleet/commands/command.ts'
+import type { Command, Progress, Recipient, RecipientName } from '../../fleet/commands/command.ts'
 import type { Commands } from '../../fleet/commands/commands.ts'
 import { linksOf } from '../../fleet/commands/older-formats/headers.ts'
 import { isRemaining, shownResultOf, statusOf } from '../../fleet/commands/outcomes.ts'
@@ -25,6 +25,8 @@ export interface CommandServices extends Pick<AdminServices, 'clock' | 'store'> 
   readonly commands: Commands
   readonly devices: Devices
 }
+
+export type RecipientTest = (name: RecipientName) => boolean
 
 interface ListedRecipient {
   readonly name: DeviceName
@@ -114,8 +116,12 @@ export class CommandAdmin {
   }
 
   /** Sorted by the id of the device. */
-  devices(command: Command, request: PageRequest & RecipientFilter): Promise<ListPage<RecipientItem>> {
-    return this.#read(() => this.#recipientPage(command, request))
+  devices(
+    command: Command,
+    request: PageRequest & RecipientFilter,
+    isShown?: RecipientTest,
+  ): Promise<ListPage<RecipientItem>> {
+    return this.#read(() => this.#recipientPage(command, request, isShown))
   }
 
   /** The open commands first, so that later ones do not hide a command that still waits. */
@@ -197,11 +203,16 @@ export class CommandAdmin {
     return mergePages([page], request.limit) as ListPage<DeviceCommand>
   }
 
-  *#recipientPage(command: Command, request: PageRequest & RecipientFilter): Steps<ListPage<RecipientItem>> {
+  *#recipientPage(
+    command: Command,
+    request: PageRequest & RecipientFilter,
+    isShown?: RecipientTest,
+  ): Steps<ListPage<RecipientItem>> {
     const { commands } = this.#services
     const { status, state, result, withoutRemaining } = request
     const selection = new PageSelection<ListedRecipient>(request)
     const steps = commands.visit(command, (name, progress, index) => {
+      if (isShown?.(name) === false) return
       if ((state ?? progress.state) !== progress.state || (result && result !== shownResultOf(progress))) return
       if (status && status !== statusOf(progress)) return
       if (withoutRemaining && isRemaining(progress)) return

@@ -5,7 +5,7 @@ import { isRemaining } from '../../fleet/commands/outcomes.ts'
 import type { DeviceName } from '../../fleet/devices/device.ts'
 import type { Steps } from '../../base/util/steps.ts'
 import { AdminProblem } from '../http/problem.ts'
-import { commandBy, labelOf } from './names.ts'
+import { continuedCommand, labelOf } from './names.ts'
 import { RecipientMap, sameUpdates } from './related.ts'
 import { plural } from '../../base/util/quantities.ts'
 
@@ -49,6 +49,7 @@ export class Continuation {
   description = ''
   readonly #commands: Commands
   readonly #topic: string
+  readonly #owner: string | undefined
   readonly #parts: Part[] = []
   /** The related commands that have stopped themselves. */
   readonly #stopped = new Map<Command, Unreached>()
@@ -56,14 +57,19 @@ export class Continuation {
   #skipped = 0
   #skippedFor: Command | undefined
 
-  private constructor(commands: Commands, topic: string) {
+  private constructor(commands: Commands, topic: string, owner: string | undefined) {
     this.#commands = commands
+    this.#owner = owner
     this.#topic = topic
   }
 
   /** @throws AdminProblem that names the field */
-  static *of(commands: Commands, { to, topic }: Pick<CommandRequest, 'to' | 'topic'>): Steps<Continuation> {
-    const continuation = new Continuation(commands, topic)
+  static *of(
+    commands: Commands,
+    { to, topic }: Pick<CommandRequest, 'to' | 'topic'>,
+    owner?: string,
+  ): Steps<Continuation> {
+    const continuation = new Continuation(commands, topic, owner)
     for (const field of fields) if (to[field] !== undefined) yield* continuation.#read(field, to[field])
     return continuation
   }
@@ -130,7 +136,7 @@ export class Continuation {
 
   *#read(field: Field, idOrName: string): Steps<void> {
     const commands = this.#commands
-    const source = commandBy(commands, idOrName, `to.${field}: `)
+    const source = continuedCommand(commands, idOrName, `to.${field}: `, this.#owner)
     if (source === undefined) {
       const detail = `to.${field}: there is no command ${JSON.stringify(idOrName.slice(0, 200))}`
       throw new AdminProblem(404, 'no-such-command', detail)
@@ -141,7 +147,9 @@ export class Continuation {
     this.description += `${this.description && ' or '}${descriptions[field]} ${labelOf(source)}`
     this.#parts.push({ source, candidates, taken })
     for (const command of sameUpdates(source, commands, this.#topic)) {
-      const unreached = command.stop === 'new' ? { recipients: new RecipientMap<boolean>(), left: 0 } : undefined
+      // A limited sender can take over only its own commands.
+      const mayEnd = command.stop === 'new' && (this.#owner === undefined || command.owner === this.#owner)
+      const unreached = mayEnd ? { recipients: new RecipientMap<boolean>(), left: 0 } : undefined
       if (unreached) this.#stopped.set(command, unreached)
       // `source` may be the retry for a device that has failed in an earlier command.
       const isFree = command.id > source.id ? isWanted : lacksUpdate

@@ -1,4 +1,5 @@
 import type { CommandPreview, CommandRequest, SentCommand } from '../api/commands.ts'
+import { type DeviceLimit, limitKey } from '../api/device-limit.ts'
 import type { Command, CommandDraft, CommandRefusal } from '../../fleet/commands/command.ts'
 import type { NewRecipients } from '../../fleet/commands/recipient-names.ts'
 import { commandLimits } from '../../fleet/commands/states.ts'
@@ -18,6 +19,7 @@ import { ForbiddenTopics, type RuleServices } from './forbidden-topics.ts'
 import { checkName } from './names.ts'
 import { selectDevices, type SelectionParts, selectionText } from './selection.ts'
 import { checkSettings, type SettledRequest, withInheritedSettings } from './settings.ts'
+import { SharedGateways } from './shared-gateways.ts'
 import { holdWarnings } from './warnings.ts'
 
 interface SenderParts extends CommandServices, SelectionParts, RuleServices {
@@ -32,6 +34,7 @@ interface Acceptance {
 }
 
 interface Drafted extends SettledRequest {
+  readonly limit: DeviceLimit | undefined
   readonly draft: CommandDraft
 }
 
@@ -93,9 +96,11 @@ export class CommandSender {
 
   /** @throws AdminProblem */
   #draft(given: CommandRequest, sender: RequestSender | undefined): Drafted {
-    const settled = withInheritedSettings(given, this.#parts.commands)
-    const draft = { ...draftOf(settled.request), sender: senderText(sender), idempotency: idempotencyOf(given) }
-    return { ...settled, draft }
+    const limit = sender?.limit
+    const owner = limit && limitKey(limit)
+    const settled = withInheritedSettings(given, this.#parts.commands, owner)
+    const idempotency = idempotencyOf(given, owner)
+    return { ...settled, limit, draft: { ...draftOf(settled.request), sender: senderText(sender), owner, idempotency } }
   }
 
   async #preview(drafted: Drafted): Promise<CommandPreview> {
@@ -131,7 +136,7 @@ export class CommandSender {
   /** @throws AdminProblem when the draft is refused */
   #repeatOf(draft: CommandDraft): Acceptance | undefined {
     const earlier = this.#parts.commands.submissions.check(draft)
-    if (earlier === undefined) checkName(this.#parts.commands, draft.name)
+    if (earlier === undefined) checkName(this.#parts.commands, draft)
     return earlier && { command: unlessRefused(earlier), repeated: true, warnings: [] }
   }
 
@@ -152,18 +157,21 @@ export class CommandSender {
   }
 
   async #select(drafted: Drafted, visit?: (device: Device) => void): Promise<Selected> {
-    const { commands, clock } = this.#parts
-    const { draft, request } = drafted
+    const { commands, clock, scans } = this.#parts
+    const { draft, request, limit } = drafted
     checkSettings(request)
-    const continuation = await inSlices(Continuation.of(commands, request), clock)
+    const continuation = await inSlices(Continuation.of(commands, request, draft.owner), clock)
     const recipients = commands.submissions.newRecipients()
     const forbidden = new ForbiddenTopics(this.#parts, draft.topic)
+    const gateways = limit && new SharedGateways(this.#parts, limit)
     const add = (device: Device): void => {
       recipients.add(device)
       forbidden.check(device)
+      gateways?.add(device)
       visit?.(device)
     }
-    const doubts = await selectDevices(this.#parts, request.to, add, continuation)
+    const doubts = await selectDevices({ clock, scans: scans.within(limit) }, request.to, add, continuation)
+    await gateways?.check(draft)
     const warnings = [...forbidden.warnings, ...continuation.warnings, ...drafted.warnings]
     const selection = selectionText(request.to, continuation.description)
     return { draft: { ...draft, selection, ...doubts, ...continuation.links }, recipients, continuation, warnings }
@@ -250,12 +258,13 @@ function contentOf(request: CommandRequest) {
 }
 
 /** @param request without inherited settings, because a repeat may come when the broker has forgotten the original */
-function idempotencyOf(request: CommandRequest): CommandDraft['idempotency'] {
+function idempotencyOf(request: CommandRequest, owner: string | undefined): CommandDraft['idempotency'] {
   const { to, idempotencyKey: key } = request
   if (key === undefined) return undefined
   // The schema has put the fields of `to` into a fixed order. A repeat may have another `wait` or encoding.
   const text = JSON.stringify([to, contentOf(request), payloadOf(request).toString('base64')])
-  return { key, fingerprint: fingerprint(text) }
+  // Each device limit has its own keys, because a repeat returns the command.
+  return { key: owner === undefined ? key : `${fingerprint(owner)} ${key}`, fingerprint: fingerprint(text) }
 }
 
 function senderText({ user, token, scope }: RequestSender = {}): string {

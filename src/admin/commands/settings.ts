@@ -2,7 +2,7 @@ import type { CommandRequest } from '../api/commands.ts'
 import type { Command } from '../../fleet/commands/command.ts'
 import type { Commands } from '../../fleet/commands/commands.ts'
 import { malformed } from '../http/problem.ts'
-import { commandBy, labelOf } from './names.ts'
+import { continuedCommand, labelOf } from './names.ts'
 
 /** A request with the settings that it has inherited. */
 export interface SettledRequest {
@@ -26,8 +26,8 @@ const settingNames = {
 type Setting = keyof typeof settingNames
 
 /** Gives a continuation each setting of its original that it does not specify. @throws AdminProblem for an ambiguous name */
-export function withInheritedSettings(request: CommandRequest, commands: Commands): SettledRequest {
-  const original = originalOf(request, commands)
+export function withInheritedSettings(request: CommandRequest, commands: Commands, owner?: string): SettledRequest {
+  const original = originalOf(request, commands, owner)
   if (original === undefined) return { request, warnings: [] }
   const inherited = Object.entries(settingsOf(original, request)).filter(
     ([setting, value]) => value && (request[setting as Setting] ?? false) === false,
@@ -38,9 +38,9 @@ export function withInheritedSettings(request: CommandRequest, commands: Command
   return { request: { ...request, ...Object.fromEntries(inherited) }, warnings }
 }
 
-function originalOf({ to, topic }: CommandRequest, commands: Commands): Command | undefined {
-  if (to.remainingIn !== undefined) return commandBy(commands, to.remainingIn, 'to.remainingIn: ')
-  const failed = to.failedIn === undefined ? undefined : commandBy(commands, to.failedIn, 'to.failedIn: ')
+function originalOf({ to, topic }: CommandRequest, commands: Commands, owner?: string): Command | undefined {
+  if (to.remainingIn !== undefined) return continuedCommand(commands, to.remainingIn, 'to.remainingIn: ', owner)
+  const failed = to.failedIn === undefined ? undefined : continuedCommand(commands, to.failedIn, 'to.failedIn: ', owner)
   // Another topic sends something else to the failed devices, such as a request for their logs.
   return failed?.topic === topic ? failed : undefined
 }

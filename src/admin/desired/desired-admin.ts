@@ -21,13 +21,15 @@ import type {
   DesiredRequest,
   DesiredSelection,
 } from '../api/desired.ts'
+import { type DeviceLimit, limitIn, limitKey, limitText } from '../api/device-limit.ts'
 import type { ListPage, PageRequest } from '../api/pages.ts'
+import { beyondLimit } from '../callers/limit.ts'
 import { ForbiddenTopics, type RuleServices } from '../commands/forbidden-topics.ts'
 import { selectDevices, selectionText } from '../commands/selection.ts'
 import type { DeviceScans } from '../devices/scans.ts'
 import { ambiguousId, conditionsIn } from '../devices/selection.ts'
 import { refuseStalled, untilStored } from '../full-disk.ts'
-import { AdminProblem, malformed } from '../http/problem.ts'
+import { AdminProblem, malformed, missing } from '../http/problem.ts'
 import { PageSelection } from '../page-selection.ts'
 import { mergePages, showPage } from '../pages.ts'
 import type { AdminServices } from '../services.ts'
@@ -44,20 +46,28 @@ const memoryShare = 1 / 16
 /** Rounds in which the nodes may still differ because of other changes. */
 const confirmRounds = 5
 
-/** Lists and changes desired values. Each node has all of them. */
+/**
+ * Lists and changes desired values. Each node has all of them. A limited caller can change only what was set with the same limit,
+ * and also sees the other changes that decide a value of its devices.
+ */
 export class DesiredAdmin {
   readonly #services: DesiredServices
   readonly #scans: DeviceScans
+  readonly #limit: DeviceLimit | undefined
 
-  constructor(services: DesiredServices, scans: DeviceScans) {
+  constructor(services: DesiredServices, scans: DeviceScans, limit?: DeviceLimit) {
     this.#services = services
-    this.#scans = scans
+    this.#scans = scans.within(limit)
+    // A limit is a part of the key of a selection, so equal limits must be spelled alike.
+    this.#limit = limit && limitIn({ ...limit, where: sortedConditions(limit.where) })
   }
 
   async list(request: PageRequest): Promise<ListPage<DesiredChange> & { paused: boolean; attributes: string[] }> {
     const { clock } = this.#services
     const selection = new PageSelection<Change>({ ...request, descending: true })
+    const deciding = this.#limit && (await this.#decidingChanges())
     const offer = (change: Change): void => {
+      if (deciding?.has(change.id) === false && !this.#mayChange(change)) return
       selection.total++
       if (selection.mayInclude(change.id)) selection.offer(change.id, change.id, change)
     }
@@ -87,13 +97,18 @@ export class DesiredAdmin {
   async set(request: DesiredRequest): Promise<DesiredAcceptance> {
     const { desired, store } = this.#services
     const { values, warnings: ofValues } = checkedValues(desired.messages, request.values)
-    const given = selectionOf(request.to)
+    const given = { ...selectionOf(request.to), limit: this.#limit }
     checkRequest(request, given, values)
     const { total, drifted, first, warnings: ofDevices } = await this.#select(request.to, values)
     const to = isForDevice(given) ? this.#oneDevice(given, first) : given
     this.#checkRoom(to)
     const warnings = [...ofValues, ...ofDevices]
-    const acceptance = { selection: selectionText(given), values: Object.fromEntries(values), total, drifted }
+    const acceptance = {
+      selection: selectionText(selectionOf(request.to)),
+      values: Object.fromEntries(values),
+      total,
+      drifted,
+    }
     if (request.dryRun) return { ...acceptance, warnings }
     const id = desired.values.nextId()
     const { maxInProgress, answerWithin: answerWithinSeconds } = request
@@ -115,7 +130,7 @@ export class DesiredAdmin {
 
   /** @throws AdminProblem */
   async delete(id: string): Promise<DesiredRemoval> {
-    const change = await this.#find(id)
+    const change = await this.#findToChange(id)
     const { desired, store } = this.#services
     refuseStalled(store)
     const rollout = desired.values.rollouts.get(id)
@@ -132,7 +147,7 @@ export class DesiredAdmin {
   }): Promise<DesiredRemoval> {
     const { desired, store } = this.#services
     const to = selectionOf(request.to)
-    const changes = this.#changesFor(to)
+    const changes = this.#changesFor({ ...to, limit: this.#limit })
       .map((change) => ({
         ...change,
         values: new Map([...change.values].filter(([name]) => request.attributes?.includes(name) ?? true)),
@@ -177,7 +192,7 @@ export class DesiredAdmin {
   /** @throws AdminProblem */
   async resumeChange(id: string): Promise<Warnings> {
     const { desired, store, clock } = this.#services
-    const { rollout } = await this.#find(id)
+    const { rollout } = await this.#findToChange(id)
     if (rollout === undefined)
       throw new AdminProblem(409, 'not-staged', `change ${id} already applies to all its devices`)
     if (store.full) throw new AdminProblem(409, 'full', whyFull(store))
@@ -216,6 +231,8 @@ export class DesiredAdmin {
   /** Names the owner of the device too, so that another user does not get its values by taking its ID. */
   #oneDevice(to: Selection, found: readonly Device[]): Selection {
     if (found.length > 1) throw ambiguousId(found, 'to.id')
+    // Otherwise a limited caller could fill the memory with values for devices that do not exist.
+    if (found[0] === undefined && this.#limit) throw missing('device', to.id!)
     if (found[0] === undefined) return to
     const { user = '', tenant = '', mayHaveAnyId } = found[0]
     const account = user && this.#services.devices.accountOf(user)
@@ -239,6 +256,13 @@ export class DesiredAdmin {
         'full',
         `to: at most ${desiredLimits.selections} changes can be for selections; remove some with godwit desired rm`,
       )
+    const ofLimit = this.#limit && !isForDevice(to) ? desired.values.rules.filter((rule) => this.#mayChange(rule)) : []
+    if (ofLimit.length >= desiredLimits.selectionsOfLimit)
+      throw new AdminProblem(
+        409,
+        'full',
+        `to: at most ${desiredLimits.selectionsOfLimit} changes with one device limit can be for selections; remove some`,
+      )
     if (desired.values.bytes > memory.limitBytes * memoryShare)
       throw new AdminProblem(
         409,
@@ -253,7 +277,31 @@ export class DesiredAdmin {
     if (!isForDevice(to)) return values.rules.filter((rule) => selectionKey(rule.to) === selectionKey(to))
     const fits = (own: string | undefined, given: string | undefined): boolean =>
       own === undefined || given === undefined || own === given
-    return values.ownChanges(to.id!).filter(({ to: own }) => fits(own.user, to.user) && fits(own.tenant, to.tenant))
+    return values
+      .ownChanges(to.id!)
+      .filter((change) => this.#mayChange(change))
+      .filter(({ to: own }) => fits(own.user, to.user) && fits(own.tenant, to.tenant))
+  }
+
+  #mayChange({ to }: Change): boolean {
+    return this.#limit === undefined || limitKey(to.limit) === limitKey(this.#limit)
+  }
+
+  /** The IDs of the changes that decide a value of a device within the limit. */
+  async #decidingChanges(): Promise<Set<string>> {
+    const ids = new Set<string>()
+    await this.#scans.read({
+      visit({ desired }) {
+        for (const { change } of desired?.values ?? []) ids.add(change)
+      },
+    })
+    return ids
+  }
+
+  async #findToChange(id: string): Promise<Change> {
+    const change = await this.#find(id)
+    if (this.#mayChange(change)) return change
+    throw beyondLimit(this.#limit!, 'a change that someone else has made cannot be removed or resumed')
   }
 
   #remove({ id, to, values }: Change, names: readonly string[]): void {
@@ -296,7 +344,7 @@ export class DesiredAdmin {
         this.#visit((change) => void (change.id === id && (found = change))),
         clock,
       )
-    if (found) return found
+    if (found && (this.#mayChange(found) || (await this.#decidingChanges()).has(id))) return found
     throw new AdminProblem(
       404,
       'no-such-change',
@@ -335,9 +383,17 @@ export class DesiredAdmin {
 
   #itemOf(change: Change, convergence: Convergence): DesiredChange {
     const {
-      to: { isAnyClient: _, account: __, ...to },
+      to: { isAnyClient: _, account: __, limit: ___, ...to },
       rollout,
     } = change
+    const created = timeText(timeOfChange(change.id))
+    if (!this.#mayChange(change)) {
+      // Only the name of one device says nothing about others.
+      const forDevice = isForDevice(to)
+      const selection = forDevice ? selectionText({ id: to.id }) : 'selected by someone else'
+      const shown = { ...removedItem(change), selection, to: forDevice ? to : {} }
+      return { ...shown, created, forDevice, readOnly: true, ...convergence }
+    }
     const { reached, inProgress, failed } = this.#services.desired.rollouts.countsOf(change.id)
     const stages = rollout && {
       state: rollout.control.isPaused ? ('stopped' as const) : ('running' as const),
@@ -347,7 +403,6 @@ export class DesiredAdmin {
       succeeded: reached - inProgress - failed,
       failed,
     }
-    const created = timeText(timeOfChange(change.id))
     return {
       ...removedItem(change),
       created,
@@ -365,15 +420,25 @@ function removedItem({ id, to, values }: Change): DesiredRemoval['removed'][numb
   const owner = isForDevice(to)
     ? { user: user === to.id ? undefined : user || undefined, tenant: tenant || undefined }
     : { user, tenant }
-  return { id, selection: selectionText({ id: to.id, ...owner, group, where }), values: Object.fromEntries(values) }
+  const within = to.limit ? ` (limited to ${limitText(to.limit)})` : ''
+  return {
+    id,
+    selection: selectionText({ id: to.id, ...owner, group, where }) + within,
+    values: Object.fromEntries(values),
+  }
 }
 
 /** The order and the spacing of the conditions do not matter. @throws AdminProblem */
-function selectionOf({ id, user, group, tenant, where = '', all }: DesiredSelection): Selection {
+function sortedConditions(where = ''): string | undefined {
   const conditions = conditionsIn(where).map(({ name, operator, value }) =>
     (name + operator + value).replace(/[\\,]/g, '\\$&'),
   )
-  const to = { id, user, group, tenant, where: [...new Set(conditions)].sort(compare).join(',') || undefined }
+  return [...new Set(conditions)].sort(compare).join(',') || undefined
+}
+
+/** @throws AdminProblem */
+function selectionOf({ id, user, group, tenant, where, all }: DesiredSelection): Selection {
+  const to = { id, user, group, tenant, where: sortedConditions(where) }
   if (!all && Object.values(to).every((value) => value === undefined))
     throw malformed('to: a condition is required; specify an ID or a group, or set all to true')
   if (id === '') throw malformed('to.id: is empty')

@@ -5,11 +5,14 @@ import { sinceMsOf } from '../../fleet/desired/survey.ts'
 import type { Selector } from '../../fleet/desired/values.ts'
 import type { Device } from '../../fleet/devices/device.ts'
 import type { DeviceItem } from '../api/devices.ts'
-import { conditionsIn, descriptionTest } from '../devices/selection.ts'
+import { conditionsIn, descriptionTest, limitTest } from '../devices/selection.ts'
 
 /** A desired value selects its devices as a filter does. @throws AdminProblem when `where` is invalid */
 export function selectorOf(to: Selection): Selector {
-  return { matches: descriptionTest(to), attributes: conditionsIn(to.where ?? '').map(({ name }) => name) }
+  const [matches, isWithin] = [descriptionTest(to), limitTest(to.limit ?? {})]
+  // No device reports the attributes of a limit.
+  const attributes = conditionsIn(to.where ?? '').map(({ name }) => name)
+  return { matches: to.limit ? (device) => matches(device) && isWithin(device) : matches, attributes }
 }
 
 /** The part of a device that shows its desired values. */

@@ -2,8 +2,10 @@ import type { Device, ListGap } from '../../fleet/devices/device.ts'
 import type { Devices } from '../../fleet/devices/devices.ts'
 import type { WantedTimes } from '../../fleet/devices/row-calls.ts'
 import { inSlices, serial, type SliceClock, type Steps } from '../../base/util/steps.ts'
+import type { DeviceLimit } from '../api/device-limit.ts'
 import type { DeviceFilter } from '../api/devices.ts'
 import { plural } from '../../base/util/quantities.ts'
+import { limitTest } from './selection.ts'
 
 /** What one request does in a scan. */
 export interface DeviceReader {
@@ -35,6 +37,11 @@ export class DeviceScans {
   constructor(list: ScannedList, clock: SliceClock) {
     this.#list = list
     this.#clock = clock
+  }
+
+  /** The same scans, for readers to which only the devices within a limit exist. */
+  within(limit: DeviceLimit | undefined): DeviceScans {
+    return limit ? new LimitedScans(this.#list, this.#clock, this, limit) : this
   }
 
   /** Fetches the recent connections of the other nodes. @returns why the list may lack devices all the same */
@@ -89,5 +96,29 @@ export class DeviceScans {
       for (const reader of readers) yield* reader.between?.() ?? []
       yield
     }
+  }
+}
+
+class LimitedScans extends DeviceScans {
+  readonly #all: DeviceScans
+  readonly #isWithin: (device: Device) => boolean
+
+  constructor(list: ScannedList, clock: SliceClock, all: DeviceScans, limit: DeviceLimit) {
+    super(list, clock)
+    this.#all = all
+    this.#isWithin = limitTest(limit)
+  }
+
+  override read(reader: DeviceReader): Promise<void> {
+    return this.#all.read({
+      names: reader.names,
+      between: () => reader.between?.(),
+      visit: (device) => void (this.#isWithin(device) && reader.visit(device)),
+      visitGap: (gap) => {
+        // Another device of the same user may be beyond the limit.
+        const namedDevice = gap.namedDevice === gap.user ? gap.user : undefined
+        if (this.#isWithin(gap.device)) reader.visitGap?.({ ...gap, namedDevice })
+      },
+    })
   }
 }

@@ -1,4 +1,5 @@
 import { ambiguityOf, type AttributeCondition, conditionTexts, parseCondition } from '../api/attribute-conditions.ts'
+import type { DeviceLimit } from '../api/device-limit.ts'
 import type { DeviceChoice, DeviceFilter } from '../api/devices.ts'
 import { isExpiring } from '../../fleet/devices/certificates.ts'
 import type { Device, DeviceDescription } from '../../fleet/devices/device.ts'
@@ -82,6 +83,11 @@ export function deviceTest(filter: DeviceFilter, wallMs: number, skipped?: Skipp
 /** As `deviceTest`, for the conditions that describe a device. @throws AdminProblem when `where` is invalid */
 export function descriptionTest(description: Description): DescriptionTest {
   return allOf(descriptionTests(description))
+}
+
+/** Whether a device is within the limit of a caller. */
+export function limitTest({ where, group, tenant }: DeviceLimit): DescriptionTest {
+  return descriptionTest({ where, group, tenant })
 }
 
 function descriptionTests(

@@ -82,6 +82,7 @@ function shown(parts: LogInParts, { head }: Exchange, grant: Grant, expiresMs?: 
   return {
     // A login has at least the scope `read`.
     scope: grant.scope as z.input<typeof logIn>['scope'],
+    ...(grant.limit && { limit: grant.limit }),
     ...(grant.person && { user: grant.person.user }),
     ...(expiresMs !== undefined && { expiresAt: timeText(expiresMs) }),
     node: parts.name,

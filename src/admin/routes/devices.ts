@@ -1,4 +1,7 @@
-import { deviceContract, type Revocation } from '../api/devices.ts'
+import { type DeviceLimit, limitAttributes } from '../api/device-limit.ts'
+import { type AttributeValues, deviceContract, type Revocation } from '../api/devices.ts'
+import { beyondLimit } from '../callers/limit.ts'
+import type { RequestSender } from '../cluster/across-nodes.ts'
 import { DeviceAdmin, type DeviceServices } from '../devices/device-admin.ts'
 import { type RevocationParts, revokeCertificate } from '../devices/revocation.ts'
 import type { DeviceScans } from '../devices/scans.ts'
@@ -11,15 +14,25 @@ export function deviceRoutes(
 ): readonly Route[] {
   const devices = new DeviceAdmin(services, scans)
   const parts = { collections: services.collections, devices, scans, access }
+  const devicesOf = (sender?: RequestSender): DeviceAdmin => new DeviceAdmin(services, scans.within(sender?.limit))
   return bind(deviceContract, {
-    list: ({ query }) => devices.list(query),
-    summary: ({ query }) => devices.summary(query),
-    show: ({ path, query }) => devices.show({ ...path, ...query }),
-    set: ({ path, query, body }) => devices.set({ ...path, ...query }, body.attributes),
+    list: ({ query, sender }) => devicesOf(sender).list(query),
+    summary: ({ query, sender }) => devicesOf(sender).summary(query),
+    show: ({ path, query, sender }) => devicesOf(sender).show({ ...path, ...query }),
+    set: ({ path, query, body, sender }) => {
+      if (sender?.limit) refuseLimitAttributes(sender.limit, body.attributes)
+      return devicesOf(sender).set({ ...path, ...query }, body.attributes)
+    },
     delete: ({ path, query }) => devices.remove({ ...path, ...query }),
     revoke: {
       handle: ({ path, query, body, call }) => revokeCertificate(parts, { ...path, ...query }, body, call),
       audited: ({ fingerprint }: Revocation) => ({ fingerprint }),
     },
   })
+}
+
+/** Also for an unchanged value, which would replace the one that the device inherits from its user. @throws AdminProblem */
+function refuseLimitAttributes(limit: DeviceLimit, values: AttributeValues): void {
+  const name = limitAttributes(limit).find((one) => Object.hasOwn(values, one))
+  if (name !== undefined) throw beyondLimit(limit, `the attribute ${JSON.stringify(name)} cannot be changed`)
 }

@@ -38,6 +38,8 @@ export interface CommandDraft {
   readonly isMissingDevices: boolean
   /** The token or person whose share of the memory the command takes. Undefined for a command of 0.6.0. */
   readonly sender?: string | undefined
+  /** Identifies the device limit of the sender. Undefined: it had none. */
+  readonly owner?: string | undefined
   /** Repeats of a request have the same key and the same fingerprint. */
   readonly idempotency: { readonly key: string; readonly fingerprint: string } | undefined
 }

@@ -154,8 +154,8 @@ export function decodeHeader(id: string, row: string): Header | undefined {
     const { name, answerIf, succeedsIf, failsIf, maxInProgress, stopAfter, usesGateways, answerWithinSeconds } = fields
     const texts = [topic, selection, fields.payload, ...incomplete]
     texts.push(...[name, answerTopic, answerIf, succeedsIf, failsIf, sender].filter((text) => text !== undefined))
-    const { failedIn, remainingIn } = fields
-    texts.push(failedIn ?? '', remainingIn ?? '')
+    const { failedIn, remainingIn, owner } = fields
+    texts.push(failedIn ?? '', remainingIn ?? '', owner ?? '')
     if (idempotency !== undefined) texts.push(idempotency.key, idempotency.fingerprint)
     const limits = [
       devicesPerMinute ?? 1,
@@ -200,6 +200,7 @@ export function decodeHeader(id: string, row: string): Header | undefined {
       incomplete,
       isMissingDevices,
       sender,
+      owner,
       idempotency,
       createdMs,
       expiresMs,

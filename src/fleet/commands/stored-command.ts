@@ -1,6 +1,6 @@
 import { addCount } from '../../base/util/add-count.ts'
 import { hashOf } from '../../base/util/hash.ts'
-import type { CommandCounts } from './command.ts'
+import type { CommandCounts, Progress } from './command.ts'
 import { isBounded, isRevocable } from './drafts.ts'
 import type { OpenIndex } from './open-index.ts'
 import {
@@ -137,17 +137,23 @@ export class StoredCommand {
   }
 
   counts(circumstances: Circumstances): CommandCounts {
-    const { statuses, states, results, reasons } = emptyCounts()
-    for (const [kind, count] of this.tally) {
-      const progress = deriveProgress(kind, this.header!, circumstances)
-      const reason = causeOf(progress)
-      statuses[statusOf(progress)] += count
-      states[progress.state] += count
-      results[shownResultOf(progress)] += count
-      if (reason) reasons[reason] = (reasons[reason] ?? 0) + count
-    }
-    return { statuses, states, results, reasons }
+    const counts = emptyCounts()
+    for (const [kind, count] of this.tally)
+      countProgress(counts, deriveProgress(kind, this.header!, circumstances), count)
+    return counts
   }
+}
+
+export function countProgress(
+  { statuses, states, results, reasons }: CommandCounts,
+  progress: Progress,
+  count: number,
+): void {
+  const reason = causeOf(progress)
+  statuses[statusOf(progress)] += count
+  states[progress.state] += count
+  results[shownResultOf(progress)] += count
+  if (reason) reasons[reason] = (reasons[reason] ?? 0) + count
 }
 
 export function emptyCounts(): CommandCounts {

@@ -33,7 +33,11 @@ export interface Selection {
   readonly isAnyClient?: boolean | undefined
   /** For one device: a later user with the same name does not inherit the value. */
   readonly account?: string | undefined
+  /** The device limit of the caller who has made the change. The values apply only while a device is within it. */
+  readonly limit?: SelectionLimit | undefined
 }
+
+type SelectionLimit = Pick<Selection, 'group' | 'tenant' | 'where'>
 
 /** The latest value of one attribute for one selection. */
 export interface Setting {
@@ -86,6 +90,9 @@ const selectionShape = object<Selection>({
   where: optional(string),
   isAnyClient: optional(boolean),
   account: optional(string),
+  limit: optional(
+    object<SelectionLimit>({ group: optional(string), tenant: optional(string), where: optional(string) }),
+  ),
 })
 const settingsShape = array(
   object<Setting>({ to: selectionShape, name: string, value: nullable(string), change: string }),
@@ -139,8 +146,8 @@ export function isForDevice({ id, user, group, where }: Selection): boolean {
 }
 
 /** The same for equal selections. */
-export function selectionKey({ id, user, group, tenant, where, isAnyClient, account }: Selection): string {
-  return JSON.stringify({ id, user, group, tenant, where, isAnyClient, account })
+export function selectionKey({ id, user, group, tenant, where, isAnyClient, account, limit }: Selection): string {
+  return JSON.stringify({ id, user, group, tenant, where, isAnyClient, account, limit })
 }
 
 export function settingsKey(to: Selection): string {

@@ -193,6 +193,7 @@ export class DesiredValues {
     return [...this.ownChanges(id), ...ofUser.filter(({ to }) => to.isAnyClient)]
       .filter(({ to }) => !(to.account && this.#parts.accounts.hasEnded(to.user, to.account)))
       .filter(({ to }) => fits(to.user, user) && fits(to.tenant, device.tenant))
+      .filter(({ to }) => to.limit === undefined || this.selectorOf(to.limit).matches(device))
       .sort(latestFirst)
   }
 

@@ -59,4 +59,6 @@ export const desiredLimits = {
   messages: 32,
   /** Each is tested for each device. Values for single devices do not count. */
   selections: 1000,
+  /** Of those, for the callers with one device limit. */
+  selectionsOfLimit: 100,
 } as const

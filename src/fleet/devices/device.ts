@@ -211,6 +211,11 @@ export class Device implements DeviceDescription {
     return sorted.map((entry) => entry.filterFor(this.id, topic))
   }
 
+  /** Only for a device by topic: the index of the level at which its reports name it. */
+  get nameLevel(): number | undefined {
+    return this.naming === 'topic' ? entryFor(this.#context.settings.topics, this.#row.report!.topic)?.level : undefined
+  }
+
   /** Its client id is still to be seen: its user has never connected, or has only tried its password. */
   get mayHaveAnyId(): boolean {
     if (this.id !== this.user || this.naming === 'topic') return false

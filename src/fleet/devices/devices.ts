@@ -23,6 +23,7 @@ import type {
   DeviceDisconnect,
   DeviceName,
   DeviceObserver,
+  DeviceOwner,
   DeviceRefusal,
   ListGap,
 } from './device.ts'
@@ -343,6 +344,11 @@ export class Devices {
 
   userAttributes(user: string, tenant: string | undefined): ReadonlyMap<string, string> {
     return valuesOf(currentRow(this.#context, userKey(user, tenant)))
+  }
+
+  /** Whether a user has a gateway, or a device by topic. */
+  hasGateway(owner: DeviceOwner): boolean {
+    return this.#context.table.gateways.hasOwner(owner)
   }
 
   /** Whether `devices.attributes` reads this attribute from payloads. */

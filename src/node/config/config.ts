@@ -234,6 +234,7 @@ export function* readConfig(sources: ConfigSources): Steps<Config> {
   const formats = formatsOf(file, readFile, problems)
   const devicesInFile = devicesOf(file, formats, problems)
   const devices = givenDevices(sources.sections, formats, readFile, problems) ?? devicesInFile
+  const people = peopleOf(file, devices, problems)
   const tracing = tracingOf(file, readFile, problems)
   const outputs = withGivenOutputs(outputsOf(file, readFile, problems), sources.sections, readFile, problems)
   const connectors = [
@@ -286,7 +287,7 @@ export function* readConfig(sources: ConfigSources): Steps<Config> {
     cluster,
     replica: running ? running.config.replica : replica,
     admin,
-    people: peopleOf(file),
+    people,
     auth,
     firstUser,
     listenerAuth,

@@ -1,33 +1,42 @@
 import { z } from 'zod'
 import type { AdminProxy } from '../../base/platform/net/trusted-proxies.ts'
 import { isName, maxNameChars } from '../../clients/access/identity.ts'
-import { type Scope, tokenScopes } from '../../admin/api/scopes.ts'
+import { deviceLimitFields, type GroupAccess, limitIn, reportedFault } from '../../admin/api/device-limit.ts'
+import { tokenScopes } from '../../admin/api/scopes.ts'
+import type { DevicesConfig } from './devices.ts'
 import type { ParsedFile } from './file.ts'
 import { isHeader } from './http-headers.ts'
 import { proxyAddresses } from './listener-schema.ts'
+import type { Problem } from './problem.ts'
 import { object } from './schema-parts.ts'
 
 /** Who may use the admin API and the dashboard without a token. */
 export interface PeopleConfig {
-  readonly groups: ReadonlyMap<string, Scope>
+  readonly groups: ReadonlyMap<string, GroupAccess>
   readonly proxy?: AdminProxy | undefined
 }
 
 export const scopeSchema = z.enum(tokenScopes, `must be ${tokenScopes.join(', ')}`)
+
+const groupScope = scopeSchema.describe('Scope granted to the users in this group.')
+const groupEntry = z.union(
+  [groupScope, object({ scope: groupScope, ...deviceLimitFields }, 'a map')],
+  `must be ${tokenScopes.join(', ')}, or a map such as { scope: read, where: customer=acme }`,
+)
 
 const headerShape = 'must be an HTTP header name'
 const header = z.string(headerShape).refine((name) => isHeader(name, ''), headerShape)
 
 export const peopleKeys = {
   groups: z
-    .record(z.string().refine(isName), scopeSchema.describe('Scope granted to the users in this group.'), {
+    .record(z.string().refine(isName), groupEntry, {
       error: ({ code }) =>
         code === 'invalid_key'
           ? `must be a name of 1 to ${maxNameChars} characters without control characters`
           : 'must be a map from groups to scopes, such as { admins: admin }',
     })
     .describe(
-      "Groups whose users may log in to the dashboard and the REST API, each with its scope. A user's " +
+      "Groups whose users may log in to the dashboard and the REST API, each with its scope, or with a map that also limits it to some devices. A user's " +
         'highest scope applies. Default: none.',
     ),
   proxy: object(
@@ -59,13 +68,24 @@ export const peopleKeys = {
     .describe("Reverse proxy that forwards each browser's address and, with `userHeader`, authenticates people."),
 }
 
-/** Undefined: the file has neither key. */
-export function peopleOf(file: ParsedFile | undefined): PeopleConfig | undefined {
+/** Undefined: the file has neither key. Adds mistakes to `problems`. */
+export function peopleOf(
+  file: ParsedFile | undefined,
+  devices: DevicesConfig | undefined,
+  problems: Problem[],
+): PeopleConfig | undefined {
   const { groups, proxy } = file?.values.admin ?? {}
   if (!groups && !proxy) return undefined
   const groupsHeader = (proxy?.groupsHeader ?? 'X-Forwarded-Groups').toLowerCase()
+  const entries = Object.entries(groups ?? {}).map(([name, entry]) => {
+    const access: GroupAccess =
+      typeof entry === 'string' ? { scope: entry } : { scope: entry.scope, limit: limitIn(entry) }
+    const message = limitFault(access, devices)
+    if (message !== undefined) problems.push({ ...file!.where(['admin', 'groups', name]), message })
+    return [name, access] as const
+  })
   return {
-    groups: new Map(Object.entries(groups ?? {})),
+    groups: new Map(entries),
     proxy: proxy && {
       addresses: proxy.addresses,
       userHeader: proxy.userHeader?.toLowerCase(),
@@ -73,4 +93,10 @@ export function peopleOf(file: ParsedFile | undefined): PeopleConfig | undefined
       groupsSeparator: proxy.groupsSeparator ?? (groupsHeader === 'x-authentik-groups' ? '|' : ','),
     },
   }
+}
+
+function limitFault({ scope, limit }: GroupAccess, devices: DevicesConfig | undefined): string | undefined {
+  if (limit === undefined) return undefined
+  if (scope === 'metrics' || scope === 'admin') return 'a limit requires the scope read, inspect, command or operate'
+  return reportedFault(limit, (attribute) => devices?.attributes.some(({ name }) => name === attribute) === true)
 }

@@ -52,7 +52,7 @@ function company() {
     sources: () => ({ chain, methods: ['sql'], fileUsers: undefined }),
     replacedBy: () => undefined,
   })
-  people.groups = new Map([['admins', 'admin']])
+  people.groups = new Map([['admins', { scope: 'admin' }]])
   const basic = new BasicLogIns(people, parts.host)
   const ask = (pair: string, remote = '192.0.2.1:1'): Promise<number> =>
     basic.logIn(Buffer.from(pair).toString('base64'), remote).then(

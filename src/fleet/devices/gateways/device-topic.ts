@@ -15,13 +15,14 @@ export class DeviceTopic {
   readonly groups: readonly string[]
   /** Matches all reports, and with `%d+` or `except` further topics. */
   readonly filter: TopicFilter
+  /** The index of the level at which the name begins. */
+  readonly level: number
   /** Where the name is in the topic of the last successful `find`. */
   nameStart = 0
   nameEnd = 0
   /** The pattern with `+` for the name, and the position of that `+`. */
   readonly #bytes: Uint8Array
   readonly #nameAt: number
-  readonly #level: number
   /** The number of levels that follow `%d+`. -1: the name has one level. */
   readonly #levelsAfter: number
   readonly #excluded: readonly { readonly level: Buffer; readonly isOnlyFirst: boolean }[]
@@ -41,7 +42,7 @@ export class DeviceTopic {
     this.filter = pattern.replace(/%d\+.*/s, '+/#').replace(nameLevel, '+') as TopicFilter
     this.#bytes = new TextEncoder().encode(pattern.replace(/%d\+?/, '+'))
     this.#nameAt = Buffer.from(pattern).indexOf(nameLevel)
-    this.#level = levels.findIndex((level) => level.startsWith(nameLevel))
+    this.level = levels.findIndex((level) => level.startsWith(nameLevel))
     this.#levelsAfter = levels.toReversed().indexOf(nameLevels)
     this.#excluded = except.map((one) => ({ level: Buffer.from(one.split('/')[0]!), isOnlyFirst: one.endsWith('/#') }))
   }
@@ -54,13 +55,13 @@ export class DeviceTopic {
   /** The filter for the reports of one device. @param topic that of one report, which tells the levels before the name */
   filterFor(name: string, topic: string): string {
     const levels = this.pattern.split('/')
-    const before = (this.matches(topic) ? topic.split('/') : levels).slice(0, this.#level)
-    return [...before, name, ...levels.slice(this.#level + 1)].join('/')
+    const before = (this.matches(topic) ? topic.split('/') : levels).slice(0, this.level)
+    return [...before, name, ...levels.slice(this.level + 1)].join('/')
   }
 
   /** The levels of a matching topic that precede the name. */
   placeOf(topic: string): string {
-    return topic.split('/', this.#level).join('/')
+    return topic.split('/', this.level).join('/')
   }
 
   /** Whether the topic matches, and has a valid name. It reads bytes, because most topics are never decoded. */

@@ -32,6 +32,10 @@ export class GatewayIndex {
     return [...new Set([key, ...this.#byClient.get(key)])].filter((one) => this.#rows.has(one))
   }
 
+  hasOwner(owner: DeviceOwner): boolean {
+    return this.#userBytes.has(userDeviceKey(owner))
+  }
+
   /** The users that have gateways or devices by topic. */
   *owners(): Iterable<DeviceOwner> {
     for (const key of this.#userBytes.keys()) yield nameOf(key)
