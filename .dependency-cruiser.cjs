@@ -83,7 +83,7 @@ function orderRules(kind, lines, pathsOf) {
 }
 
 const withoutSchemas =
-  '^src/(admin/api/(access-changes|attribute-conditions|control-characters|conversion-text|csv-text|declaration-text|device-csv|device-import|gateway-refusal|index|paths|scopes|verdict|alarm-kinds|letter-reasons|name-proofs|natural-order|new-fields|rewind-text|node-state|queue-text|resend|units)|base/message/(publisher-source|pasted-argument)|base/util/quantities|outputs/postgres/(alter-table|conversion-text)|sessions/(losses|unlimited-queue))\\.ts$'
+  '^src/(admin/api/(access-changes|attribute-conditions|control-characters|conversion-text|csv-text|declaration-text|device-csv|device-import|gateway-refusal|impact|index|paths|scopes|verdict|alarm-kinds|letter-reasons|name-proofs|natural-order|new-fields|rewind-text|node-state|queue-text|resend|units)|base/message/(publisher-source|pasted-argument)|base/util/quantities|outputs/postgres/(alter-table|conversion-text)|sessions/(losses|unlimited-queue))\\.ts$'
 const kafkaFormats =
   '^src/protocols/kafka/(wire/|tables/|records/(write-batch|batch-format|crc32c|compression|bounded))'
 

@@ -18,6 +18,9 @@ export interface SharedOutput extends LoadedOutput {
   readonly shared: SharedTarget
 }
 
+/** The count of a longer rewind includes replays, because reading all messages would delay the clients. */
+const searchedMessages = 2000
+
 /** An output whose stream is on this node. It has no reader while it waits for its start or a move, or is no longer configured. */
 export class LocalOutput implements HostedOutput {
   source: StoredSource
@@ -119,7 +122,9 @@ export class LocalOutput implements HostedOutput {
     const { source } = this
     const added = source.messagesFrom(source.offsetOf(to)) - source.messagesFrom(source.progress.offset)
     const deferred = added > 0 ? 0 : source.figures().lagMessages - source.messagesFrom(source.progress.offset)
-    return { repeatedMessages: Math.max(0, added), skippedUnsent: Math.max(0, -added) + deferred }
+    const replays =
+      added > 0 && added <= searchedMessages ? source.replaysBetween(source.offsetOf(to), source.progress.offset) : 0
+    return { repeatedMessages: Math.max(0, added - replays), skippedUnsent: Math.max(0, -added) + deferred }
   }
 
   rewind(to: StreamStart): number {
@@ -176,6 +181,8 @@ export class LocalOutput implements HostedOutput {
       state,
       offset: progress.offset,
       ...lag,
+      // A lag of 0 would say that the offset has reached the end, and that the buffer may be deleted.
+      lagMessages: Math.max(Math.min(lag.lagMessages, 1), lag.lagMessages - this.source.finishedAhead),
       problem,
       fullProblem: cause?.why,
       isHeldBack,

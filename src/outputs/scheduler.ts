@@ -422,6 +422,8 @@ export class OutputScheduler {
     const awaitsMore = this.#definitions.has(name) && state.formerFilters !== undefined
     if (!hasUnsent && !isKept && !awaitsMore && !(this.#definitions.has(name) && this.#changes.hasWork(name, hosted)))
       return void this.delete(name)
+    // A later output with this name takes over the unsent messages, but not the pause.
+    if (!this.#definitions.has(name) && outputs.of(name).isPaused) outputs.update(name, { isPaused: false })
     if (definition.filters.length === 0) return
     hosted.update({ definition: { ...definition, filters: [], node: undefined } })
     if (this.#definitions.has(name)) return

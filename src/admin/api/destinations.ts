@@ -247,6 +247,7 @@ function commonSpecs<Kind extends DestinationKind>(kind: Kind) {
           .stringbool()
           .default(false)
           .describe('Accept settings that delete stored messages. Otherwise they are rejected with 409.'),
+        dryRun: z.stringbool().optional().describe(`Only estimate \`deletedMessages\` for an existing ${kind}.`),
       }),
       body: requestSchemas[kind],
       answer: destinationDetails.extend({
@@ -315,8 +316,8 @@ export const streamContract = contractOf(paths.streams, () => ({
   },
   trim: {
     ...change,
-    summary: 'Deletes the messages before a position',
-    body: z.strictObject({ before: position }),
+    summary: 'Deletes the messages before a position; an offset beyond the end is rejected',
+    body: z.strictObject({ before: position, dryRun: z.boolean().optional().describe('Only count the messages.') }),
     answer: removed,
   },
   replay: {

@@ -38,6 +38,12 @@ const filterFields = {
   certificateExpiring: z.stringbool().optional().describe('Whether the device has `certificateExpiring`.'),
   certificateExpiresSeconds: seconds.describe('Its `certificateExpires` is within this time, or has passed.'),
   drifted: z.stringbool().optional().describe('Whether the device has a desired value that it has not reported.'),
+  userAttributes: z
+    .record(z.string(), z.string())
+    .optional()
+    .describe(
+      'Imported values, which apply to all devices of its user unless they have their own. Omitted from lists.',
+    ),
   desired: z.enum(desiredStates).optional().describe('The state of its desired values.'),
   change: z.string().optional().describe('The ID of a change that decides one of its desired values.'),
   where: z

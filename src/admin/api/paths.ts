@@ -21,7 +21,7 @@ function destinationPaths(all: string) {
   return {
     list: get(all),
     show: get(`${all}/:name`),
-    set: put(`${all}/:name`, ['deleteMessages']),
+    set: put(`${all}/:name`, ['deleteMessages', 'dryRun']),
     delete: remove(`${all}/:name`),
     add: post(`${all}/:name/messages`, ofPartition),
     peek: get(`${all}/:name/messages`),
@@ -89,7 +89,12 @@ export const paths = {
     replayAll: post('/v1/dead-letters/replay'),
     deleteAll: post('/v1/dead-letters/delete'),
   },
-  delayed: { list: get('/v1/delayed'), delete: remove('/v1/delayed/:id'), deleteAll: post('/v1/delayed/delete') },
+  delayed: {
+    list: get('/v1/delayed'),
+    show: get('/v1/delayed/:id'),
+    delete: remove('/v1/delayed/:id'),
+    deleteAll: post('/v1/delayed/delete'),
+  },
   desired: {
     list: get('/v1/desired'),
     settings: get('/v1/desired-settings'),

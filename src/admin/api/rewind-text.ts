@@ -9,7 +9,7 @@ export function rewindText(
 ): string {
   const parts: string[] = []
   const messages = many(repeatedMessages, 'message')
-  if (repeatedMessages > 0 && kind !== 'postgres') parts.push(`This resends ${messages}.`)
+  if (repeatedMessages > 0 && kind !== 'postgres') parts.push(`This resends up to ${messages}.`)
   else if (repeatedMessages > 0) {
     const rows = repeatedRows === undefined ? `the rows of ${messages}` : `up to ${many(repeatedRows, 'row')}`
     parts.push(`This inserts ${rows} again, and does not delete any rows.`)

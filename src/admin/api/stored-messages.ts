@@ -59,6 +59,10 @@ const delayedItem = z.object({
   qos: int.optional(),
   retain: z.boolean().optional(),
   bytes: int.optional().describe('Payload size.'),
+  publisher: z
+    .object({ client: z.string(), user: z.string().optional() })
+    .optional()
+    .describe('Absent if no client has published it.'),
 })
 
 export type DelayedItem = z.output<typeof delayedItem>
@@ -70,6 +74,12 @@ export const delayedContract = contractOf(paths.delayed, () => ({
     query: {},
     item: delayedItem,
   }),
+  show: {
+    summary: 'Returns a delayed message with its payload. Specify its node with `node`',
+    scope: 'inspect',
+    parameters: z.object({ id: z.coerce.number().int().min(0) }),
+    answer: delayedItem.extend(shownContent),
+  },
   delete: {
     summary: 'Cancels a delayed message. Specify its node with `node`',
     scope: 'operate',

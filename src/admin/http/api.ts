@@ -15,6 +15,7 @@ import { type CallerOptions, Callers } from '../callers/callers.ts'
 import { beyondLimit } from '../callers/limit.ts'
 import type { Dashboard } from '../dashboard/dashboard.ts'
 import { foreignHost, isAllowedHost, type ListenerNames } from './hosts.ts'
+import { checkImpact, takePreview } from './preview.ts'
 import { AdminProblem, checkedBy, knownProblem, malformed } from './problem.ts'
 import { type AdminResponse, errorAnswer, routeAnswer } from './responses.ts'
 import type { Exchange, Route } from './route.ts'
@@ -271,7 +272,15 @@ export class AdminApi {
   }
 
   /** Answers a request that does not come from a handler. */
-  #answer(head: ForwardedRequest, found: FoundRoute, body: Bytes, audit: RequestAudit): Promise<unknown> {
+  async #answer(head: ForwardedRequest, found: FoundRoute, body: Bytes, audit: RequestAudit): Promise<unknown> {
+    const { impact } = found.route
+    const preview = impact && takePreview(found.query)
+    if (preview) {
+      if (preview.expected === undefined) audit.changesNothing()
+      const counts = await impact(fieldsOf(found, body) as never, this.#callsFor(head))
+      if (preview.expected === undefined) return { impact: counts }
+      checkImpact(counts, preview.expected)
+    }
     const answer = this.#run(head, found, body, audit)
     return found.route.supplement?.(answer as Promise<never>, this.#callsFor(head)) ?? answer
   }
@@ -361,6 +370,15 @@ function inputOf(
   } as Parameters<Route['handle']>[0]
   audit?.checked(input, sent)
   return input
+}
+
+/** The fields of a request in one object, as `ApiCall` takes them. @throws AdminProblem if the request is invalid */
+function fieldsOf(found: FoundRoute, body: Bytes): object {
+  const query = new URLSearchParams(found.query)
+  query.delete('node')
+  inputOf({ ...found, query }, body)
+  const sent = found.route.body && (parseBody(body) as object)
+  return { ...Object.fromEntries(found.query), ...sent, ...found.parameters }
 }
 
 function checked(schema: z.ZodType | undefined, value: unknown): unknown {

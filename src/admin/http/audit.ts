@@ -16,6 +16,7 @@ export class RequestAudit {
   #action: string
   #route: Route | undefined
   #target: Fields = {}
+  #isPreview = false
   #sender: RequestSender | undefined
 
   /** @param request its query is left out: a parameter that the route does not have may be a token */
@@ -52,6 +53,11 @@ export class RequestAudit {
     if (text !== '{}') this.#action += ` ${text}`
     // The process may end before a slow change does.
     if (this.#route!.slow) this.#write({ event: 'administration-started', ...this.#common() })
+  }
+
+  /** The request is only a preview. */
+  changesNothing(): void {
+    this.#isPreview = true
   }
 
   /** Replaces method and path. */
@@ -96,7 +102,7 @@ export class RequestAudit {
   /** Some requests that only read are a POST, as their parameters are too long for a URL. */
   get #isChange(): boolean {
     const route = this.#route
-    if (route === undefined || route.method === 'GET' || route.onlyReads) return false
+    if (route === undefined || route.method === 'GET' || route.onlyReads || this.#isPreview) return false
     return route.scope !== 'read' || route.direct === true
   }
 

@@ -4,6 +4,7 @@ import { z } from 'zod'
 import { openApiContract } from '../api/health.ts'
 import { pageSchema } from '../api/pages.ts'
 import { problemSchema } from '../api/problem.ts'
+import { previewParameters } from './preview.ts'
 import { bind, type Route } from './route.ts'
 
 const node = {
@@ -56,7 +57,12 @@ function operation(route: Route) {
     summary,
     description: `Scope: ${scope}${withPayload}${withFilters}. ${nodesTexts[nodes]}`,
     ...(scope === 'public' ? {} : { security: [{ token: [scope] }, { password: [scope] }] }),
-    parameters: [...parametersOf('path', parameters), ...parametersOf('query', query), ...(route.direct ? [] : [node])],
+    parameters: [
+      ...parametersOf('path', parameters),
+      ...parametersOf('query', query),
+      ...(route.direct ? [] : [node]),
+      ...(route.impact ? previewParameters : []),
+    ],
     ...(body && {
       requestBody: {
         required: !body.safeParse({}).success,

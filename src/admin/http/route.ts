@@ -1,4 +1,5 @@
 import type { z } from 'zod'
+import type { Impact } from '../api/impact.ts'
 import type { ApiCall } from '../api/index.ts'
 import type { Page } from '../api/pages.ts'
 import type { RouteAddress } from '../api/paths.ts'
@@ -61,6 +62,8 @@ interface Handling<Request, Answer> {
   readonly withoutPayloads?: (answer: never) => object
   /** The texts of the answer that belong in the audit log, which otherwise gets only its numbers. */
   readonly audited?: (answer: never) => object
+  /** For a destructive route: what a valid request would affect. It gets the fields as they were sent. */
+  readonly impact?: (input: never, call: ApiCall) => Promise<Impact>
   /** @throws AdminProblem */
   readonly handle: (request: Request) => Answer | Promise<Answer>
 }

@@ -29,6 +29,7 @@ import { limitsOfQueue, type QueueLimit } from '../../sessions/queue-limits.ts'
 import type { Session } from '../../sessions/session.ts'
 import { Entry } from '../../store/port.ts'
 import { anonymous, ownerText } from '../../base/quotas/quotas.ts'
+import { attempt } from '../../base/util/attempt.ts'
 import { type Steps, visitInSteps } from '../../base/util/steps.ts'
 import { missing, parseField } from '../http/problem.ts'
 import { subscriptionOptions } from '../sessions/sessions.ts'
@@ -273,7 +274,7 @@ function* deliveryChecks(
 ): Generator<Check, void, void> {
   const { topic } = message
   yield sessionCheck(broker, session)
-  if (filters.length === 0) return yield* unsubscribedChecks(session, message, consumed)
+  if (filters.length === 0) return yield* unsubscribedChecks(broker, session, message, consumed)
   const named = filters.map(([filter, packed]) => subscriptionText(session, filter, packed)).join(', ')
   const client = pastedArgument(clientIdOf(session.clientId)) ?? 'ID'
   const found = omitted === 0 ? named : `${named}, and ${omitted} more, which "godwit subs ls --client ${client}" lists`
@@ -313,15 +314,29 @@ function* deliveryChecks(
 }
 
 /** No filter matches, but the client may get the message through a queue or stream. */
-function unsubscribedChecks(session: Session, message: Message, consumed: readonly Check[]): Check[] {
+function unsubscribedChecks(broker: Broker, session: Session, message: Message, consumed: readonly Check[]): Check[] {
   const { topic } = message
   const { subscriptions } = session
   if (consumed.length > 0)
     return [...consumed, receivePermission(session, message), ...sizeChecks(session, message, message.qos)]
+  const rejected = rejectedSubscription(broker, session, topic.shown)
+  if (rejected) return [rejected]
   const count = subscriptions.size
   const mismatch = count === 1 ? 'its only subscription does not match' : `none of its ${count} subscriptions matches`
   const found = count === 0 ? 'it has no subscriptions' : `${mismatch} ${topic.shown}`
   return [{ check: 'subscriptions', result: 'no', found, change: 'subscribe to a filter that matches' }]
+}
+
+/** From the recent events, because a session keeps no trace of a rejected subscription. */
+function rejectedSubscription({ parts }: Broker, session: Session, topic: string): Check | undefined {
+  const { events } = parts.events.read({ type: 'refused', client: clientIdOf(session.clientId), limit: 1000 })
+  const event = events.findLast(({ packet, tenant, topic: filter = '' }) => {
+    const parsed = packet === 'SUBSCRIBE' && tenant === session.tenant?.name && attempt(() => parseFilter(filter))
+    return parsed && topicMatches(parsed.filter, topic)
+  })
+  if (event === undefined) return undefined
+  const found = `its subscription to ${event.topic} was rejected at ${timeText(event.wallMs)}: ${event.detail ?? event.reason}`
+  return { check: 'subscriptions', result: 'no', found, change: event.remedy }
 }
 
 function banChecks(

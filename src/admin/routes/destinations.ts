@@ -53,10 +53,12 @@ export function commonHandlers(admin: DestinationAdmin): Handlers<CommonDestinat
       supplement: withLetters(kind),
     },
     set: {
-      hosts: ({ path, body }) => admin.nodesToDeclare(path.name, body.node),
+      hosts: ({ path, query, body }) =>
+        query.dryRun ? admin.nodesOf(path.name).slice(-1) : admin.nodesToDeclare(path.name, body.node),
       async handle({ path, query, body, call }) {
         const deletedMessages = await checkDeletions(admin, call, path.name, body, query.deleteMessages)
-        return { ...(await admin.declare(path.name, body)), ...(deletedMessages > 0 && { deletedMessages }) }
+        const details = query.dryRun ? admin.show(path.name) : await admin.declare(path.name, body)
+        return { ...details, ...(deletedMessages > 0 && { deletedMessages }) }
       },
       merge: (a: Declared, b: Declared) => ({ ...b, ...definedOnly({ deletedMessages: a.deletedMessages }) }),
       async complete(first: Declared, { path, call }) {

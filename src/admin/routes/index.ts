@@ -34,6 +34,7 @@ import { eventRoutes, messageRoutes, traceRoutes } from './diagnostics.ts'
 import { exchangeRoutes } from './exchanges.ts'
 import { healthRoutes } from './health.ts'
 import { historyRoutes } from './history.ts'
+import { withImpacts } from './impacts.ts'
 import { kafkaTransactionRoutes } from './kafka-transactions.ts'
 import { liveRoutes, logInRoutes } from './dashboard.ts'
 import { outputRoutes } from './outputs.ts'
@@ -73,7 +74,7 @@ export function adminRoutes(node: AdminParts): readonly Route[] {
   const sessions = new SessionAdmin(services, node.name)
   const subscriptions = new SubscriptionAdmin(services, node.name, sessions.index)
   const scans = new DeviceScans(services.devices, clock)
-  const routes = [
+  const routes = withImpacts([
     ...healthRoutes(control),
     ...clusterRoutes(
       control,
@@ -129,6 +130,6 @@ export function adminRoutes(node: AdminParts): readonly Route[] {
     ...historyRoutes(node.dashboard.history, clock, (source) => broker.destinations.partitions.addressesOf(source)),
     ...liveRoutes(node.dashboard),
     ...logInRoutes({ ...node.dashboard, clock, name: node.name, version }),
-  ]
+  ])
   return [...routes, ...openApiRoutes(routes, version)]
 }

@@ -4,11 +4,15 @@ import {
   delayedContract,
   type Affected,
   type AffectedDelayed,
+  type DelayedItem,
   type ReplayedLetters,
 } from '../api/stored-messages.ts'
 import type { ListPage } from '../api/pages.ts'
 import { retainedContract } from '../api/retained.ts'
 import { timeText } from '../../base/platform/host.ts'
+import { parsePublisher } from '../../clients/access/authorization/stored-publisher.ts'
+import { clientIdOf } from '../../sessions/client-key.ts'
+import { contentOf } from '../messages/messages.ts'
 import { selectPage } from '../pages.ts'
 import { missing } from '../http/problem.ts'
 import type { RetainedAdmin } from '../messages/retained.ts'
@@ -80,17 +84,26 @@ export function delayedRoutes(
   node: string,
 ): readonly Route[] {
   const { delayed } = services
+  const itemOf = (id: number, dueSeconds: number): DelayedItem => {
+    const { payloadBytes: bytes, topic, qos, retain } = delayed.describe(id) ?? {}
+    const sender = parsePublisher(delayed.copyOf(id, true)?.annotation)
+    const publisher = sender && { client: clientIdOf(sender.client), user: sender.username }
+    return { id, node, dueAt: timeText(dueSeconds * 1000), topic, qos, retain, bytes, publisher }
+  }
   return bind(delayedContract, {
     list: ({ query }) =>
       selectPage(
         delayed.scheduled(),
         query,
         { value: ({ dueSeconds }) => dueSeconds, id: ({ id }) => `${String(id).padStart(16, '0')} ${node}` },
-        ({ id, dueSeconds }) => {
-          const { payloadBytes: bytes, topic, qos, retain } = delayed.describe(id) ?? {}
-          return { id, node, dueAt: timeText(dueSeconds * 1000), topic, qos, retain, bytes }
-        },
+        ({ id, dueSeconds }) => itemOf(id, dueSeconds),
       ),
+    show: ({ path: { id } }) => {
+      if (!delayed.has(id)) throw missing('message', String(id))
+      const item = itemOf(id, delayed.describe(id)?.dueSeconds ?? 0)
+      const message = delayed.message(id)
+      return { ...item, ...(message && contentOf(message)) }
+    },
     delete: ({ path: { id } }) => {
       if (!delayed.remove(id)) throw missing('message', String(id))
       return { id }

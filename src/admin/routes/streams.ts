@@ -4,6 +4,7 @@ import { type GroupSummary, type rewind, streamContract } from '../api/destinati
 import type { ReplayResult } from '../../destinations/consumers/replay.ts'
 import type { StreamStart } from '../../destinations/consumer.ts'
 import type { StreamReader } from '../../destinations/stream/reader.ts'
+import { startInLog } from '../../destinations/stream/start.ts'
 import type { MessageStream } from '../../destinations/stream/stream.ts'
 import { mergePages, selectPage, shortKey } from '../pages.ts'
 import { AdminProblem, malformed, missing, parseField } from '../http/problem.ts'
@@ -39,12 +40,15 @@ export function streamRoutes(admin: DestinationAdmin<MessageStream>, sessions: S
     },
     trim: {
       hosts,
-      delegate: (request) =>
-        allPartitions(admin, request)?.remove(api.streams.trim, { before: commonPosition(request.body.before) }),
-      handle: ({ body, ...request }) =>
-        admin.change(admin.nameOf(request), (stream) => ({
-          messages: stream.trim(stream.offsetOf(body.before)),
-        })),
+      delegate: ({ body, ...request }) =>
+        allPartitions(admin, request)?.remove(api.streams.trim, { ...body, before: commonPosition(body.before) }),
+      handle: ({ body, ...request }) => {
+        const endOf = (stream: MessageStream): number => offsetWithin(stream, body.before, 'before')
+        if (!body.dryRun)
+          return admin.change(admin.nameOf(request), (stream) => ({ messages: stream.trim(endOf(stream)) }))
+        const stream = admin.find(admin.nameOf(request))
+        return { messages: stream.log.messages - stream.log.sizeFrom(endOf(stream)).messages }
+      },
     },
     replay: ({ path: { name }, body: { client, user, since } }) => {
       // Throws if no node has the stream.
@@ -72,7 +76,11 @@ export function streamRoutes(admin: DestinationAdmin<MessageStream>, sessions: S
       hosts,
       delegate: ({ body, ...request }) =>
         allPartitions(admin, request)?.changeGroup(api.streams.resetGroup, { ...body, to: commonPosition(body.to) }),
-      handle: ({ body, ...request }) => changeGroup(request, (stream) => seek(stream, body.group, body.to)),
+      handle: ({ body, ...request }) =>
+        changeGroup(request, (stream) => {
+          offsetWithin(stream, body.to, 'to')
+          return seek(stream, body.group, body.to)
+        }),
     },
     rewindGroup: {
       hosts,
@@ -97,6 +105,17 @@ function commonPosition(start: StreamStart): string {
   if (typeof start === 'string') return start
   if ('offset' in start) throw needsPartition('an offset, or a Unix time in seconds,')
   return new Date(start.atMs).toISOString()
+}
+
+/** @throws AdminProblem for an offset beyond the end, such as the date 20270101, which would mean all messages */
+function offsetWithin(stream: MessageStream, given: StreamStart, field: string): number {
+  const { log, context } = stream
+  const start = startInLog(given, log, context.clock.wall())
+  if (typeof start === 'object' && 'offset' in start && start.offset > log.end)
+    throw malformed(
+      `${field}: offset ${start.offset} is beyond the end of the stream at offset ${log.end}; write a date like 2030-01-31, or use latest for the end`,
+    )
+  return stream.offsetOf(given)
 }
 
 function findGroup(stream: MessageStream, name: string): StreamReader {

@@ -33,6 +33,8 @@ export interface SysStats {
   readonly held: HeldMemory
 }
 
+const prefix = '$SYS/broker/'
+
 type SysRow = readonly [topic: string, value: (stats: SysStats) => string | number]
 
 // The names of Mosquitto, so that existing dashboards and monitors work unchanged.
@@ -121,9 +123,14 @@ export class SysTopics {
     }
   }
 
+  /** The retained message of this topic was deleted, so it is published again even if its value stays the same. */
+  forget(name: string): void {
+    if (name.startsWith(prefix)) this.#published.delete(name.slice(prefix.length))
+  }
+
   #publishChanged(topic: string, payload: string): void {
     if (this.#published.get(topic) === payload) return
     this.#published.set(topic, payload)
-    this.#publish(`$SYS/broker/${topic}`, payload)
+    this.#publish(prefix + topic, payload)
   }
 }

@@ -204,6 +204,25 @@ export class StoredSource implements OutputSource, PositionHolder {
     return this.#log.sizeFrom(offset).messages
   }
 
+  /**
+   * The messages ahead of the offset that already are dead letters, were sent out of order or were deferred. The offset passes them
+   * only with the next complete batch.
+   */
+  get finishedAhead(): number {
+    const { offset, rejected } = this.#row
+    return new Set(rejected.filter((at) => at >= offset && this.#log.has(at))).size
+  }
+
+  /** The replays in [from, to) that a rewind to `from` leaves out, because it sends their originals. May wait for the disk. */
+  replaysBetween(from: number, to: number): number {
+    let count = 0
+    for (let offset = this.#log.seek(from); offset < to; offset = this.#log.seek(offset + 1)) {
+      const entry = this.#entryAt(offset)
+      if (entry && this.#hasOriginal(this.#record(entry), from)) count++
+    }
+    return count
+  }
+
   /** Differs between two messages with one offset, of which one has entered after the restore of a backup. */
   runOf(offset: number): string | undefined {
     return this.hosted.state.runs?.findLast(({ first }) => first <= offset)?.id
