@@ -4,6 +4,7 @@ import { api } from '../api/index.ts'
 import type { LiveEvent } from '../api/dashboard.ts'
 import { belowPage, call } from './api.ts'
 import type { Parent } from './components/display.tsx'
+import { useIsLimited } from './login.tsx'
 
 interface Live {
   /** The latest one. */
@@ -22,7 +23,9 @@ export function useLive(): Live {
 /** Receives the figures of all nodes. Hidden tabs do not, as a browser opens only six connections to a server. */
 export function LiveStats({ children }: Parent): VNode {
   const [live, setLive] = useState(initial)
+  const isLimited = useIsLimited()
   useEffect(() => {
+    if (isLimited) return setLive(initial)
     let source: EventSource | undefined
     let timer: number | undefined
     const close = (): void => {
@@ -49,6 +52,6 @@ export function LiveStats({ children }: Parent): VNode {
       removeEventListener('visibilitychange', open)
       close()
     }
-  }, [])
+  }, [isLimited])
   return <Current.Provider value={live}>{children}</Current.Provider>
 }

@@ -18,6 +18,11 @@ export function useScope(needed: Scope): boolean {
   return includes(useLogin().scope, needed)
 }
 
+/** Whether the login is limited to some devices. It can then use only the routes for devices, commands and desired values. */
+export function useIsLimited(): boolean {
+  return useLogin().limit !== undefined
+}
+
 /** Shows its children after the log-in. */
 export function LoggedIn({ children }: Parent): VNode | null {
   const [state, setState] = useState<{ login?: Login; error?: string }>()

@@ -11,7 +11,7 @@ import { onDemand } from './components/on-demand.tsx'
 import { plural, visible } from './format.ts'
 import { useHasCluster, useHasDesired, useHasExchanges } from './in-use.ts'
 import { useLive } from './live.tsx'
-import { useLogin, useScope } from './login.tsx'
+import { useIsLimited, useLogin, useScope } from './login.tsx'
 import { Bans } from './pages/bans.tsx'
 import { Client } from './pages/client.tsx'
 import { Clients } from './pages/clients.tsx'
@@ -115,11 +115,22 @@ const menu: readonly { readonly heading?: string; readonly pages: readonly Page[
 
 const pages = menu.flatMap((group) => group.pages)
 
+/** A login that is limited to some devices has only these pages, and their pages of details. */
+const limitedPaths = ['devices', 'commands', 'desired']
+
+function useMenu(): typeof menu {
+  if (!useIsLimited()) return menu
+  return [{ pages: pages.filter(({ path, parent = path }) => limitedPaths.includes(parent)) }]
+}
+
 const notFound: Page = { path: '?', title: 'Page not found', View: () => <Empty>Choose a page from the menu.</Empty> }
 
 export function Shell(): VNode {
   const { page, query, hash } = useRoute()
-  const { path, title, View, parent = path, scope = 'read' } = pages.find(({ path }) => path === page) ?? notFound
+  const available = useMenu().flatMap((group) => group.pages)
+  const current = page === '' ? available[0] : available.find(({ path }) => path === page)
+  const { path, title, View, parent = path, scope = 'read' } = current ?? notFound
+  const isLimited = useIsLimited()
   const isAllowed = useScope(scope)
   const section = parent === path ? undefined : pages.find(({ path }) => path === parent)
   const name = visible((section && (query.name ?? query.id)) || title, 120)
@@ -148,7 +159,7 @@ export function Shell(): VNode {
               {name}
             </h1>
           </div>
-          <Connection />
+          {!isLimited && <Connection />}
         </div>
         <Actions>
           {isAllowed ? (
@@ -165,7 +176,8 @@ export function Shell(): VNode {
 function Sidebar({ current }: { current: string }): VNode {
   const [error, setError] = useState<string>()
   const [isOpen, setOpen] = useState(false)
-  const { user, scope, expiresAt } = useLogin()
+  const { user, scope, limit, expiresAt } = useLogin()
+  const groups = useMenu()
   const toggle = useRef<HTMLButtonElement>(null)
   // The cluster page also shows the replica of a single node.
   const hasReplica = useLive().sample?.nodes.some(({ replica }) => replica !== undefined) ?? false
@@ -191,7 +203,7 @@ function Sidebar({ current }: { current: string }): VNode {
         Menu
       </button>
       <nav aria-label="Pages" onClick={close}>
-        {menu.map(({ heading, pages }) => (
+        {groups.map(({ heading, pages }) => (
           <div role={heading === undefined ? undefined : 'group'} aria-label={heading}>
             {heading && <p aria-hidden="true">{heading}</p>}
             {pages
@@ -209,6 +221,7 @@ function Sidebar({ current }: { current: string }): VNode {
       <div class="account">
         <p class="hint">
           {user === undefined ? 'Token' : visible(user, 60)} · {scope}
+          {limit && ` · only ${visible([limit.tenant, limit.group, limit.where].filter(Boolean).join(', '), 120)}`}
         </p>
         <ThemeButton />
         {/* Only the proxy can end a log-in without a cookie. */}

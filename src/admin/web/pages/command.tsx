@@ -160,7 +160,7 @@ function Summary({ command }: { command: CommandItem }): VNode {
     ...(devicesPerMinute !== undefined && { 'Devices per minute': devicesPerMinute }),
   }
   return (
-    <Card title="Command" actions={actions}>
+    <Card title="Command" actions={!command.readOnly && actions}>
       {stopped && (
         <p class="notice bad">
           The rollout stopped automatically because it reached its failure limit.

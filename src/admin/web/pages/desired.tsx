@@ -11,6 +11,7 @@ import { outcomeOf } from '../desired/outcome.tsx'
 import { SetValues } from '../desired/set-values.tsx'
 import { number, plural, time, visible, words } from '../format.ts'
 import { useDesiredSettings } from '../in-use.ts'
+import { useIsLimited } from '../login.tsx'
 import { useAnswer } from '../polling.ts'
 import { goTo, linkTo, type PageProps } from '../router.ts'
 import { linkToDevice } from './devices.tsx'
@@ -85,21 +86,24 @@ export function Change({ query }: PageProps): VNode {
 }
 
 function Paused(): VNode | null {
+  const isLimited = useIsLimited()
   if (!useDesiredSettings().data?.paused) return null
   return (
     <p class="notice bad">
       Nothing is sent, because these values come from a backup and may be outdated.{' '}
-      <Action
-        label="Resume sending"
-        scope="command"
-        question="Resume sending? Every device whose reported values differ from those in the backup will be changed."
-        run={async () => outcomeOf('Sending has resumed.', await call(api.desired.resume, {}))}
-      />
+      {!isLimited && (
+        <Action
+          label="Resume sending"
+          scope="command"
+          question="Resume sending? Every device whose reported values differ from those in the backup will be changed."
+          run={async () => outcomeOf('Sending has resumed.', await call(api.desired.resume, {}))}
+        />
+      )}
     </p>
   )
 }
 
-function Summary({ change: { id, values, selection, created, stages } }: { change: DesiredChange }): VNode {
+function Summary({ change: { id, values, selection, created, stages, readOnly } }: { change: DesiredChange }): VNode {
   const remove = async (): Promise<string | VNode> => {
     const removal = await call(api.desired.delete, { id })
     await goTo(linkTo('desired'))
@@ -136,7 +140,7 @@ function Summary({ change: { id, values, selection, created, stages } }: { chang
     ...(stages?.failureLimit !== undefined && { 'Failure limit': stages.failureLimit }),
   }
   return (
-    <Card title="Change" actions={actions}>
+    <Card title="Change" actions={!readOnly && actions}>
       <Paused />
       {stages?.state === 'stopped' && (
         <p class="notice bad">The change has stopped at its failure limit. Check its devices before you resume it.</p>

@@ -1,5 +1,6 @@
 import type { ComponentChildren, VNode } from 'preact'
 import { useEffect } from 'preact/hooks'
+import { conditionTexts, parseCondition } from '../../api/attribute-conditions.ts'
 import type { DeviceItem } from '../../api/devices.ts'
 import { api } from '../../api/index.ts'
 import { call } from '../api.ts'
@@ -11,7 +12,7 @@ import { type Column, Table } from '../components/table.tsx'
 import { DesiredValues } from '../desired/device-values.tsx'
 import { LastMessages } from '../devices/last-messages.tsx'
 import { filtersText, time, visible, words } from '../format.ts'
-import { useScope } from '../login.tsx'
+import { useIsLimited, useLogin, useScope } from '../login.tsx'
 import { useAnswer, usePolling } from '../polling.ts'
 import { goTo, linkTo, type PageProps } from '../router.ts'
 import { BanNotice } from './bans.tsx'
@@ -64,23 +65,29 @@ async function linkOf({ client, user, tenant }: Values): Promise<string | undefi
 
 // Here and in the actions, an empty user or tenant means none, whereas a missing one would mean any.
 function Details({ query: { id = '', user = '', tenant = '' } }: PageProps): VNode {
+  // Bans, streams, sessions and events are not limited to some devices.
+  const seesAll = !useIsLimited()
   return (
     <Loaded from={useAnswer(api.devices.show, { id, user, tenant }, 'rare')}>
       {(device) => (
         <>
-          <BanNotice client={device.client ?? id} tenant={device.tenant} />
-          {device.certificateFingerprint !== undefined && <RevokedNotice fingerprint={device.certificateFingerprint} />}
+          {seesAll && <BanNotice client={device.client ?? id} tenant={device.tenant} />}
+          {seesAll && device.certificateFingerprint !== undefined && (
+            <RevokedNotice fingerprint={device.certificateFingerprint} />
+          )}
           <State device={device} />
           <DesiredValues device={device} />
-          <LastMessages device={device} />
+          {seesAll && <LastMessages device={device} />}
           <DeviceCommands device={device} />
           <div class="columns">
             <Attributes device={device} />
             <User device={device} />
           </div>
           {/* The session and the events of a gateway are on its own page. */}
-          {!device.gateway && device.client !== undefined && <LastSession device={device} client={device.client} />}
-          {!device.gateway && <ClientEvents client={device.client ?? id} tenant={device.tenant} />}
+          {seesAll && !device.gateway && device.client !== undefined && (
+            <LastSession device={device} client={device.client} />
+          )}
+          {seesAll && !device.gateway && <ClientEvents client={device.client ?? id} tenant={device.tenant} />}
         </>
       )}
     </Loaded>
@@ -92,11 +99,12 @@ const methodNames = { certificate: 'Certificate', psk: 'Pre-shared key', passwor
 function State({ device }: OfDevice): VNode {
   const { id, user = '', tenant = '', state, gateway, lastDisconnect, lastRefusal } = device
   const why = whyOf(device)
+  const isLimited = useIsLimited()
   const remedy = state === 'refused' ? lastRefusal?.remedy : undefined
   const facts = {
     State: <Badge state={state} />,
     'Last message': lastMessageOf(device),
-    ...connectionFacts(device),
+    ...connectionFacts(device, isLimited),
     ...(device.node !== undefined && { Node: device.node }),
     ...(device.authentication !== undefined && { Authentication: methodNames[device.authentication] }),
     ...(device.oldPasswordUntil !== undefined && {
@@ -124,8 +132,8 @@ function State({ device }: OfDevice): VNode {
   const actions = (
     <>
       <SendCommand to={{ devices: [{ id, user, tenant }] }} whom={id} />
-      {hasCertificate && <Revoke device={device} />}
-      {state !== 'never-seen' && <Forget device={device} />}
+      {!isLimited && hasCertificate && <Revoke device={device} />}
+      {!isLimited && state !== 'never-seen' && <Forget device={device} />}
     </>
   )
   return (
@@ -146,7 +154,7 @@ function State({ device }: OfDevice): VNode {
   )
 }
 
-function connectionFacts(device: DeviceItem): Record<string, ComponentChildren> {
+function connectionFacts(device: DeviceItem, isLimited: boolean): Record<string, ComponentChildren> {
   const { gateway, topics = [] } = device
   if (gateway === undefined)
     return {
@@ -156,7 +164,7 @@ function connectionFacts(device: DeviceItem): Record<string, ComponentChildren> 
       Address: device.address ?? undefined,
     }
   return {
-    Gateway: gatewayLink(gateway, device),
+    Gateway: isLimited ? gateway.client : gatewayLink(gateway, device),
     'Gateway connected': gateway.connected,
     'Gateway address': device.address ?? undefined,
     Topics: <Code text={filtersText(topics)} />,
@@ -237,6 +245,7 @@ function Forget({ device: { id, user = '', tenant = '', gateway } }: OfDevice): 
 }
 
 function Attributes({ device: { id, user = '', tenant = '', attributes } }: OfDevice): VNode {
+  const fixed = conditionTexts(useLogin().limit?.where ?? '').map((text) => parseCondition(text)?.name)
   const set = async (name: string, value: string | null): Promise<string> => {
     const changed = await call(api.devices.set, { id, user, tenant, attributes: { [name]: value } })
     if (value !== null) return `Set ${name}.`
@@ -261,7 +270,7 @@ function Attributes({ device: { id, user = '', tenant = '', attributes } }: OfDe
   const columns: Column<[string, string]>[] = [
     { head: 'Attribute', cell: ([name]) => name },
     { head: 'Value', cell: ([, value]) => <Code text={value} /> },
-    { head: 'Actions', cell: actionsOf, right: true },
+    { head: 'Actions', cell: (row) => (fixed.includes(row[0]) ? undefined : actionsOf(row)), right: true },
   ]
   const add = (
     <Action

@@ -12,6 +12,7 @@ import { attributeColumns, ChooseColumns, chosenAttributes, useAttributeNames } 
 import { Breakdown } from '../devices/breakdown.tsx'
 import { ExportCsv } from '../devices/export-button.tsx'
 import { time, visible, words } from '../format.ts'
+import { useIsLimited } from '../login.tsx'
 import { refresh } from '../polling.ts'
 import { goTo, linkTo, type PageProps } from '../router.ts'
 import { ImportCsv } from './access/csv-button.tsx'
@@ -65,11 +66,12 @@ export function Devices({ query }: PageProps): VNode {
     certificateExpiring: certificateExpiring === undefined ? undefined : true,
   }
   const attributes = useAttributeNames(conditions)
+  const isLimited = useIsLimited()
   const actions = (
     <>
       {isFiltered && <a href={linkTo('devices', { by })}>Clear the filters</a>}
       <ChooseColumns names={attributes} chosen={chosen} onChange={setChosen} />
-      <ImportCsv />
+      {!isLimited && <ImportCsv />}
       <ExportCsv search={conditions} />
       <SendCommand
         to={isFiltered ? conditions : { ...conditions, all: true }}
@@ -130,7 +132,7 @@ export function Devices({ query }: PageProps): VNode {
             order={order}
             onOrder={setOrder}
           >
-            {isFiltered
+            {isFiltered || isLimited
               ? 'No device matches.'
               : 'No devices yet. Each MQTT client is listed from its first connection, and each user as soon as you add or import it.'}
           </PagedTable>
