@@ -38,12 +38,6 @@ const filterFields = {
   certificateExpiring: z.stringbool().optional().describe('Whether the device has `certificateExpiring`.'),
   certificateExpiresSeconds: seconds.describe('Its `certificateExpires` is within this time, or has passed.'),
   drifted: z.stringbool().optional().describe('Whether the device has a desired value that it has not reported.'),
-  userAttributes: z
-    .record(z.string(), z.string())
-    .optional()
-    .describe(
-      'Imported values, which apply to all devices of its user unless they have their own. Omitted from lists.',
-    ),
   desired: z.enum(desiredStates).optional().describe('The state of its desired values.'),
   change: z.string().optional().describe('The ID of a change that decides one of its desired values.'),
   where: z
@@ -170,6 +164,12 @@ const device = z.object({
     ),
   certificateExpiring: z.literal(true).optional().describe('The device counts toward the `device-certificates` alarm.'),
   attributes: z.record(z.string(), z.string()),
+  userAttributes: z
+    .record(z.string(), z.string())
+    .optional()
+    .describe(
+      'Imported values, which apply to all devices of its user unless they have their own. Omitted from lists.',
+    ),
   desired: desired.optional().describe('Only if it has desired values.'),
 })
 

@@ -86,7 +86,11 @@ export class DeviceAdmin {
   /** @throws AdminProblem unless exactly one device matches */
   async show(choice: DeviceChoice): Promise<DeviceItem> {
     const isUnconfirmed = await this.#scans.fetchTimes([choice.id])
-    return itemOf(await this.find(choice), this.#services.clock.wall(), isUnconfirmed)
+    const { devices, clock } = this.#services
+    const device = await this.find(choice)
+    const imported = device.user === undefined ? undefined : devices.userAttributes(device.user, device.tenant)
+    const item = itemOf(device, clock.wall(), isUnconfirmed)
+    return imported?.size ? { ...item, userAttributes: Object.fromEntries(imported) } : item
   }
 
   /** @returns the device with its new attributes @throws AdminProblem */
