@@ -28,9 +28,13 @@ test('what belongs to another customer looks like something that does not exist'
   await globex.call(api.devices.set, { id: 'globex-1', attributes: { plant: 'Basel' } })
   type Request = (name: string) => [ApiRoute, object]
   const byId = (...routes: ApiRoute[]): Request[] => routes.map((route) => (id) => [route, { id }])
+  const previewOf =
+    (route: ApiRoute): Request =>
+    (id) => [{ ...route, path: `${route.path}?preview=true` }, { id }]
   const { show, devices, cancel, pause, resume, send, preview } = api.commands
   const ofCommand: Request[] = [
     ...byId(show, devices, cancel, pause, resume),
+    previewOf(cancel),
     (failedIn) => [send, { ...off, to: { failedIn } }],
     (remainingIn) => [preview, { ...off, to: { remainingIn } }],
     (search) => [api.commands.list, { search }],
@@ -47,7 +51,11 @@ test('what belongs to another customer looks like something that does not exist'
     ['globex-1', 'nobody-1', ofDevice],
     [command.id, '0'.repeat(17), ofCommand],
     ['reboot', 'absent', ofCommand],
-    [change.id!, '0'.repeat(14), byId(api.desired.show, api.desired.delete, api.desired.resumeChange)],
+    [
+      change.id!,
+      '0'.repeat(14),
+      [...byId(api.desired.show, api.desired.delete, api.desired.resumeChange), previewOf(api.desired.delete)],
+    ],
     ['plant', 'absent', [(name) => [preview, { ...off, to: { where: `${name}!=x` } }]]],
     ['basel', 'absent', [(value) => [preview, { ...off, to: { where: `plant=${value}` } }]]],
   ]
