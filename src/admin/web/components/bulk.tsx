@@ -34,6 +34,19 @@ export function Bulk({ done, change, ...action }: BulkProps): VNode {
   return <Action danger {...action} preview={(values) => run(values, true)} run={(values) => run(values, false)} />
 }
 
+interface Incomplete {
+  /** Why some of the selected items were not changed. */
+  readonly problem?: string | undefined
+  readonly unreachable?: readonly string[] | undefined
+}
+
+/** The outcome of an action on many items. @throws Error if it has not reached all of them */
+export function bulkOutcome(text: string, { problem, unreachable = [] }: Incomplete): string {
+  if (unreachable.length > 0) throw new Error(`${text} No response from node ${unreachable.join(', ')}.`)
+  if (problem !== undefined) throw new Error(`${text} ${problem}`)
+  return text
+}
+
 /** @throws Error that names the field */
 export function secondsOf(label: string, text: string | undefined): number | undefined {
   if (text === undefined) return undefined

@@ -1,12 +1,13 @@
 import type { VNode } from 'preact'
 import type { DestinationKind } from '../../api/destination-settings.ts'
 import type { SourceDetails } from '../../api/destinations.ts'
-import { api } from '../../api/index.ts'
+import { api, type ApiRoute, type InputOf } from '../../api/index.ts'
 import { call } from '../api.ts'
 import { plural, withLocalZone, words } from '../format.ts'
 import { useHasCluster } from '../in-use.ts'
 import { goTo, linkTo } from '../router.ts'
 import { Action } from './action.tsx'
+import { Destructive } from './destructive.tsx'
 import { Field, Select, singleFilter, TextArea, type Values } from './form.tsx'
 
 interface Setting {
@@ -47,7 +48,6 @@ const settings: Readonly<Record<string, Setting>> = {
   allowQos0: { label: 'Allow consumers with QoS 0', options: flag },
 }
 const visibleSettings = 5
-const deleteLabel = 'Delete messages beyond the new limits'
 const optionLabels: Values = { '': 'default', true: 'yes', false: 'no' }
 
 function SettingFields({ kind, current = {} }: { kind: DestinationKind; current?: SourceDetails['settings'] }): VNode {
@@ -76,12 +76,11 @@ function SettingFields({ kind, current = {} }: { kind: DestinationKind; current?
         <summary>More settings</summary>
         <div class="pairs">{fields.slice(visibleSettings)}</div>
       </details>
-      {Object.keys(current).length > 0 && <Field label={deleteLabel} name="deleteMessages" type="checkbox" />}
     </>
   )
 }
 
-function save(kind: DestinationKind, name: string, values: Values, filterBefore?: unknown): Promise<SourceDetails> {
+function requestOf(name: string, values: Values, filterBefore?: unknown): InputOf<typeof api.queues.set> {
   const isList = /^\[\s*["{]/.test(values.filter ?? '')
   if (!isList && values.filter && values.filter !== filterBefore)
     singleFilter(values.filter, 'Write several as ["a/#", "b/#"].')
@@ -90,16 +89,15 @@ function save(kind: DestinationKind, name: string, values: Values, filterBefore?
     if (key === 'filter' && isList) return [key, JSON.parse(text!)]
     return [key, text && (isNumber ? Number(text) : options === flag ? text === 'true' : text)]
   })
-  const deleteMessages = values.deleteMessages === undefined ? undefined : true
-  return call(api[`${kind}s`].set, { ...Object.fromEntries(given), name, deleteMessages }).catch(
-    ({ message }: Error) => {
-      throw new Error(
-        message
-          .replace(/^\w+(?=:)/, (key) => settings[key]?.label ?? key)
-          .replace('deleteMessages (--delete-messages)', deleteLabel),
-      )
-    },
-  )
+  return { ...Object.fromEntries(given), name }
+}
+
+function settingsRoute(kind: DestinationKind): typeof api.queues.set {
+  return api[`${kind}s`].set as ApiRoute as typeof api.queues.set
+}
+
+function withLabels({ message }: Error): never {
+  throw new Error(message.replace(/^\w+(?=:)/, (key) => settings[key]?.label ?? key))
 }
 
 export async function createDestination(kind: DestinationKind, name: string, values: Values): Promise<void> {
@@ -108,7 +106,7 @@ export async function createDestination(kind: DestinationKind, name: string, val
     if (error.cause !== 404) throw error
   })
   if (existing) throw new Error(`The ${kind} ${name} already exists.`)
-  await save(kind, name, values)
+  await call(settingsRoute(kind), requestOf(name, values)).catch(withLabels)
 }
 
 export function Create({ kind }: { kind: DestinationKind }): VNode {
@@ -148,16 +146,13 @@ export const positions = 'A position is earliest, latest, an offset or a local t
 
 export function DestinationActions({ kind, of }: { kind: DestinationKind; of: SourceDetails }): VNode {
   const { name } = of
-  const messages = plural(of.messages, 'message')
   const deleted = (answer: { messages: number }): string =>
     `${plural(answer.messages, 'message')} deleted from ${name}.`
-  const change = async (values: Values): Promise<string> => {
-    const { node } = await save(kind, name, values, of.settings.filter)
-    const moves = values.node !== undefined && values.node !== node && node !== 'alone'
-    return `The settings of ${name} were saved.${moves ? ` It is moving to node ${values.node}.` : ''}`
+  const saved = ({ node }: SourceDetails, { node: wanted }: { readonly node?: string | undefined }): string => {
+    const moves = wanted !== undefined && wanted !== node && node !== 'alone'
+    return `The settings of ${name} were saved.${moves ? ` It is moving to node ${wanted}.` : ''}`
   }
-  const remove = async (): Promise<string> => {
-    const answer = await call(api[`${kind}s`].delete, { name })
+  const removed = async (answer: { messages: number }): Promise<string> => {
     await goTo(linkTo('queues'))
     return `The ${kind} ${name} was deleted with ${plural(answer.messages, 'message')}.`
   }
@@ -166,38 +161,44 @@ export function DestinationActions({ kind, of }: { kind: DestinationKind; of: So
     <>
       <AddMessage kind={kind} name={name} />
       {isChangeable && (
-        <Action
+        <Destructive
           label="Settings"
           submit="Save"
+          danger={false}
           question="An empty field selects the default. Lower limits can delete messages."
-          run={change}
+          route={settingsRoute(kind)}
+          input={(values) => ({ ...requestOf(name, values, of.settings.filter), deleteMessages: true })}
+          done={saved}
         >
           <SettingFields kind={kind} current={of.settings} />
-        </Action>
+        </Destructive>
       )}
       {kind === 'queue' ? (
-        <Action
+        <Destructive
           label="Purge"
-          danger
-          question={`Delete all messages in ${name}, including those in flight? It holds ${messages}. This cannot be undone.`}
-          run={() => call(api.queues.purge, { name }).then(deleted)}
+          question={`Delete all messages in ${name}, including those in flight? This cannot be undone.`}
+          route={api.queues.purge}
+          input={() => ({ name })}
+          done={deleted}
         />
       ) : (
-        <Action
+        <Destructive
           label="Trim"
-          danger
           question={`Delete the messages before a position? This cannot be undone. ${positions} With latest, all are deleted.`}
-          run={({ before = '' }) => call(api.streams.trim, { name, before: withLocalZone(before) }).then(deleted)}
+          route={api.streams.trim}
+          input={({ before = '' }) => ({ name, before: withLocalZone(before) })}
+          done={deleted}
         >
           <Field label="Position" name="before" required />
-        </Action>
+        </Destructive>
       )}
       {isChangeable && (
-        <Action
+        <Destructive
           label="Delete"
-          danger
-          question={`Delete the ${kind} ${name} with ${messages}? This cannot be undone.`}
-          run={remove}
+          question={`Delete the ${kind} ${name} with its messages? This cannot be undone.`}
+          route={api[`${kind}s`].delete}
+          input={() => ({ name })}
+          done={removed}
         />
       )}
     </>

@@ -12,13 +12,15 @@ interface DestructiveProps<Input, Answer> extends Omit<ActionProps, 'preview' | 
   readonly input: (values: Values) => NoInfer<Input>
   /** Follows the counts in the preview. */
   readonly details?: (input: NoInfer<Input>) => Promise<ComponentChildren>
+  /** Runs between the confirmation and the request. */
+  readonly before?: () => Promise<void>
   /** @returns what was done, as `run` of an `Action` does */
   readonly done: (answer: NoInfer<Answer>, input: NoInfer<Input>) => string | VNode | Promise<string | VNode>
 }
 
 /** An action on a destructive route. It shows what the request will affect, and stops if that has changed since. */
 export function Destructive<Input extends object, Answer>(props: DestructiveProps<Input, Answer>): VNode {
-  const { route, input, details, done, ...action } = props
+  const { route, input, details, before, done, ...action } = props
   const impactOf = async (request: Input): Promise<Impact> =>
     (await call(previewOf(route), { ...request, preview: true })).impact
   const preview = async (values: Values): Promise<VNode> => {
@@ -28,6 +30,7 @@ export function Destructive<Input extends object, Answer>(props: DestructiveProp
   const run = async (values: Values): Promise<string | VNode> => {
     const request = input(values)
     const expect = values.acceptsChanges === undefined ? (values.expect ?? '') : undefined
+    await before?.()
     const answer = await call(expecting(route), { ...request, expect }).catch(async (error: Error) => {
       const impact = error.cause === 409 && expect !== undefined && (await impactOf(request).catch(() => undefined))
       if (!impact || expectationOf(impact) === expect) throw error

@@ -1,12 +1,26 @@
 import type { VNode } from 'preact'
 import { Select, TextArea, type Values } from './form.tsx'
 
+interface Content {
+  readonly payload?: string | undefined
+  readonly encoding?: 'utf8' | 'base64' | undefined
+}
+
+/** What the fields show of a payload. A text field changes line ends to LF. */
+export function payloadValues({ payload = '', encoding }: Content): { text: string; format: 'text' | 'hex' } {
+  if (encoding !== 'base64') return { text: payload.replace(/\r\n?/g, '\n'), format: 'text' }
+  return {
+    text: Array.from(atob(payload), (byte) => byte.charCodeAt(0).toString(16).padStart(2, '0')).join(' '),
+    format: 'hex',
+  }
+}
+
 /** @param text the payload that the fields begin with */
-export function PayloadFields({ text }: { text?: string | undefined }): VNode {
+export function PayloadFields({ text, format }: { text?: string | undefined; format?: string }): VNode {
   return (
     <>
       <TextArea label="Payload" name="payload" defaultValue={text} />
-      <Select label="Format" name="format" options={['text', 'hex']} />
+      <Select label="Format" name="format" options={['text', 'hex']} defaultValue={format} />
     </>
   )
 }

@@ -2,7 +2,7 @@ import type { VNode } from 'preact'
 import type { DeviceItem } from '../../api/devices.ts'
 import { api } from '../../api/index.ts'
 import { call } from '../api.ts'
-import { Action } from '../components/action.tsx'
+import { Destructive } from '../components/destructive.tsx'
 import { Badge, Card, Code } from '../components/display.tsx'
 import { Field } from '../components/form.tsx'
 import { type Column, Table } from '../components/table.tsx'
@@ -57,14 +57,13 @@ function Values({ device, names }: { device: DeviceItem; names: readonly string[
         <Field label="Value" name="value" defaultValue={values.get(name)?.desired ?? ''} required />
       </Action>
       {values.get(name)?.forDevice && (
-        <Action
+        <Destructive
           label="Remove"
           scope="command"
-          danger
           question={`Remove the desired ${name} of ${id}? A value for a selection then applies. Without one, the device keeps its setting.`}
-          run={async () =>
-            outcomeOf(`Removed the desired ${name}.`, await call(api.desired.unset, { to, attributes: [name] }))
-          }
+          route={api.desired.unset}
+          input={() => ({ to, attributes: [name] })}
+          done={(removal) => outcomeOf(`Removed the desired ${name}.`, removal)}
         />
       )}
     </>

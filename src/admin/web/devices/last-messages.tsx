@@ -9,8 +9,9 @@ import { createDestination } from '../components/destination-actions.tsx'
 import { Card, Code, Loaded, TopicLink } from '../components/display.tsx'
 import { Field, type Values } from '../components/form.tsx'
 import { Incomplete } from '../components/send-command.tsx'
+import { PayloadText } from '../components/payload-text.tsx'
 import { type Column, Table } from '../components/table.tsx'
-import { bytesText, filtersText, payloadText, time } from '../format.ts'
+import { bytesText, filtersText, time } from '../format.ts'
 import { useScope } from '../login.tsx'
 import type { Polled } from '../polling.ts'
 import { linkTo } from '../router.ts'
@@ -42,7 +43,7 @@ export function LastMessages({ device }: { device: DeviceItem }): VNode {
     { head: 'Time', cell: (row) => time(row.at) },
     { head: 'Topic', cell: (row) => <TopicLink topic={row.topic} tenant={device.tenant} /> },
     payload
-      ? { head: 'Payload', cell: (row) => <Code text={payloadText(row)} /> }
+      ? { head: 'Payload', cell: (row) => <PayloadText of={row} /> }
       : { head: 'Size', cell: (row) => bytesText(row.bytes) },
     { head: 'Publisher', cell: (row) => row.publisher?.client },
     { head: 'Stream', cell: ({ stream }) => <a href={linkTo('stream', { name: stream })}>{stream}</a> },

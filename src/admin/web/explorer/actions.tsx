@@ -1,7 +1,8 @@
 import type { VNode } from 'preact'
-import { api, pagesOf } from '../../api/index.ts'
+import { api } from '../../api/index.ts'
 import { call } from '../api.ts'
 import { Action } from '../components/action.tsx'
+import { Destructive } from '../components/destructive.tsx'
 import { Field, Select, type Values } from '../components/form.tsx'
 import { contentOf, PayloadFields } from '../components/payload-fields.tsx'
 import { plural, visible } from '../format.ts'
@@ -34,18 +35,24 @@ export function Publish({ topic, tenant, text }: Partial<Named> & { text?: strin
 
 /** Deletes the retained messages that match a filter. */
 export function DeleteRetained({ label, filter, tenant }: { label: string; filter: string; tenant?: string }): VNode {
-  const preview = async (): Promise<string> => {
-    const { total = 0 } = await call(api.retained.list, { filter, tenant, limit: 1 })
-    return `This deletes ${plural(total, 'retained message')}.`
-  }
-  const run = async (): Promise<string> => {
-    let count = 0
-    for await (const page of pagesOf((cursor?: string) => call(api.retained.deleteAll, { filter, tenant, cursor })))
-      count += page.deleted
-    return `Deleted ${plural(count, 'retained message')}.`
+  const done = async ({ deleted, next }: { deleted: number; next?: string }): Promise<string> => {
+    while (next !== undefined) {
+      const page = await call(api.retained.deleteAll, { filter, tenant, cursor: next })
+      deleted += page.deleted
+      next = page.next
+    }
+    return `Deleted ${plural(deleted, 'retained message')}.`
   }
   const question = `Delete the retained messages that match ${filter}${ofTenant(tenant)}? Subscribers receive an empty message for each topic.`
-  return <Action label={label} question={question} danger preview={preview} run={run} />
+  return (
+    <Destructive
+      label={label}
+      question={question}
+      route={api.retained.deleteAll}
+      input={() => ({ filter, tenant })}
+      done={done}
+    />
+  )
 }
 
 function ofTenant(tenant: string | undefined): string {

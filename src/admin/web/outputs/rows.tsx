@@ -109,12 +109,14 @@ export function LatestRows({ output, follows }: { output: OutputSummary; follows
   const { name, kind, sent, deadLetters } = output
   const followed = useRef({ offset: 0, left: follows ? mostUpdates : 0 }).current
   const [, render] = useState({})
-  if (followed.left > 0 && sent > 0 && followed.offset !== output.offset) {
+  // The counters begin at 0 after a restart. The offset of an output with its own buffer counts all that it has finished.
+  const finished = output.stream === undefined ? output.offset : sent
+  if (followed.left > 0 && finished > 0 && followed.offset !== output.offset) {
     followed.offset = output.offset
     followed.left--
   }
   const { offset, left } = followed
-  const limit = Math.min(offset, sent, latestMessages)
+  const limit = Math.min(offset, finished, latestMessages)
   const { data, error } = useDebounced(
     api.outputs.preview,
     limit > 0 ? { name, from: String(offset - limit), limit } : undefined,
@@ -130,11 +132,11 @@ export function LatestRows({ output, follows }: { output: OutputSummary; follows
       title={kind === 'postgres' ? 'Latest rows' : 'Latest messages'}
       actions={left === 0 && <button onClick={follow}>Follow</button>}
     >
-      {sent === 0 ? (
+      {output.offset === 0 ? (
         <Empty>Waiting for the first message that the target confirms.</Empty>
       ) : (
         <p class="hint">
-          The target has confirmed {plural(sent, 'message')}.
+          The target has confirmed {plural(sent, 'message')} since the output started on this node.
           {texts.length > 0 &&
             ` ${left > 0 ? 'These are the latest, converted with the current settings.' : 'The list is no longer updated.'}`}
         </p>

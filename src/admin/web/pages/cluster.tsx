@@ -1,10 +1,11 @@
 import type { VNode } from 'preact'
-import { api } from '../../api/index.ts'
+import { type AnswerOf, api } from '../../api/index.ts'
 import type { LiveLink, LiveNode } from '../../api/dashboard.ts'
 import { shownState, shownSuccessor } from '../../api/node-state.ts'
 import type { ReplicaReport } from '../../api/replica.ts'
 import { call } from '../api.ts'
 import { Action } from '../components/action.tsx'
+import { Destructive } from '../components/destructive.tsx'
 import { Badge, Card, Loaded } from '../components/display.tsx'
 import { Field, type Values } from '../components/form.tsx'
 import { Nodes } from '../components/nodes.tsx'
@@ -104,12 +105,11 @@ function Unbalanced(): VNode {
 }
 
 function Evict({ node }: { node: string }): VNode {
-  const run = async (): Promise<string> => {
-    const { lost, kept = 0 } = await call(api.cluster.evict, { node })
+  const done = ({ lost, kept = 0 }: AnswerOf<typeof api.cluster.evict>): string => {
     return `Node ${node} was evicted, and its data was abandoned. This node kept ${plural(kept, 'message')} for its subscribers, and dropped ${plural(lost.messages, 'message')}; the alarm "dropped" also counts the losses of the other nodes.`
   }
   const question = `Permanently remove node ${node} from the cluster? Messages queued for it on other nodes are kept until their recipients return, or become dead letters.`
-  const preview = async (): Promise<VNode> => {
+  const details = async (): Promise<VNode> => {
     const items = (await call(api.cluster.inventory, { of: node })).items.filter((item) => item.node === node)
     const copy = (await call(api.cluster.status, {})).copies?.find((one) => one.node === node)
     return (
@@ -124,7 +124,17 @@ function Evict({ node }: { node: string }): VNode {
       </div>
     )
   }
-  return <Action label="Evict" scope="admin" danger question={question} preview={preview} run={run} />
+  return (
+    <Destructive
+      label="Evict"
+      scope="admin"
+      question={question}
+      route={api.cluster.evict}
+      input={() => ({ node })}
+      details={details}
+      done={done}
+    />
+  )
 }
 
 function Rebuild({ node }: { node: string }): VNode {

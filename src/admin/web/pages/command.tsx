@@ -1,16 +1,18 @@
 import type { VNode } from 'preact'
-import type { CommandItem, RecipientItem } from '../../api/commands.ts'
+import type { CommandItem, CommandLink, RecipientItem } from '../../api/commands.ts'
 import { api } from '../../api/index.ts'
 import { formatDuration } from '../../api/units.ts'
 import { call } from '../api.ts'
 import { Stages } from '../commands/stages.tsx'
 import { Action } from '../components/action.tsx'
 import { distinctAlarms } from '../components/alarms.tsx'
+import { Destructive } from '../components/destructive.tsx'
 import { Badge, Card, Code, Facts, Loaded } from '../components/display.tsx'
+import { PayloadText } from '../components/payload-text.tsx'
 import { Incomplete, SendCommand } from '../components/send-command.tsx'
 import { StateBar } from '../components/state-bar.tsx'
 import { type Column, PagedTable } from '../components/table.tsx'
-import { number, payloadText, plural, time, visible, words } from '../format.ts'
+import { number, plural, time, visible, words } from '../format.ts'
 import { useLive } from '../live.tsx'
 import { useAnswer } from '../polling.ts'
 import { linkTo, type PageProps } from '../router.ts'
@@ -21,6 +23,16 @@ const recipientColumns: Column<RecipientItem>[] = [
   { head: 'Status', cell: (row) => <Badge state={row.status} /> },
   { head: 'Since', cell: (row) => time(row.since) },
   { head: 'Reason', cell: (row) => row.problem ?? row.detail },
+  {
+    head: 'Retry',
+    cell: ({ retry }) =>
+      retry && (
+        <>
+          <Badge state={retry.status} /> in {commandLinks([retry])}
+        </>
+      ),
+    isOptional: true,
+  },
 ]
 
 /** `id` in the address can also be the name of the command. */
@@ -44,7 +56,7 @@ export function Command({ query }: PageProps): VNode {
           <Card title={status ? `Recipients: ${words(status)}` : 'Recipients'}>
             <PagedTable
               route={api.commands.devices}
-              query={{ id: command.id, status }}
+              query={{ id: command.id, status, natural: true }}
               columns={command.answer ? [...recipientColumns, ...answerColumns] : recipientColumns}
             >
               No recipient has this status.
@@ -57,9 +69,11 @@ export function Command({ query }: PageProps): VNode {
 }
 
 function Summary({ command }: { command: CommandItem }): VNode {
-  const { id, results, answerTopic, answerIf, succeedsIf, devicesPerMinute, stopAfterFailures, cancelled, stopped } =
-    command
+  const { id, answerTopic, answerIf, succeedsIf, devicesPerMinute, stopAfterFailures, cancelled, stopped } = command
   const { name, failsIf, maxInProgress, paused, resumable } = command
+  const { continues, retries, afterRetries } = command
+  const latest = afterRetries ?? command.statuses
+  const isRestored = command.reasons.restored !== undefined
   const isOpen = !command.finished && cancelled === null
   const hasAlarm = distinctAlarms(useLive().sample ?? { nodes: [] }).some(({ names }) => names?.command === id)
   const actions = (
@@ -87,33 +101,34 @@ function Summary({ command }: { command: CommandItem }): VNode {
           run={() => call(api.commands.pause, { id }).then(() => 'The command was paused.')}
         />
       )}
-      {(command.statuses['not-sent'] > 0 || command.reasons.restored !== undefined) && (
+      {(latest['not-sent'] > 0 || isRestored) && (
         <SendCommand
           label="Send to remaining devices"
           to={{ remainingIn: id }}
           whom={
-            command.reasons.restored
+            isRestored
               ? 'the devices that this command had not reached at the time of the backup. They may have received it since'
               : 'the devices to which this command was never sent'
           }
           earlier={command}
         />
       )}
-      {command.statuses.failed > 0 && (
+      {(latest.failed > 0 || isRestored) && (
         <SendCommand
-          label="Send again"
+          label="Retry failed devices"
           to={{ failedIn: id }}
-          whom="the devices on which this command failed, and any to which it was not sent. Those with the reason 'no answer' or 'no acknowledgement' may have executed it already"
+          whom="the devices on which this command failed. Those with the reason 'no answer' or 'no acknowledgement' may have executed it already"
           earlier={command}
         />
       )}
       {stopped && resumable && (
-        <Action
+        <Destructive
           label="End rollout"
           scope="command"
-          danger
           question="End this rollout and clear its alarm? It cannot be resumed afterwards."
-          run={() => call(api.commands.cancel, { id }).then(() => 'The rollout was ended.')}
+          route={api.commands.cancel}
+          input={() => ({ id })}
+          done={() => 'The rollout was ended.'}
         />
       )}
       {hasAlarm && !isOpen && !resumable && (
@@ -125,13 +140,14 @@ function Summary({ command }: { command: CommandItem }): VNode {
         />
       )}
       {isOpen && (
-        <Action
+        <Destructive
           label="Cancel command"
           submit="Stop sending"
           scope="command"
-          danger
-          question={`Cancel the command for ${plural(results.open, 'open recipient')}? A device that already has it can still execute it.`}
-          run={() => call(api.commands.cancel, { id }).then(() => 'The command was cancelled.')}
+          question="Cancel the command? A device that already has it can still execute it."
+          route={api.commands.cancel}
+          input={() => ({ id })}
+          done={() => 'The command was cancelled.'}
         />
       )}
     </>
@@ -139,10 +155,13 @@ function Summary({ command }: { command: CommandItem }): VNode {
   const facts = {
     State: stateOf(command),
     Status: statusCounts(command),
+    ...(afterRetries && { 'After retries': statusCounts({ statuses: afterRetries }) }),
+    ...(retries && { Retries: commandLinks(retries) }),
+    ...(continues && { 'Retry of': commandLinks(continues) }),
     Selection: command.selection,
     Topic: <Code text={command.topic} />,
     // The API leaves out the payload for the scope `read`.
-    ...(command.payload !== undefined && { Payload: <Code text={payloadText(command)} /> }),
+    ...(command.payload !== undefined && { Payload: <PayloadText of={command} /> }),
     ...(name !== undefined && { Name: name }),
     ID: <Code text={id} />,
     Sender: command.sender,
@@ -181,13 +200,44 @@ function Summary({ command }: { command: CommandItem }): VNode {
   )
 }
 
+/** The reasons whose names do not read well after a number. */
+const reasonLabels: Readonly<Record<string, string>> = {
+  'error-answer': 'answered with an error',
+  'no-answer': 'without an answer',
+  'no-acknowledgement': 'without an acknowledgement',
+  'ambiguous-answer': 'with an ambiguous answer',
+  'answer-rejected': 'with a rejected answer',
+  'connection-rejected': 'with a rejected connection',
+  'earlier-command': 'waiting for an earlier command',
+  'earlier-question': 'waiting for an earlier answer',
+  'qos-0': 'subscribed with QoS 0',
+  'bad-name': 'with an unusable name',
+  'user-deleted': 'with a deleted user',
+  'gateway-acknowledged': 'acknowledged by a gateway',
+  'unnamed-device': 'not named in the topic',
+  'reserved-topic': 'with a reserved topic',
+  'unsupported-gateway': 'behind an unsupported gateway',
+  'nameless-client': 'without a fixed client ID',
+}
+
+function commandLinks(commands: readonly CommandLink[]): VNode[] {
+  return commands.map(({ id, name }, at) => (
+    <>
+      {at > 0 && ', '}
+      <a href={linkTo('command', { id, name })}>{visible(name ?? id, 120)}</a>
+    </>
+  ))
+}
+
 /** Such as "480 offline, 5 held back". A line does not break after a number. */
 function reasonsText({ reasons, devicesPerMinute, stopAfterFailures, maxInProgress, paused }: CommandItem): string {
   // The reason `rate` also covers a full stage and a pause.
   const isOnlyRate = devicesPerMinute !== undefined && (stopAfterFailures ?? maxInProgress) === undefined && !paused
   const heldBack = isOnlyRate ? 'held back by the rate limit' : 'held back'
   return Object.entries(reasons)
-    .flatMap(([name, count]) => (count ? [`${number(count)}\u00a0${name === 'rate' ? heldBack : words(name)}`] : []))
+    .flatMap(([name, count]) =>
+      count ? [`${number(count)}\u00a0${name === 'rate' ? heldBack : (reasonLabels[name] ?? words(name))}`] : [],
+    )
     .join(', ')
 }
 

@@ -2,11 +2,12 @@ import type { VNode } from 'preact'
 import type { CommandItem, DeviceCommand, RecipientItem } from '../../api/commands.ts'
 import type { DeviceItem } from '../../api/devices.ts'
 import { api } from '../../api/index.ts'
-import { Badge, Card, Code } from '../components/display.tsx'
+import { Badge, Card } from '../components/display.tsx'
 import { Field, Form } from '../components/form.tsx'
+import { PayloadText } from '../components/payload-text.tsx'
 import { SendCommand } from '../components/send-command.tsx'
 import { type Column, PagedTable } from '../components/table.tsx'
-import { payloadText, time, visible } from '../format.ts'
+import { time, visible } from '../format.ts'
 import { goTo, linkTo, type PageProps } from '../router.ts'
 
 type Status = RecipientItem['status']
@@ -36,10 +37,10 @@ const commandColumns: Column<CommandItem>[] = [
 export const answerColumns: Column<RecipientItem>[] = [
   {
     head: 'Latest progress',
-    cell: ({ progress }) => progress && <Code text={payloadText(progress)} />,
+    cell: ({ progress }) => progress && <PayloadText of={progress} />,
     isOptional: true,
   },
-  { head: 'Answer', cell: ({ answer }) => answer && <Code text={payloadText(answer)} /> },
+  { head: 'Answer', cell: ({ answer }) => answer && <PayloadText of={answer} /> },
 ]
 
 const deviceColumns: Column<DeviceCommand>[] = [

@@ -1,13 +1,15 @@
 import type { VNode } from 'preact'
+import { useState } from 'preact/hooks'
 import { api, type InputOf } from '../../api/index.ts'
 import { letterReasons } from '../../api/letter-reasons.ts'
 import type { DeadLetterItem, LetterTotals } from '../../api/stored-messages.ts'
 import { call } from '../api.ts'
 import { Action } from '../components/action.tsx'
-import { Bulk, secondsOf, selection } from '../components/bulk.tsx'
+import { bulkOutcome, secondsOf, selection } from '../components/bulk.tsx'
+import { Destructive } from '../components/destructive.tsx'
 import { Card, ClientLink, TopicLink } from '../components/display.tsx'
-import { Field, Form, Select, type Values } from '../components/form.tsx'
-import { LetterPayload } from '../components/letters.tsx'
+import { Field, Form, Select, type Values, valuesOf } from '../components/form.tsx'
+import { StoredPayload } from '../components/letters.tsx'
 import { type Column, PagedTable } from '../components/table.tsx'
 import { number, plural, time, visible, words } from '../format.ts'
 import { useAnswer } from '../polling.ts'
@@ -24,7 +26,7 @@ const letterColumns: Column<DeadLetterItem>[] = [
       isUnpublished(row) ? visible(row.client!) : <ClientLink client={row.client ?? ''} tenant={row.tenant} />,
   },
   { head: 'Topic', cell: (row) => <TopicLink topic={row.topic} tenant={row.tenant} /> },
-  { head: 'Payload', cell: (row) => <LetterPayload letter={row} /> },
+  { head: 'Payload', cell: (row) => <StoredPayload route={api.deadLetters.show} of={row} /> },
   {
     head: 'Actions',
     right: true,
@@ -35,11 +37,12 @@ const letterColumns: Column<DeadLetterItem>[] = [
           question={`Send the message to ${isUnpublished(row) ? row.topic : row.client} again, and remove the dead letter?`}
           run={() => replay(row)}
         />
-        <Action
+        <Destructive
           label="Remove"
-          danger
           question="Remove the dead letter? This cannot be undone."
-          run={() => call(api.deadLetters.delete, idOf(row)).then(() => 'The dead letter was removed.')}
+          route={api.deadLetters.delete}
+          input={() => idOf(row)}
+          done={() => 'The dead letter was removed.'}
         />
       </>
     ),
@@ -52,13 +55,21 @@ const reasonLabels = Object.fromEntries(letterReasons.map((reason) => [reason, w
 export function DeadLetters({ query }: PageProps): VNode {
   const filters = filtersOf(query)
   const { data: totals } = useAnswer(api.deadLetters.counts, {})
-  const fields = <FilterFields query={query} sources={totals?.sources ?? []} />
+  const sources = totals?.sources ?? []
+  // The bulk actions begin with what the search form shows, whether it was submitted or not.
+  const key = JSON.stringify(query)
+  const [typed, setTyped] = useState({ key, query })
+  const noteInput = ({ target }: Event): void =>
+    setTyped({ key, query: queryOf(valuesOf((target as HTMLInputElement).form!)) })
+  const shown = <FilterFields query={typed.key === key ? typed.query : query} sources={sources} />
   const search = (values: Values): Promise<void> => goTo(linkTo('dead-letters', queryOf(values)))
   return (
-    <Card title="Dead letters" actions={<ManyLetters filterFields={fields} />}>
-      <Form key={JSON.stringify(query)} submit="Search" run={search}>
-        {fields}
-      </Form>
+    <Card title="Dead letters" actions={<ManyLetters filterFields={shown} />}>
+      <div onInput={noteInput}>
+        <Form key={key} submit="Search" run={search}>
+          <FilterFields query={query} sources={sources} />
+        </Form>
+      </div>
       {totals && totals.waiting > 0 && <p class="hint">{waitingText(totals, query)}</p>}
       <PagedTable
         route={api.deadLetters.list}
@@ -147,22 +158,6 @@ function filtersOf({ queue, stream, output, client, filter, tenant, reason, sinc
 function ManyLetters({ filterFields }: { filterFields: VNode }): VNode {
   const selected = (values: Values) =>
     selection({ ...filtersOf(queryOf(values)), olderSeconds: secondsOf('Older than', values.older) })
-  const replayAll = async (values: Values, dryRun: boolean) => {
-    const { messages, remaining, problem, unreachable } = await call(api.deadLetters.replayAll, {
-      ...selected(values),
-      toClient: values.toClient,
-      dryRun,
-    })
-    return {
-      items: plural(messages, 'dead letter'),
-      unreachable,
-      problem: remaining > 0 ? `${remaining} could not be sent and were kept: ${problem}` : undefined,
-    }
-  }
-  const removeAll = async (values: Values, dryRun: boolean) => {
-    const { messages, unreachable } = await call(api.deadLetters.deleteAll, { ...selected(values), dryRun })
-    return { items: plural(messages, 'dead letter'), unreachable }
-  }
   const fields = (
     <>
       {filterFields}
@@ -171,24 +166,31 @@ function ManyLetters({ filterFields }: { filterFields: VNode }): VNode {
   )
   return (
     <>
-      <Bulk
+      <Destructive
         label="Replay in bulk"
-        done="replayed"
         danger={false}
         question="Send the matching dead letters again, and remove them? Without filters, all match."
-        change={replayAll}
+        route={api.deadLetters.replayAll}
+        input={(values) => ({ ...selected(values), toClient: values.toClient })}
+        done={({ messages, remaining, problem, unreachable }) =>
+          bulkOutcome(`${plural(messages, 'dead letter')} replayed.`, {
+            unreachable,
+            problem: remaining > 0 ? `${remaining} could not be sent and were kept: ${problem}` : undefined,
+          })
+        }
       >
         {fields}
         <Field label="Send to another client" name="toClient" />
-      </Bulk>
-      <Bulk
+      </Destructive>
+      <Destructive
         label="Remove in bulk"
-        done="removed"
         question="Remove the matching dead letters? Without filters, all match. This cannot be undone."
-        change={removeAll}
+        route={api.deadLetters.deleteAll}
+        input={selected}
+        done={(answer) => bulkOutcome(`${plural(answer.messages, 'dead letter')} removed.`, answer)}
       >
         {fields}
-      </Bulk>
+      </Destructive>
     </>
   )
 }

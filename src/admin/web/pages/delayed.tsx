@@ -3,14 +3,21 @@ import { api } from '../../api/index.ts'
 import type { DelayedItem } from '../../api/stored-messages.ts'
 import { call } from '../api.ts'
 import { Action } from '../components/action.tsx'
-import { Bulk, secondsOf, selection } from '../components/bulk.tsx'
+import { bulkOutcome, secondsOf, selection } from '../components/bulk.tsx'
+import { Destructive } from '../components/destructive.tsx'
 import { Card, Code } from '../components/display.tsx'
 import { Field, TextArea, type Values } from '../components/form.tsx'
+import { StoredPayload } from '../components/letters.tsx'
 import { type Column, PagedTable } from '../components/table.tsx'
 import { bytesText, plural, time } from '../format.ts'
 
 const columns: Column<DelayedItem>[] = [
   { head: 'Topic', cell: (row) => <Code text={row.topic} /> },
+  { head: 'Payload', cell: (row) => <StoredPayload route={api.delayed.show} of={row} /> },
+  {
+    head: 'Publisher',
+    cell: ({ publisher }) => (publisher?.user ? `${publisher.client} (user ${publisher.user})` : publisher?.client),
+  },
   { head: 'Due', cell: (row) => time(row.dueAt) },
   { head: 'Node', cell: (row) => row.node },
   { head: 'Retain', cell: (row) => row.retain, wide: true },
@@ -20,11 +27,12 @@ const columns: Column<DelayedItem>[] = [
     head: 'Action',
     right: true,
     cell: ({ id, node, dueAt }) => (
-      <Action
+      <Destructive
         label="Delete"
-        danger
         question={`Delete the message that is due at ${time(dueAt)}? It will not be published.`}
-        run={() => call(api.delayed.delete, { id, node }).then(() => 'The delayed message was deleted.')}
+        route={api.delayed.delete}
+        input={() => ({ id, node })}
+        done={() => 'The delayed message was deleted.'}
       />
     ),
   },
@@ -33,15 +41,16 @@ const columns: Column<DelayedItem>[] = [
 export function Delayed(): VNode {
   const actions = (
     <>
-      <Bulk
+      <Destructive
         label="Delete in bulk"
-        done="deleted"
         question="Delete the matching delayed messages? Without filters, all match. This cannot be undone."
-        change={removeAll}
+        route={api.delayed.deleteAll}
+        input={({ filter, client }) => selection({ filter, client })}
+        done={(answer) => bulkOutcome(`${plural(answer.messages, 'delayed message')} deleted.`, answer)}
       >
         <Field label="Topic filter" name="filter" />
         <Field label="Publisher client ID" name="client" />
-      </Bulk>
+      </Destructive>
       <Action
         label="Schedule message"
         primary
@@ -63,13 +72,13 @@ export function Delayed(): VNode {
   )
 }
 
-async function removeAll({ filter, client }: Values, dryRun: boolean) {
-  const { messages, unreachable } = await call(api.delayed.deleteAll, { ...selection({ filter, client }), dryRun })
-  return { items: plural(messages, 'delayed message'), unreachable }
-}
+/** From 1,000,000,000 on, the number in a `$delayed` topic is a Unix time. */
+const mostDelayDays = 11_574
 
 async function schedule({ topic, delay, payload = '' }: Values): Promise<string> {
-  const message = { topic: `$delayed/${secondsOf('Delay', delay)}/${topic}`, payload, qos: 1 }
+  const seconds = secondsOf('Delay', delay)!
+  if (seconds > mostDelayDays * 86_400) throw new Error(`Delay: must be at most ${mostDelayDays}d.`)
+  const message = { topic: `$delayed/${seconds}/${topic}`, payload, qos: 1 }
   await call(api.messages.publish, { messages: [message] })
   return `The message will be published to ${topic} in ${delay}.`
 }

@@ -1,9 +1,10 @@
 import type { VNode } from 'preact'
-import type { DesiredChange } from '../../api/desired.ts'
+import type { DesiredChange, DesiredRemoval } from '../../api/desired.ts'
 import type { DeviceItem } from '../../api/devices.ts'
 import { api } from '../../api/index.ts'
 import { call } from '../api.ts'
 import { Action } from '../components/action.tsx'
+import { Destructive } from '../components/destructive.tsx'
 import { Badge, Card, Code, Facts, Loaded } from '../components/display.tsx'
 import { StateBar } from '../components/state-bar.tsx'
 import { type Column, PagedTable } from '../components/table.tsx'
@@ -104,8 +105,7 @@ function Paused(): VNode | null {
 }
 
 function Summary({ change: { id, values, selection, created, stages, readOnly } }: { change: DesiredChange }): VNode {
-  const remove = async (): Promise<string | VNode> => {
-    const removal = await call(api.desired.delete, { id })
+  const removed = async (removal: DesiredRemoval): Promise<string | VNode> => {
     await goTo(linkTo('desired'))
     return outcomeOf('The change was removed.', removal)
   }
@@ -120,12 +120,13 @@ function Summary({ change: { id, values, selection, created, stages, readOnly } 
           run={async () => outcomeOf('The change continues.', await call(api.desired.resumeChange, { id }))}
         />
       )}
-      <Action
+      <Destructive
         label="Remove"
         scope="command"
-        danger
         question="Remove this change? An earlier value then applies again, and is sent to the devices. Without one, they keep their settings."
-        run={remove}
+        route={api.desired.delete}
+        input={() => ({ id })}
+        done={removed}
       />
     </>
   )

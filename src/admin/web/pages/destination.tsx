@@ -12,6 +12,7 @@ import { declarationText } from '../../api/declaration-text.ts'
 import { call } from '../api.ts'
 import { Action } from '../components/action.tsx'
 import { DestinationActions, positions } from '../components/destination-actions.tsx'
+import { Destructive } from '../components/destructive.tsx'
 import { Badge, Card, ClientLink, Code, Facts, Loaded } from '../components/display.tsx'
 import { Field, type Values } from '../components/form.tsx'
 import { SourceCharts } from '../components/history.tsx'
@@ -147,10 +148,13 @@ function Replay({ name }: { name: string }): VNode {
 }
 
 function Groups({ name, address }: { name: string; address: string }): VNode {
-  const reset = async (group: string, { to = '' }: Values): Promise<string> => {
-    const { offset, partitions } = await call(api.streams.resetGroup, { name, group, to: withLocalZone(to) })
-    return partitions ? `${group} was moved in all partitions.` : `${group} resumes at offset ${offset}.`
+  const reset = {
+    route: api.streams.resetGroup,
+    danger: false,
+    done: ({ group, offset, partitions }: GroupSummary): string =>
+      partitions ? `${group} was moved in all partitions.` : `${group} resumes at offset ${offset}.`,
   }
+  const requestOf = ({ group = '', to = '' }: Values) => ({ name, group, to: withLocalZone(to) })
   const columns: Column<GroupSummary>[] = [
     { head: 'Group', cell: (row) => row.group },
     { head: 'Members', cell: (row) => row.consumers, right: true },
@@ -161,32 +165,35 @@ function Groups({ name, address }: { name: string; address: string }): VNode {
       right: true,
       cell: ({ group }) => (
         <>
-          <Action
+          <Destructive
+            {...reset}
             label="Set offset"
             question={`Where should ${group} resume? ${positions}`}
-            run={(values) => reset(group, values)}
+            input={({ to }) => requestOf({ group, to })}
           >
             <Field label="Position" name="to" required />
-          </Action>
-          <Action
+          </Destructive>
+          <Destructive
             label="Delete"
-            danger
             question={`Delete the group ${group}? Its offset is lost.`}
-            run={() => call(api.streams.deleteGroup, { name, group }).then(() => `The group ${group} was deleted.`)}
+            route={api.streams.deleteGroup}
+            input={() => ({ name, group })}
+            done={() => `The group ${group} was deleted.`}
           />
         </>
       ),
     },
   ]
   const add = (
-    <Action
+    <Destructive
+      {...reset}
       label="Add group"
       question={`If the group already exists, it moves to this position. ${positions}`}
-      run={({ group = '', to }) => reset(group, { to })}
+      input={requestOf}
     >
       <Field label="Group" name="group" required />
       <Field label="Position" name="to" defaultValue="earliest" required />
-    </Action>
+    </Destructive>
   )
   return (
     <Card title="Consumer groups" actions={add}>

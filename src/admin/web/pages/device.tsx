@@ -5,6 +5,7 @@ import type { DeviceItem } from '../../api/devices.ts'
 import { api } from '../../api/index.ts'
 import { call } from '../api.ts'
 import { Action } from '../components/action.tsx'
+import { Destructive } from '../components/destructive.tsx'
 import { Badge, Card, Code, Empty, Facts, Loaded } from '../components/display.tsx'
 import { Field, type Values } from '../components/form.tsx'
 import { SendCommand } from '../components/send-command.tsx'
@@ -63,15 +64,22 @@ async function linkOf({ client, user, tenant }: Values): Promise<string | undefi
   return undefined
 }
 
-// Here and in the actions, an empty user or tenant means none, whereas a missing one would mean any.
-function Details({ query: { id = '', user = '', tenant = '' } }: PageProps): VNode {
-  // Bans, streams, sessions and events are not limited to some devices.
-  const seesAll = !useIsLimited()
+/** A link need not name the user and the tenant. If several devices have the ID, it means the one without them. */
+function deviceOf({ id = '', user, tenant }: Values): Promise<DeviceItem> {
+  return call(api.devices.show, { id, user, tenant }).catch((error: Error) => {
+    if (error.cause !== 409) throw error
+    return call(api.devices.show, { id, user: user ?? '', tenant: tenant ?? '' }).catch(() => Promise.reject(error))
+  })
+}
+
+// In the actions, an empty user or tenant means none, whereas a missing one would mean any.
+function Details({ query }: PageProps): VNode {
+  const { id = '' } = query
   return (
-    <Loaded from={useAnswer(api.devices.show, { id, user, tenant }, 'rare')}>
+    <Loaded from={usePolling(JSON.stringify(query), () => deviceOf(query), 'rare')}>
       {(device) => (
         <>
-          {seesAll && <BanNotice client={device.client ?? id} tenant={device.tenant} />}
+          {seesAll && <BanNotice client={device.client ?? id} user={device.user} tenant={device.tenant} />}
           {seesAll && device.certificateFingerprint !== undefined && (
             <RevokedNotice fingerprint={device.certificateFingerprint} />
           )}
@@ -235,36 +243,60 @@ function Revoke({ device: { id, user = '', tenant = '' } }: OfDevice): VNode {
 }
 
 function Forget({ device: { id, user = '', tenant = '', gateway } }: OfDevice): VNode {
-  const run = async (): Promise<string> => {
-    await call(api.devices.delete, { id, user, tenant })
+  const done = async (): Promise<string> => {
     await goTo(linkTo('devices'))
     return `${id} was forgotten.`
   }
   const question = `Forget ${id} with its timestamps and attributes? Its session and user are kept, and it is listed again when it ${gateway ? 'reports' : 'is connected'}.`
-  return <Action label="Forget" danger question={question} run={run} />
+  return (
+    <Destructive
+      label="Forget"
+      question={question}
+      route={api.devices.delete}
+      input={() => ({ id, user, tenant })}
+      done={done}
+    />
+  )
 }
 
-function Attributes({ device: { id, user = '', tenant = '', attributes } }: OfDevice): VNode {
-  const fixed = conditionTexts(useLogin().limit?.where ?? '').map((text) => parseCondition(text)?.name)
-  const set = async (name: string, value: string | null): Promise<string> => {
-    const changed = await call(api.devices.set, { id, user, tenant, attributes: { [name]: value } })
-    if (value !== null) return `Set ${name}.`
-    return Object.hasOwn(changed.attributes, name)
-      ? `${name} now has the value inherited from the user.`
-      : `Removed ${name}.`
-  }
+function Attributes({ device }: OfDevice): VNode {
+  const { id, user = '', tenant = '', attributes, userAttributes = {} } = device
+  const requestOf = (name: string, value: string | null) => ({ id, user, tenant, attributes: { [name]: value } })
   const valueField = (value: string): VNode => <Field label="Value" name="value" defaultValue={value} required />
+  const removeOwn = (name: string): VNode => (
+    <Destructive
+      label="Remove"
+      question={`Remove ${name} from ${id}?`}
+      route={api.devices.set}
+      input={() => requestOf(name, null)}
+      done={(changed) =>
+        Object.hasOwn(changed.attributes, name)
+          ? `${name} now has the value inherited from the user.`
+          : `Removed ${name}.`
+      }
+    />
+  )
+  const removeImported = (name: string): VNode => (
+    <Destructive
+      label="Remove"
+      scope="admin"
+      question={`${name} was imported with the user ${user}. Remove it from all devices of this user?`}
+      route={api.access.importUsers}
+      input={() => ({ attributes: [{ name: user, values: { [name]: null } }] })}
+      done={() => `Removed ${name}.`}
+    />
+  )
   const actionsOf = ([name, old]: [string, string]): VNode => (
     <>
       <Action
         label="Edit"
         submit="Save"
         question={`Change ${name} of ${id}.`}
-        run={({ value = '' }) => set(name, value)}
+        run={({ value = '' }) => call(api.devices.set, requestOf(name, value)).then(() => `Set ${name}.`)}
       >
         {valueField(old)}
       </Action>
-      <Action label="Remove" danger question={`Remove ${name} from ${id}?`} run={() => set(name, null)} />
+      {userAttributes[name] === old ? removeImported(name) : removeOwn(name)}
     </>
   )
   const columns: Column<[string, string]>[] = [
@@ -273,14 +305,17 @@ function Attributes({ device: { id, user = '', tenant = '', attributes } }: OfDe
     { head: 'Actions', cell: (row) => (fixed.includes(row[0]) ? undefined : actionsOf(row)), right: true },
   ]
   const add = (
-    <Action
+    <Destructive
       label="Add attribute"
+      danger={false}
       question="You can filter the device registry by attributes."
-      run={({ name = '', value = '' }) => set(name, value)}
+      route={api.devices.set}
+      input={({ name = '', value = '' }) => requestOf(name, value)}
+      done={(_, request) => `Set ${Object.keys(request.attributes as object)[0]}.`}
     >
       <Field label="Name" name="name" placeholder="e.g. site" required />
       {valueField('')}
-    </Action>
+    </Destructive>
   )
   return (
     <Card title="Attributes" actions={add}>

@@ -1,11 +1,12 @@
 import type { VNode } from 'preact'
 import type { BindingItem, ExchangeItem, ReachedQueue } from '../../api/exchanges.ts'
 import { api } from '../../api/index.ts'
-import { Card, Code } from '../components/display.tsx'
+import { Card, Code, Loaded } from '../components/display.tsx'
 import { Field, Form } from '../components/form.tsx'
 import { type Column, PagedTable } from '../components/table.tsx'
 import { visible } from '../format.ts'
 import { useHasTenants } from '../in-use.ts'
+import { useAnswer } from '../polling.ts'
 import { goTo, linkTo, type PageProps } from '../router.ts'
 
 const exchangeColumns: Column<ExchangeItem>[] = [
@@ -54,6 +55,15 @@ export function Exchanges({ query: { tenant } }: PageProps): VNode {
 }
 
 export function Exchange({ query: { name: exchange = '', tenant } }: PageProps): VNode {
+  // Of the routes for one exchange, only this one says that it does not exist.
+  return (
+    <Loaded from={useAnswer(api.exchanges.route, { tenant, exchange, limit: 1 }, 'rare')}>
+      {() => <Routing exchange={exchange} tenant={tenant} />}
+    </Loaded>
+  )
+}
+
+function Routing({ exchange, tenant }: { exchange: string; tenant: string | undefined }): VNode {
   return (
     <>
       <Card title="Which queues does a message reach?">

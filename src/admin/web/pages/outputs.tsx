@@ -1,13 +1,13 @@
 import type { VNode } from 'preact'
-import { useState } from 'preact/hooks'
 import { api } from '../../api/index.ts'
 import type { OutputSummary } from '../../api/outputs.ts'
 import { rewindText } from '../../api/rewind-text.ts'
 import { call } from '../api.ts'
 import { Action, AdminLink } from '../components/action.tsx'
 import { AddMessage, positions } from '../components/destination-actions.tsx'
+import { Destructive } from '../components/destructive.tsx'
 import { Badge, Card, ClientLink, Code, Facts, Loaded, Problem } from '../components/display.tsx'
-import { Field, type Values } from '../components/form.tsx'
+import { Field } from '../components/form.tsx'
 import { SourceCharts } from '../components/history.tsx'
 import { LettersLink } from '../components/letters.tsx'
 import { type Column, PagedTable, Table } from '../components/table.tsx'
@@ -15,7 +15,7 @@ import { bytesText, durationText, filtersText, plural, visible, withLocalZone, w
 import { useScope } from '../login.tsx'
 import { NewFields } from '../outputs/new-fields.tsx'
 import { LatestRows } from '../outputs/rows.tsx'
-import { useAnswer, useDebounced } from '../polling.ts'
+import { useAnswer } from '../polling.ts'
 import { goTo, linkTo, type PageProps } from '../router.ts'
 
 const columns: Column<OutputSummary>[] = [
@@ -27,7 +27,7 @@ const columns: Column<OutputSummary>[] = [
   { head: 'Node', cell: (row) => row.node },
   { head: 'Lag', cell: (row) => row.lagMessages, right: true },
   { head: 'Oldest', cell: oldest, right: true },
-  { head: 'Sent', cell: (row) => row.sent, right: true },
+  { head: 'Sent since start', cell: (row) => row.sent, right: true },
   { head: 'Dead letters', cell: (row) => <LettersLink kind="output" of={row} />, right: true },
 ]
 
@@ -96,13 +96,13 @@ function factsOf(output: OutputSummary) {
     Lag: plural(output.lagMessages, 'message'),
     Size: bytesText(output.lagBytes) + (maxBytes === undefined ? '' : ` of ${bytesText(maxBytes)}`),
     Oldest: oldest(output),
-    Sent: output.sent,
-    Skipped: output.skipped,
+    'Sent since start': output.sent,
+    'Skipped since start': output.skipped,
     'Skipped due to errors': output.undecided,
-    Retries: output.retries,
+    'Retries since start': output.retries,
     'Dead letters': <LettersLink kind="output" of={output} />,
     'Rejected since start': output.deadLetters,
-    Expired: output.expired,
+    'Expired since start': output.expired,
     Dropped: output.dropped,
   }
 }
@@ -119,26 +119,10 @@ function oldest({ lagMessages, lagSeconds }: OutputSummary): string | undefined 
   return lagMessages === 0 ? undefined : durationText(lagSeconds)
 }
 
-/** A time does not show whether it is before or after the oldest unsent message. */
-async function refuseSkipping(name: string, from: string): Promise<void> {
-  const [next] = (await call(api.outputs.preview, { name, from, limit: 1 })).messages
-  const { offset, lagMessages } = await call(api.outputs.show, { name })
-  if (lagMessages > 0 && (next?.offset ?? Infinity) > offset)
-    throw new Error(
-      `Earlier messages have not been sent yet. To skip them, enter the position ${next?.offset ?? 'latest'}.`,
-    )
-}
-
 function Controls({ name, state, stream, isStored }: OutputSummary): VNode {
   const resume = async (): Promise<string> => {
     const { lastError } = await call(api.outputs.resume, { name })
     return lastError === undefined ? `${name} was resumed.` : `${name} is retrying. Last error: ${words(lastError)}`
-  }
-  const rewind = async ({ to = '' }: Values): Promise<string> => {
-    const position = withLocalZone(to)
-    if (!/^(earliest|latest|\d+)$/i.test(to.trim())) await refuseSkipping(name, position)
-    const { offset, skippedUnsent } = await call(api.outputs.rewind, { name, to: position })
-    return `${name} resumes at offset ${offset}.${skippedUnsent ? ` It has skipped ${plural(skippedUnsent, 'unsent message')}.` : ''}`
   }
   return (
     <>
@@ -154,48 +138,59 @@ function Controls({ name, state, stream, isStored }: OutputSummary): VNode {
       {state !== 'running' && state !== 'degraded' && (
         <Action label="Resume" question={`Let ${name} send its messages now?`} run={resume} />
       )}
-      <Action
+      <Destructive
         label="Rewind"
-        danger
         question={`Where should ${name} resume? Moving back sends messages again. Skipped messages are never sent. ${positions}`}
-        run={rewind}
+        route={api.outputs.rewind}
+        input={({ to = '' }) => ({ name, to: withLocalZone(to) })}
+        details={({ to }) => insertedRows(name, String(to))}
+        done={({ offset, skippedUnsent }) =>
+          `${name} resumes at offset ${offset}.${skippedUnsent ? ` It has skipped ${plural(skippedUnsent, 'unsent message')}.` : ''}`
+        }
       >
-        <RewindPosition name={name} />
-      </Action>
+        <Field label="Position" name="to" required />
+      </Destructive>
       {isStored && <RemoveStored name={name} />}
     </>
   )
 }
 
-function RewindPosition({ name }: { name: string }): VNode {
-  const [to, setTo] = useState('')
-  const { data, isPending } = useDebounced(api.outputs.rewindEffect, to ? { name, to: withLocalZone(to) } : undefined)
-  return (
-    <>
-      <Field label="Position" name="to" required onInput={({ currentTarget }) => setTo(currentTarget.value.trim())} />
-      <div aria-live="polite">{data && !isPending && <p class="notice warn">{rewindText(data, plural)}</p>}</div>
-    </>
-  )
+/** What resending means for a table. */
+async function insertedRows(name: string, to: string): Promise<VNode | false> {
+  const effect = await call(api.outputs.rewindEffect, { name, to })
+  const inserts = effect.kind === 'postgres' && effect.repeatedMessages > 0
+  return inserts && <p class="notice warn">{rewindText({ ...effect, skippedUnsent: 0 }, plural)}</p>
 }
 
 function RemoveStored({ name }: { name: string }): VNode {
-  const remove = async (): Promise<string> => {
-    // This page would ask for an output that is gone.
-    await goTo(linkTo('outputs'))
-    const { unsent, warning } = await call(api.storedOutputs.remove, { name })
-    const kept = unsent > 0 ? ` It keeps ${plural(unsent, 'unsent message')} until you delete it.` : ''
-    return `${name} was removed.${kept}${warning === undefined ? '' : ` Warning: ${warning}`}`
-  }
-  const question = `Remove ${name}? It stops receiving messages. Data that it already sent remains at the target.`
-  return <Action label="Remove" scope="admin" danger question={question} run={remove} />
+  return (
+    <Destructive
+      label="Remove"
+      scope="admin"
+      question={`Remove ${name}? It stops receiving messages. Its unsent messages are kept, and data that it already sent remains at the target.`}
+      route={api.storedOutputs.remove}
+      input={() => ({ name })}
+      // This page would ask for an output that is gone.
+      before={() => goTo(linkTo('outputs'))}
+      done={({ unsent, warning }) => {
+        const kept = unsent > 0 ? ` It keeps ${plural(unsent, 'unsent message')} until you delete it.` : ''
+        return `${name} was removed.${kept}${warning === undefined ? '' : ` Warning: ${warning}`}`
+      }}
+    />
+  )
 }
 
-function DeleteBuffer({ name, lagMessages }: OutputSummary): VNode {
-  const remove = async (): Promise<string> => {
-    const { messages } = await call(api.outputs.delete, { name })
-    await goTo(linkTo('outputs'))
-    return `${name} was deleted with ${plural(messages, 'unsent message')}.`
-  }
-  const question = `Delete ${name} with ${plural(lagMessages, 'unsent message')}? This cannot be undone.`
-  return <Action label="Delete" danger question={question} run={remove} />
+function DeleteBuffer({ name }: OutputSummary): VNode {
+  return (
+    <Destructive
+      label="Delete"
+      question={`Delete ${name} with its unsent messages? This cannot be undone.`}
+      route={api.outputs.delete}
+      input={() => ({ name })}
+      done={async ({ messages }) => {
+        await goTo(linkTo('outputs'))
+        return `${name} was deleted with ${plural(messages, 'unsent message')}.`
+      }}
+    />
+  )
 }

@@ -3,10 +3,10 @@ import { api } from '../../api/index.ts'
 import type { RetainedItem } from '../../api/retained.ts'
 import { Card, ClientLink, TopicLink } from '../components/display.tsx'
 import { Field, Form } from '../components/form.tsx'
+import { PayloadText } from '../components/payload-text.tsx'
 import { type Column, PagedTable } from '../components/table.tsx'
 import { TenantField } from '../components/tenant-field.tsx'
 import { DeleteRetained } from '../explorer/actions.tsx'
-import { Preview } from '../explorer/value-view.tsx'
 import { bytesText, durationText } from '../format.ts'
 import { useScope } from '../login.tsx'
 import { goTo, linkTo, type PageProps } from '../router.ts'
@@ -14,7 +14,7 @@ import '../styles/explorer.css'
 
 const columns: Column<RetainedItem>[] = [
   { head: 'Topic', cell: ({ topic, tenant }) => <TopicLink topic={topic} tenant={tenant} /> },
-  { head: 'Payload', cell: (row) => <Preview value={row} /> },
+  { head: 'Payload', cell: (row) => <PayloadText of={row} /> },
   { head: 'Publisher', cell: ({ client = '', tenant }) => <ClientLink client={client} tenant={tenant} />, wide: true },
   { head: 'Age', cell: (row) => durationText(row.ageSeconds), right: true },
   { head: 'QoS', cell: (row) => row.qos, right: true, wide: true },

@@ -6,6 +6,7 @@ import { tokenLimitText } from '../../api/token-text.ts'
 import type { TokenItem } from '../../api/tokens.ts'
 import { call } from '../api.ts'
 import { Action } from '../components/action.tsx'
+import { Destructive } from '../components/destructive.tsx'
 import { Card } from '../components/display.tsx'
 import { Field, Select, TextArea, type Values } from '../components/form.tsx'
 import { type Column, PagedTable } from '../components/table.tsx'
@@ -101,12 +102,13 @@ async function addToken({ name = '', scope, where, group, tenant, groups, filter
 
 function Revoke({ name }: { name: string }): VNode {
   return (
-    <Action
+    <Destructive
       label="Revoke"
       question={`Revoke the token ${name}? Applications that use it lose access, and its logins and event streams end.`}
       scope="admin"
-      danger
-      run={() => call(api.tokens.delete, { name }).then(() => `Revoked the token ${name}.`)}
+      route={api.tokens.delete}
+      input={() => ({ name })}
+      done={() => `Revoked the token ${name}.`}
     />
   )
 }
