@@ -399,6 +399,7 @@ function reloadableOf(config: Config) {
   return {
     limits,
     growsWindow: config.growsWindow,
+    queueQos0Messages: config.queueQos0Messages,
     durabilityPolicy,
     rates,
     tenants,

@@ -53,6 +53,7 @@ export function* comparedSettings(config: Config, hooks: Hooks): Steps<ComparedS
     queues: [
       ...named('queues and streams', [...destinations]),
       ['overflow', other, overflow],
+      ['queueQos0Messages', other, config.queueQos0Messages],
       ['limits.queueMessages', other, limits.queueMessages],
       ['limits.queueBytes', other, limits.queueBytes],
       ...sharedRows(config),
@@ -194,6 +195,7 @@ function* permissionRows(config: Config, entrances: readonly Entrance[], hooks: 
   return [
     ['lets clients use all topics', opens, isUnrestricted],
     ['permissions', access, permissions && (yield* sumOf(permissions, meaningOf))],
+    ['emqxAuthorization', access, config.emqxAuthorization],
     ['acl_file', access, setOf([...sums.values()])],
     ['the hook authorizePublish', access, hooks.authorizePublish !== undefined],
     ['the hook authorizeSubscribe', access, hooks.authorizeSubscribe !== undefined],

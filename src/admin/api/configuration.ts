@@ -63,7 +63,7 @@ const reloadSchema = z.object({
 export type ReloadReport = Readonly<z.output<typeof reloadSchema>>
 
 /** Sections of the configuration that are the same for all nodes, and name no files. */
-export const definitionSections = ['permissions', 'tenants', 'queues', 'streams'] as const
+export const definitionSections = ['permissions', 'emqxAuthorization', 'tenants', 'queues', 'streams'] as const
 
 const changedFile = z.string().describe('Absolute path. The node rejects the change unless it uses this file.')
 const fileChangeSchema = z.discriminatedUnion('part', [

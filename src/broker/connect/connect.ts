@@ -121,7 +121,9 @@ function authorizeWill(request: ConnectRequest, next: Next): void {
   const { topicPrefix } = client
   const prefixed = topicPrefix ? { ...will, topic: topicPrefix.topic(will.topic) } : will
   parts.wills.authorize(client, prefixed, (denied) => {
-    const isTolerated = client.listener.acceptDeniedWills && denied?.reason === Reason.notAuthorized
+    const isTolerated =
+      denied?.reason === Reason.notAuthorized &&
+      (client.listener.acceptDeniedWills || parts.permissions.policySet.policies.some(({ isOfEmqx }) => isOfEmqx))
     if (denied && !isTolerated) return refuse(denied)
     request.isWillDenied = denied !== undefined
     if (topicPrefix) request.packet = { ...packet, will: prefixed }

@@ -50,6 +50,11 @@ const claims = object(
   'a map with claim names',
 )
 
+const claimValue = z.union(
+  [nonEmptyText, z.literal(false)],
+  'must be the value that tokens have, or false to accept tokens without it',
+)
+
 const jwt = object(
   {
     key: fileName
@@ -63,8 +68,11 @@ const jwt = object(
       .default(300)
       .describe('Interval at which keys are refreshed from a `jwks` URL.'),
     secretFile: fileName.optional().describe('File that contains a shared secret of at least 32 bytes on one line.'),
-    issuer: nonEmptyText.describe('Required issuer (`iss`) of every token.'),
-    audience: nonEmptyText.describe('Required audience (`aud`) of every token.'),
+    issuer: claimValue.describe('Required issuer (`iss`) of every token. `false` accepts any issuer, or none.'),
+    audience: claimValue.describe(
+      'Required audience (`aud`) of every token. `false` accepts any audience, or none, and so also tokens that the ' +
+        'same key has signed for other services.',
+    ),
     claims: claims.prefault({}).describe('Names of the claims that the broker reads.'),
     leewaySeconds: duration(0, 300).default(5).describe('Allowed clock skew between the issuer and the broker.'),
   },
@@ -109,6 +117,17 @@ const http = object(
           '`${password}`, `${clientid}`, `${peerhost}`, `${peerport}`, `${cert_subject}` and ' +
           '`${cert_common_name}`. Without `${username}`, the response must contain `user`.',
       ),
+    headers: z
+      .record(
+        z.string(),
+        z.union([z.string(), z.number(), z.boolean()], 'must be a string'),
+        'must be a map of headers by name',
+      )
+      .optional()
+      .describe('Fixed HTTP headers to send with each request.'),
+    headersFile: fileName
+      .optional()
+      .describe('File that contains secret headers such as `X-Api-Key: …`, one per line.'),
     tenantOptional: flag
       .default(false)
       .describe('Accepts a response without `tenant` although `tenants` are configured. Its client has no tenant.'),

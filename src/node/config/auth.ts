@@ -17,6 +17,7 @@ import { authOrder, type AuthStep, type FileAuth, jwksUrlFault, type SameClientI
 import { sqlOf } from './auth-sql.ts'
 import type { ParsedFile } from './file.ts'
 import { besideFile, guessedText, readFaultText, type ReadFile, type ReadPieces, tryRead } from './files.ts'
+import { authHeaderFault, parseHeaders } from './http-headers.ts'
 import { authNameOf, hasCertificates, type RequestedListener } from './listeners.ts'
 import type { Problem } from './problem.ts'
 import type { KeyPath } from './readings.ts'
@@ -56,6 +57,8 @@ export interface HttpAuth extends HttpHookSettings {
   readonly url: string
   readonly timeoutMs: number
   readonly token: string | undefined
+  /** By names in lower case. */
+  readonly headers: Readonly<Record<string, string>>
   /** PEM. */
   readonly ca: string | undefined
 }
@@ -240,7 +243,7 @@ function keysOf({ key, jwks, secretFile }: NonNullable<FileAuth['jwt']>, reader:
 }
 
 function httpOf(http: NonNullable<FileAuth['http']>, reader: SecretReader): HttpAuth {
-  const { url, allowPlaintext, tenantOptional, tokenFile, ca, body, ...numbers } = http
+  const { url, allowPlaintext, tenantOptional, tokenFile, ca, body, headers: _, headersFile: __, ...numbers } = http
   const error = urlFault(url, allowPlaintext)
   if (error !== undefined) reader.wrong(['http', 'url'], error)
   const faults = body ? bodyFaults(body) : []
@@ -250,10 +253,31 @@ function httpOf(http: NonNullable<FileAuth['http']>, reader: SecretReader): Http
     url,
     ...numbers,
     body: template,
+    headers: headersOf(http, reader),
     ...(reader.hasTenants && !tenantOptional && { needsTenant: true }),
     token: tokenFile === undefined ? undefined : reader.token(tokenFile),
     ca: ca === undefined ? undefined : reader.authority(['http', 'ca'], ca),
   }
+}
+
+function headersOf(
+  { headers = {}, headersFile, tokenFile }: NonNullable<FileAuth['http']>,
+  reader: SecretReader,
+): HttpAuth['headers'] {
+  const all = new Map<string, string>()
+  const add = (path: KeyPath, name: string, value: string): void => {
+    const isRepeated = all.has(name) || (name === 'authorization' && tokenFile !== undefined)
+    const fault = authHeaderFault(name, value) ?? (isRepeated ? `the header ${name} is set twice` : undefined)
+    if (fault !== undefined) reader.wrong(['http', ...path], fault)
+    all.set(name, value)
+  }
+  for (const [name, value] of Object.entries(headers))
+    if (/^(proxy-)?authorization$/i.test(name))
+      reader.wrong(['http', 'headers', name], 'is a secret: use tokenFile or headersFile')
+    else add(['headers', name], name.toLowerCase(), String(value))
+  for (const [name, value] of headersFile === undefined ? [] : reader.headers(headersFile))
+    add(['headersFile'], name, value)
+  return Object.fromEntries(all)
 }
 
 /** Opens the files of the section. Messages never contain their content. */
@@ -325,6 +349,12 @@ class SecretReader {
         `${besideFile(this.#file.source, name)} contains no token: write it as one line without spaces`,
       )
     return token
+  }
+
+  headers(name: string): Map<string, string> {
+    const path = ['http', 'headersFile']
+    const wrong = (line: number, message: string): void => this.wrong(path, `${this.pathOf(name)}:${line}: ${message}`)
+    return parseHeaders(this.#text(path, name, true) ?? '', wrong)
   }
 
   authority(path: KeyPath, name: string): string | undefined {

@@ -67,6 +67,7 @@ export interface Config {
   readonly durabilityByTopic: readonly DurabilityRule[]
   /** What happens when a queue is full. */
   readonly overflow: Overflow
+  readonly queueQos0Messages?: boolean | undefined
   readonly temporaryRefusals?: TemporaryRefusals
   /** Number of I/O threads; undefined: `auto`. */
   readonly threads?: number | 'auto'
@@ -103,6 +104,7 @@ export interface Config {
   readonly permissions: readonly Rule[] | undefined
   /** `permissions: allow-all`. */
   readonly allowsAll?: boolean | undefined
+  readonly emqxAuthorization?: boolean | undefined
   /** Send rates of clients and users; undefined: unlimited. */
   readonly rates: Rates | undefined
   /** Tenants and their limits. */
@@ -230,7 +232,7 @@ export function* readConfig(sources: ConfigSources): Steps<Config> {
     listenerAuth,
     listeners,
   }
-  const { permissions, allowsAll } = access
+  const { permissions, allowsAll, emqxAuthorization } = access
   const formats = formatsOf(file, readFile, problems)
   const devicesInFile = devicesOf(file, formats, problems)
   const devices = givenDevices(sources.sections, formats, readFile, problems) ?? devicesInFile
@@ -275,6 +277,7 @@ export function* readConfig(sources: ConfigSources): Steps<Config> {
     durability,
     durabilityByTopic,
     overflow: fromEnv.overflow ?? values?.overflow ?? 'drop-newest',
+    queueQos0Messages: values?.queueQos0Messages,
     temporaryRefusals: fromEnv.temporaryRefusals ?? values?.temporaryRefusals ?? defaultTemporaryRefusals,
     threads: fromEnv.threads ?? values?.threads ?? 'auto',
     logLevel: fromFlags.logLevel ?? fromEnv.logLevel ?? values?.logLevel ?? 'info',
@@ -295,6 +298,7 @@ export function* readConfig(sources: ConfigSources): Steps<Config> {
     audit: file && values?.audit && auditOf(file.source, values.audit.file),
     permissions,
     allowsAll,
+    emqxAuthorization,
     rates: values?.rates,
     tenants: values?.tenants ?? noTenants,
     tracing,

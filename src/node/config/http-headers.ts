@@ -14,3 +14,14 @@ export function parseHeaders(text: string, wrong: (line: number, message: string
 export function isHeader(name: string, value: string): boolean {
   return /^[\w!#$%&'*+.^`|~-]+$/.test(name) && /^[\t\x20-\x7e]*$/.test(value)
 }
+
+/** Why `auth.http` cannot send a header, without its value; undefined if it can. @param name in lower case */
+export function authHeaderFault(name: string, value: string): string | undefined {
+  if (!isHeader(name, value)) return 'must be a header of printable ASCII characters'
+  if (/^(content-length|transfer-encoding|connection|upgrade|expect)$/.test(name))
+    return `the header ${name} is set by godwit: remove it`
+  if (name === 'content-type' && !/^application\/json\s*(;|$)/i.test(value))
+    return 'the header content-type must be application/json, because the body is JSON'
+  if (value.includes('${')) return `the header ${name} cannot contain placeholders: send the values in auth.http.body`
+  return undefined
+}

@@ -89,7 +89,9 @@ function withDefinitions(
 
 function valuesOf(section: string, file: ParsedFile, config: Config): Partial<Config> {
   const { tenants = noTenants, queues = [], streams = [] } = file.values
-  if (section === 'permissions') return authorizationOf(file, undefined, config)
+  if (section === 'permissions')
+    return { ...authorizationOf(file, undefined, config), emqxAuthorization: config.emqxAuthorization }
+  if (section === 'emqxAuthorization') return { emqxAuthorization: file.values.emqxAuthorization }
   if (section === 'tenants') return { tenants }
   const destinations = new Map([...queues, ...streams])
   return { destinations: destinations.size > 0 ? destinations : undefined }

@@ -147,18 +147,19 @@ export const permissionsSection = z.preprocess(
   permissionsSchema.optional(),
 )
 
-/** `permissions` and `allowsAll` of a configuration. The variable never replaces rules. */
+/** The keys of a configuration that its rules depend on. The variable never replaces rules. */
 export function authorizationOf(
   file: ParsedFile | undefined,
   variable: PermissionsMode | undefined,
   auths: Pick<Config, 'auth' | 'listenerAuth'>,
-): Pick<Config, 'permissions' | 'allowsAll'> {
+): Pick<Config, 'permissions' | 'allowsAll' | 'emqxAuthorization'> {
   const permissions = permissionsOf(file)
-  if (permissions) return { permissions, allowsAll: false }
+  const emqxAuthorization = file?.values.emqxAuthorization
+  if (permissions) return { permissions, allowsAll: false, emqxAuthorization }
   // A mosquitto.conf without any rules does not say that stored rules should stop restricting its clients.
   const isImplied = file?.notes !== undefined && !configuresRules({ ...auths, permissions })
   const mode = variable ?? (isImplied ? undefined : permissionsModeOf(file))
-  return { permissions: mode === 'stored' ? [] : undefined, allowsAll: mode === 'allow-all' }
+  return { permissions: mode === 'stored' ? [] : undefined, allowsAll: mode === 'allow-all', emqxAuthorization }
 }
 
 /** Undefined: the file lists rules, or lacks the key. */
@@ -185,7 +186,11 @@ export function ruleWarnings(config: Config): Problem[] {
       message,
     })),
   )
-  return [...uncoveredWarnings(config), ...misspelt]
+  const unused =
+    config.emqxAuthorization && !config.permissions
+      ? [{ source: 'emqxAuthorization', message: 'has no effect without rules in permissions' }]
+      : []
+  return [...uncoveredWarnings(config), ...misspelt, ...unused]
 }
 
 /**
@@ -193,17 +198,16 @@ export function ruleWarnings(config: Config): Problem[] {
  * @param own the authentication settings of a listener
  */
 export function policiesOf(
-  config: Pick<Config, 'permissions' | 'allowsAll' | 'auth'>,
+  config: Pick<Config, 'permissions' | 'allowsAll' | 'emqxAuthorization' | 'auth'>,
   own = config.auth,
 ): readonly Policy[] {
-  const { permissions } = config
+  const { permissions, emqxAuthorization } = config
+  const configured = permissions && { ...compileRules(permissions), ...(emqxAuthorization && { isOfEmqx: true }) }
   // These allow nothing, so a client that gets no rules from such a source is denied.
   const external = externalRuleSourcesAt(config, own).map((externalSource): Policy => ({
     stages: [],
     always: 0,
     externalSource,
   }))
-  return [permissions && compileRules(permissions), aclAt(config, own), ...external].filter(
-    (policy) => policy !== undefined,
-  )
+  return [configured, aclAt(config, own), ...external].filter((policy) => policy !== undefined)
 }

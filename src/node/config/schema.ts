@@ -439,6 +439,12 @@ export const fileSchema = object(
         "Durability class by topic. The first entry whose filter matches applies, and overrides the listener's setting.",
       ),
     overflow: fields.overflow.optional(),
+    queueQos0Messages: flag.optional().meta({
+      description:
+        'Queues QoS 0 deliveries for offline clients with a persistent session, instead of dropping them. They count ' +
+        'against the queue limits, and are sent with QoS 0.',
+      default: false,
+    }),
     temporaryRefusals: fields.temporaryRefusals.optional(),
     threads: fields.threads.optional(),
     limits: limits.optional().describe('Broker limits. Every rejection caused by a limit is counted.'),
@@ -467,6 +473,13 @@ export const fileSchema = object(
           'and subscriptions. Changes require a restart.',
       ),
     audit: audit.optional().describe('Audit log of authentications, rejections and administrative changes.'),
+    emqxAuthorization: flag.optional().meta({
+      description:
+        'Applies `permissions` as EMQX applies its `acl.conf`: the `acl` of a token or an HTTP response decides first and ' +
+        'can grant access, and a denied last will is dropped on every listener instead of rejecting its client. ' +
+        '`godwit defs import acl.conf` sets it.',
+      default: false,
+    }),
     permissions: permissionsSection
       .optional()
       .describe(

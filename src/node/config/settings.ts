@@ -166,7 +166,7 @@ export function withoutSecret(setting: Setting): Setting {
 }
 
 function shownValue(key: string, value: unknown): unknown {
-  const header = /^(?:outputs|connectors)\..+?\.headers\.(.*)$/s.exec(key)?.[1]
+  const header = /^(?:(?:outputs|connectors)\..+?|auth\.http)\.headers\.(.*)$/s.exec(key)?.[1]
   if (header !== undefined && value !== undefined) return isPlainHeader(header) ? value : hidden
   // A constant in the body may be an API key.
   if (key.startsWith('auth.http.body.') && value !== undefined)

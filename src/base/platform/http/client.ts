@@ -63,7 +63,7 @@ export class HttpClient implements HttpService, HttpSender {
   }
 
   post(json: string): Promise<PostAnswer> {
-    return this.#exchange(Buffer.from(json), jsonHeaders, wholeBody)
+    return this.#exchange(Buffer.from(json), { ...jsonHeaders, ...this.#options.headers }, wholeBody)
   }
 
   /** Rejects when the answer is late or too large. */

@@ -88,15 +88,16 @@ export async function compare(file: string, flags: DefsFlags, io: Io): Promise<C
   }
 }
 
-/** Replaces only the `permissions` of the configuration. */
+/** Replaces only the `permissions` of the configuration, and makes the broker apply them as EMQX does. */
 function compareEmqx(source: string, text: string, files: Installation | undefined): Comparison {
   if (!files)
     throw usageError(`${source} needs a configuration file, because stored rules have no order: use --config FILE`)
   const { permissions, warnings } = importAcl(source, text)
   // Objects that rules share would be written as YAML anchors.
   const written: unknown = JSON.parse(JSON.stringify(permissions))
-  const ofFiles = changesBetween(files.definitions, { ...files.definitions, permissions: written })
-  const replaced = ofFiles.some(({ action }) => action === 'change')
+  const imported = { ...files.definitions, permissions: written, emqxAuthorization: true }
+  const ofFiles = changesBetween(files.definitions, imported)
+  const replaced = ofFiles.some(({ section, action }) => section === 'permissions' && action === 'change')
     ? [`the rules of ${source} replace all permissions in ${files.config.source}`]
     : []
   return { files, ofFiles, call: undefined, ofStore: [], warnings: [...warnings, ...replaced] }

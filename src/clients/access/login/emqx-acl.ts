@@ -52,7 +52,9 @@ export function restrictionOf(acl: unknown, place: string): Restriction | string
     if (entries.length > maxTopics) throw new AclError(`acl has more than ${maxTopics} topics`)
     const unmatched = everyAction & ~(Array.isArray(acl) ? deniedEverywhere(entries) : publishing | subscribing)
     checkConditions(entries, unmatched)
-    return { rules: entries.flatMap((entry, at) => (entry.condition ? [] : rulesOf(entry, -at, place))), unmatched }
+    const rules = entries.flatMap((entry, at) => (entry.condition ? [] : rulesOf(entry, -at, place)))
+    const omitted = entries.find(({ condition }) => condition)
+    return { rules, unmatched, ...(omitted && { omitted: conditionFault(omitted) }) }
   } catch (error) {
     if (error instanceof AclError) return error.message
     throw error
@@ -139,19 +141,19 @@ function deniedEverywhere(entries: readonly Entry[]): number {
   return denials.reduce((bits, { actions }) => bits | actions, 0)
 }
 
-/** A rule with a condition can be left out only if that changes nothing: it allows, and is no exception to a denial. */
+/** A rule with a condition can be left out only if it restricts nothing: it allows, and is no exception to a denial. */
 function checkConditions(entries: readonly Entry[], unmatched: number): void {
   if (entries.every(({ condition }) => condition === undefined)) return
   const laterDenials = new RuleTree<number>()
-  for (const { path, effect, actions, topic, condition } of [...entries].reverse()) {
+  for (const entry of [...entries].reverse()) {
+    const { effect, actions, topic, condition } = entry
     const filter = levelsOf(topic)
       .map((level) => (hasPlaceholder(level) ? '+' : level))
       .join('/')
     if (condition) {
       const denied = [~unmatched]
       laterDenials.overlapping(new RequestedTopic(filter), nobody, denied)
-      if (effect === 'deny' || denied.some((bits) => bits & actions))
-        throw new AclError(`${path}.${condition} cannot be applied: ${conditionFaults[condition]}`)
+      if (effect === 'deny' || denied.some((bits) => bits & actions)) throw new AclError(conditionFault(entry))
     }
     if (effect === 'deny') laterDenials.add(patternOf(filter), actions)
   }
@@ -163,13 +165,23 @@ const conditionFaults = {
   retain: 'a client that may retain a message may also publish it without retaining it',
 }
 
+function conditionFault({ path, condition }: Entry): string {
+  return `${path}.${condition} cannot be applied: ${conditionFaults[condition!]}`
+}
+
+/** EMQX has no permissions of their own for wills and shared subscriptions. */
+function withImplied(actions: number): number {
+  return actions | (actions & Act.publish ? Act.will : 0) | (actions & Act.subscribe ? Act.shared : 0)
+}
+
 function rulesOf({ path, effect, actions, topic, isExact }: Entry, priority: number, place: string): Rule[] {
   const rule = { effect, who: { everybody: true }, topics: [topic], priority } as const
   const placed = { ...rule, place: { source: `${place}, ${path}` } }
-  if (!isExact) return [{ ...placed, actions: actionsOf(actions) }]
+  const named = (bits: number): Rule['actions'] => actionsOf(effect === 'allow' ? withImplied(bits) : bits)
+  if (!isExact) return [{ ...placed, actions: named(actions) }]
   // Only a subscription can have wildcards. If it is denied, other filters may still deliver its messages.
   if (!(actions & Act.subscribe)) return []
-  const subscription: Rule = { ...placed, actions: ['subscribe'], filters: 'exact' }
+  const subscription: Rule = { ...placed, actions: named(Act.subscribe), filters: 'exact' }
   return effect === 'deny' ? [subscription] : [subscription, { ...placed, actions: ['receive'] }]
 }
 

@@ -16,9 +16,9 @@ export interface JwtSettings {
   /** Empty with `source`. */
   readonly keys: readonly JwtKey[]
   readonly source?: JwksSource | undefined
-  /** Required issuer and audience of a token. */
-  readonly issuer: string
-  readonly audience: string
+  /** Required issuer and audience of a token; false: the claim is not checked. */
+  readonly issuer: string | false
+  readonly audience: string | false
   /** Names of the claims to read. Without a name, the field is not read. */
   readonly claims: {
     readonly user: string
@@ -114,8 +114,8 @@ export class JwtAuthenticator implements Authenticator {
       try {
         const { payload } = await jwtVerify(token, await this.#import(importJWK, key, alg!), {
           algorithms: [alg!],
-          issuer,
-          audience,
+          ...(issuer !== false && { issuer }),
+          ...(audience !== false && { audience }),
           requiredClaims: ['exp'],
           clockTolerance: leewaySeconds,
           currentDate: this.#now(),

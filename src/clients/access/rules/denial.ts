@@ -74,7 +74,8 @@ function denialOf(basis: RuleBasis, needs: readonly Need[], search: Search): Den
     ...rules.flatMap(([policy, rule]) => (isCatchAll(policy, rule) ? [] : removal(policy, rule))),
   ]
   if (steps.length === 0) return undefined
-  const cause = list && `the ACL from ${list.logInSource} does not allow it`
+  const omitted = policies.find(({ isOfEmqx }) => isOfEmqx)?.omitted
+  const cause = list ? `the ACL from ${list.logInSource} does not allow it` : omitted
   return { cause: firstDenial === undefined ? cause : `denied by ${firstDenial}`, remedy: remedyText(steps) }
 }
 
@@ -123,10 +124,10 @@ function isCatchAll(policy: Policy, { allows, priority = 0, who, filters, patter
   )
 }
 
-/** Whether these are the `permissions` of a configuration. */
+/** Whether these are the `permissions` of a configuration. They are the last stage, which the ACL of a client may precede. */
 function isConfiguration(policy: Policy): boolean {
   const { stages, isStored, logInSource } = policy
-  return (stages[0]?.size ?? 0) > 0 && !isStored && logInSource === undefined && !allowsEverySubscription(policy)
+  return (stages.at(-1)?.size ?? 0) > 0 && !isStored && logInSource === undefined && !allowsEverySubscription(policy)
 }
 
 function allowing(
@@ -137,7 +138,7 @@ function allowing(
   catchAll: Statement | undefined,
 ): RemedyStep {
   const step = { kind: 'allow', actions, topic, user } as const
-  const place = policies.find(isConfiguration)?.stages[0]!.statementAt(0).place
+  const place = policies.find(isConfiguration)?.stages.at(-1)!.statementAt(0).place
   if (place?.line !== undefined) return catchAll ? { ...step, file: place.source } : step
   if (catchAll) return { kind: 'edit', place: catchAll.place }
   if (policies.some(({ isStored }) => isStored)) return { ...step, isStored: true }
@@ -156,6 +157,6 @@ function removal(policy: Policy, rule: Statement): RemedyStep {
   const { place, id } = rule
   if (policy.logInSource !== undefined) return { kind: 'log-in', source: policy.logInSource }
   if (id !== undefined) return { kind: 'remove-stored', id }
-  const index = isConfiguration(policy) && place?.line !== undefined ? policy.stages[0]!.indexOf?.(rule) : undefined
+  const index = isConfiguration(policy) && place?.line !== undefined ? policy.stages.at(-1)!.indexOf?.(rule) : undefined
   return index === undefined ? { kind: 'edit', place } : { kind: 'remove', number: index + 1, file: place!.source }
 }

@@ -103,10 +103,13 @@ function deciding(policy: Policy, subject: Subject, action: number, requested: R
 export function explainReceiving(policies: readonly Policy[], subject: Subject, filter: string): Receiving {
   if (policies.length === 0) return { delivered: 'all', why: noRules, rules: [] }
   const whole = explain(policies, subject, 'receive', filter)
-  const matching = policies
-    .flatMap(({ stages }) => stages)
-    .flatMap((stage) => stage.inOrder(stage.overlapping(new RequestedTopic(filter), subject)))
-    .filter(({ actions }) => (actions & Act.receive) !== 0)
+  const requested = new RequestedTopic(filter)
+  const isForReceiving = ({ actions }: Statement): boolean => (actions & Act.receive) !== 0
+  const applying = ({ stages, isOfEmqx }: Policy): Policy['stages'] =>
+    isOfEmqx && stages[0]!.covering(requested, subject).some(isForReceiving) ? stages.slice(0, 1) : stages
+  const matching = [...new Set(policies.flatMap(applying))]
+    .flatMap((stage) => stage.inOrder(stage.overlapping(requested, subject)))
+    .filter(isForReceiving)
   // Priorities count only among the rules of one source.
   const rank = ({ priority = 0, place }: Statement): number =>
     whole.rule && place?.source === whole.rule.place?.source ? priority - (whole.rule.priority ?? 0) : 0

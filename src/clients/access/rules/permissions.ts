@@ -27,9 +27,12 @@ export interface Holder
   extends
     Pick<Identity, 'user' | 'groups' | 'permissions' | 'restriction'>,
     Partial<Pick<Identity, 'source' | 'listedIn'>> {
-  /** Instead of `permissions`, for one stored message: the actions (bits of `Act`) that they allowed on its topics. */
+  /** Instead of `permissions`, for one stored message: the result of `ownActions` for its topics. */
   readonly granted?: number
 }
+
+/** In the result of `ownActions`: the other bits come from a `Restriction`. It is above the actions and below the denials of a verdict. */
+const byRestriction = 64
 
 /** What the permissions of a client are computed from. */
 export interface RuleBasis {
@@ -46,7 +49,8 @@ export interface PermissionEffects {
 
 /**
  * Permissions of all clients. An action is denied if any policy denies it. Otherwise it is allowed if a policy allows
- * it, or if there are no policies. The `Restriction` of a client must allow the action as well.
+ * it, or if there are no policies. The `Restriction` of a client must allow the action as well, and is also
+ * the first stage of a policy that `isOfEmqx`.
  *
  *   for(identity, client id) ─▶ ClientPermissions.may(actions, topic)
  *                                    └▶ `Decisions`: the cached result, or else that of the rules
@@ -106,14 +110,22 @@ export class Permissions {
     const logInSource =
       identity?.source === 'jwt' ? 'its token' : identity?.source === 'http' ? 'auth.http' : 'auth.sql'
     const own: Policy[] = identity?.permissions ? [{ ...compileRules(identity.permissions), logInSource }] : []
-    if (identity?.granted !== undefined) own.push({ stages: [], always: identity.granted })
+    let restriction: Policy | undefined = identity?.restriction && {
+      ...compileRestriction(identity.restriction),
+      logInSource,
+    }
+    if (identity?.granted !== undefined) {
+      const stored = { stages: [], always: identity.granted & everyAction }
+      if (identity.granted & byRestriction) restriction = { ...stored, unmatched: everyAction, logInSource }
+      else own.push(stored)
+    }
     const hasExternalRules = isExternalSource(identity?.source) || identity?.listedIn === 'sql'
     return new ClientPermissions(
       this,
       subject,
       sharesId ? { ...subject, clientId: '' } : undefined,
       own,
-      identity?.restriction && { ...compileRestriction(identity.restriction), logInSource },
+      restriction,
       hasExternalRules,
     )
   }
@@ -245,8 +257,13 @@ export class ClientPermissions {
 
   /** The actions that the rules of its token or HTTP hook allow on a topic; undefined: it has none. */
   ownActions(topic: Topic): number | undefined {
+    const allowedBy = (policy: Policy): number => granted(this.#verdict(policy, this.#all.requested(topic)))
     const [own] = this.#own
-    return own && granted(this.#verdict(own, this.#all.requested(topic)))
+    if (this.#restriction && this.#all.policies.some(({ isOfEmqx }) => isOfEmqx)) {
+      const actions = allowedBy(this.#restriction)
+      if (actions & Act.publish) return actions | byRestriction
+    }
+    return own && allowedBy(own)
   }
 
   /** Whether all messages that match the filter are allowed. If so, they need no checks until the next reload. */
@@ -293,12 +310,17 @@ export class ClientPermissions {
   #allAllowedBy(policies: readonly Policy[], subject: Subject, action: number, requested: RequestedTopic): boolean {
     const decides = (allows: boolean) => (one: Statement) => one.allows === allows && (one.actions & action) !== 0
     let allowed = policies.some(({ unmatched = 0 }) => (unmatched & action) !== 0)
-    for (const stage of policies.flatMap(({ stages }) => stages)) {
-      const allowing = stage.covering(requested, subject).filter(decides(true))
-      const isOverridden = (denial: Statement) => allowing.some(({ priority = 0 }) => priority > (denial.priority ?? 0))
-      if (!stage.overlapping(requested, subject).filter(decides(false)).every(isOverridden)) return false
-      allowed ||= allowing.length > 0
-    }
+    for (const { stages } of policies)
+      for (const stage of stages) {
+        const allowing = stage.covering(requested, subject).filter(decides(true))
+        const isOverridden = (denial: Statement) =>
+          allowing.some(({ priority = 0 }) => priority > (denial.priority ?? 0))
+        if (!stage.overlapping(requested, subject).filter(decides(false)).every(isOverridden)) return false
+        if (allowing.length === 0) continue
+        // This stage decides for all topics, so the later ones of its policy do not apply.
+        allowed = true
+        break
+      }
     return allowed
   }
 
@@ -352,10 +374,15 @@ export class ClientPermissions {
 
   #renew(): void {
     this.#generation = this.#all.generation
-    const { policies } = this.#all
+    const restriction = this.#restriction
+    const policies = restriction ? this.#all.policies.map((one) => precededBy(restriction, one)) : this.#all.policies
     this.#policies = this.#own.length === 0 ? policies : [...policies, ...this.#own]
     this.#number = this.#all.addClient(this.#subject, this.#policies)
   }
+}
+
+function precededBy({ stages, always, omitted }: Policy, policy: Policy): Policy {
+  return policy.isOfEmqx ? { ...policy, stages: [...stages, ...policy.stages], always, omitted } : policy
 }
 
 /**

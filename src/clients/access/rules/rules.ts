@@ -95,15 +95,21 @@ export interface Policy {
   /** Only for rules that a client has got when it authenticated: where they come from. */
   readonly logInSource?: string
   readonly isStored?: true
+  /** With `emqxAuthorization`: what the `Restriction` of a client allows is allowed before these rules apply. */
+  readonly isOfEmqx?: boolean
+  /** See `Restriction`. */
+  readonly omitted?: string | undefined
   /** Some of its rules depend on the address of the client. */
   readonly usesAddresses?: true
 }
 
-/** Rules that only take rights away: an action must be allowed by them, and also without them. */
+/** Rules that take rights away: an action must be allowed by them, and also without them, unless a policy `isOfEmqx`. */
 export interface Restriction {
   readonly rules: readonly Rule[]
   /** The actions (bits of `Act`) that stay possible where no rule matches. */
   readonly unmatched: number
+  /** Names an allow rule that is left out, because its condition cannot be expressed. */
+  readonly omitted?: string | undefined
 }
 
 export function usesAddresses(policies: readonly Policy[]): boolean {
@@ -240,8 +246,8 @@ export function compileRules(rules: readonly Rule[]): Policy {
   return rules.some(({ who }) => who.address) ? { ...policy, usesAddresses: true } : policy
 }
 
-export function compileRestriction({ rules, unmatched }: Restriction): Policy {
-  return { ...compileRules(rules), unmatched }
+export function compileRestriction({ rules, ...rest }: Restriction): Policy {
+  return { ...compileRules(rules), ...rest }
 }
 
 /** Returns the allowed actions in bits 0 to 7 and the denied ones from bit 8 on. `granted` combines them. */
