@@ -31,10 +31,10 @@ function build() {
   try {
     // `npm run ok` checks the types.
     execFileSync(process.execPath, [compiler, '-p', 'tsconfig.build.json', '--noCheck'], { stdio: 'inherit' })
+    const client = ['src/library/client/index.ts', '--platform', 'neutral', '--file', 'dist/library/client/index.js']
     // Its stdout lists all files.
-    execFileSync(process.execPath, [rolldown, '-c', 'scripts/command.config.mjs'], {
-      stdio: ['ignore', 'ignore', 'inherit'],
-    })
+    for (const args of [['-c', 'scripts/command.config.mjs'], client])
+      execFileSync(process.execPath, [rolldown, ...args], { stdio: ['ignore', 'ignore', 'inherit'] })
     // With another NODE_ENV, Vite would include debugging code and the paths of the sources.
     const env = { ...process.env, NODE_ENV: 'production' }
     execFileSync(process.execPath, [vite, 'build', 'src/admin/web'], { stdio: 'inherit', env })

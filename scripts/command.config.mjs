@@ -95,8 +95,8 @@ function chunkFileNames({ facadeModuleId: id }) {
 const base = { name: 'base', test: (id) => /^base\/(message|util)\//.test(compiledPath(id)) }
 
 export default {
-  // Each replaces its single module, and is listed under `files` in package.json. `godwit/client` is not bundled, because it uses
-  // no module of Node.js, unlike the helper code of Rolldown.
+  // Each replaces its single module, and is listed under `files` in package.json. build.mjs bundles `godwit/client` separately,
+  // because it uses no module of Node.js, unlike the helper code of these files.
   input: [
     'src/main.ts',
     'src/index.ts',

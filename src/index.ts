@@ -1,7 +1,6 @@
 import { refuseAssignedHooks } from './clients/connections/hook-arguments.ts'
 import type { HookRunner } from './clients/connections/hook-runner.ts'
 import { hookNames, type Hooks } from './clients/connections/hooks.ts'
-import { type AdminMethods, adminMethods } from './admin/methods.ts'
 import { silentLog } from './admin/api/log-level.ts'
 import type { Observer } from './clients/monitoring/observer.ts'
 import { loadConfig } from './node/config/config.ts'
@@ -10,7 +9,10 @@ import type { BridgeOptions, ConnectorSettings, DeviceOptions, OutputSettings } 
 import type { Log } from './base/host.ts'
 import { asError } from './base/message/reason.ts'
 import type { QoS } from './base/message/topic.ts'
-import { ConfirmedPublisher, ownMessageOf, type PublishOptions } from './library/embedded/publish.ts'
+import { type BrokerMethods, brokerMethods } from './library/client/methods.ts'
+import { ownMessageOf, type PublishOptions } from './library/client/publish-options.ts'
+import { unlessAborted } from './library/client/waiting.ts'
+import { ConfirmedPublisher } from './library/embedded/publish.ts'
 import type { SubscribeOptions } from './library/embedded/source.ts'
 import type { MessageListener } from './library/embedded/subscription.ts'
 import { ProgramSubscriptions } from './library/embedded/subscriptions.ts'
@@ -51,9 +53,11 @@ export type {
   SessionOwner,
   WhyOptions,
 } from './admin/methods.ts'
-export type { MessageProperties } from './library/embedded/publish.ts'
+export type { ErrorCode } from './admin/api/error-codes.ts'
+export type { CalledDevice, CallOptions } from './library/client/call-device.ts'
+export type { MessageProperties } from './library/client/publish-options.ts'
 export type { ReceivedMessage } from './library/embedded/subscription.ts'
-export type { MessageListener, PublishOptions, SubscribeOptions }
+export type { BrokerMethods, MessageListener, PublishOptions, SubscribeOptions }
 export { AdminProblem }
 export type { ListPage } from './admin/api/pages.ts'
 export type { BrokerStatus } from './admin/api/status.ts'
@@ -138,7 +142,7 @@ export interface BrokerEvents {
   failed: { readonly error: Error }
 }
 
-export interface GodwitBroker extends AdminMethods {
+export interface GodwitBroker extends BrokerMethods {
   /** Addresses with the actual ports. */
   readonly listeners: readonly { readonly url: string }[]
   /** Number of connected clients. */
@@ -244,7 +248,12 @@ export async function createBroker(options: BrokerOptions = {}): Promise<GodwitB
     },
     on: (name, listener) => events.on(name, listener),
     close,
-    ...adminMethods(() => ({ call })),
+    ...brokerMethods((signal) => () => ({
+      async call(...request) {
+        signal?.throwIfAborted()
+        return unlessAborted(call(...request), signal)
+      },
+    })),
   }
   return refuseAssignedHooks(broker, hookNames)
 }

@@ -40,7 +40,10 @@ interface AdministeredNode {
   /** The log of the component `admin`. */
   readonly log: Log
   readonly logLevels: LogLevels | undefined
-  readonly parts: NodeParts
+  readonly parts: Pick<
+    NodeParts,
+    'data' | 'collections' | 'cluster' | 'replication' | 'hasher' | 'storedOutputs' | 'storeStats' | 'volumeBytes'
+  >
   readonly assembly: NodeAssembly<ClientListeners>
   readonly otherNodes: OtherNodes
   readonly alarms: Alarms

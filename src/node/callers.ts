@@ -12,16 +12,18 @@ import { firstUserGroup } from './config/first-user.ts'
 import { ConfigError } from './config/problem.ts'
 import type { NodeParts } from './parts.ts'
 
+type CallerParts = Pick<NodeParts, 'data' | 'collections'>
+
 /** Applies the tokens, groups and proxy of the configuration to the admin listener. */
 export class NodeCallers {
   readonly ways: LogInWays
   /** The configuration of the start. */
   readonly #config: Config
-  readonly #parts: NodeParts
+  readonly #parts: CallerParts
   /** Undefined: the node has no admin listener. It still stores the log-ins of the other nodes. */
   #callers: Callers | undefined
 
-  constructor(config: Config, { broker, access }: NodeAssembly, parts: NodeParts, node: string) {
+  constructor(config: Config, { broker, access }: NodeAssembly, parts: CallerParts, node: string) {
     const { host, replicatedTables, collections, store } = broker.parts
     const people = new People({
       clock: host.clock,

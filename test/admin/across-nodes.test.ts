@@ -2,7 +2,6 @@ import { describe, expect, test } from 'vitest'
 import { z } from 'zod'
 import type { OtherNodes } from '../../src/admin/cluster/across-nodes.ts'
 import { AdminApi } from '../../src/admin/http/api.ts'
-import { openApi } from '../../src/admin/http/openapi.ts'
 import { selectPage } from '../../src/admin/pages.ts'
 import { AdminProblem, missing } from '../../src/admin/http/problem.ts'
 import type { Route } from '../../src/admin/http/route.ts'
@@ -41,7 +40,7 @@ function numberRoutes(node: string, numbers: Readonly<Record<string, number>>): 
       answer: z.object({ deleted: z.number(), by: z.string() }),
       handle: ({ path }) => {
         const deleted = numbers[path.name]
-        if (deleted === undefined) throw missing('number', path.name)
+        if (deleted === undefined) throw missing('message', path.name)
         return { deleted, by: node }
       },
     }),
@@ -166,27 +165,12 @@ describe('a request for one item', () => {
   test('says whether the item is missing, or may be on a node that did not answer', async () => {
     expect(await threeNodes(data).ask('DELETE', '/v1/numbers/ten')).toMatchObject({
       status: 404,
-      error: 'no-such-number',
+      error: 'no-such-message',
     })
     expect(await threeNodes(data, true).ask('DELETE', '/v1/numbers/six')).toMatchObject({
       status: 504,
       error: 'no-answer',
     })
-  })
-})
-
-test('the OpenAPI document describes each route with its parameters', () => {
-  const { paths } = openApi(numberRoutes('a', {}), '1')
-  expect(Object.keys(paths)).toEqual(['/v1/numbers', '/v1/numbers/{name}', '/v1/sum'])
-  expect(paths['/v1/numbers']!['get']).toMatchObject({
-    operationId: 'getV1Numbers',
-    parameters: [
-      { name: 'limit', in: 'query' },
-      { name: 'cursor' },
-      { name: 'sort' },
-      { name: 'descending' },
-      { name: 'node' },
-    ],
   })
 })
 

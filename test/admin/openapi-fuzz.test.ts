@@ -3,6 +3,7 @@ import { join } from 'node:path'
 import { describe, expect, test } from 'vitest'
 import { z } from 'zod'
 import { startBroker, temporaryFolder } from '../support/broker.ts'
+import { resolvedOpenApi } from '../support/openapi.ts'
 import { SeededRandom } from '../support/random.ts'
 import { RawClient } from '../support/raw.ts'
 import { bySize } from '../support/size.ts'
@@ -100,7 +101,7 @@ describe('each operation of the OpenAPI document', () => {
       await sensor.expectQuiet()
       const url = broker.node.admin!
       const authorization = `Bearer ${readFileSync(join(data, 'admin-token'), 'utf8').trim()}`
-      const { paths } = (await (await fetch(`${url}/v1/openapi.json`)).json()) as {
+      const { paths } = (await resolvedOpenApi(url)) as {
         paths: Record<string, Record<string, Operation>>
       }
       const random = new SeededRandom(seed)
@@ -160,9 +161,10 @@ const schemas = new WeakMap<Schema, z.ZodType>()
 
 function checkAnswer(text: string, { status, headers }: Response, operation: Operation, request: string): void {
   const type = headers.get('content-type')?.split(';')[0] ?? ''
-  const content = operation.responses[status === 200 ? '200' : 'default']!.content
+  // `default` would also accept a code that the operation does not declare.
+  const content = operation.responses[[408, 413, 431].includes(status) ? 'default' : status]?.content ?? {}
   const described = Object.entries(content).find(([name]) => name.split(';')[0] === type)?.[1].schema
-  expect(described, `${request}: ${status} with ${type}`).toBeDefined()
+  expect(described, `${request}: ${status} with ${type}: ${text.slice(0, 200)}`).toBeDefined()
   if (!type.endsWith('json')) return
   const schema = schemas.get(described!) ?? z.fromJSONSchema(described as never)
   schemas.set(described!, schema)

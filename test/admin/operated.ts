@@ -1,6 +1,7 @@
 import { readFileSync } from 'node:fs'
 import { dirname, join } from 'node:path'
 import { started } from '../cli/started.ts'
+import { resolvedOpenApi } from '../support/openapi.ts'
 
 export interface Operation {
   readonly method: string
@@ -32,7 +33,7 @@ export async function operatedNode() {
     })
     return { status: answer.status, text: await answer.text(), headers: answer.headers }
   }
-  const { paths } = JSON.parse((await ask('GET', '/v1/openapi.json')).text) as { paths: Paths }
+  const { paths } = (await resolvedOpenApi(url)) as { paths: Paths }
   const operations = Object.entries(paths).flatMap(([path, methods]) =>
     Object.entries(methods).map(([method, { requestBody }]): Operation => {
       return { method: method.toUpperCase(), path, body: requestBody?.content['application/json']?.schema }

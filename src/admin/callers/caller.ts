@@ -1,4 +1,5 @@
 import type { DeviceLimit } from '../api/device-limit.ts'
+import type { ErrorCode } from '../api/error-codes.ts'
 import type { Scope } from '../api/scopes.ts'
 import { AdminProblem } from '../http/problem.ts'
 import type { TokenBounds } from './bounds.ts'
@@ -49,7 +50,7 @@ export class RefusedCaller extends AdminProblem {
   /** Undefined: the name is not known to be a user's, and may be a mistyped password. */
   readonly user: string | undefined
 
-  constructor(status: 401 | 403, code: string, detail: string, why = detail, user?: string) {
+  constructor(status: 401 | 403, code: ErrorCode, detail: string, why = detail, user?: string) {
     // The challenge `Basic` would make browsers show their own dialog over the dashboard.
     super(status, code, detail, status === 401 ? { 'www-authenticate': 'Bearer' } : {})
     this.why = why

@@ -11,13 +11,16 @@ export interface AdminToken {
 export interface TokenFiles {
   /** Undefined: `admin-token` in the data directory. */
   readonly tokenFile: string | undefined
+  /** Replaces `tokenFile` for the test broker, which has no files. */
+  readonly secret?: string
   readonly tokens?: readonly { readonly file: string; readonly scope: Scope }[] | undefined
   /** Undefined without a data directory; then `tokenFile` is required. */
   readonly data: string | undefined
 }
 
 /** Reads the tokens, and creates the missing files. The first token is that of `tokenFile`. @throws AdminTokenError */
-export function openTokens({ tokenFile, tokens = [], data }: TokenFiles): readonly AdminToken[] {
+export function openTokens({ tokenFile, secret, tokens = [], data }: TokenFiles): readonly AdminToken[] {
+  if (secret !== undefined) return [{ secret, scope: 'admin' }]
   const files = [{ file: tokenFile ?? tokenFileOf(data!), scope: 'admin' as const }, ...tokens]
   return files.map(({ file, scope }) => ({ secret: openToken(file), scope, name: file.split(/[/\\]/).at(-1)! }))
 }

@@ -1,4 +1,5 @@
 import type { DeviceLimit } from '../api/device-limit.ts'
+import type { ErrorCode } from '../api/error-codes.ts'
 import type { Page, PageRequest } from '../api/pages.ts'
 import type { Bytes } from '../../base/host.ts'
 import type { HttpRequest } from '../../base/platform/http/server.ts'
@@ -125,8 +126,12 @@ export class AcrossNodes {
       throw new AdminProblem(504, 'no-answer', `node ${node} runs an older release that does not support this request`)
     // This node has accepted the parameter.
     if (problem?.detail.startsWith('this path has no parameter'))
-      throw new AdminProblem(problem.status, problem.code, `node ${node} runs an older release: ${problem.detail}`)
-    if (problem) throw new AdminProblem(problem.status, problem.code, problem.detail, {}, problem.fields)
+      throw new AdminProblem(
+        problem.status,
+        problem.code as ErrorCode,
+        `node ${node} runs an older release: ${problem.detail}`,
+      )
+    if (problem) throw new AdminProblem(problem.status, problem.code as ErrorCode, problem.detail, {}, problem.fields)
     return value
   }
 }

@@ -28,15 +28,15 @@ export interface CommandMethods {
   resume(id: string): Promise<CommandItem>
 }
 
+export function commandRequestOf({ payload, ...options }: CommandOptions): InputOf<typeof api.commands.send> {
+  return payload instanceof Uint8Array
+    ? { ...options, payload: Buffer.from(payload).toString('base64'), encoding: 'base64' }
+    : { ...options, payload }
+}
+
 export function commandMethods(call: ApiCall): CommandMethods {
   return {
-    send: ({ payload, ...options }) =>
-      call(
-        api.commands.send,
-        payload instanceof Uint8Array
-          ? { ...options, payload: Buffer.from(payload).toString('base64'), encoding: 'base64' }
-          : { ...options, payload },
-      ),
+    send: (options) => call(api.commands.send, commandRequestOf(options)),
     list: (options = {}) => call(api.commands.list, options),
     show: (id) => unlessMissing(call(api.commands.show, { id })),
     devices: (id, options) => call(api.commands.devices, { ...options, id }),

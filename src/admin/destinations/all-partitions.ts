@@ -95,7 +95,7 @@ export class AllPartitions {
     const details = await this.show()
     const absent = details.unavailable?.find(({ node }) => !onlyExisting || node !== undefined)
     const moving = details.partitions!.find(({ state }) => state === 'moved')
-    const refusal = (code: string, partition: number, why: string): AdminProblem =>
+    const refusal = (code: 'moving' | 'unavailable', partition: number, why: string): AdminProblem =>
       new AdminProblem(409, code, `nothing was changed: partition ${partition} of ${this.#name} ${why}`)
     if (moving) throw refusal('moving', moving.partition, 'is moving to another node')
     if (absent === undefined) return details

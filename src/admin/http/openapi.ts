@@ -1,11 +1,14 @@
 // zod writes the schemas. The rest describes the routes: their scopes, and how the responses of several nodes are combined.
 
 import { z } from 'zod'
+import { codesByStatus, commonCodes, type RestErrorCode, routeCodes } from '../api/error-codes.ts'
 import { openApiContract } from '../api/health.ts'
 import { pageSchema } from '../api/pages.ts'
-import { problemSchema } from '../api/problem.ts'
+import { paths } from '../api/paths.ts'
 import { previewParameters } from './preview.ts'
+import { titles } from './responses.ts'
 import { bind, type Route } from './route.ts'
+import { namedSchemas } from './schema-names.ts'
 
 const node = {
   name: 'node',
@@ -29,31 +32,82 @@ export function openApiRoutes(routes: readonly Route[], version: string): readon
   return own
 }
 
+/** A route with its place in `paths.ts`. */
+interface NamedRoute extends Route {
+  readonly group: string
+  readonly member: string
+  /** Begins the names of its schemas, such as `DevicesList`. */
+  readonly typeName: string
+}
+
 /** Creates the OpenAPI 3.1 document from the schemas that check the requests. */
-export function openApi(routes: readonly Route[], version: string) {
-  const paths: Record<string, Record<string, object>> = {}
+function openApi(served: readonly Route[], version: string) {
+  const routes = withNames(served)
+  const operations: Record<string, Record<string, object>> = {}
   for (const one of routes) {
     const path = one.path.replace(/:([a-zA-Z]+)/g, '{$1}')
-    paths[path] = { ...paths[path], [one.method.toLowerCase()]: operation(one) }
+    operations[path] = { ...operations[path], [one.method.toLowerCase()]: operation(one) }
   }
   return {
     openapi: '3.1.0',
     info: { title: 'godwit REST API', version, license: { name: 'MIT', identifier: 'MIT' } },
+    tags: [...new Set(routes.map(({ group }) => group))].sort().map((name) => ({ name })),
     components: {
       securitySchemes: { token: { type: 'http', scheme: 'bearer' }, password: { type: 'http', scheme: 'basic' } },
+      schemas: responseSchemas(routes),
+      requestBodies: requestBodies(routes),
     },
-    paths,
+    paths: operations,
   }
 }
 
-function operation(route: Route) {
-  const { summary, scope, payloadScope, nodes = 'this', parameters, query, body, answer, type, path, method } = route
+function withNames(routes: readonly Route[]): NamedRoute[] {
+  const capitalized = (text: string): string => text[0]!.toUpperCase() + text.slice(1)
+  const names = new Map(
+    Object.entries(paths).flatMap(([group, members]) =>
+      Object.entries(members).map(([member, { method, path }]) => [
+        `${method} ${path}`,
+        { group, member, typeName: capitalized(group) + capitalized(member) },
+      ]),
+    ),
+  )
+  return routes.map((route) => ({ ...route, ...names.get(`${route.method} ${route.path}`)! }))
+}
+
+const schemaUri = (name: string): string => `#/components/schemas/${name}`
+
+function responseSchemas(routes: readonly NamedRoute[]): Record<string, object> {
+  const registry = z.registry<{ id: string }>()
+  for (const [id, schema] of Object.entries(namedSchemas())) registry.add(schema, { id })
+  for (const { answer, unversioned, combined, nodes = 'this', typeName } of routes) {
+    const schema = unversioned ? answer : answerSchema(answer, combined ? 'this' : nodes)
+    // Routes may share a schema, but each instance has only one name.
+    registry.add(schema.clone(), { id: `${typeName}Response` })
+  }
+  const { schemas } = z.toJSONSchema(registry, { io: 'output', unrepresentable: 'any', uri: schemaUri })
+  return Object.fromEntries(Object.entries(schemas).map(([name, { $schema: _, $id: __, ...schema }]) => [name, schema]))
+}
+
+/** They are not among the schemas, where openapi-typescript would require each field that has a default. */
+function requestBodies(routes: readonly NamedRoute[]): Record<string, object> {
+  const bodies: Record<string, object> = {}
+  for (const { body, typeName } of routes)
+    if (body) {
+      const schema = { title: `${typeName}Request`, ...inputSchema(body) }
+      bodies[schema.title] = { required: !body.safeParse({}).success, content: { 'application/json': { schema } } }
+    }
+  return bodies
+}
+
+function operation(route: NamedRoute) {
+  const { summary, scope, payloadScope, nodes = 'this', parameters, query, body, typeName, type, path, method } = route
   const withPayload = payloadScope === undefined ? '' : `; with \`payload=true\`: ${payloadScope}`
   const filters = route.contentFilters?.map((name) => `\`${name}\``).join(' or ')
   const withFilters = filters === undefined ? '' : `; with ${filters}: inspect`
   const json = type ?? 'application/json'
   return {
     operationId: `${method.toLowerCase()}${path.replace(/[^a-zA-Z0-9]+([a-zA-Z0-9]?)/g, (_, next: string) => next.toUpperCase())}`,
+    tags: [route.group],
     summary,
     description: `Scope: ${scope}${withPayload}${withFilters}. ${nodesTexts[nodes]}`,
     ...(scope === 'public' ? {} : { security: [{ token: [scope] }, { password: [scope] }] }),
@@ -63,30 +117,39 @@ function operation(route: Route) {
       ...(route.direct ? [] : [node]),
       ...(route.impact ? previewParameters : []),
     ],
-    ...(body && {
-      requestBody: {
-        required: !body.safeParse({}).success,
-        content: { 'application/json': { schema: jsonSchema(body, 'input') } },
-      },
-    }),
+    ...(body && { requestBody: { $ref: `#/components/requestBodies/${typeName}Request` } }),
     responses: {
-      200: {
-        description: 'Success',
-        content: {
-          [json]: {
-            schema: jsonSchema(
-              route.unversioned ? answer : answerSchema(answer, route.combined ? 'this' : nodes),
-              'output',
-            ),
-          },
-        },
-      },
-      default: {
-        description: 'Refused',
-        content: { 'application/problem+json': { schema: jsonSchema(problemSchema, 'output') } },
-      },
+      200: { description: 'Success', content: { [json]: { schema: { $ref: schemaUri(`${typeName}Response`) } } } },
+      ...errorResponses(route),
+      default: { description: 'Another error, such as a request that is too large', content: problemContent() },
     },
   }
+}
+
+/** A response for each status, with the codes that it can have. */
+function errorResponses({ group, member, scope, direct, nodes, impact }: NamedRoute): Record<string, object> {
+  const own = routeCodes as Partial<Record<string, Partial<Record<string, readonly RestErrorCode[]>>>>
+  const codes = new Set([
+    ...commonCodes.any,
+    ...(scope === 'public' ? [] : commonCodes.authenticated),
+    ...(direct ? [] : commonCodes.forwarded),
+    ...(nodes === 'pages' ? commonCodes.paged : []),
+    ...(impact ? commonCodes.previewed : []),
+    ...(own[group]?.[member] ?? []),
+  ])
+  const responses: Record<string, object> = {}
+  for (const [status, all] of Object.entries(codesByStatus)) {
+    const possible = all.filter((code) => codes.has(code))
+    if (possible.length > 0)
+      responses[status] = { description: titles[Number(status)], content: problemContent(possible) }
+  }
+  return responses
+}
+
+function problemContent(codes?: readonly string[]): object {
+  const problem = { $ref: schemaUri('Problem') }
+  const narrowed = { type: 'object', properties: { error: { type: 'string', enum: codes } }, required: ['error'] }
+  return { 'application/problem+json': { schema: codes ? { allOf: [problem, narrowed] } : problem } }
 }
 
 function answerSchema(answer: z.ZodType, nodes: NonNullable<Route['nodes']>): z.ZodType {
@@ -105,14 +168,14 @@ function withFields(schema: z.ZodType, fields: z.ZodRawShape): z.ZodType {
 }
 
 function parametersOf(place: 'path' | 'query', fields: z.ZodObject | undefined): object[] {
-  const { properties = {}, required = [] } = fields ? jsonSchema(fields, 'input') : {}
+  const { properties = {}, required = [] } = fields ? inputSchema(fields) : {}
   return Object.entries(properties).map(([name, field]) => {
     const { description, ...schema } = field as z.core.JSONSchema.BaseSchema
     return { name, in: place, required: place === 'path' || required.includes(name), description, schema }
   })
 }
 
-function jsonSchema(schema: z.ZodType, io: 'input' | 'output'): z.core.JSONSchema.BaseSchema {
-  const { $schema: _, ...rest } = z.toJSONSchema(schema, { io, unrepresentable: 'any' })
+function inputSchema(schema: z.ZodType): z.core.JSONSchema.BaseSchema {
+  const { $schema: _, ...rest } = z.toJSONSchema(schema, { io: 'input', unrepresentable: 'any' })
   return rest
 }

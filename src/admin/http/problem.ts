@@ -1,29 +1,15 @@
 import type { z } from 'zod'
+import { AdminProblem, malformed } from '../api/admin-problem.ts'
+import type { ErrorCode } from '../api/error-codes.ts'
 import { MqttError } from '../../base/message/reason.ts'
 
-/** A rejected request. The response is a problem document (RFC 9457), with `code` in the field `error`. */
-export class AdminProblem extends Error {
-  override readonly name = 'AdminProblem'
-  constructor(
-    readonly status: number,
-    readonly code: string,
-    detail: string,
-    readonly headers: Readonly<Record<string, string>> = {},
-    /** Further fields of the answer. */
-    readonly fields: object = {},
-  ) {
-    super(detail)
-  }
-}
+export { AdminProblem, malformed }
+
+type MissingKind<Code = ErrorCode> = Code extends `no-such-${infer Kind}` ? Kind : never
 
 /** `missing('session', 'dev1')`: there is no such thing on this node. */
-export function missing(kind: string, name: string): AdminProblem {
+export function missing(kind: MissingKind, name: string): AdminProblem {
   return new AdminProblem(404, `no-such-${kind}`, `there is no ${kind} ${JSON.stringify(name)}`)
-}
-
-/** @param detail may quote a value of any length */
-export function malformed(detail: string): AdminProblem {
-  return new AdminProblem(400, 'malformed', detail.length > 1000 ? `${detail.slice(0, 999)}…` : detail)
 }
 
 /** Runs `parse`. @throws AdminProblem that names the field, in place of an MqttError */

@@ -1,15 +1,15 @@
+import { AdminProblem } from '../api/admin-problem.ts'
 import { type ApiCall, httpRequestOf } from '../api/index.ts'
 import type { AdminApi } from './api.ts'
-import { AdminProblem } from './problem.ts'
 
-/** Answers requests in this process, without HTTP. */
+/** Answers requests: in this process without HTTP, or with it for `godwit/client`. */
 export type Api = () => Pick<AdminApi, 'call'>
 
 export async function unlessMissing<Answer>(answer: Promise<Answer>): Promise<Answer | undefined> {
   try {
     return await answer
   } catch (error) {
-    if (error instanceof AdminProblem && error.status === 404) return undefined
+    if (error instanceof AdminProblem && error.code.startsWith('no-such-')) return undefined
     throw error
   }
 }

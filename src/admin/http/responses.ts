@@ -1,4 +1,5 @@
 import type { z } from 'zod'
+import type { ErrorCode } from '../api/error-codes.ts'
 import type { problemSchema } from '../api/problem.ts'
 import type { HttpAnswer } from '../../base/platform/http/server.ts'
 import type { Route } from './route.ts'
@@ -13,7 +14,7 @@ export interface AdminResponse extends HttpAnswer {
 /** An error in the format of the API; also used for invalid HTTP requests. */
 export function errorAnswer(
   status: number,
-  code: string,
+  code: ErrorCode,
   detail: string,
   headers: AdminResponse['headers'] = {},
   fields: object = {},
@@ -37,7 +38,7 @@ function jsonAnswer(status: number, fields: object, more: AdminResponse['headers
   return { status, headers, body: `${JSON.stringify(fields)}\n` }
 }
 
-const titles: Readonly<Record<number, string>> = {
+export const titles: Readonly<Record<number, string>> = {
   400: 'Invalid request',
   401: 'Token required',
   403: 'Not allowed',

@@ -1,4 +1,4 @@
-import type { OfNodes } from '../../admin/api/route.ts'
+import { type LiveAnswer, LivePositions } from '../../admin/api/live-positions.ts'
 import { interruption, type Io, note, whenClosed } from './io.ts'
 import { escapeControls } from './terminal.ts'
 
@@ -28,45 +28,28 @@ export async function follow(
   }
 }
 
-/** The answer of a route with `nodes: 'all'` that has a position on each node. */
-type LiveAnswer<Fields = object> = OfNodes<Fields & { readonly next: number; readonly missed?: boolean }>
-
-/** Reads the events or trace steps of all nodes. It keeps the position on each node, also while one does not answer. */
-export class LiveReader {
+/** Reads the events or trace steps of all nodes, and prints notes about missing nodes and items. */
+export class LiveReader extends LivePositions {
   readonly #io: Io
   readonly #itemsName: string
-  readonly #next = new Map<string, number>()
   #unreachable: readonly string[] = []
 
   /** @param itemsName what the notes call the items */
   constructor(io: Io, itemsName: string) {
+    super()
     this.#io = io
     this.#itemsName = itemsName
   }
 
-  /** The value of `after`; undefined before the first answer. */
-  get after(): string | undefined {
-    return this.#next.size === 0 ? undefined : [...this.#next].map(([node, next]) => `${node}:${next}`).join(',')
-  }
-
-  /** Sets the position of nodes that have none yet. */
-  begin({ nodes }: LiveAnswer): void {
-    for (const { node, next } of nodes) if (!this.#next.has(node)) this.#next.set(node, next)
-  }
-
-  /** Advances the positions, and prints notes about missing nodes and items. @returns the items in the order of time */
-  read<Fields, Item extends { readonly at: string; readonly number: number }>(
-    { nodes, unreachable = [] }: LiveAnswer<Fields>,
+  override read<Fields, Item extends { readonly at: string; readonly number: number }>(
+    answer: LiveAnswer<Fields>,
     itemsOf: (node: Fields) => readonly Item[],
   ): (Item & { readonly node: string })[] {
-    this.#recordUnreachable(unreachable)
-    for (const { node, next, missed } of nodes) {
-      this.#next.set(node, next)
+    this.#recordUnreachable(answer.unreachable ?? [])
+    for (const { node, missed } of answer.nodes)
       if (missed)
         note(this.#io, `node ${escapeControls(node)}: some ${this.#itemsName} arrived too fast and were skipped`)
-    }
-    const items = nodes.flatMap((part) => itemsOf(part).map((item) => ({ node: part.node, ...item })))
-    return items.sort((a, b) => (a.at < b.at ? -1 : a.at > b.at ? 1 : a.number - b.number))
+    return super.read(answer, itemsOf)
   }
 
   #recordUnreachable(now: readonly string[]): void {

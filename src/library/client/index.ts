@@ -1,5 +1,14 @@
-// `godwit/client`: queues, streams and transactions on a client of mqtt.js. It imports only types from outside this folder.
+// `godwit/client`: the REST API, and queues, streams and transactions on a client of mqtt.js. It loads none of the broker's code.
 
+export { AdminProblem } from '../../admin/api/admin-problem.ts'
+export type { CommandItem, RecipientItem, SentCommand } from '../../admin/api/commands.ts'
+export type { DeviceItem } from '../../admin/api/devices.ts'
+export type { ErrorCode } from '../../admin/api/error-codes.ts'
+export type { CalledDevice, CallOptions } from './call-device.ts'
+export { connect, type ConnectOptions, type GodwitClient } from './connect.ts'
+export type { EventOptions, StreamedEvent } from './events.ts'
+export type { BrokerMethods } from './methods.ts'
+export type { PublishOptions } from './publish-options.ts'
 export { consume, type ConsumeOptions, type GroupOfStream, type QueueJob, type QueueWorker } from './consume.ts'
 export { type AnyMqttClient, RefusedError } from './mqtt-client.ts'
 export { readStream, type ReadStreamOptions, type StreamIterator, type StreamedMessage } from './read-stream.ts'

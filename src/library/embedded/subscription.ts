@@ -5,7 +5,7 @@ import type { QoS } from '../../base/message/topic.ts'
 import type { Broker } from '../../broker/broker.ts'
 import { failureText } from '../client/error-text.ts'
 import { ProgramConnection } from './connection.ts'
-import type { MessageProperties } from './publish.ts'
+import type { MessageProperties } from '../client/publish-options.ts'
 import type { SubscriptionSource } from './source.ts'
 
 export interface ReceivedMessage {

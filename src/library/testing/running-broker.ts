@@ -1,3 +1,7 @@
+import { Alarms } from '../../admin/alarms/alarms.ts'
+import { noOtherNodes } from '../../admin/cluster/across-nodes.ts'
+import { ConnectionRates } from '../../clients/limits/rates/connection-rates.ts'
+import { NodeAdmin } from '../../node/admin.ts'
 import type { Hooks } from '../../clients/connections/hooks.ts'
 import type { FleetBroker } from '../../fleet/fleet-broker.ts'
 import { defaultLimits, type Limits } from '../../clients/limits/limits.ts'
@@ -28,12 +32,15 @@ export interface RunningBrokerOptions {
   readonly limits: Partial<Limits>
   readonly log: Log
   readonly observer: Observer
-  /** For TCP and WebSocket; 0: a free one. */
-  readonly ports: readonly [tcp: number, ws: number]
+  /** 0: a free one. */
+  readonly ports: readonly [tcp: number, ws: number, api: number]
+  /** For the REST API, with the scope `admin`. */
+  readonly token: string
 }
 
 export interface RunningBroker {
   readonly broker: FleetBroker
+  /** In the order of `ports`. */
   readonly urls: readonly string[]
   close(): Promise<void>
 }
@@ -47,7 +54,7 @@ const unlimited: ConnectionAdmission = { open: () => undefined, identified() {},
 /** Time for clients to close their connections. */
 const graceMs = 500
 
-/** Starts a broker with the data on `disk`. It has no alarms and no admin API. */
+/** Starts a broker with the data on `disk`. It publishes no alarms and records no history, so that its clock advances quickly. */
 export async function runBroker(options: RunningBrokerOptions): Promise<RunningBroker> {
   const { disk, clock, faults, hooks, log, observer } = options
   const config = configOf(options)
@@ -58,41 +65,75 @@ export async function runBroker(options: RunningBrokerOptions): Promise<RunningB
   const { store, recovered } = openDiskStore({ disk, clock, log, storeId, topics, entryPages, ...storeSizes })
   const report = (remote: string, refusal: Refusal): void => broker.parts.refusals.socket(remote, refusal)
   const pending = new PendingConnections({ clock, log, report, admission: unlimited, limits, maxSockets: Infinity })
-  const node: NodeAssembly<ClientListeners> = new NodeAssembly(config, {
+  const parts = {
     ...storedPartsOf(config, host, store, []),
+    hasher: new PasswordPool({ threads: 1 }),
+    storeStats: () => store.stats,
+    data: undefined,
+    cluster: undefined,
+  }
+  const node: NodeAssembly<ClientListeners> = new NodeAssembly(config, {
+    ...parts,
     hostOf: () => host,
     topics,
     entryPages,
     hooks,
     observer,
     heapBytes,
-    hasher: new PasswordPool({ threads: 1 }),
     createMqttHandler: (shared) => new FaultyHandler(shared, faults),
     listenersOf: (broker) => new ClientListeners({ broker, host, pending, config }),
   })
   const { broker, listeners } = node
+  const alarms = new Alarms({
+    name: noOtherNodes.self,
+    broker,
+    log,
+    outputs: node.outputs,
+    store: parts.storeStats,
+    certificates: () => ({ listeners, cluster: [] }),
+    replica: undefined,
+    cluster: undefined,
+  })
+  const admin = new NodeAdmin({
+    config,
+    host,
+    log,
+    parts,
+    alarms,
+    pending,
+    assembly: node,
+    otherNodes: noOtherNodes,
+    connectionRates: new ConnectionRates(),
+    logLevels: undefined,
+    configuration: undefined,
+    leave() {},
+  })
   broker.restore(recovered)
   const close = async (): Promise<void> => {
     const closing = listeners.close()
     await runSequence(node.drain(graceMs))
+    admin.endWaits()
     await runSequence(node.stop())
+    await admin.close()
     await store.close()
     await closing
   }
   try {
     await runSequence(node.start())
+    await admin.open()
     await runSequence(node.finishStart())
   } catch (error) {
     await close()
     throw error
   }
-  return { broker, urls: listeners.urls, close }
+  return { broker, urls: [...listeners.urls, admin.url!], close }
 }
 
-function configOf({ limits, ports }: RunningBrokerOptions): Config {
+function configOf({ limits, ports, token }: RunningBrokerOptions): Config {
   return {
     ...loadConfig({ flags: {}, env: {}, readFile: () => '', adminByDefault: false }),
     listeners: [listenerAt('tcp', ports[0]), listenerAt('ws', ports[1])],
+    admin: { host: '127.0.0.1', port: ports[2], chosen: true, tokenFile: undefined, secret: token },
     threads: 0,
     // A client that must stay connected while time advances can have the keep alive 0.
     limits: { ...defaultLimits, sysSeconds: 0, ...limits },

@@ -45,6 +45,8 @@ const defaultWithin = '2s'
 export class TestBroker {
   /** Moves the broker's time: keep alive, expiry, delays. */
   readonly clock: Pick<TestClock, 'advance' | 'stop' | 'start'>
+  /** An API token with the scope `admin`, for `apiUrl`. */
+  readonly token: string = crypto.randomUUID()
   readonly #clock = new TestClock()
   readonly #options: TestBrokerOptions
   readonly #faults = new Faults()
@@ -72,6 +74,11 @@ export class TestBroker {
   /** `ws://127.0.0.1:PORT/mqtt` */
   get wsUrl(): string {
     return this.#urls[1]!
+  }
+
+  /** `http://127.0.0.1:PORT`, the REST API: `connect({ url: broker.apiUrl, token: broker.token })` */
+  get apiUrl(): string {
+    return this.#urls[2]!
   }
 
   // ── what has happened ──────────────────────────────────────────────────────────────────────────────────────────
@@ -183,7 +190,7 @@ export class TestBroker {
     if (!keepData) this.#disk = this.#emptyDisk()
     const { log = silentLog } = this.#options
     const limits = givenLimits(this.#options.limits)
-    const [tcp = 0, ws = 0] = this.#urls.map((url) => Number(new URL(url).port))
+    const [tcp = 0, ws = 0, api = 0] = this.#urls.map((url) => Number(new URL(url).port))
     this.#running = await runBroker({
       disk: this.#disk,
       clock: this.#clock,
@@ -192,7 +199,8 @@ export class TestBroker {
       hooks: this.#options,
       limits,
       log,
-      ports: [tcp, ws],
+      ports: [tcp, ws, api],
+      token: this.token,
     })
     this.#urls = this.#running.urls
   }

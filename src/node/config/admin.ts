@@ -12,6 +12,8 @@ export interface AdminConfig extends AdminAddress {
   readonly chosen: boolean
   /** Undefined: `admin-token` in the data directory. */
   readonly tokenFile: string | undefined
+  /** Replaces `tokenFile` for the test broker, which has no files. */
+  readonly secret?: string
   /** The address of the dashboard behind a proxy. It ends with a slash. */
   readonly publicUrl?: string
   /** Further tokens. */

@@ -1,4 +1,4 @@
-import { readdirSync, readFileSync } from 'node:fs'
+import { readFileSync } from 'node:fs'
 import { connectAsync, type MqttClient } from 'mqtt'
 import { describe, expect, onTestFinished, test, vi } from 'vitest'
 import { Denied, type Hooks } from '../../../src/clients/connections/hooks.ts'
@@ -68,15 +68,6 @@ async function take(stream: StreamIterator, count: number): Promise<string[]> {
   const results = await Promise.all(Array.from({ length: count }, () => stream.next()))
   return results.map((result) => (result.done ? 'end' : `${result.value.offset}=${result.value.payload.toString()}`))
 }
-
-test('godwit/client loads only its own files', () => {
-  const imported = readdirSync('src/library/client').flatMap((file) => {
-    const text = readFileSync(`src/library/client/${file}`, 'utf8').replace(/^import type .* from 'mqtt'$/m, '')
-    return text.match(/(?<=\b(from |import ?\(?)')[^']+/g) ?? []
-  })
-  expect(imported).toContain('./consume.ts')
-  expect(imported.filter((path) => !/^\.\/[\w-]+\.ts$/.test(path))).toEqual([])
-})
 
 test('the example of the guide runs with the built package, and ends by itself', async () => {
   const { port } = await startBroker()
