@@ -22,6 +22,7 @@ import { AdminProblem, malformed, missing } from '../http/problem.ts'
 import type { RouteHandling } from '../http/route.ts'
 import type { AccessInUse } from '../routes/access.ts'
 import { messagesOfMissing } from './missing-users.ts'
+import { unknownNames } from './unknown-names.ts'
 
 type Contract = typeof accessContract
 type Request<Name extends keyof Contract> = Parameters<RouteHandling<Contract[Name]>['handle']>[0]
@@ -82,6 +83,9 @@ export class AccessAdmin {
 
   async updateUser(request: Request<'updateUser'>): Promise<Changed & { password?: string }> {
     const { name, generatePassword: generates, generated, keepOld, endOld, dryRun, ...given } = request.body
+    const { addGroups = [], removeGroups = [] } = given
+    const regroups = addGroups.length + removeGroups.length > 0
+    if (regroups && given.groups) throw malformed('groups: cannot be combined with addGroups or removeGroups')
     if (generates && given.password !== undefined) throw malformed('password: cannot be combined with generatePassword')
     if (generated && !isGeneratedPassword(given.password ?? undefined))
       throw malformed('generated: requires a password in the format of a generated one')
@@ -93,14 +97,16 @@ export class AccessAdmin {
     const isRepeated = keepOld !== undefined && !endOld && (await this.#hasRotatedTo(name, password!))
     const result = await this.#run(request, () => {
       const user: StoredUser = endOld ? withoutOldPassword(this.#user(name)) : this.#user(name)
-      const { tenant, groups, certificate, ...oldSecrets } = user
+      const { tenant, groups = [], certificate, ...oldSecrets } = user
       const logIns = {
         ...(password === null ? {} : isRepeated ? oldSecrets : (secrets ?? oldSecrets)),
         ...flagged(given.certificate ?? certificate),
       }
-      const next = affiliation(given.tenant === null ? undefined : (given.tenant ?? tenant), given.groups ?? groups)
+      const nextGroups = given.groups ?? [...groups, ...addGroups].filter((group) => !removeGroups.includes(group))
+      const next = affiliation(given.tenant === null ? undefined : (given.tenant ?? tenant), nextGroups)
       const after = { ...logIns, ...(!isRepeated && this.#kept(name, user, keepOld)), ...next }
-      const changesMore = [given.certificate, given.tenant, given.groups].some((field) => field !== undefined)
+      const changesMore =
+        regroups || [given.certificate, given.tenant, given.groups].some((field) => field !== undefined)
       return { users: isRepeated && !changesMore ? [] : [[name, after]] }
     })
     return { ...result, ...(generates && !dryRun && { password: password! }) }
@@ -168,8 +174,8 @@ export class AccessAdmin {
     return { changed }
   }
 
-  async addRule(request: Request<'addRule'>): Promise<Changed & { id: string }> {
-    const { replaces, dryRun: _, ...given } = request.body
+  async addRule(request: Request<'addRule'>): Promise<Changed & { id: string; warnings?: string[] }> {
+    const { replaces, dryRun, ...given } = request.body
     const rule = given as StoredRule
     const id = ruleId(rule)
     const plan = (): AccessChanges => {
@@ -180,7 +186,8 @@ export class AccessAdmin {
       const successors = new Map(added.length > 0 && rule.effect === 'allow' ? [[replaces, id]] : [])
       return { rules: [...added, [replaces, undefined]], successors }
     }
-    return { id, ...(await this.#run(request, plan)) }
+    const warnings = dryRun ? await unknownNames(this.#access(), given.who, this.#clock) : []
+    return { id, ...(await this.#run(request, plan)), ...(warnings.length > 0 && { warnings }) }
   }
 
   deleteRule(request: Request<'deleteRule'>): Promise<Changed> {
@@ -195,10 +202,21 @@ export class AccessAdmin {
   }
 
   /** For the clients of this node. */
-  async preview({ body }: Request<'preview'>) {
+  async preview({ body, sender }: Request<'preview'>) {
     const { users, rules } = changesOf(body)
     const members = body.withoutGroup === undefined ? [] : await this.#without(body.withoutGroup)
-    return this.#stored.preview(inStoredForm({ users: users.concat(members), rules })).catch(refusal)
+    const changed = users.concat(members)
+    const effects = await this.#stored.preview(inStoredForm({ users: changed, rules })).catch(refusal)
+    const endsLogin = changed.some(([name, user]) => name === sender?.user && this.#endsLogin(name, user))
+    return { ...effects, ...(endsLogin && { endsLogin }) }
+  }
+
+  /** A login lasts only while its user has the same password, tenant and groups. */
+  #endsLogin(name: string, after: StoredUser | undefined): boolean {
+    const before = this.#stored.users.get(name)
+    const basis = (user: StoredUser | undefined): string =>
+      JSON.stringify([user?.password, user?.tenant, user?.groups?.toSorted() ?? []])
+    return before !== undefined && basis(before) !== basis(after)
   }
 
   get #stored(): StoredAccess {

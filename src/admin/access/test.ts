@@ -65,7 +65,8 @@ export async function testRules(
     }),
   )
   const fault = logInRefusal(users?.get(user) ?? {}, client || undefined) ?? tenantFault(tenants, known?.tenant)
-  return answerRecord(query, subject, unlessRefused(answer, fault))
+  const unknownUser = !known && user !== ''
+  return { ...answerRecord(query, subject, unlessRefused(answer, fault)), ...(unknownUser && { unknownUser }) }
 }
 
 /** A session whose permissions are those of its last authentication. A connected one is preferred. */

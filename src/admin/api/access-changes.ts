@@ -12,9 +12,10 @@ export function affectsClients({
   disconnected,
   subscriptions,
   queuedMessages = 0,
+  endsLogin = false,
   unreachable,
 }: AccessPreview): boolean {
-  return disconnected + subscriptions + queuedMessages > 0 || unreachable !== undefined
+  return disconnected + subscriptions + queuedMessages > 0 || endsLogin || unreachable !== undefined
 }
 
 export function sumOfPreviews(previews: readonly (AccessPreview | undefined)[]): AccessPreview {
@@ -30,9 +31,13 @@ export function sumOfPreviews(previews: readonly (AccessPreview | undefined)[]):
     subscriptions: sum('subscriptions'),
     restricted: some('restricted'),
     ...(queuedMessages > 0 && { queuedMessages }),
+    ...(all.some((one) => one.endsLogin) && { endsLogin: true }),
     ...(unreachable.length > 0 && { unreachable }),
   }
 }
+
+export const ownLoginLine =
+  'This changes your own user, so you will be logged out. To log in again, you need its password and a group in admin.groups, or an API token'
 
 /** A sentence for each effect. */
 export function previewLines(preview: AccessPreview): string[] {
@@ -47,6 +52,7 @@ export function previewLines(preview: AccessPreview): string[] {
     ...(effects.length > 0 ? effects : ['No client would be disconnected or lose a subscription']),
     ...(preview.queuedMessages ? [queuedLine(preview.queuedMessages)] : []),
     ...(delayedMessages > 0 ? [delayedLine(delayedMessages, preview.lostLetters)] : []),
+    ...(preview.endsLogin ? [ownLoginLine] : []),
     ...unreachable.map((node) => `Node ${node} did not respond, so its clients are not included`),
   ]
 }

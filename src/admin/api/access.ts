@@ -83,6 +83,7 @@ const groupPage = pageSchema(
 export type GroupPage = z.input<typeof groupPage>
 
 export const name = z.string().refine(isName, 'must be 1 to 256 characters long, without control characters')
+const newName = name.refine((text) => text.trim() !== '', 'must not consist only of spaces')
 const names = z.array(z.string().min(1)).min(1, 'must not be empty if present').optional()
 const yes = z.literal(true).optional()
 const clients = z.strictObject({ everybody: yes, anonymous: yes, users: names, groups: names, clientIds: names })
@@ -165,6 +166,7 @@ export const preview = z.object({
   queuedMessages: int.optional().describe('Messages in the sessions of removed users, which are deleted.'),
   delayedMessages: int.optional().describe('Delayed messages of a removed user, which become dead letters.'),
   lostLetters: int.optional().describe('Estimated number of these dead letters that would not fit.'),
+  endsLogin: z.boolean().optional().describe("The change of the caller's own user ends its login."),
   unreachable: texts.optional().describe('Nodes that did not respond. Their clients are not included.'),
 })
 /** What a change of users or rules would do to the clients of all nodes. */
@@ -204,6 +206,7 @@ export const ruleVerdict = z.object({
   allowed: z.boolean(),
   decisions: z.array(z.object({ action: z.string(), allowed: z.boolean(), why: z.string(), rule: rule.optional() })),
   receiving: z.object({ delivered: z.enum(['all', 'some', 'none']), why: z.string(), rules: z.array(rule) }).optional(),
+  unknownUser: z.boolean().optional().describe('Neither a file nor the built-in database has this user.'),
   unusable: texts.describe('Rules that have no effect for this client.'),
   remedy: z.string().optional().describe('How to allow what the rules deny.'),
   session: z.string().optional().describe('The client whose rules were tested, with those from its authentication.'),
@@ -221,7 +224,7 @@ export const accessContract = contractOf(paths.access, () => ({
     summary:
       'Creates a user in the built-in database; generates a password unless a password or `certificate` is given',
     body: z.strictObject({
-      name,
+      name: newName,
       password: password.optional(),
       certificate,
       generatePassword: z.boolean().optional().describe('Default: true, unless `password` or `certificate` is given.'),
@@ -245,7 +248,9 @@ export const accessContract = contractOf(paths.access, () => ({
       keepOld,
       endOld: z.boolean().optional().describe('Invalidates the old password that an earlier change kept.'),
       tenant: name.nullable().optional().describe('Null: none.'),
-      groups: groups.optional(),
+      groups: groups.optional().describe('Replaces all groups.'),
+      addGroups: groups.optional().describe('Groups to join. The others are kept.'),
+      removeGroups: groups.optional().describe('Groups to leave. The others are kept.'),
       dryRun,
     }),
     answer: changed.extend({ password: generated }),
@@ -319,7 +324,10 @@ export const accessContract = contractOf(paths.access, () => ({
     scope: 'admin',
     summary: 'Adds an ACL rule to the built-in database; identical rules always get the same ID',
     body: newRule.extend({ replaces: name.optional().describe('ID of a stored rule to remove.'), dryRun }),
-    answer: changed.extend({ id: z.string() }),
+    answer: changed.extend({
+      id: z.string(),
+      warnings: texts.optional().describe('Only for a dry run: users and groups in `who` that are not known.'),
+    }),
   },
   deleteRule: { ...change, summary: 'Removes a stored rule', body: z.strictObject({ id: name, dryRun }) },
   test: {

@@ -1,6 +1,6 @@
 import { z } from 'zod'
 import { networkOf } from '../../clients/connections/address.ts'
-import { fieldWithStar, maxBannedName, parseFingerprint } from '../../clients/access/bans/bans.ts'
+import { blankField, fieldWithStar, maxBannedName, parseFingerprint } from '../../clients/access/bans/bans.ts'
 import { isTenantName, tenantNameRule } from '../../base/message/tenant-name.ts'
 import { int, parsedText, requestedTime, wholeNumber } from './fields.ts'
 import { listOf, pageQuery, pageSchema } from './pages.ts'
@@ -65,27 +65,40 @@ export const banContract = contractOf(paths.bans, () => ({
   },
   add: {
     scope: 'operate',
-    summary: 'Bans the clients that match all given fields, on all nodes; replaces a ban with the same fields',
+    summary: 'Bans the clients that match all given fields, on all nodes; extends a ban with the same fields',
     body: z
       .strictObject({
         ...target,
         reason: z
           .string()
           .max(500, 'exceeds 500 characters')
-          .default('')
-          .describe('For operators only; never sent to clients.'),
+          .optional()
+          .describe('For operators only; never sent to clients. Default: that of the existing ban.'),
         seconds: wholeNumber(1, 36_500 * 86_400)
           .optional()
           .describe('Duration. Without it or `expiresAt`, the ban is permanent.'),
         expiresAt: requestedTime.optional(),
-        literal: z.boolean().default(false).describe('Treat `*` as a literal character in `client` or `user`.'),
+        literal: z
+          .boolean()
+          .default(false)
+          .describe('Accept `client` or `user` as it is, although it contains `*` or only spaces.'),
+        force: z
+          .boolean()
+          .optional()
+          .describe(
+            'Add the ban although it shortens an existing one, or locks out the caller. Otherwise the request fails with 409.',
+          ),
+        dryRun: z.boolean().optional().describe('Only return the ban and its `warnings`.'),
       })
       .superRefine((given, context) => {
-        const field = given.literal ? undefined : fieldWithStar(given)
-        if (field !== undefined) context.addIssue({ code: 'custom', path: [field], message: noWildcard })
+        if (given.literal) return
+        const [starred, blank] = [fieldWithStar(given), blankField(given)]
+        if (starred) context.addIssue({ code: 'custom', path: [starred], message: noWildcard })
+        if (blank) context.addIssue({ code: 'custom', path: [blank], message: 'must not consist only of spaces' })
       }),
     answer: ban.extend({
       note: z.string().describe('What the ban withdraws, and what remains.'),
+      warnings: z.array(z.string()).optional().describe('Why the ban requires `force`.'),
       delayedMessages: int
         .optional()
         .describe('Delayed messages that it withdraws. Not counted for a ban with an address or a fingerprint.'),

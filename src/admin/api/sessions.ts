@@ -135,6 +135,7 @@ export const sessionContract = contractOf(paths.sessions, () => ({
       ...filterFields(z.coerce.number().int().min(0)),
       sort: z.enum(sessionOrders).default('client').describe('`bytes` sorts by `totalBytes`.'),
       descending: z.stringbool().default(false),
+      ignoreCase: z.stringbool().optional().describe('Ignore the case of letters in `client` and `user`.'),
       ...naturalQuery,
     },
     item: summary,
@@ -209,4 +210,7 @@ export type SessionDetails = Infer<typeof details>
 export type DisconnectOptions = Infer<typeof disconnectFields>
 export type SelectedSessions = Infer<typeof selected>
 
-export type SessionFilter = Infer<ReturnType<typeof filterFields>> & { readonly id?: string | undefined }
+export type SessionFilter = Infer<ReturnType<typeof filterFields>> & {
+  readonly id?: string | undefined
+  readonly ignoreCase?: boolean | undefined
+}

@@ -190,8 +190,8 @@ export class AllPartitions {
 }
 
 /** @param what has a meaning only within a partition */
-export function needsPartition(what: string): AdminProblem {
-  return malformed(`${what} requires a partition (--partition)`)
+export function needsPartition(what: string, alternative = ''): AdminProblem {
+  return malformed(`${what} requires a partition (--partition)${alternative}`)
 }
 
 /** The position of a group that begins with the oldest message. */

@@ -32,7 +32,13 @@ export async function prepareRevocation(
       const expiresAt = expiresMs && timeText(Math.max(expiresMs, clock.wall() + minLeftMs))
       return { fingerprint, user, literal: true, reason: removalReason(user), ...(expiresAt && { expiresAt }) }
     })
-    await Promise.all(bans.map((ban) => call(api.bans.add, ban))).catch((error: Error) => {
+    // The certificate may already have a longer ban.
+    const added = bans.map((ban) =>
+      call(api.bans.add, ban).catch((error: AdminProblem) => {
+        if (error.code !== 'needs-force') throw error
+      }),
+    )
+    await Promise.all(added).catch((error: Error) => {
       const remedy = `Run "godwit bans add --fingerprint" for ${[...certificates.keys()].slice(0, 20).join(', ')}`
       const why = `the user was removed, but its certificates were not revoked: ${error.message}. ${remedy}`
       throw new AdminProblem(409, 'not-possible', why)

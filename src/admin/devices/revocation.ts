@@ -50,7 +50,8 @@ export async function revokeCertificate(
   if (chosen === undefined && (known.size > 1 || doubts.length > 0)) {
     const why = 'nothing was revoked, because it is unclear which certificate is meant:'
     const remedy = 'Repeat the request with the fingerprint to revoke (--fingerprint).'
-    throw new AdminProblem(409, 'ambiguous-certificate', [why, used, ...doubts, remedy].join(' '))
+    const certificates = Array.from(known, ([fingerprint, use]) => ({ fingerprint, use }))
+    throw new AdminProblem(409, 'ambiguous-certificate', [why, used, ...doubts, remedy].join(' '), {}, { certificates })
   }
   // A repeated request verifies a revocation, when the registry may already show the replacement.
   if (!known.has(fingerprint) && (await bansOf(fingerprint, call)).length === 0) {

@@ -293,7 +293,7 @@ export class AdminApi {
     this.#checkLimit(route, sender?.limit)
     const node = query.get('node') ?? undefined
     query.delete('node')
-    const request = { ...inputOf(found, body, audit), call: this.#callsFor(head), sender }
+    const request = { ...inputOf(found, body, audit), call: this.#callsFor(head), sender, remote }
     return this.#across.run(route, request, node, { method, target: pathOf(target, query), remote, sender }, body)
   }
 
@@ -306,7 +306,9 @@ export class AdminApi {
     if (found.route.direct) throw noSuchPath
     try {
       const call = this.#callsFor(head)
-      return await audit.run(() => found.route.handle({ ...inputOf(found, body, audit), call, sender: head.sender }))
+      return await audit.run(() =>
+        found.route.handle({ ...inputOf(found, body, audit), call, sender: head.sender, remote: head.remote }),
+      )
     } catch (error) {
       if (!knownProblem(error)) this.#options.log.error({ err: error, method, target }, 'a REST API request failed')
       throw error

@@ -34,6 +34,8 @@ interface RouteRequest<Spec> {
   readonly call: ApiCall
   /** Who has sent the request, also if another node has passed it on. Undefined for the host program, and for `direct` routes. */
   readonly sender?: RequestSender | undefined
+  /** The sender's address and port. Undefined for `direct` routes. */
+  readonly remote?: string
   /** Only for `direct` routes. */
   readonly exchange?: Exchange
 }

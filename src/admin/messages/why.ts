@@ -514,7 +514,7 @@ function recentMessages(broker: Broker, session: Session, topic: string): Recent
     const message = outbox.messageAt(seq)?.message ?? (lsn === 0 ? undefined : store.read(lsn, number, seq)?.message)
     if (message?.topic.shown !== topic || queued.length >= maxRecent) continue
     const isQueued = state === Entry.waiting
-    const text = `position ${place}, ${message.payloadLength} bytes${isQueued ? '' : ', waits for an acknowledgement'}`
+    const text = `position ${place}, ${plural(message.payloadLength, 'byte')}${isQueued ? '' : ', waits for an acknowledgement'}`
     queued.push({ state: isQueued ? 'queued' : 'in-flight', text })
   }
   return [...recent.slice(-maxRecent), ...queued]

@@ -1,12 +1,14 @@
 import {
   type Ban,
   banFields,
+  BanIndex,
   banKey,
   type BanTarget,
   banTargetText,
   isActiveBan,
   parseFingerprint,
 } from '../../clients/access/bans/bans.ts'
+import { hostOf } from '../../clients/connections/address.ts'
 import { banContract, type BanItem } from '../api/bans.ts'
 import type { Broker } from '../../broker/broker.ts'
 import { attempt } from '../../base/util/attempt.ts'
@@ -43,13 +45,20 @@ export function banRoutes({ bans, parts }: Broker, node: string): readonly Route
       const { items, ...rest } = mergePages([page], query.limit)
       return { items: items as BanItem[], ...rest }
     },
-    add: async ({ body: { reason, seconds, expiresAt, literal: _, ...target }, call }) => {
+    add: async ({
+      body: { reason, seconds, expiresAt, literal: _, force, dryRun, ...target },
+      call,
+      sender,
+      remote,
+    }) => {
       const delayedMessages = await delayedOf(call, target)
       const [key, createdMs] = [keyOf(target), clock.wall()]
       if (seconds !== undefined && expiresAt !== undefined)
         throw malformed('seconds: cannot be combined with expiresAt')
       const expiresMs = expiresAt === undefined ? seconds && createdMs + seconds * 1000 : Date.parse(expiresAt)
-      const ban = { ...target, reason, createdMs, expiresMs }
+      const known = index.byKey.get(key)
+      const before = known && !known.automatic && isActiveBan(known, createdMs) ? known : undefined
+      const ban = { ...target, reason: reason ?? before?.reason ?? '', createdMs, expiresMs }
       if (!isActiveBan(ban, createdMs)) throw malformed('expiresAt: must be in the future')
       if (store.full) throw new AdminProblem(409, 'full', whyFull(store))
       if (index.byKey.size - index.automatic >= maxBans && !index.byKey.has(key))
@@ -58,13 +67,25 @@ export function banRoutes({ bans, parts }: Broker, node: string): readonly Route
           'too-many-bans',
           `the limit of ${maxBans} bans has been reached: remove some, or use address ranges`,
         )
-      bans.add(ban)
+      const warnings = [shorteningOf(before, ban), lockOutOf(ban, sender?.user, remote)].filter(
+        (one) => one !== undefined,
+      )
       const item = itemOf(ban)
-      host.log.info({ ban: banTargetText(ban), why: reason, until: item.expiresAt }, 'a ban was added')
-      await untilStored(parts, (done) => collections.whenConfirmed(done))
+      if (!dryRun) {
+        if (warnings.length > 0 && !force)
+          throw new AdminProblem(
+            409,
+            'needs-force',
+            `nothing was changed. ${warnings.join(' ')} Confirm that with force (--force)`,
+          )
+        bans.add(ban)
+        host.log.info({ ban: banTargetText(ban), why: ban.reason, until: item.expiresAt }, 'a ban was added')
+        await untilStored(parts, (done) => collections.whenConfirmed(done))
+      }
       return {
         ...item,
         note: target.address === undefined ? note : addressNote,
+        ...(warnings.length > 0 && { warnings }),
         ...(delayedMessages > 0 && { delayedMessages }),
       }
     },
@@ -105,6 +126,20 @@ function keyOf(target: BanTarget): string {
   if (!target.client && !target.user && !target.address && !target.fingerprint)
     throw malformed('specify client, user, address or fingerprint')
   return banKey(target)
+}
+
+function shorteningOf(before: Ban | undefined, { expiresMs = Infinity }: Ban): string | undefined {
+  if (!before || (before.expiresMs ?? Infinity) <= expiresMs) return undefined
+  const end = before.expiresMs === undefined ? 'it is removed' : timeText(before.expiresMs)
+  return `This shortens the existing ban on ${banTargetText(before)}, which lasts until ${end}.`
+}
+
+/** Bans apply to people, but not to API tokens. @param user undefined for a token */
+function lockOutOf(ban: Ban, user: string | undefined, remote = ''): string | undefined {
+  const index = new BanIndex()
+  index.set(banKey(ban), ban)
+  if (user === undefined || !index.find({ user, address: hostOf(remote), tenant: '' }, ban.createdMs)) return undefined
+  return `This ban locks you out, because you are logged in as ${user} from ${hostOf(remote)}. You would need an API token or another login to remove it.`
 }
 
 function idOf(target: BanTarget): string {

@@ -103,7 +103,11 @@ export function streamRoutes(admin: DestinationAdmin<MessageStream>, sessions: S
 /** A position that means the same in all partitions, as a request gives it. */
 function commonPosition(start: StreamStart): string {
   if (typeof start === 'string') return start
-  if ('offset' in start) throw needsPartition('an offset, or a Unix time in seconds,')
+  if ('offset' in start)
+    throw needsPartition(
+      'an offset, or a Unix time in seconds,',
+      '; for all partitions, use earliest, latest or a date',
+    )
   return new Date(start.atMs).toISOString()
 }
 

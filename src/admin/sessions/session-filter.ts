@@ -7,7 +7,7 @@ import { columns } from './session-columns.ts'
 import { TextPattern } from '../text-pattern.ts'
 
 /**
- * The conditions of a filter. They run for all sessions, so only that of the address allocates.
+ * The conditions of a filter. They run for all sessions, so only the address and `ignoreCase` allocate.
  * @throws AdminProblem when `address` is invalid
  */
 export function sessionConditions(filter: SessionFilter, nowMs: number): BlockExpression<boolean>[] {
@@ -20,8 +20,8 @@ export function sessionConditions(filter: SessionFilter, nowMs: number): BlockEx
     subscriptionsAbove !== undefined && expression(columns.subscriptions, (count) => count > subscriptionsAbove),
     tenant !== undefined && expression(columns.tenant, (name) => name === tenant),
     id !== undefined && expression(columns.client, (text) => text === id),
-    client !== undefined && expression(columns.client, patternTest(client)),
-    user !== undefined && expression(columns.user, patternTest(user)),
+    client !== undefined && expression(columns.client, patternTest(client, filter)),
+    user !== undefined && expression(columns.user, patternTest(user, filter)),
     address !== undefined && expression(columns.address, addressTest(address)),
     queuedAbove !== undefined && expression(columns.outbox, (outbox) => (outbox?.waiting ?? 0) > queuedAbove),
   ].filter((condition) => condition !== false)
@@ -33,9 +33,9 @@ export function sessionTest(filter: SessionFilter, nowMs: number): (session: Lis
   return (session) => conditions.every(({ column, evaluate }) => evaluate(column.of(session)))
 }
 
-function patternTest(given: string): (text: string | undefined) => boolean {
-  const pattern = new TextPattern(given)
-  return (text) => text !== undefined && pattern.matches(text)
+function patternTest(given: string, { ignoreCase }: SessionFilter): (text: string | undefined) => boolean {
+  const pattern = new TextPattern(ignoreCase ? given.toLowerCase() : given)
+  return (text) => text !== undefined && pattern.matches(ignoreCase ? text.toLowerCase() : text)
 }
 
 const v4Start = /^(::ffff:)?\d+\./

@@ -8,7 +8,17 @@ export function belowPage(target: string): string {
   return `.${target}`
 }
 
-/** A request to the admin API. @throws Error with a message for the user, and the status as its cause */
+/** An error response. The message is for the user, and the cause is the status. */
+export class RequestError extends Error {
+  constructor(
+    status: number,
+    readonly problem: { readonly detail?: string; readonly [field: string]: unknown },
+  ) {
+    super(problem.detail ?? `The request failed with status ${status}.`, { cause: status })
+  }
+}
+
+/** A request to the admin API. @throws RequestError, or Error if there is no response */
 export async function call<Input extends object, Answer>(
   route: ApiRoute<Input, Answer>,
   input: NoInfer<Input>,
@@ -20,6 +30,5 @@ export async function call<Input extends object, Answer>(
   })
   if (response.ok) return (await response.json()) as Answer
   if (response.status === 401) dispatchEvent(new Event(loggedOut))
-  const problem = (await response.json().catch(() => ({}))) as { detail?: string }
-  throw new Error(problem.detail ?? `The request failed with status ${response.status}.`, { cause: response.status })
+  throw new RequestError(response.status, (await response.json().catch(() => ({}))) as RequestError['problem'])
 }

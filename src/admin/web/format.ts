@@ -49,7 +49,7 @@ export function visible(text: string, most = 500): string {
 
 /** Only where the broker puts identifiers, as the rest of a reason may be the text of a client. */
 const identifier =
-  /(?<=^|(?:left|away|disconnected|refused|rejected|the message): |packet (?:id|ID) \d+, )[a-z]+(?:[A-Z][a-z]*|-[a-z]+)+(?=: |$)/g
+  /(?<=^|(?:left|away|disconnected|refused|rejected|the message): |packet (?:id|ID) \d+, )[a-z]+(?:[A-Z][a-z]*|-[a-z]+)+(?=: | \(|$)/g
 
 /** Writes identifiers such as `administrativeAction` and `queue-full` as words, also within a reason. */
 export function words(text: string): string {
@@ -61,6 +61,12 @@ export function payloadText({
   encoding,
 }: Partial<Pick<ShownContent, 'payload' | 'encoding'>>): string | undefined {
   return encoding === 'base64' ? `base64: ${payload}` : payload
+}
+
+/** The name of a queue or stream as its AMQP client declared it: `eu~20orders` is `eu orders`. */
+export function destinationName(stored: string): string {
+  const bytesOf = (escapes: string): number[] => escapes.match(/\w\w/g)!.map((digits) => parseInt(digits, 16))
+  return stored.replace(/(~[0-9A-F]{2})+/g, (escapes) => new TextDecoder().decode(Uint8Array.from(bytesOf(escapes))))
 }
 
 export function offsetText({ partition, offset }: { partition?: number | undefined; offset: number }): string {

@@ -32,7 +32,13 @@ export function LoggedIn({ children }: Parent): VNode | null {
         (login) => setState({ login }),
         ({ message }: Error) => setState({ error: message }),
       )
-    addEventListener(loggedOut, () => setState((before) => (before?.login ? {} : before)))
+    const end = (): void => {
+      // The dialog may show the new password that has ended this login.
+      const dialog = document.querySelector('dialog[open][data-has-outcome=true]')
+      if (dialog) dialog.addEventListener('close', end)
+      else setState((before) => (before?.login ? {} : before))
+    }
+    addEventListener(loggedOut, end)
     // A link that is pasted into an open tab does not load the page again.
     addEventListener('hashchange', () => codeInAddress() !== undefined && start())
     start()

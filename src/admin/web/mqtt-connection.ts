@@ -1,5 +1,7 @@
 import type { IClientOptions, IPublishPacket, MqttClient } from 'mqtt'
-import { useEffect, useRef, useState } from 'preact/hooks'
+import { useEffect, useState } from 'preact/hooks'
+import { loggedOut } from './api.ts'
+import { words } from './format.ts'
 
 export interface Received {
   atMs: number
@@ -13,9 +15,9 @@ interface Connection {
   readonly client?: MqttClient
   /** Why the connection has ended, unless the user has closed it. */
   readonly error?: string
+  readonly filters: readonly string[]
   /** The latest first. */
   readonly messages: readonly Received[]
-  readonly connect: (url: string, options: IClientOptions) => Promise<void>
 }
 
 const mostMessages = 100
@@ -23,44 +25,65 @@ const mostBytes = 2048
 /** A fast topic must not cause a rendering for each message. */
 const renderMs = 200
 
-/** An MQTT connection that ends with the component. mqtt.js is loaded at the first `connect`. */
+const unused: Connection = { filters: [], messages: [] }
+/** It outlasts its page, and ends with the login. */
+let current = unused
+let logins = 0
+let show: ((connection: Connection) => void) | undefined
+
+addEventListener(loggedOut, () => {
+  current.client?.end(true)
+  current = unused
+  logins++
+})
+
+/** The connection of the test client. */
 export function useMqtt(): Connection {
-  const [state, setState] = useState<Pick<Connection, 'client' | 'error'>>({})
-  const [messages, setMessages] = useState<readonly Received[]>([])
-  const own = useRef<{ client?: MqttClient; isClosed?: true; messages: Received[] }>({ messages: [] }).current
+  const [connection, setConnection] = useState(current)
   useEffect(() => {
-    const timer = setInterval(() => setMessages(own.messages), renderMs)
+    show = setConnection
+    const timer = setInterval(() => setConnection(current), renderMs)
     return () => {
       clearInterval(timer)
-      own.isClosed = true
-      own.client?.end(true)
+      show = undefined
     }
   }, [])
-  const connect = async (url: string, options: IClientOptions): Promise<void> => {
-    setState({})
-    const client = (own.client = await open(url, options))
-    if (own.isClosed) return void client.end(true)
-    let reason = 'The connection was closed.'
-    client.on(
-      'message',
-      (_topic, _payload, packet) => (own.messages = [receivedOf(packet), ...own.messages.slice(0, mostMessages - 1)]),
-    )
-    client.on('error', ({ message }) => (reason = message))
-    client.on(
-      'disconnect',
-      ({ reasonCode, properties }) =>
-        (reason = `The broker closed the connection: ${properties?.reasonString ?? `reason code ${reasonCode}`}.`),
-    )
-    client.once('close', () => setState(client.disconnecting ? {} : { error: reason }))
-    setState({ client })
-  }
-  return { ...state, messages, connect }
+  return connection
 }
 
-async function open(url: string, options: IClientOptions): Promise<MqttClient> {
+function update(next: Connection): void {
+  current = next
+  show?.(current)
+}
+
+export function changeFilters(change: (filters: readonly string[]) => readonly string[]): void {
+  update({ ...current, filters: change(current.filters) })
+}
+
+/** Loads mqtt.js at its first call. */
+export async function connect(url: string, options: IClientOptions): Promise<void> {
+  const login = logins
+  update({ ...unused, messages: current.messages })
   const { default: mqtt } = await import('mqtt')
   // The other timers need a worker, which the content security policy does not allow.
-  return mqtt.connectAsync(url, { ...options, protocolVersion: 5, reconnectPeriod: 0, timerVariant: 'native' }, false)
+  const fixed = { protocolVersion: 5, reconnectPeriod: 0, timerVariant: 'native' } as const
+  const client = await mqtt.connectAsync(url, { ...options, ...fixed }, false)
+  if (login !== logins || current.client) return void client.end(true)
+  let reason = 'The connection was closed.'
+  client.on('message', (_topic, _payload, packet) => {
+    if (current.client !== client) return
+    current = { ...current, messages: [receivedOf(packet), ...current.messages.slice(0, mostMessages - 1)] }
+  })
+  client.on('error', ({ message }) => (reason = message))
+  client.on('disconnect', ({ reasonCode = 0, properties }) => {
+    const name = (mqtt.ReasonCodes as Record<number, string>)[reasonCode] || 'no reason given'
+    reason = `The broker closed the connection: ${words(properties?.reasonString ?? name)}.`
+  })
+  client.once('close', () => {
+    if (current.client === client)
+      update({ ...unused, messages: current.messages, error: client.disconnecting ? undefined : reason })
+  })
+  update({ ...current, client })
 }
 
 function receivedOf({ topic, payload, qos, retain }: IPublishPacket): Received {

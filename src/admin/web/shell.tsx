@@ -8,7 +8,7 @@ import { distinctAlarms } from './components/alarms.tsx'
 import { Empty, Problem } from './components/display.tsx'
 import { Icon } from './components/icon.tsx'
 import { onDemand } from './components/on-demand.tsx'
-import { plural, visible } from './format.ts'
+import { destinationName, plural, visible } from './format.ts'
 import { useHasCluster, useHasDesired, useHasExchanges } from './in-use.ts'
 import { useLive } from './live.tsx'
 import { useIsLimited, useLogin, useScope } from './login.tsx'
@@ -133,7 +133,8 @@ export function Shell(): VNode {
   const isLimited = useIsLimited()
   const isAllowed = useScope(scope)
   const section = parent === path ? undefined : pages.find(({ path }) => path === parent)
-  const name = visible((section && (query.name ?? query.id)) || title, 120)
+  const item = (section && (query.name ?? query.id)) || title
+  const name = visible(parent === 'queues' ? destinationName(item) : item, 120)
   const heading = useRef<HTMLHeadingElement>(null)
   useLayoutEffect(() => {
     document.title = `${name} · godwit`

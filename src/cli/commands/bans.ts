@@ -32,6 +32,13 @@ A ban applies to clients that match all of its options, on every node.`
 
 type TargetFlags = AdminFlags & BanTarget
 
+interface AddFlags extends TargetFlags {
+  readonly for?: number
+  readonly reason?: string
+  readonly literal?: true
+  readonly force?: true
+}
+
 /** `godwit bans`: keeps clients out, and shows those that reconnect in a loop. */
 export function bansCommand(io: Io): Command {
   return commandGroup(
@@ -50,23 +57,23 @@ export function bansCommand(io: Io): Command {
         .option('--for <time>', 'duration, such as 10m or 7d (default: until it is removed)', duration())
         .option('--reason <text>', 'note for operators; not sent to clients')
         .option('--literal', 'accept * as a literal character in the client ID or user name; it is not a wildcard')
+        .option('--force', 'also if it shortens an existing ban, or locks out your own login')
         .addHelpText('after', addHelp)
-        .action(
-          async (flags: TargetFlags & { readonly for?: number; readonly reason?: string; readonly literal?: true }) => {
-            const target = targetOf(flags)
-            const client = await AdminClient.of(flags, io.env)
-            const ban = await client.call(api.bans.add, {
-              ...target,
-              seconds: flags.for,
-              reason: flags.reason,
-              literal: flags.literal,
-            })
-            await warnOfUnknownTenant(client, target.tenant, io)
-            note(io, `banned ${escapeControls(banTargetText(ban))} until ${ban.expiresAt ?? 'the ban is removed'}`)
-            if (ban.delayedMessages) note(io, `withdrew ${plural(ban.delayedMessages, 'delayed message')}`)
-            if (ban.note) note(io, escapeControls(ban.note))
-          },
-        ),
+        .action(async (flags: AddFlags) => {
+          const target = targetOf(flags)
+          const client = await AdminClient.of(flags, io.env)
+          const ban = await client.call(api.bans.add, {
+            ...target,
+            seconds: flags.for,
+            reason: flags.reason,
+            literal: flags.literal,
+            force: flags.force,
+          })
+          await warnOfUnknownTenant(client, target.tenant, io)
+          note(io, `banned ${escapeControls(banTargetText(ban))} until ${ban.expiresAt ?? 'the ban is removed'}`)
+          if (ban.delayedMessages) note(io, `withdrew ${plural(ban.delayedMessages, 'delayed message')}`)
+          if (ban.note) note(io, escapeControls(ban.note))
+        }),
     )
     .addCommand(
       targetFlags(adminCommand('rm', 'remove the bans that match all specified fields'))

@@ -6,7 +6,7 @@ import { useScope } from '../login.tsx'
 import { refresh } from '../polling.ts'
 import { goTo } from '../router.ts'
 import { type Parent, Problem } from './display.tsx'
-import { type Values, valuesOf } from './form.tsx'
+import { Field, type Values, valuesOf } from './form.tsx'
 import { toast, Toasts } from './toast.tsx'
 
 /** The children are fields of the dialog. */
@@ -26,6 +26,8 @@ export interface ActionProps extends Parent {
   readonly needsPreview?: boolean
   /** The preview follows the input, so the dialog has no button for it. */
   readonly previewsLive?: boolean
+  /** What the user may not expect of this input. The action runs only after the user has accepted these sentences. */
+  readonly warnings?: (values: Values) => Promise<readonly string[]>
   /** @returns what was done: a text for a toast, or an element that stays in the dialog */
   readonly run: (values: Values) => Promise<string | VNode>
 }
@@ -90,6 +92,7 @@ interface Progress {
   readonly isBusy?: boolean
   readonly error?: string
   readonly preview?: ComponentChildren
+  readonly warnings?: readonly string[]
   readonly result?: VNode
 }
 
@@ -98,7 +101,7 @@ function Dialog({ action, onClose }: { action: ActionProps; onClose: () => void 
   const { label, question, submit = label, needsPreview, previewsLive, children } = action
   const dialog = useRef<HTMLDialogElement>(null)
   const form = useRef<HTMLFormElement>(null)
-  const [{ isBusy, error, preview, result }, setProgress] = useState<Progress>({})
+  const [{ isBusy, error, preview, warnings, result }, setProgress] = useState<Progress>({})
   // An answer of a preview is discarded when the input has changed meanwhile.
   const latest = useRef(0)
   const awaitsPreview = needsPreview && !preview
@@ -114,7 +117,7 @@ function Dialog({ action, onClose }: { action: ActionProps; onClose: () => void 
   }
   const forgetPreview = (): void => {
     const turn = ++latest.current
-    if (preview) setProgress({ isBusy })
+    if (preview ?? warnings) setProgress({ isBusy })
     if (previewsLive)
       setTimeout(() => turn === latest.current && form.current?.checkValidity() && void showPreview(), typingPauseMs)
   }
@@ -123,9 +126,12 @@ function Dialog({ action, onClose }: { action: ActionProps; onClose: () => void 
     if (isBusy) return
     if (awaitsPreview) return showPreview()
     const turn = ++latest.current
-    setProgress({ isBusy: true, preview })
+    const values = valuesOf(form.current!)
+    setProgress({ isBusy: true, preview, warnings })
     try {
-      const outcome = await action.run(valuesOf(form.current!))
+      const found = (await action.warnings?.(values)) ?? []
+      if (found.length > 0 && values.accepted !== found.join(' ')) return setProgress({ preview, warnings: found })
+      const outcome = await action.run(values)
       if (typeof outcome === 'string') {
         close()
         toast(outcome)
@@ -144,14 +150,21 @@ function Dialog({ action, onClose }: { action: ActionProps; onClose: () => void 
     const isComplete = needsPreview ? form.current!.checkValidity() : !form.current!.querySelector('[required]')
     if (action.preview && isComplete) void showPreview()
   }, [action])
+  // An action can open another page itself, and a result such as a password is shown only once.
+  const hasOutcome = isBusy ?? result !== undefined
+  useLayoutEffect(() => {
+    if (!hasOutcome) addEventListener('hashchange', close)
+    return () => removeEventListener('hashchange', close)
+  }, [hasOutcome])
   return (
-    <dialog ref={dialog} aria-label={label} onClose={onClose}>
+    <dialog ref={dialog} aria-label={label} data-has-outcome={hasOutcome} onClose={onClose}>
       <h2>{label}</h2>
       {!result && <p>{visible(question)}</p>}
       <form ref={form} onSubmit={(event) => void confirm(event)} onInput={forgetPreview}>
         {!result && children}
         <div aria-live="polite">
           {result ?? (typeof preview === 'string' ? <p class="notice warn">{visible(preview)}</p> : preview)}
+          {warnings && <Warnings key={warnings.join(' ')} sentences={warnings} />}
           <Problem text={error} />
         </div>
         <div class="buttons">
@@ -175,5 +188,17 @@ function Dialog({ action, onClose }: { action: ActionProps; onClose: () => void 
         </div>
       </form>
     </dialog>
+  )
+}
+
+function Warnings({ sentences }: { sentences: readonly string[] }): VNode {
+  return (
+    // Other input discards the warnings.
+    <div onInput={(event) => event.stopPropagation()}>
+      {sentences.map((sentence) => (
+        <p class="notice warn">{visible(sentence)}</p>
+      ))}
+      <Field label="Continue anyway" name="accepted" type="checkbox" value={sentences.join(' ')} />
+    </div>
   )
 }

@@ -1,5 +1,7 @@
 import type { ComponentChildren, VNode } from 'preact'
-import { number, visible, words } from '../format.ts'
+import { useLayoutEffect, useRef, useState } from 'preact/hooks'
+import { destinationName, number, visible, words } from '../format.ts'
+import { type Labels, withLabels } from '../labels.ts'
 import type { Polled } from '../polling.ts'
 import { linkTo } from '../router.ts'
 
@@ -66,13 +68,13 @@ export function Code({ text }: { text: string | undefined }): VNode {
   return <code>{shown(text)}</code>
 }
 
-const destination = /^(?:\$share\/[^/]+\/)?\$(queue|stream|output)\/([\w.@-]+)$/
+const destination = /^(?:\$share\/[^/]+\/)?\$(queue|stream|output)\/([\w.@~-]+)$/
 
 /** Queues, streams and outputs appear in lists of clients, and have pages of their own. */
 export function ClientLink({ client, tenant, user }: { client: string; tenant?: string; user?: string }): VNode {
   const [, kind, name] = destination.exec(client.replace(/:\d+(?=@|$)/, '')) ?? []
   const href = kind ? linkTo(kind, { name }) : linkTo('client', { id: client, tenant, user })
-  return client === '' ? <>–</> : <a href={href}>{visible(client, 120)}</a>
+  return client === '' ? <>–</> : <a href={href}>{visible(kind ? destinationName(client) : client, 120)}</a>
 }
 
 export function TopicLink({ topic, tenant }: { topic: string | undefined; tenant?: string }): VNode {
@@ -84,11 +86,29 @@ export function TopicLink({ topic, tenant }: { topic: string | undefined; tenant
   )
 }
 
+/** An error, which names fields by their labels. */
 export function Problem({ text }: { text: string | undefined }): VNode | null {
+  const notice = useRef<HTMLParagraphElement>(null)
+  const [labels, setLabels] = useState<Labels>(new Map())
+  useLayoutEffect(() => {
+    if (notice.current) setLabels(labelsAround(notice.current))
+  }, [text])
   return text === undefined ? null : (
-    <p class="notice bad" role="alert">
-      {visible(text, 2000)}
+    <p ref={notice} class="notice bad" role="alert">
+      {visible(withLabels(text, labels), 2000)}
     </p>
+  )
+}
+
+/** The labels in the element's dialog, or else on its page, where those of its own card take precedence. */
+function labelsAround(element: Element): Labels {
+  const dialog = element.closest('dialog')
+  const areas = dialog ? [dialog] : [element.closest('main'), element.closest('section')]
+  const fields = areas.flatMap((area) => [...(area?.querySelectorAll<HTMLInputElement>('[name]') ?? [])])
+  return new Map(
+    fields.flatMap(({ name, labels, dataset }) =>
+      labels?.[0] ? [[dataset.field ?? name, labels[0].textContent]] : [],
+    ),
   )
 }
 

@@ -20,7 +20,7 @@ const columns: Column<EventRecord & { node: string }>[] = [
 ]
 
 function detailsOf({ packet, user, topic, reason, detail, by, remedy }: EventRecord): string {
-  const cause = detail ?? (reason && words(reason))
+  const cause = words(detail ?? reason ?? '')
   const parts = [packet, user && `user ${user}`, topic, cause, by && `by ${by}`, remedy && `remedy: ${remedy}`]
   return parts.filter(Boolean).join(' · ')
 }

@@ -5,8 +5,9 @@ import type {
   TextareaHTMLAttributes,
   VNode,
 } from 'preact'
-import { useId, useState } from 'preact/hooks'
+import { useId, useLayoutEffect, useRef, useState } from 'preact/hooks'
 import { visible } from '../format.ts'
+import { keptValues } from '../kept.ts'
 import { type Parent, Problem } from './display.tsx'
 
 /** The fields of a form that are not empty, by name. */
@@ -45,24 +46,34 @@ interface FormProps extends Parent {
   readonly run: (values: Values) => Promise<ComponentChildren | void> | void
 }
 
+/** Its input survives a visit to another page, except for passwords. */
 export function Form({ submit, run, children }: FormProps): VNode {
   const [{ isBusy, result, error }, setState] = useState<{ isBusy?: true; result?: ComponentChildren; error?: string }>(
     {},
   )
+  const form = useRef<HTMLFormElement>(null)
+  const keptName = (): string => `${form.current!.closest('section')?.ariaLabel} ${submit}`
+  useLayoutEffect(() => restoreInput(form.current!, keptValues().get(keptName()) as TypedInput | undefined), [])
   const send = async (event: SubmitEvent): Promise<void> => {
     event.preventDefault()
     if (isBusy) return
-    const values = valuesOf(event.target as HTMLFormElement)
+    const [values, kept, name] = [valuesOf(form.current!), keptValues(), keptName()]
     setState({ isBusy: true })
     try {
       setState({ result: (await run(values)) ?? undefined })
+      // A search that has opened another address belongs to that one.
+      if (kept !== keptValues()) kept.delete(name)
     } catch (fault) {
       setState({ error: (fault as Error).message })
     }
   }
   return (
     <>
-      <form onSubmit={(event) => void send(event)}>
+      <form
+        ref={form}
+        onSubmit={(event) => void send(event)}
+        onInput={() => keptValues().set(keptName(), inputOf(form.current!))}
+      >
         {children}
         <button class="primary" aria-busy={isBusy}>
           {submit}
@@ -74,12 +85,28 @@ export function Form({ submit, run, children }: FormProps): VNode {
   )
 }
 
+type TypedInput = ReadonlyMap<string, Pick<HTMLInputElement, 'value' | 'checked'>>
+
+function keptFields(form: HTMLFormElement): HTMLInputElement[] {
+  return [...form.querySelectorAll<HTMLInputElement>('[name]:not([type=password], [type=file])')]
+}
+
+function inputOf(form: HTMLFormElement): TypedInput {
+  return new Map(keptFields(form).map(({ name, value, checked }) => [name, { value, checked }]))
+}
+
+function restoreInput(form: HTMLFormElement, input: TypedInput | undefined): void {
+  for (const field of keptFields(form)) Object.assign(field, input?.get(field.name))
+}
+
 export const verbatim = { autocomplete: 'off', autocapitalize: 'off', spellcheck: false } as const
 
 interface Labelled {
   readonly label: string
   /** Shown below the field. */
   readonly hint?: string
+  /** The name of the request's field in errors, if it differs from `name`. */
+  readonly 'data-field'?: string
 }
 
 export function Field({ label, hint, ...input }: Labelled & LooseInputHTMLAttributes): VNode {

@@ -144,6 +144,7 @@ function Fields({ earlier }: Pick<SendProps, 'earlier'>): VNode {
         <Field
           label="Devices per minute"
           name="rate"
+          data-field="devicesPerMinute"
           type="number"
           min={1}
           defaultValue={earlier?.devicesPerMinute?.toString()}

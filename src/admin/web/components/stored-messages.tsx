@@ -1,9 +1,9 @@
 import type { VNode } from 'preact'
-import { useState } from 'preact/hooks'
 import type { DestinationKind } from '../../api/destination-settings.ts'
 import type { DestinationItem } from '../../api/destinations.ts'
 import { api } from '../../api/index.ts'
 import { bytesText, offsetText, payloadText, time, withLocalZone } from '../format.ts'
+import { useKept } from '../kept.ts'
 import { useScope } from '../login.tsx'
 import { Card, Code } from './display.tsx'
 import { Field, Form, type Values } from './form.tsx'
@@ -29,7 +29,7 @@ interface MessagesProps {
 export function StoredMessages({ kind, name, topic }: MessagesProps): VNode {
   const payload = useScope('inspect')
   // Each round begins on the first page, and does not show the result of the previous one while it loads.
-  const [{ filters, round }, setSearch] = useState<{ filters: Values; round: number }>({ filters: {}, round: 0 })
+  const [{ filters, round }, setSearch] = useKept('search', { filters: {} as Values, round: 0 })
   const { since, until } = filters
   const times = { since: since && withLocalZone(since), until: until && withLocalZone(until) }
   const isSearch = Object.keys(filters).length > 0
@@ -42,6 +42,7 @@ export function StoredMessages({ kind, name, topic }: MessagesProps): VNode {
       )}
       <PagedTable
         key={round}
+        round={round}
         route={api[`${kind}s`].peek}
         query={{ ...filters, ...times, name, payload, newest: true }}
         pace={isSearch ? 'rare' : 'usual'}

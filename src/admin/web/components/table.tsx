@@ -1,8 +1,9 @@
 import type { ComponentChildren, VNode } from 'preact'
-import { useEffect, useState } from 'preact/hooks'
+import { useEffect } from 'preact/hooks'
 import type { ApiRoute } from '../../api/index.ts'
 import type { SearchReport } from '../../api/pages.ts'
 import { number, plural, visible } from '../format.ts'
+import { useKept } from '../kept.ts'
 import { type Pace, useAnswer } from '../polling.ts'
 import { Empty, isOnlyNode, Loaded, shown } from './display.tsx'
 
@@ -112,14 +113,17 @@ interface ListProps<Input, Row> extends TableProps<NoInfer<Row>> {
   readonly route: ApiRoute<Input, Page<Row>>
   readonly query?: NoInfer<Input>
   readonly pace?: Pace
+  /** A change returns to the first page, although the query is the same. */
+  readonly round?: number
 }
 
 const limit = 25
 
 /** A list of the admin API, one page at a time. */
-export function PagedTable<Input extends object, Row>({ route, query, pace, ...table }: ListProps<Input, Row>): VNode {
-  const list = JSON.stringify([route.path, query, table.order])
-  const [position, setPosition] = useState({ list, cursors: [] as readonly Cursor[] })
+export function PagedTable<Input extends object, Row>(props: ListProps<Input, Row>): VNode {
+  const { route, query, pace, round, ...table } = props
+  const list = JSON.stringify([route.path, query, table.order, round])
+  const [position, setPosition] = useKept(route.path, { list, cursors: [] as readonly Cursor[] })
   const cursors = position.list === list ? position.cursors : []
   const cursor = cursors.at(-1)
   // The queue of a session is read with POST, and has positions instead of cursors.

@@ -11,24 +11,10 @@ import { useHasTenants } from '../in-use.ts'
 import { goTo, linkTo } from '../router.ts'
 import { outcomeOf } from './outcome.tsx'
 
-/** The labels of the request's fields, for errors. */
-const labels = {
-  'to.where': 'Attributes',
-  'to.id': 'Device ID',
-  stopAfterFailures: 'Stop after failures',
-  maxInProgress: 'Max in progress',
-  answerWithin: 'Report within',
-}
-
 /** Sets values for a selection of devices, after a preview. */
 export function SetValues({ names }: { names: readonly string[] }): VNode {
   const hasTenants = useHasTenants()
-  const send = (form: Values, dryRun: boolean) =>
-    call(api.desired.set, { ...requestOf(form, names), dryRun }).catch((error: Error) => {
-      error.message = error.message.replace(/^where:/, 'to.where:')
-      for (const [field, label] of Object.entries(labels)) error.message = error.message.replaceAll(field, label)
-      throw error
-    })
+  const send = (form: Values, dryRun: boolean) => call(api.desired.set, { ...requestOf(form, names), dryRun })
   const preview = async (form: Values): Promise<VNode> => {
     const { selection, total, drifted, warnings } = await send(form, true)
     return (
@@ -65,18 +51,18 @@ export function SetValues({ names }: { names: readonly string[] }): VNode {
       </fieldset>
       <fieldset class="pairs">
         <legend>Devices</legend>
-        <Field label={labels['to.id']} name="id" placeholder="e.g. meter-*" />
+        <Field label="Device ID" name="id" placeholder="e.g. meter-*" />
         <Field label="User" name="user" />
         <Field label="Group" name="group" />
-        <Field label={labels['to.where']} name="where" placeholder="e.g. site=north" />
+        <Field label="Attributes" name="where" placeholder="e.g. site=north" />
         {hasTenants && <Field label="Tenant" name="tenant" />}
         <Field label="All devices" name="all" type="checkbox" value="true" />
       </fieldset>
       <fieldset class="pairs">
         <legend>Stages (optional)</legend>
-        <Field label={labels.stopAfterFailures} name="stopAfterFailures" placeholder="e.g. 3, or 5%" />
-        <Field label={labels.maxInProgress} name="maxInProgress" type="number" min={1} />
-        <Field label={labels.answerWithin} name="answerWithin" placeholder="e.g. 1h" />
+        <Field label="Stop after failures" name="stopAfterFailures" placeholder="e.g. 3, or 5%" />
+        <Field label="Max in progress" name="maxInProgress" type="number" min={1} />
+        <Field label="Report within" name="answerWithin" placeholder="e.g. 1h" />
       </fieldset>
     </Action>
   )
@@ -97,6 +83,6 @@ function requestOf(form: Values, names: readonly string[]): DesiredRequest {
     values: Object.fromEntries(values),
     stopAfterFailures,
     maxInProgress: maxInProgress === undefined ? undefined : Number(maxInProgress),
-    answerWithin: secondsOf(labels.answerWithin, answerWithin),
+    answerWithin: secondsOf('Report within', answerWithin),
   }
 }

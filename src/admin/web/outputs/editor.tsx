@@ -9,6 +9,7 @@ import { Card, Empty, Loaded, Problem } from '../components/display.tsx'
 import { Field, Form, Select, singleFilter, TextArea, type Values } from '../components/form.tsx'
 import { toast } from '../components/toast.tsx'
 import { plural, visible } from '../format.ts'
+import { keptValues, useKept } from '../kept.ts'
 import { useDebounced } from '../polling.ts'
 import { goTo, linkTo } from '../router.ts'
 import '../styles/outputs.css'
@@ -52,6 +53,7 @@ export function Settings({ draft, onChange, stored, connectors, onTarget, onProp
       <div class="output-settings">
         <Field
           label="Name"
+          name="name"
           value={draft.name}
           readOnly={!!stored}
           onInput={({ currentTarget }) => onChange({ ...draft, name: currentTarget.value.trim() })}
@@ -68,7 +70,7 @@ export function Settings({ draft, onChange, stored, connectors, onTarget, onProp
           const value = draft.texts[key] ?? ''
           const onInput = (event: { currentTarget: { value: string } }): void =>
             onChange({ ...draft, texts: { ...draft.texts, [key]: event.currentTarget.value } })
-          const field = { label, hint, value, onInput }
+          const field = { label, hint, name: key, value, onInput }
           return shape === 'lines' ? (
             <TextArea key={key} {...field} rows={value.split('\n', 8).length} />
           ) : (
@@ -97,7 +99,7 @@ export function Editor({ draft, onChange, sampled, stored, removed }: EditorProp
   const preview = useDebounced(api.storedOutputs.preview, definition && { name, definition, messages: samples })
   const error = mistake ?? preview.error
 
-  const [key, setKey] = useState('')
+  const [key, setKey] = useKept('primaryKey', '')
   const types = typesOf(draft)
   const ofTable =
     kind === 'postgres' && definition ? { name, definition, types, key: linesOf(key.replaceAll(',', '\n')) } : undefined
@@ -121,6 +123,7 @@ export function Editor({ draft, onChange, sampled, stored, removed }: EditorProp
 
   const save = async ({ unchecked, resume }: Values): Promise<void> => {
     if (definition === undefined) throw new Error(mistake ?? 'Enter a topic filter.')
+    const kept = keptValues()
     const send = (dryRun: boolean): Promise<StoredOutput> =>
       stored
         ? call(api.storedOutputs.update, { name, definition, revision: stored.revision, dryRun })
@@ -143,6 +146,7 @@ export function Editor({ draft, onChange, sampled, stored, removed }: EditorProp
       }
     }
     await send(false)
+    kept.clear()
     toast(`${name} was ${stored ? 'changed' : 'created'}.`)
     await goTo(linkTo('output', { name, follow: 'yes' }))
   }

@@ -50,11 +50,12 @@ async function testRules({ action, topic = '', user, client, retain }: Values): 
     retain: retain !== undefined,
     action: action === 'publish' ? 'pub' : 'sub',
   } as const
-  const { allowed, decisions, receiving, unusable, remedy, session } = await call(api.access.test, query)
+  const { allowed, decisions, receiving, unusable, remedy, session, unknownUser } = await call(api.access.test, query)
+  const ofUnknown = `There is no user ${user} in the files or the built-in database. If a client could authenticate with this name, the rules would ${allowed ? 'allow' : 'deny'} this.`
   return (
     <>
-      <p class={`notice ${allowed ? 'good' : 'bad'}`}>
-        {allowed ? 'Allowed.' : 'Denied.'}{' '}
+      <p class={`notice ${unknownUser ? 'warn' : allowed ? 'good' : 'bad'}`}>
+        {unknownUser ? visible(ofUnknown) : allowed ? 'Allowed.' : 'Denied.'}{' '}
         {receiving && visible(`Messages that are delivered: ${receiving.delivered} (${receiving.why}).`)}
       </p>
       {session !== undefined && <p class="notice">Tested with the rules of the client {visible(session)}.</p>}

@@ -2,12 +2,12 @@ import type { VNode } from 'preact'
 import type { BanItem, LoopItem } from '../../api/bans.ts'
 import { api } from '../../api/index.ts'
 import { call } from '../api.ts'
-import { Action } from '../components/action.tsx'
+import { Action, type ActionProps } from '../components/action.tsx'
 import { Card, ClientLink } from '../components/display.tsx'
 import { Field, Select, type Values } from '../components/form.tsx'
 import { type Column, PagedTable } from '../components/table.tsx'
 import { TenantField } from '../components/tenant-field.tsx'
-import { time, visible } from '../format.ts'
+import { time, visible, words } from '../format.ts'
 import { useAnswer } from '../polling.ts'
 import { linkTo } from '../router.ts'
 
@@ -17,6 +17,11 @@ function targetText({ client, user, address, tenant, fingerprint }: BanTarget): 
   return Object.entries({ client, user, address, tenant, fingerprint })
     .flatMap(([field, value]) => (value === undefined ? [] : value === '' ? `no ${field}` : `${field} ${value}`))
     .join(', ')
+}
+
+/** Without "no tenant", which is the usual case. */
+function shortText(target: BanTarget): string {
+  return targetText({ ...target, tenant: target.tenant || undefined })
 }
 
 const banEffects =
@@ -43,7 +48,7 @@ const loopColumns: Column<LoopItem>[] = [
   { head: 'User', cell: (row) => row.user, wide: true },
   { head: 'Address', cell: (row) => row.remote, wide: true },
   { head: 'Node', cell: (row) => row.node, wide: true },
-  { head: 'Last disconnect', cell: (row) => `${time(row.lastAt)}: ${row.reason}`, wide: true },
+  { head: 'Last disconnect', cell: (row) => `${time(row.lastAt)}: ${words(row.reason)}`, wide: true },
   { head: 'Connections', cell: (row) => row.connections, right: true },
   { head: 'Action', cell: (row) => (row.banned ? 'banned' : <BanClient {...row} address={row.remote} />), right: true },
 ]
@@ -55,9 +60,7 @@ export function Bans(): VNode {
       question={`Clients that match all completed fields are disconnected and rejected on all nodes. ${banEffects}`}
       primary
       danger
-      run={({ client, user, address, tenant, fingerprint, ...terms }) =>
-        ban({ client, user, address, tenant, fingerprint }, terms)
-      }
+      {...banning(({ client, user, address, tenant, fingerprint }) => ({ client, user, address, tenant, fingerprint }))}
     >
       <Field label="Client ID" name="client" />
       <Field label="User" name="user" />
@@ -86,14 +89,17 @@ export function Bans(): VNode {
 /** Bans a client by its id, its user, its address or its certificate. @param address with the port */
 export function BanClient({ client, user, address, tenant, fingerprint }: BanTarget): VNode {
   const all = [{ client }, { user }, { address: address?.replace(/:\d+$/, '') }, { fingerprint }]
-  const targets = all.filter((one) => Object.values(one)[0]).map((one) => ({ ...one, tenant: tenant || undefined }))
-  const names = targets.map(targetText)
+  // Other tenants may use the same names and addresses. The empty tenant means none, whereas a missing one means all.
+  const targets = all
+    .filter((one) => Object.values(one)[0])
+    .map((one) => ({ ...one, tenant: tenant || (one.fingerprint ? undefined : '') }))
+  const names = targets.map(shortText)
   return (
     <Action
       label="Ban"
       question={`Matching clients are disconnected and rejected on all nodes. ${banEffects}`}
       danger
-      run={(values) => ban({ ...targets[Number(values.target)]!, literal: true }, values)}
+      {...banning((values) => ({ ...targets[Number(values.target)]!, literal: true }))}
     >
       <Select label="Whom" name="target" options={Object.keys(names)} labels={Object.fromEntries(names.entries())} />
       <Terms />
@@ -123,9 +129,20 @@ function Terms(): VNode {
   )
 }
 
-async function ban(target: BanTarget & { literal?: true }, { duration, reason }: Values): Promise<string> {
-  const added = await call(api.bans.add, { ...target, reason, seconds: durations.get(duration!) })
-  return `Banned ${targetText(added)}.`
+/** The parts of an `Action` that add a ban. */
+function banning(targetOf: (values: Values) => BanTarget & { literal?: true }): Pick<ActionProps, 'warnings' | 'run'> {
+  const requestOf = (values: Values) => ({
+    ...targetOf(values),
+    reason: values.reason,
+    seconds: durations.get(values.duration!),
+  })
+  return {
+    warnings: async (values) => (await call(api.bans.add, { ...requestOf(values), dryRun: true })).warnings ?? [],
+    async run(values) {
+      const added = await call(api.bans.add, { ...requestOf(values), force: values.accepted !== undefined })
+      return `Banned ${shortText(added)}.`
+    },
+  }
 }
 
 function Remove({ client, user, address, tenant, fingerprint }: BanItem): VNode {

@@ -47,7 +47,7 @@ const checkColumns: Column<Check>[] = [
 ]
 
 const recentColumns: Column<RecentMessageRecord>[] = [
-  { head: 'Recent messages on this topic', cell: (row) => row.text },
+  { head: 'Recent messages on this topic', cell: (row) => words(row.text) },
   { head: 'State', cell: (row) => <Badge state={row.state} />, right: true },
 ]
 

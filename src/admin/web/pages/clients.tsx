@@ -1,5 +1,4 @@
 import type { VNode } from 'preact'
-import { useState } from 'preact/hooks'
 import { api } from '../../api/index.ts'
 import type { SessionSummary } from '../../api/sessions.ts'
 import { call } from '../api.ts'
@@ -9,6 +8,8 @@ import { Badge, Card, ClientLink } from '../components/display.tsx'
 import { Field, Form, patternOf, Select, type Values } from '../components/form.tsx'
 import { type Column, type Order, PagedTable } from '../components/table.tsx'
 import { bytesText, plural, sum, time } from '../format.ts'
+import { useKept } from '../kept.ts'
+import { useLive } from '../live.tsx'
 import { goTo, linkTo } from '../router.ts'
 
 const columns: Column<SessionSummary>[] = [
@@ -30,8 +31,12 @@ const columns: Column<SessionSummary>[] = [
 ]
 
 export function Clients(): VNode {
-  const [search, setSearch] = useState<Values>({})
-  const [order, setOrder] = useState<Order>({ sort: 'client', descending: false })
+  const [search, setSearch] = useKept<Values>('search', {})
+  const [order, setOrder] = useKept<Order>('order', { sort: 'client', descending: false })
+  const names = { client: patternOf(search.client), user: patternOf(search.user) }
+  // During a rolling upgrade, nodes of 0.9.0 would reject this parameter.
+  const isUpgrading = new Set(useLive().sample?.nodes.map(({ version }) => version)).size > 1
+  const ignoreCase = (!isUpgrading && (names.client ?? names.user) !== undefined) || undefined
   const empty =
     Object.keys(search).length > 0 ? (
       'No session matches the search.'
@@ -50,7 +55,7 @@ export function Clients(): VNode {
       </Form>
       <PagedTable
         route={api.sessions.list}
-        query={{ ...search, client: patternOf(search.client), user: patternOf(search.user), natural: true }}
+        query={{ ...search, ...names, ignoreCase, natural: true }}
         columns={columns}
         rowKey={({ node, tenant, user, client }) => JSON.stringify([node, tenant, user, client])}
         order={order}

@@ -1,5 +1,4 @@
 import type { VNode } from 'preact'
-import { useState } from 'preact/hooks'
 import type { ConfigChange, Setting } from '../../api/configuration.ts'
 import { api } from '../../api/index.ts'
 import { call } from '../api.ts'
@@ -8,6 +7,7 @@ import { Card, Code, Loaded } from '../components/display.tsx'
 import { Field, Form } from '../components/form.tsx'
 import { type Column, Table } from '../components/table.tsx'
 import { bytesText, durationText, plural, visible } from '../format.ts'
+import { useKept } from '../kept.ts'
 import { useAnswer } from '../polling.ts'
 import type { PageProps } from '../router.ts'
 
@@ -31,8 +31,8 @@ const changeColumns: Column<ConfigChange & { needsRestart?: true }>[] = [
 ]
 
 export function Configuration({ query }: PageProps): VNode {
-  const [search, setSearch] = useState(query.search ?? '')
-  const [hidesDefaults, setHidesDefaults] = useState(false)
+  const [search, setSearch] = useKept('search', query.search ?? '')
+  const [hidesDefaults, setHidesDefaults] = useKept('hidesDefaults', false)
   const matches = ({ key, source, description }: Setting): boolean =>
     `${key} ${description ?? ''}`.toLowerCase().includes(search.toLowerCase()) &&
     !(hidesDefaults && source === 'default')
@@ -56,6 +56,7 @@ export function Configuration({ query }: PageProps): VNode {
           <Field
             label="Hide defaults"
             type="checkbox"
+            checked={hidesDefaults}
             onInput={(event) => setHidesDefaults(event.currentTarget.checked)}
           />
         </div>

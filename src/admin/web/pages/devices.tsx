@@ -13,6 +13,7 @@ import { Breakdown } from '../devices/breakdown.tsx'
 import { ExportCsv } from '../devices/export-button.tsx'
 import { time, visible, words } from '../format.ts'
 import { useIsLimited } from '../login.tsx'
+import { useKept } from '../kept.ts'
 import { refresh } from '../polling.ts'
 import { goTo, linkTo, type PageProps } from '../router.ts'
 import { ImportCsv } from './access/csv-button.tsx'
@@ -55,7 +56,7 @@ export function Devices({ query }: PageProps): VNode {
   const { search, id, user, group, where, tenant, oldPassword, certificateExpiring, by } = query
   const filter = { search, id, user, group, where, tenant, oldPassword, certificateExpiring }
   const state = deviceStates.find((name) => name === query.state)
-  const [order, setOrder] = useState<Order>({ sort: 'id', descending: false })
+  const [order, setOrder] = useKept<Order>('order', { sort: 'id', descending: false })
   const [chosen, setChosen] = useState(chosenAttributes)
   const isFiltered = [state, ...Object.values(filter)].some(Boolean)
   const conditions = {

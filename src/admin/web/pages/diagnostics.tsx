@@ -7,11 +7,13 @@ import type { TraceStepRecord } from '../../api/events.ts'
 import { call } from '../api.ts'
 import { Action } from '../components/action.tsx'
 import { secondsOf } from '../components/bulk.tsx'
-import { Badge, Card, ClientLink, Code, Loaded } from '../components/display.tsx'
+import { Badge, Card, ClientLink, Code, Empty, Loaded } from '../components/display.tsx'
 import { Events } from '../components/events.tsx'
 import { Field, Form, Select, type Values } from '../components/form.tsx'
 import { type Column, PagedTable, Table } from '../components/table.tsx'
 import { bytesText, durationText, time, words } from '../format.ts'
+import { useKept } from '../kept.ts'
+import { useScope } from '../login.tsx'
 import { usePolling } from '../polling.ts'
 import type { PageProps } from '../router.ts'
 
@@ -37,7 +39,7 @@ type Target = Pick<InputOf<typeof api.traces.start>, 'kind' | 'value'>
 const mostSteps = 200
 
 export function Diagnostics({ query }: PageProps): VNode {
-  const [search, setSearch] = useState<Values>({ type: query.type })
+  const [search, setSearch] = useKept<Values>('search', { type: query.type })
   return (
     <>
       <Trace client={query.client} />
@@ -64,7 +66,7 @@ export function Diagnostics({ query }: PageProps): VNode {
               'session-removed',
               'warning',
             ]}
-            labels={{ 'taken-over': 'taken over', 'session-removed': 'session removed' }}
+            labels={{ 'taken-over': 'taken over', 'dead-letter': 'dead letter', 'session-removed': 'session removed' }}
           />
           <Field label="Client ID" name="client" />
         </Form>
@@ -100,6 +102,12 @@ function Trace({ client }: { client: string | undefined }): VNode {
     const started = await call(api.traces.start, { ...target, payloads: payloads !== undefined })
     return <Steps target={target} after={positionsOf(started)} />
   }
+  if (!useScope('inspect'))
+    return (
+      <Card title="Trace">
+        <Empty>A trace shows topics and payloads, so it requires the inspect scope.</Empty>
+      </Card>
+    )
   return (
     <Card title="Trace">
       <p class="hint">Records what happens to each packet, for up to 10 minutes while this page is visible.</p>

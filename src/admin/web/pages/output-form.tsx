@@ -1,11 +1,12 @@
 import type { VNode } from 'preact'
-import { useRef, useState } from 'preact/hooks'
+import { useRef } from 'preact/hooks'
 import { api } from '../../api/index.ts'
 import type { OutputSummary } from '../../api/outputs.ts'
 import type { ConnectorSummary, OutputProposal, StoredDefinition, StoredOutput } from '../../api/stored-outputs.ts'
 import { call } from '../api.ts'
 import { Card, Loaded } from '../components/display.tsx'
 import { splitTenant } from '../explorer/values.ts'
+import { useKept } from '../kept.ts'
 import { type Draft, draftOf, proposedDraft, type Target } from '../outputs/draft.ts'
 import { checked, Editor, filtersOf, Settings } from '../outputs/editor.tsx'
 import { useSamples } from '../outputs/samples.ts'
@@ -21,7 +22,7 @@ interface Known {
 /** Changes the output `name`, or creates one, which is proposed if there is a `topic`. */
 export function OutputForm({ query: { name, topic } }: PageProps): VNode {
   const known = useRef<Known>(undefined)
-  const [wantsTopic, setWantsTopic] = useState(false)
+  const [wantsTopic, setWantsTopic] = useKept('wantsTopic', false)
   // Only the connectors are read again: a newer revision would hide that somebody else has changed the output.
   const { data, error } = usePolling('', async () => ({
     ...(known.current ?? {
@@ -53,7 +54,8 @@ function NoConnector({ onTopic }: { onTopic: () => void }): VNode {
     <Card title="Add a connector first" actions={<button onClick={onTopic}>Send to another topic instead</button>}>
       <p class="hint">
         Addresses and passwords stay in files. Add these lines to the configuration of every node, write the password
-        into the file, and run <code>godwit config reload</code>. This page then continues automatically.
+        into the file, give it the mode 600 (<code>chmod 600 database.password</code>), and run{' '}
+        <code>godwit config reload</code>. This page then continues automatically.
         <code class="lines">{connectorLines}</code>
       </p>
       <p class="hint">
@@ -67,8 +69,12 @@ function NoConnector({ onTopic }: { onTopic: () => void }): VNode {
 /** @param source the topic from the explorer, with the prefix of its tenant */
 function Drafting({ connectors, outputs, stored, source }: Known & { source: string | undefined }): VNode {
   const first = connectors.find(({ kind }) => kind === 'postgres') ?? connectors[0]
-  const [target, setTarget] = useState<Target>({ kind: first?.kind ?? 'topic', connector: first?.name })
-  const [edited, setEdited] = useState(stored && draftOf(stored.name, stored.kind, stored.definition))
+  const [target, setTarget] = useKept<Target>('target', { kind: first?.kind ?? 'topic', connector: first?.name })
+  // The draft of an earlier revision would undo somebody else's change.
+  const [edited, setEdited] = useKept(
+    `draft ${stored?.revision}`,
+    stored && draftOf(stored.name, stored.kind, stored.definition),
+  )
   const filters = source ? [source] : edited ? sampledFilters(edited, stored) : []
   const keepsFilters = stored && prefixedFilters(stored.definition).every((filter) => filters.includes(filter))
   const sampled = useSamples(filters, keepsFilters ? stored.name : undefined)

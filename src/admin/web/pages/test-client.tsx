@@ -1,12 +1,11 @@
 import type { IClientOptions, MqttClient } from 'mqtt'
 import type { VNode } from 'preact'
-import { useState } from 'preact/hooks'
 import { Card, Code, Empty, Facts, Problem } from '../components/display.tsx'
 import { Field, Form, Select, type Values } from '../components/form.tsx'
 import { type Column, Table } from '../components/table.tsx'
 import { time } from '../format.ts'
 import { useLogin } from '../login.tsx'
-import { type Received, useMqtt } from '../mqtt-connection.ts'
+import { changeFilters, connect, type Received, useMqtt } from '../mqtt-connection.ts'
 
 type QoS = 0 | 1 | 2
 
@@ -28,7 +27,7 @@ const messageColumns: Column<Received>[] = [
 
 export function TestClient(): VNode {
   const { webSockets } = useLogin()
-  const { client, error, messages, connect } = useMqtt()
+  const { client, error, filters, messages } = useMqtt()
   if (webSockets.length === 0)
     return (
       <Card title="Connection">
@@ -60,7 +59,7 @@ export function TestClient(): VNode {
       </Card>
       {client && (
         <div class="columns">
-          <Subscribe client={client} />
+          <Subscribe client={client} filters={filters} />
           <Publish client={client} />
         </div>
       )}
@@ -73,14 +72,13 @@ export function TestClient(): VNode {
   )
 }
 
-function Subscribe({ client }: { client: MqttClient }): VNode {
-  const [filters, setFilters] = useState<readonly string[]>([])
+function Subscribe({ client, filters }: { client: MqttClient; filters: readonly string[] }): VNode {
   const subscribe = async ({ filter = '', qos }: Values): Promise<void> => {
     await client.subscribeAsync(filter, { qos: Number(qos) as QoS })
-    setFilters((before) => [...new Set([...before, filter])])
+    changeFilters((before) => [...new Set([...before, filter])])
   }
   const unsubscribe = (filter: string): void =>
-    void client.unsubscribe(filter, () => setFilters((before) => before.filter((other) => other !== filter)))
+    void client.unsubscribe(filter, () => changeFilters((before) => before.filter((other) => other !== filter)))
   const columns: Column<string>[] = [
     { head: 'Filter', cell: (filter) => <Code text={filter} /> },
     { head: 'Action', cell: (filter) => <button onClick={() => unsubscribe(filter)}>Unsubscribe</button>, right: true },

@@ -1,5 +1,5 @@
 import { z } from 'zod'
-import { fieldWithStar, parseFingerprint } from '../../../clients/access/bans/bans.ts'
+import { blankField, fieldWithStar, parseFingerprint } from '../../../clients/access/bans/bans.ts'
 import { hasConditions } from '../../../clients/access/rules/conditions.ts'
 import { type Rule, ruleText } from '../../../clients/access/rules/rules.ts'
 import { ruleId, type StoredUser } from '../../../clients/access/stored-access.ts'
@@ -39,7 +39,7 @@ export async function readStored(call: ApiCall): Promise<DefinitionsFile> {
       bans
         .filter(({ automatic }) => !automatic)
         .map(({ client, user, address, tenant, fingerprint, reason, expiresAt }) => {
-          const literal = fieldWithStar({ client, user }) && true
+          const literal = (fieldWithStar({ client, user }) ?? blankField({ client, user })) && true
           return definedOnly({ client, user, address, tenant, fingerprint, reason, expiresAt, literal })
         }),
     ),
@@ -64,7 +64,7 @@ export function storedProblems(source: string, file: DefinitionsFile): Problem[]
   const mapOf = (entry: z.ZodType) => z.record(z.string(), entry, 'must be a map').optional()
   const schema = z.object({
     storedRules: mapOf(permissionsSchema.element),
-    bans: mapOf(banContract.add.body),
+    bans: mapOf(banContract.add.body.refine(({ dryRun }) => dryRun === undefined, 'must not have the key dryRun')),
     storedOutputs: mapOf(storedDefinition),
     exchanges: z.array(exchangeDefinition, 'must be a list').optional(),
     declaredQueues: z.array(queueDeclaration, 'must be a list').optional(),
@@ -132,7 +132,7 @@ export async function changeStored(
     }
   })
   for (const { before, after } of dryRun ? [] : of('bans'))
-    if (after) await call(api.bans.add, after as ExportedBan)
+    if (after) await call(api.bans.add, { reason: '', ...(after as ExportedBan), force: true })
     else await call(api.bans.delete, { ...targetOf(before as ExportedBan), exact: true })
   await changeOutputs(call, of('storedOutputs'), dryRun, io)
   return preview

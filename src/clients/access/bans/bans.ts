@@ -65,6 +65,11 @@ export function fieldWithStar(target: BanTarget): 'client' | 'user' | undefined 
   return (['client', 'user'] as const).find((field) => target[field]?.includes('*'))
 }
 
+/** The name that consists only of spaces, which is probably a mistake. */
+export function blankField(target: BanTarget): 'client' | 'user' | undefined {
+  return (['client', 'user'] as const).find((field) => target[field] && target[field].trim() === '')
+}
+
 /** `client lamp-7, tenant north`. */
 export function banTargetText({ client, user, address, tenant, fingerprint }: BanTarget): string {
   return Object.entries({ client, user, address, tenant, fingerprint })

@@ -189,9 +189,16 @@ function Notices({ kind, texts }: { kind: 'good' | 'warn'; texts: readonly strin
   )
 }
 
+/** Lines whose problems differ only in a quoted name share one text. */
 function linesText(problems: readonly LineProblem[]): string[] {
-  const texts = problems.slice(0, maxListed).map(({ line, message }) => `Line ${line}: ${message}.`)
-  return problems.length > maxListed ? [...texts, `And ${problems.length - maxListed} more.`] : texts
+  const kinds = [...Map.groupBy(problems, ({ message }) => message.replace(/".*"/s, '')).values()]
+  const texts = kinds.slice(0, maxListed).map(([first, ...others]) => {
+    const text = `Line ${first!.line}: ${first!.message}.`
+    const lines = others.slice(0, maxListed).map(({ line }) => line)
+    const listed = lines.join(', ') + (others.length > maxListed ? ' …' : '.')
+    return others.length === 0 ? text : `${text} The same applies to ${plural(others.length, 'other line')}: ${listed}`
+  })
+  return kinds.length > maxListed ? [...texts, `And ${kinds.slice(maxListed).flat().length} more.`] : texts
 }
 
 function refuse(faults: readonly LineProblem[]): void {

@@ -1,5 +1,4 @@
 import type { VNode } from 'preact'
-import { useState } from 'preact/hooks'
 import type { GroupPage } from '../../../api/access.ts'
 import { api } from '../../../api/index.ts'
 import { call } from '../../api.ts'
@@ -7,6 +6,7 @@ import { Card } from '../../components/display.tsx'
 import { Field, Form, type Values } from '../../components/form.tsx'
 import { type Column, PagedTable } from '../../components/table.tsx'
 import { plural } from '../../format.ts'
+import { useKept } from '../../kept.ts'
 import { Change, namesOf, ReadOnly } from './shared.tsx'
 
 const columns: Column<GroupPage['items'][number]>[] = [
@@ -33,7 +33,7 @@ const columns: Column<GroupPage['items'][number]>[] = [
 
 /** @param isCheap else the list waits for a search, as it reads all users */
 export function Groups({ isCheap }: { isCheap: boolean }): VNode {
-  const [search, setSearch] = useState<Values>()
+  const [search, setSearch] = useKept<Values | undefined>('groups', undefined)
   const members = (
     <Change
       label="Change members"

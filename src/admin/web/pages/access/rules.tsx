@@ -1,11 +1,11 @@
 import type { VNode } from 'preact'
-import { useState } from 'preact/hooks'
 import type { RulePage } from '../../../api/access.ts'
 import { api } from '../../../api/index.ts'
 import { call } from '../../api.ts'
 import { Badge, Card, Code } from '../../components/display.tsx'
 import { Field, Form, Select, singleFilter, TextArea, type Values } from '../../components/form.tsx'
 import { type Column, PagedTable } from '../../components/table.tsx'
+import { useKept } from '../../kept.ts'
 import { Change, namesOf, ReadOnly } from './shared.tsx'
 
 type Rule = RulePage['items'][number]
@@ -32,7 +32,7 @@ function refinementsOf({ priority, filters }: Rule): string {
 }
 
 export function Rules(): VNode {
-  const [search, setSearch] = useState<Values>({})
+  const [search, setSearch] = useKept<Values>('rules', {})
   return (
     <Card title="Rules" actions={<SaveRule />}>
       <Form submit="Search" run={setSearch}>
@@ -73,8 +73,11 @@ function filtersOf(text = '', before: readonly string[] = []): string[] {
 /** Adds a rule, or replaces the given one. */
 function SaveRule({ rule }: { rule?: Rule }): VNode {
   const who = rule?.clients ?? {}
-  const send = (values: Values, dryRun: boolean) => {
+  const send = async (values: Values, dryRun: boolean) => {
     const named = lists.map(([key]) => [key, namesOf(values[key], who[key])] as const)
+    if (named.every(([, names]) => names.length === 0) && !values.anonymous && !values.everybody)
+      throw new Error('Enter Users, Groups or Client IDs, or check Anonymous clients or Everybody.')
+    if (!actions.some((action) => values[action])) throw new Error('Actions: check at least one.')
     return call(api.access.addRule, {
       effect: values.effect as Rule['effect'],
       who: {
@@ -93,8 +96,9 @@ function SaveRule({ rule }: { rule?: Rule }): VNode {
       label={rule ? 'Edit' : 'Add rule'}
       submit={rule ? 'Save' : 'Add rule'}
       primary={!rule}
-      question="Deny rules take precedence. A subscriber needs both subscribe and receive. Separate names with commas."
+      question="The rule applies to a client that matches any one of Users, Groups and Client IDs. Deny rules take precedence. A subscriber needs both subscribe and receive. Separate names with commas."
       send={send}
+      warningsOf={({ warnings }) => warnings}
       done={({ changed }) => (changed === 0 ? 'This rule already exists.' : 'Saved the rule.')}
     >
       <Select label="Effect" name="effect" options={['allow', 'deny']} defaultValue={rule?.effect ?? 'allow'} />

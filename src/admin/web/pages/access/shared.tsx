@@ -1,5 +1,5 @@
 import type { VNode } from 'preact'
-import { previewLines } from '../../../api/access-changes.ts'
+import { ownLoginLine, previewLines } from '../../../api/access-changes.ts'
 import type { AccessPreview } from '../../../api/access.ts'
 import { api } from '../../../api/index.ts'
 import { proofWarning, type UserChangeKind } from '../../../api/name-proofs.ts'
@@ -8,6 +8,7 @@ import { Action } from '../../components/action.tsx'
 import type { Parent } from '../../components/display.tsx'
 import type { Values } from '../../components/form.tsx'
 import { visible } from '../../format.ts'
+import { useLogin } from '../../login.tsx'
 import '../../styles/access.css'
 
 interface ChangeProps<Answer> extends Parent {
@@ -19,15 +20,24 @@ interface ChangeProps<Answer> extends Parent {
   readonly send: (values: Values, dryRun: boolean) => Promise<Answer>
   /** Follows the effects in the preview. */
   readonly notice?: (values: Values, answer: Answer) => Promise<VNode | undefined> | undefined
+  /** Finds further warnings in the answer of a dry run. */
+  readonly warningsOf?: (answer: Answer) => readonly string[] | undefined
   readonly done: (answer: Answer) => string | VNode
 }
 
 /** An action with a preview of the clients that it affects. */
 export function Change<Answer extends { readonly preview?: AccessPreview }>(props: ChangeProps<Answer>): VNode {
-  const { send, done, notice, ...action } = props
+  const { send, done, notice, warningsOf, ...action } = props
+  const isPerson = useLogin().user !== undefined
+  const warnings = async (values: Values): Promise<string[]> => {
+    if (!isPerson && !warningsOf) return []
+    const answer = await send(values, true)
+    return [...(warningsOf?.(answer) ?? []), ...(answer.preview?.endsLogin ? [`${ownLoginLine}.`] : [])]
+  }
   const preview = async (values: Values): Promise<VNode> => {
     const answer = await send(values, true)
-    const effects = answer.preview!
+    // That is a warning, which must be accepted.
+    const effects = { ...answer.preview!, endsLogin: false }
     const isHarmless = effects.disconnected + effects.subscriptions === 0 && !effects.unreachable
     return (
       <>
@@ -38,7 +48,15 @@ export function Change<Answer extends { readonly preview?: AccessPreview }>(prop
       </>
     )
   }
-  return <Action {...action} scope="admin" preview={preview} run={async (values) => done(await send(values, false))} />
+  return (
+    <Action
+      {...action}
+      scope="admin"
+      preview={preview}
+      warnings={warnings}
+      run={async (values) => done(await send(values, false))}
+    />
+  )
 }
 
 /** The notice that certificates or pre-shared keys still or again authenticate as these users, if there is one. */

@@ -1,6 +1,5 @@
 import { getBOMEncoding } from '@exodus/bytes/encoding-lite.js'
 import { createRef, type VNode } from 'preact'
-import { useState } from 'preact/hooks'
 import { importPasswordFile, type UserImport } from '../../../api/access-changes.ts'
 import type { UserPage } from '../../../api/access.ts'
 import { api } from '../../../api/index.ts'
@@ -11,6 +10,7 @@ import { Field, Form, type Values } from '../../components/form.tsx'
 import { type Column, PagedTable } from '../../components/table.tsx'
 import { TenantField } from '../../components/tenant-field.tsx'
 import { plural, visible } from '../../format.ts'
+import { useKept } from '../../kept.ts'
 import { linkTo } from '../../router.ts'
 import { untilText } from '../devices.tsx'
 import { ImportCsv } from './csv-button.tsx'
@@ -50,7 +50,7 @@ const columns: Column<User>[] = [
 
 /** @param name is searched at first */
 export function Users({ name }: { name: string | undefined }): VNode {
-  const [search, setSearch] = useState<Values>({ search: name })
+  const [search, setSearch] = useKept<Values>('users', { search: name })
   const actions = (
     <div class="buttons-of-entry">
       <ImportCsv />
@@ -104,8 +104,7 @@ function UserActions({ user }: { user: User }): VNode {
       generatePassword: generate !== undefined,
       keepOld,
       endOld: endOld === undefined ? undefined : true,
-      tenant: tenant ?? null,
-      groups: namesOf(groups, user.groups),
+      ...changedAffiliation(user, tenant ?? null, namesOf(groups, user.groups)),
     })
   return (
     <div class="buttons-of-entry">
@@ -144,6 +143,13 @@ function UserActions({ user }: { user: User }): VNode {
       />
     </div>
   )
+}
+
+/** Only the differences, so that the form does not undo what somebody else has changed since it was opened. */
+function changedAffiliation(before: User, tenant: string | null, groups: readonly string[]) {
+  const addGroups = groups.filter((group) => !before.groups.includes(group))
+  const removeGroups = before.groups.filter((group) => !groups.includes(group))
+  return { ...(tenant !== before.tenant && { tenant }), addGroups, removeGroups }
 }
 
 function Password({ hint }: { hint: string }): VNode {
