@@ -29,7 +29,7 @@ const modulesOf = {
   admin: [['admin', 'admin/web'], ['admin/api']],
   outputs: [['outputs/bridges'], ['outputs']],
   protocols: [['protocols/stomp'], ['protocols/kafka', 'protocols/amqp']],
-  broker: [['broker'], ['broker/publish']],
+  broker: [['broker'], ['broker/publish'], ['broker/rewrite']],
   fleet: [['fleet'], ['fleet/commands'], ['fleet/sparkplug', 'fleet/devices']],
   clients: [
     ['clients/statistics'],

@@ -44,6 +44,7 @@ import { type Tenants, noTenants } from '../clients/limits/tenants.ts'
 import { TrafficRates } from '../clients/statistics/traffic-rates.ts'
 import { Wills } from './connect/wills.ts'
 import { ConnectedClients } from './connect/connected-clients.ts'
+import { TopicRewriting } from './rewrite/topic-rewriting.ts'
 import { MqttHandler } from './mqtt-handler.ts'
 import { remedies } from '../base/message/remedies.ts'
 import { finish, type Steps } from '../base/util/steps.ts'
@@ -88,6 +89,7 @@ export class Broker implements BrokerSide {
   readonly clients: ConnectedClients
   readonly bans: ClientBans
   readonly revocation: Revocation
+  readonly rewriting: TopicRewriting
   /** Messages of other nodes by node; undefined while they are not counted. */
   forwardedFrom: Map<string, number> | undefined = undefined
   /** The server of each protocol that has a listener, by its name in the table of protocols. MQTT always has one. */
@@ -133,7 +135,9 @@ export class Broker implements BrokerSide {
     presence.configure(options)
     const revocation = (this.revocation = new Revocation(parts, { publishing, bans, wills }))
     const clients = (this.clients = new ConnectedClients(parts, bans, revocation, consuming.port))
-    const mqttParts = { ...parts, clients, wills, presence, consuming, publishing }
+    const rewriting = (this.rewriting = new TopicRewriting(parts, consuming))
+    rewriting.configure(options)
+    const mqttParts = { ...parts, rewriting, clients, wills, presence, consuming, publishing }
     this.mqtt = options.createMqttHandler?.(mqttParts) ?? new MqttHandler(mqttParts)
     this.mqtt.context.temporaryRefusals = options.temporaryRefusals ?? defaultTemporaryRefusals
     this.#features = this.#listFeatures()
@@ -165,6 +169,7 @@ export class Broker implements BrokerSide {
       this.consuming,
       this.bans,
       this.#presence,
+      this.rewriting,
       parts.clientObserver ?? {},
     ]
   }

@@ -34,7 +34,7 @@ import type { Broker } from './broker.ts'
 /** A few such messages, each with its copy in the store, fill a small memory limit before it is measured again. */
 const hugeMessageBytes = 2 * 2 ** 20
 
-export interface MqttParts extends BrokerParts, Pick<Broker, 'clients' | 'publishing' | 'consuming'> {
+export interface MqttParts extends BrokerParts, Pick<Broker, 'clients' | 'publishing' | 'consuming' | 'rewriting'> {
   readonly wills: Wills
   readonly presence: Presence
 }
@@ -64,8 +64,8 @@ export class MqttHandler implements ConnectionEvents<Session> {
 
   constructor(parts: MqttParts, createSender?: ConnectionContext<Session>['createSender']) {
     const { limits, topics, turn, pace, clock } = (this.parts = parts)
-    this.#handshake = new ConnectHandshake(parts)
-    this.#subscribing = new SubscribeHandler(parts, parts.consuming)
+    this.#subscribing = new SubscribeHandler(parts)
+    this.#handshake = new ConnectHandshake({ ...parts, subscribing: this.#subscribing })
     this.#strictSubscribers = new StrictSubscribers(clock, parts.host.log)
     this.#fingerprints = parts.cluster.alone ? new StoredFingerprints(parts.store) : undefined
     this.#publishing = parts.publishing

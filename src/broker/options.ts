@@ -17,11 +17,12 @@ import type { Observer } from '../clients/monitoring/observer.ts'
 import type { Rates } from '../clients/limits/rates/throttle.ts'
 import type { ConfiguredTenants } from '../clients/limits/tenants.ts'
 import type { MqttHandler, MqttParts } from './mqtt-handler.ts'
+import type { RewriteSettings } from './rewrite/topic-rewriting.ts'
 import type { FormatRule } from '../payloads/formats/formats.ts'
 import type { SharedSettings } from '../routing/shared-strategy.ts'
 import type { JobWorker } from '../base/util/steps.ts'
 
-export interface BrokerCoreOptions {
+export interface BrokerCoreOptions extends RewriteSettings {
   readonly host: Host
   readonly limits: Limits
   /** The window of a fast client may grow beyond `limits.inflightMessages`. Default: false. */
@@ -85,6 +86,8 @@ export interface BrokerSettings extends Pick<
   | 'temporaryRefusals'
   | 'reconnectLoops'
   | 'sharedSubscriptions'
+  | 'rewrite'
+  | 'autoSubscribe'
   | 'destinations'
   | 'formats'
 > {

@@ -2,14 +2,14 @@ import type { SubscribeEntry, SubscribePacket, UnsubscribePacket, ProtocolVersio
 import { Message } from '../base/message/message.ts'
 import { maxRetainedEndBytes, retainedEndProperty, retainedEndTopic } from '../base/message/retained-end.ts'
 import { MqttError, Reason, allowedReason, subscribeReasons, errorOf } from '../base/message/reason.ts'
-import { maxTopicBytes, parseFilter } from '../base/message/topic.ts'
+import { maxTopicBytes, parseFilter, type QoS, type TopicFilter } from '../base/message/topic.ts'
 import { clientFilter } from '../mqtt/tenant-topic-prefix.ts'
 import { hasInvalidName, invalidNameText, parseDestinationFilter, shownAddress } from '../destinations/address.ts'
 import { substituteTopic } from '../destinations/consumers/consumer-filters.ts'
 import type { StreamStart } from '../destinations/consumer.ts'
 import { maxPartitions } from '../destinations/definition.ts'
 import { hideOwnRetainedFilter } from '../routing/bridge-id.ts'
-import { type Grant, packGrant } from '../routing/delivery.ts'
+import { type Grant, packGrant, unpackGrant } from '../routing/delivery.ts'
 import { clientIdOf } from '../sessions/client-key.ts'
 import { fitsInHandover } from '../sessions/property-entries.ts'
 import { type Conditions, conditionsOf } from '../sessions/property-filters.ts'
@@ -26,6 +26,12 @@ import {
 import { RemoteAckCounter } from '../coordination/port/cluster-port.ts'
 import { type ConsumerRegistry, grantedQos } from '../destinations/consumers/consumer-registry.ts'
 import type { BrokerServices } from '../clients/broker-services.ts'
+import { isDefinite } from '../clients/connections/hook-results.ts'
+import { holdWhileConnected } from '../clients/connections/client.ts'
+import type { SentFilter } from '../base/message/topic-mapping.ts'
+import { emqxFilterRefusal, queueCreationRefusal } from './rewrite/emqx-filters.ts'
+import { otherSources, removeSource, sourceOf, subscriptionsFor, withSources } from './rewrite/sources.ts'
+import type { TopicRewriting } from './rewrite/topic-rewriting.ts'
 import { remedies, raiseLimit } from '../base/message/remedies.ts'
 
 type SubscribeParts = Pick<
@@ -47,11 +53,14 @@ type SubscribeParts = Pick<
   | 'memory'
   | 'warnings'
   | 'commandOrdering'
->
+> & { readonly consuming: ConsumerRegistry; readonly rewriting: TopicRewriting }
 
 /** One filter of a SUBSCRIBE, until its reason code is known. */
 interface RequestedFilter extends FilterToCheck {
+  /** With the filter after rewriting. */
   readonly entry: SubscribeEntry
+  /** Only for one of the subscriptions that replace the filter `sent`. */
+  readonly rewritten?: { readonly sent: string; readonly source: SentFilter; readonly isRest: boolean }
   /** With the topic prefix of the client's tenant. */
   readonly filter: string
   readonly conditions?: Conditions | undefined
@@ -60,6 +69,12 @@ interface RequestedFilter extends FilterToCheck {
   readonly fixedPrefetch?: number | undefined
   readonly closesOnDelete?: boolean
 }
+
+/** The subscriptions for one entry of a SUBSCRIBE: one, unless the entry is wider than a `rewrite` rule. */
+type EntryRequests = readonly RequestedFilter[]
+
+/** The fields of a SUBSCRIBE that say what is asked for. */
+type Requested = Pick<SubscribePacket, 'entries'> & Partial<Pick<SubscribePacket, 'userProperties'>>
 
 /** A SUBACK while it is put together. */
 interface SubscribeAnswer {
@@ -80,16 +95,26 @@ export class SubscribeHandler {
   /** The last record of a session's subscriptions, until a SUBACK has confirmed it. */
   readonly #unconfirmed = new WeakMap<Session, Lsn>()
 
-  constructor(parts: SubscribeParts, consuming: ConsumerRegistry) {
-    this.#consuming = consuming
+  constructor(parts: SubscribeParts) {
+    this.#consuming = parts.consuming
     this.#parts = parts
   }
 
   subscribe(from: MqttClient, packet: SubscribePacket): void {
     from.allowance?.charge(packet.entries.map(({ filter }) => filter))
-    const conditions = conditionsOf(packet.userProperties ?? [])
-    const requests = packet.entries.map((entry) => withOptions(requestOf(entry, from), packet, conditions))
-    authorizeFilters(this.#parts, from, requests, () => this.#grant(from, packet, requests))
+    const byEntry = requestsOf(packet, from)
+    authorizeFilters(this.#parts, from, byEntry.flat(), () => this.#grant(from, packet, byEntry))
+  }
+
+  /** As a SUBSCRIBE without SUBACK. The retained messages follow CONNACK. @param entries none is for a queue or stream */
+  subscribeBeforeConnack(from: MqttClient, entries: readonly SubscribeEntry[], then: () => void): void {
+    const { gate, cluster } = this.#parts
+    const byEntry = requestsOf({ entries }, from).map((requests) => requests.map((one) => keepingQos(one, from)))
+    authorizeFilters(this.#parts, from, byEntry.flat(), () => {
+      const { lsn } = this.#grantAll(from, byEntry, 0)
+      const barrier = cluster.subscribeBarrier(lsn > 0)
+      holdWhileConnected<void>(from, (answer) => gate.sendWhenConfirmed(from, lsn, barrier, () => answer()), then)
+    })
   }
 
   unsubscribe(from: MqttClient, packet: UnsubscribePacket): void {
@@ -100,14 +125,19 @@ export class SubscribeHandler {
     if (isBridge && packet.filters.includes(hideOwnRetainedFilter)) from.getsOwnRetained = true
     let lsn: Lsn = 0
     const filters = packet.filters.map((filter) => prefixedFilter(filter, from))
-    const valid = filters.filter((filter) => filter !== undefined)
+    const valid = filters.flatMap((filter, at) =>
+      filter === undefined ? [] : [filter, ...subscriptionsFor(session, packet.filters[at]!, filter)],
+    )
     // Property conditions end with their subscription, so its retained messages could no longer be selected.
-    session.cancelRetained(new Set(valid.filter((filter) => session.propertyFilters?.conditions.has(filter))))
-    const codes = filters.map((filter) => {
+    session.cancelRetained(
+      new Set(valid.filter((filter) => session.propertyFilters?.conditions.get(filter)?.properties.length)),
+    )
+    const codes = filters.map((filter, at) => {
       if (filter === undefined) return Reason.topicFilterInvalid
-      if (!session.subscriptions.has(filter)) return Reason.noSubscriptionExisted
-      lsn = this.#consuming.unsubscribe(from, filter)
-      return Reason.success
+      const sent = packet.filters[at]!
+      const subscriptions = subscriptionsFor(session, sent, filter)
+      for (const subscription of subscriptions) lsn = removeSource(this.#parts, from, subscription, sent)
+      return subscriptions.length === 0 ? Reason.noSubscriptionExisted : Reason.success
     })
     const { packetId } = packet
     // It enters the gate only in its turn: a PUBREL behind it would never let QoS 2 retained messages complete.
@@ -116,16 +146,47 @@ export class SubscribeHandler {
     )
   }
 
-  #grant(from: MqttClient, packet: SubscribePacket, requests: readonly RequestedFilter[]): void {
-    const { gate, cluster } = this.#parts
+  /** The retained messages wait for `releaseRetained`, or for the start of the connection. */
+  #grantAll(from: MqttClient, byEntry: readonly EntryRequests[], subscriptionId: number): SubscribeAnswer {
     const session = from.session!
     const answer: SubscribeAnswer = { codes: [], why: undefined, lsn: 0, wait: undefined, starts: [] }
     // Replaces what earlier subscriptions to these filters have not sent yet.
     if (session.hasRetainedFeeds)
-      session.cancelRetained(new Set(requests.flatMap(({ filter, denied }) => (denied ? [] : [filter]))))
+      session.cancelRetained(new Set(byEntry.flat().flatMap(({ filter, denied }) => (denied ? [] : [filter]))))
     // Retained messages are sent after SUBACK.
     session.holdRetained()
-    for (const request of requests) this.#grantOne(from, request, packet.subscriptionId, answer)
+    for (const requests of byEntry)
+      if (requests[0]!.rewritten) this.#grantRewritten(from, requests, subscriptionId, answer)
+      else this.#grantOne(from, requests[0]!, subscriptionId, answer)
+    return answer
+  }
+
+  /** A filter that is wider than a rule gets the parts that its client may read, but never only the rest that no rule rewrites. */
+  #grantRewritten(from: MqttClient, requests: EntryRequests, subscriptionId: number, answer: SubscribeAnswer): void {
+    const session = from.session!
+    const first = requests[0]!
+    const { sent } = first.rewritten!
+    if (this.#parts.rewriting.waitsForUpgrade(session))
+      return this.#grantOne(from, { ...first, denied: olderNodes }, subscriptionId, answer)
+    // A hook that fails has not said that the client may do without this part.
+    const failed = requests.find(({ denied, rewritten }) => denied && !rewritten!.isRest && !isDefinite(denied))
+    const allowed = requests.filter(({ denied }) => !denied)
+    if (failed || allowed.every(({ rewritten }) => rewritten!.isRest))
+      return this.#grantOne(from, failed ?? first, subscriptionId, answer)
+    const added = allowed.filter(({ filter }) => !session.subscriptions.has(filter)).map(({ filter }) => filter)
+    const at = answer.codes.length
+    for (const request of allowed) this.#grantOne(from, request, subscriptionId, answer)
+    const code = Math.max(...answer.codes.splice(at))
+    answer.codes.push(code)
+    if (code < 0x80) return
+    session.cancelRetained(new Set(added))
+    for (const filter of added) if (session.subscriptions.has(filter)) removeSource(this.#parts, from, filter, sent)
+  }
+
+  #grant(from: MqttClient, packet: SubscribePacket, byEntry: readonly EntryRequests[]): void {
+    const { gate, cluster } = this.#parts
+    const session = from.session!
+    const answer = this.#grantAll(from, byEntry, packet.subscriptionId)
     if (answer.lsn > 0) this.#unconfirmed.set(session, answer.lsn)
     const confirmation = this.#sendEndMarker(from, packet)
     if (confirmation) answer.userProperties = { ...answer.userProperties, ...confirmation }
@@ -156,8 +217,9 @@ export class SubscribeHandler {
     return isMarked ? { [retainedEndProperty]: token } : undefined
   }
 
-  #grantOne(from: MqttClient, request: RequestedFilter, subscriptionId: number, answer: SubscribeAnswer): void {
+  #grantOne(from: MqttClient, asked: RequestedFilter, subscriptionId: number, answer: SubscribeAnswer): void {
     const session = from.session!
+    const request = (asked.rewritten ?? session.propertyFilters?.sentFilters) ? besideOtherSources(asked, from) : asked
     const { entry, filter, parsed, destination } = request
     const { tree, sessions, observer, store, retained, cluster } = this.#parts
     const grant = grantOf(entry, subscriptionId)
@@ -190,7 +252,7 @@ export class SubscribeHandler {
     } else answer.lsn = store.atomically(() => Math.max(sessions.recordSubscription(session, filter), sendRetained()))
     if (!from.listener.isProgram) observer.subscribed?.(clientIdOf(session.clientId), filter, entry.qos)
     if (destination) return this.#consume(from, request, existed, answer)
-    answer.codes.push(entry.qos)
+    answer.codes.push(asked.entry.qos)
   }
 
   /** SUBACK waits for the node that has the queue or stream, which may refuse. */
@@ -202,7 +264,10 @@ export class SubscribeHandler {
   ): void {
     const at = answer.codes.push(grantedQos(from.session!, filter, entry.qos)) - 1
     const wait = (answer.wait ??= new RemoteAckCounter())
-    const { address, filter: named, routesByFilter } = destination!
+    const { kind, name, address, filter: named, routesByFilter } = destination!
+    // godwit's own client library asks to be disconnected when its queue is deleted, and needs no protection from EMQX's syntax.
+    const mayBeEmqx = kind === 'queue' && !routesByFilter && !closesOnDelete && !from.listener.isProgram
+    const notCreated = mayBeEmqx && named ? queueCreationRefusal(name, clientFilter(named as TopicFilter)) : undefined
     const options = {
       start,
       starts,
@@ -210,7 +275,7 @@ export class SubscribeHandler {
       closesOnDelete,
       // The stored offset may be that of the client's other session.
       resets: start !== undefined || !(existed || this.#parts.cluster.handover.awaitsMerge(from.session!)),
-      create: mayCreate ? named : undefined,
+      create: mayCreate && !notCreated ? named : undefined,
       expects: named === undefined ? undefined : { filter: named, mustCover: routesByFilter },
     }
     const opened = (refusal: MqttError | undefined, offset?: number, warning?: string, offsets?: number[]): void => {
@@ -221,6 +286,7 @@ export class SubscribeHandler {
       if (start === 'latest' && offsets !== undefined && answer.codes.length === 1)
         answer.userProperties = { ...answer.userProperties, 'stream-offsets': offsets.join() }
       if (refusal) {
+        if (notCreated && refusal.reason === Reason.topicFilterInvalid) refusal = notCreated
         answer.why ??= refusal.message.replaceAll(address, () => shownAddress(address))
         answer.codes[at] = this.#refuse(from, entry.filter, refusal)
         this.#consuming.unsubscribe(from, filter)
@@ -267,6 +333,13 @@ const groupTooLong = new MqttError(
   `the group name is longer than ${maxGroupChars} characters`,
 )
 
+const olderNodes = new MqttError(
+  Reason.implementationError,
+  'godwit',
+  'the subscriptions of a persistent session cannot be rewritten while a node runs 0.9.0',
+  { remedy: 'upgrade all nodes; godwit cluster status lists their versions' },
+)
+
 function grantOf({ qos, noLocal, retainAsPublished }: SubscribeEntry, subscriptionId: number): Grant {
   return { qos, noLocal, retainAsPublished, subscriptionId }
 }
@@ -274,30 +347,64 @@ function grantOf({ qos, noLocal, retainAsPublished }: SubscribeEntry, subscripti
 /** Whether the session has this subscription already, and nothing of it must be stored. Retained messages with QoS 2 would be. */
 function isRepetition(session: Session, { filter, destination, conditions }: RequestedFilter, grant: Grant): boolean {
   if (grant.qos === 2 || destination !== undefined) return false
-  const hasConditions = (conditions ?? session.propertyFilters?.conditions.get(filter)) !== undefined
-  return !hasConditions && session.subscriptions.get(filter) === packGrant(grant)
+  const isSame = JSON.stringify(conditions) === JSON.stringify(session.propertyFilters?.conditions.get(filter))
+  return isSame && !conditions?.properties.length && session.subscriptions.get(filter) === packGrant(grant)
 }
 
 function tooMany(why: string, remedy?: string): MqttError {
   return new MqttError(Reason.quotaExceeded, 'MQTT-3.9.3', why, { remedy })
 }
 
-function requestOf(entry: SubscribeEntry, { topicPrefix, version }: MqttClient): RequestedFilter {
+function requestsOf(packet: Requested, from: MqttClient): EntryRequests[] {
+  const conditions = conditionsOf(packet.userProperties ?? [])
+  return packet.entries.map((entry): EntryRequests => {
+    const sent = entry.filter
+    try {
+      const parts = from.rewriter?.filters(sent)
+      if (parts === undefined) return [withOptions(requestOf(entry, from), packet, conditions)]
+      return parts.map((part) => ({
+        ...withOptions(requestOf({ ...entry, filter: part.filter }, from), packet, conditions),
+        rewritten: { sent, source: sourceOf(sent, part), isRest: part.isRest },
+      }))
+    } catch (error) {
+      return [{ entry, filter: sent, parsed: undefined, denied: refusalOf(error, from.version) }]
+    }
+  })
+}
+
+/** @throws MqttError for an invalid filter */
+function requestOf(entry: SubscribeEntry, { topicPrefix, listener }: MqttClient): RequestedFilter {
   const { filter } = entry
-  try {
-    const asSent = parseFilter(filter)
-    if (!topicPrefix) return { entry, filter, parsed: asSent, denied: undefined }
-    const within = topicPrefix.filter(filter)
-    return { entry, filter: within, parsed: parseFilter(within), denied: undefined }
-  } catch (error) {
-    return { entry, filter, parsed: undefined, denied: refusalOf(error, version) }
-  }
+  const asSent = parseFilter(filter)
+  const denied = listener.isProgram ? undefined : emqxFilterRefusal(asSent.filter)
+  if (!topicPrefix) return { entry, filter, parsed: asSent, denied }
+  const within = topicPrefix.filter(filter)
+  return { entry, filter: within, parsed: parseFilter(within), denied }
+}
+
+/** Does not lower the QoS that the subscription has already. */
+function keepingQos(request: RequestedFilter, { session, listener }: MqttClient): RequestedFilter {
+  const existing = unpackGrant(session!.subscriptions.get(request.filter) ?? 0).qos
+  const qos = Math.min(Math.max(request.entry.qos, existing), listener.maxQos) as QoS
+  return { ...request, entry: { ...request.entry, qos } }
+}
+
+/** Other filters of the client may have been rewritten to the same subscription, and must keep what they have asked for. */
+function besideOtherSources(request: RequestedFilter, from: MqttClient): RequestedFilter {
+  if (request.denied) return request
+  const { filter, rewritten } = request
+  const source = rewritten?.source ?? { mappings: [] }
+  const others = otherSources(from.session!, filter, source)
+  const conditions = withSources(request.conditions, [...others, source])
+  if (conditions !== undefined && !fitsInHandover(filter, conditions))
+    return { ...request, denied: tooMany('the filters that are rewritten to this subscription are too long') }
+  return { ...(others.length === 0 ? request : keepingQos(request, from)), conditions }
 }
 
 /** Adds what the user properties of SUBSCRIBE and the address of a queue or stream ask for. */
 function withOptions(
   request: RequestedFilter,
-  { entries, userProperties = [] }: SubscribePacket,
+  { entries, userProperties = [] }: Requested,
   conditions: Conditions | undefined,
 ): RequestedFilter {
   const { filter, parsed } = request

@@ -353,7 +353,10 @@ export class Destinations {
   #check(request: AttachRequest): string | undefined {
     const definition = this.hosted.get(request.address)?.state.definition ?? this.configured.get(request.address)
     if (request.competesWithQos0 && !allowsQos0(definition)) throw qos0NotAllowed
-    if (!definition && request.create !== undefined) checkTenantLimit(this.#parts, this.hosted, request)
+    if (!definition && request.create !== undefined) {
+      checkTenantLimit(this.#parts, this.hosted, request)
+      this.consumerFilters.creates(request)
+    }
     return definition && this.consumerFilters.check(request, definition)?.slice(0, maxWarningChars)
   }
 

@@ -23,6 +23,7 @@ import {
   type Refusal,
 } from '../base/message/reason.ts'
 import { maxUncountedTopicBytes, TopicAliases } from './topic-aliases.ts'
+import type { Rewriter } from './rewriting.ts'
 import { PacketSender } from './sender.ts'
 import { unsupportedBy } from './listener-rules.ts'
 import { isTls, wrongProtocol } from './wrong-protocol.ts'
@@ -81,6 +82,8 @@ export class Connection<S> extends ConnectionBase<S> implements StreamEvents {
   getsOwnRetained = false
   /** Undefined: the client does not number its messages. */
   producer: ProducerState | undefined = undefined
+  /** Undefined: no `rewrite` rule applies to the client. */
+  rewriter: Rewriter | undefined = undefined
   keepAliveSeconds = 0
   /** The client has asked for a new session. */
   cleanStart = false
@@ -365,6 +368,11 @@ export class Connection<S> extends ConnectionBase<S> implements StreamEvents {
         if (block.payloadIsText) checkPayloadFormat(chunk.subarray(at, end))
         whole &&= block.forwardWhole
       }
+    }
+    if (this.rewriter !== undefined) {
+      const sent = topic!
+      topic = this.rewriter.topic(sent)
+      whole &&= topic === sent
     }
     const message = new Message(
       topic!,

@@ -1,7 +1,8 @@
 import mqttPacket, { type ISubackPacket, type Packet } from 'mqtt-packet'
 import type { Clock, ByteStream } from '../base/host.ts'
 import { varintLength, writeVarint } from '../base/message/bytes.ts'
-import type { Message } from '../base/message/message.ts'
+import { Message } from '../base/message/message.ts'
+import type { ExpectedTopics } from './rewriting.ts'
 import { SendBuffer } from './send-buffer.ts'
 import type { SendTurn } from './send-turn.ts'
 import type { ConnectPacket, ProtocolVersion } from './packets.ts'
@@ -29,6 +30,8 @@ export interface TextGuard {
  */
 export class PacketSender extends SendBuffer {
   textGuard: TextGuard | undefined = undefined
+  /** Undefined: none of the client's subscriptions was rewritten. */
+  expectedTopics: ExpectedTopics | undefined = undefined
   readonly #clock: Clock
   #version: ProtocolVersion = 4
   #sendsReasonStrings = true
@@ -73,6 +76,7 @@ export class PacketSender extends SendBuffer {
     packetId: number,
     subscriptionIds: readonly number[] | undefined,
   ): boolean {
+    if (this.expectedTopics !== undefined) message = this.#asExpected(message, retain, subscriptionIds)
     if (message.properties !== undefined || message.topic.hasDisallowedText)
       message = this.#guarded(message, dup, packetId)
     const v5 = this.#version === 5
@@ -91,6 +95,17 @@ export class PacketSender extends SendBuffer {
       return true
     }
     return this.#encode(message, 0x30 | (dup ? 8 : 0) | (qos << 1) | (retain ? 1 : 0), packetId, subscriptionIds)
+  }
+
+  /**
+   * A client can expect one message under several topics, but it has only one packet id. The further copies are sent first, with
+   * QoS 0, so that the acknowledgement confirms them too, and a redelivery repeats them.
+   */
+  #asExpected(message: Message, retain: boolean, subscriptionIds: readonly number[] | undefined): Message {
+    const topics = this.expectedTopics!.of(message.topic)
+    for (let at = 1; at < topics.length; at++)
+      this.#encode(this.#guarded(under(topics[at]!, message), false, 0), retain ? 0x31 : 0x30, 0, subscriptionIds)
+    return under(topics[0]!, message)
   }
 
   #guarded(message: Message, dup: boolean, packetId: number): Message {
@@ -133,7 +148,8 @@ export class PacketSender extends SendBuffer {
   fits(message: Message, qos: QoS, subscriptionIds: readonly number[] | undefined): boolean {
     let properties = (message.expiresAtMs === Infinity ? 0 : 5) + (message.properties?.length ?? 0)
     for (const id of subscriptionIds ?? []) properties += 1 + varintLength(id)
-    const content = 2 + message.topic.wire.length + (qos > 0 ? 2 : 0) + message.payloadLength
+    const topic = this.expectedTopics?.of(message.topic)[0] ?? message.topic
+    const content = 2 + topic.wire.length + (qos > 0 ? 2 : 0) + message.payloadLength
     return this.#packetBytes(content, properties) <= this.#maximumPacketBytes
   }
 
@@ -212,6 +228,12 @@ export class PacketSender extends SendBuffer {
     this.frame(frame)
     return true
   }
+}
+
+function under(topic: Topic, message: Message): Message {
+  if (topic === message.topic) return message
+  const { qos, retain, source, payloadStart, payloadEnd, properties, expiresAtMs } = message
+  return new Message(topic, qos, retain, source, payloadStart, payloadEnd, properties, expiresAtMs)
 }
 
 /** A SUBACK without properties. Most devices get one in each connection, and mqtt-packet would create several buffers for it. */

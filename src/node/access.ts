@@ -249,7 +249,7 @@ function recentBytesOf({ memory }: Config): number {
 
 /** @param policies the compiled rules of the configuration */
 export function accessInUse(
-  { auth, listenerAuth, permissions, tenants, presence, formats, file }: Config,
+  { auth, listenerAuth, permissions, tenants, presence, formats, rewrite, file }: Config,
   policies: readonly Policy[],
   stored: StoredAccess,
 ): AccessInUse {
@@ -270,6 +270,7 @@ export function accessInUse(
     stored,
     tenants,
     reservations: reservationsOf({ presence, formats }),
+    rewrite,
   }
 }
 

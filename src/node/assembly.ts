@@ -409,6 +409,8 @@ function reloadableOf(config: Config) {
     temporaryRefusals: config.temporaryRefusals,
     reconnectLoops,
     sharedSubscriptions: config.sharedSubscriptions,
+    rewrite: config.rewrite,
+    autoSubscribe: config.autoSubscribe,
     destinations,
     formats: config.formats,
   }

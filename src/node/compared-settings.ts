@@ -57,6 +57,8 @@ export function* comparedSettings(config: Config, hooks: Hooks): Steps<ComparedS
       ['limits.queueMessages', other, limits.queueMessages],
       ['limits.queueBytes', other, limits.queueBytes],
       ...sharedRows(config),
+      ['rewrite', other, config.rewrite?.length ? config.rewrite : undefined],
+      ['autoSubscribe', other, setOf(config.autoSubscribe ?? [])],
     ],
     listeners: listenerRows(listeners),
     formats: [['formats', other, formatsOf(config)]],

@@ -1,16 +1,32 @@
+import type { SentFilter } from '../base/message/topic-mapping.ts'
 import type { Codec } from '../store/tables/table.ts'
 import type { Conditions, PropertyConditions } from './property-filters.ts'
 
 // The encodings of `Conditions`. Stored data needs these forms; in memory, conditions have typed fields.
 //
-//   in a row        pairs of name and value as JSON. The partition is a pair with a name that no client can send
+//   in a row        pairs of name and value as JSON. The partition and the sources are pairs with names that no client can send
 //   in format 4     one more subscription: `$match/` and [filter, pairs] as JSON in base64url
 
 const partitionName = '\0partition'
+const sourcesName = '\0sources'
 const prefix = '$match/'
 const maxEntryLength = 16_384
 
-function toPairs({ properties, partition }: Conditions): PropertyConditions {
+/** Moves the sources into the properties, for an encoding that has no field for them. */
+export function withSourcesAsPair({ sources, ...rest }: Conditions): Conditions {
+  return sources ? { ...rest, properties: [...rest.properties, [sourcesName, JSON.stringify(sources)]] } : rest
+}
+
+/** The inverse of `withSourcesAsPair`. */
+export function withSourcesAsField(conditions: Conditions): Conditions {
+  const pair = conditions.properties.find(([name]) => name === sourcesName)
+  if (pair === undefined) return conditions
+  const properties = conditions.properties.filter((other) => other !== pair)
+  return { ...conditions, properties, sources: JSON.parse(pair[1]) as SentFilter[] }
+}
+
+function toPairs(conditions: Conditions): PropertyConditions {
+  const { properties, partition } = withSourcesAsPair(conditions)
   return partition === undefined ? properties : [...properties, [partitionName, String(partition)]]
 }
 
@@ -22,7 +38,7 @@ function fromPairs(pairs: PropertyConditions): Conditions {
 
 export const conditionsCodec: Codec<Conditions> = {
   write: (writer, conditions) => writer.text(JSON.stringify(toPairs(conditions))),
-  read: (reader) => fromPairs(JSON.parse(reader.text()) as PropertyConditions),
+  read: (reader) => withSourcesAsField(fromPairs(JSON.parse(reader.text()) as PropertyConditions)),
 }
 
 /** Clients cannot subscribe to such a filter, because a start would take it for the conditions of another one. */

@@ -290,6 +290,7 @@ export abstract class SessionDelivery extends SessionRights implements LocalSubs
   /** Continues the session on a connection: unacknowledged messages are sent again, then queued ones. */
   attach(connection: Connection<Session>, receiveMaximum: number): void {
     this.connection = connection
+    connection.sender.expectedTopics = this.propertyFilters?.sentFilters
     this.#receiveMaximum = receiveMaximum
     this.#window = Math.min(receiveMaximum, this.context.limits.inflightMessages)
     // A client with a receive maximum has chosen its window.

@@ -33,9 +33,10 @@ export function matrixSize(filterBytes: number): number {
 
 export function conditionsSize(conditions: Conditions | undefined): number {
   if (conditions === undefined) return 0
-  const { properties, partition } = conditions
+  const { properties, partition, sources } = conditions
   const names = new Set(properties.map(([name]) => name))
-  const fixedBytes = 450 * names.size + (partition === undefined ? 0 : 750)
+  const sourcesBytes = sources === undefined ? 0 : 400 * sources.length + 2 * JSON.stringify(sources).length
+  const fixedBytes = 450 * names.size + (partition === undefined ? 0 : 750) + sourcesBytes
   return properties.reduce((sum, [name, value]) => sum + 250 + 4 * Buffer.byteLength(name + value), fixedBytes)
 }
 

@@ -97,6 +97,8 @@ export class Session extends SessionDelivery implements Timed, SessionState {
     this.resetDeliveryRights()
     if (conditions !== undefined) this.propertyFilters ??= new PropertyFilters(this.#subscriptions.keys())
     this.propertyFilters?.set(filter, conditions)
+    if (conditions?.sources && this.connection)
+      this.connection.sender.expectedTopics = this.propertyFilters!.sentFilters
     this.#subscriptions.set(filter, grant)
     this.context.changed(this)
   }

@@ -23,7 +23,7 @@ async function logIn(claims: object = {}) {
   return { username: 'thing', password: Buffer.from(await token({ exp: nowSeconds() + 3600, ...claims })) }
 }
 
-test.for(['#', '$share/g/#', '$queue/q/#', '$stream/s/#'])('%s delivers no denied message', async (filter) => {
+test.for(['#', '$share/g/#', '$share/$queue:q/#', '$stream/s/#'])('%s delivers no denied message', async (filter) => {
   const broker = await start()
   const [lamp, other] = [await join(broker, 'lamp', 5, await logIn({ acl })), await join(broker, 'o', 5, await logIn())]
   expect(await lamp.subscribe(filter, 1)).toBe(1)

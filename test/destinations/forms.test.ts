@@ -125,7 +125,7 @@ test.each([
   ['$queue/größe', 0x8f],
   ['$share/g/$stream/a:b/x/#', 0x8f],
   ['$queue/jobs@north', 0x8f],
-  ['$queue/#', 1],
+  ['$queue/+', 1],
   ['$stream/+/x', 1],
   ['$queues/a:b', 1],
 ])('a subscription to %s gets the code %i', (filter, code) => {
@@ -139,7 +139,7 @@ test.each([
   [queue, false],
 ])('a message for %s is refused although a client watches all such topics: %s', (name, isRefused) => {
   const server = DestinationBroker.queue()
-  for (const filter of ['$queue/#', '$stream/#']) server.consumer(filter, { filter })
+  for (const filter of ['$queue/+', '$stream/#']) server.consumer(filter, { filter })
   const { admission, parts } = server.broker
   const refusal = admission.missingDestination({ kind: 'plain', topic: parts.topics.named(name) })
   expect(refusal?.reason).toBe(isRefused ? 0x90 : undefined)

@@ -28,7 +28,7 @@ function send(cluster: DestinationCluster, node: string, username: string, topic
 }
 
 test.each([
-  [`${queue}/#`, queue, queue],
+  [`${queue}/t/#`, queue, queue],
   ['$share/$queue:q/#', queue, 'q'],
   [`${stream}/#`, stream, stream],
   [`$share/g/${stream}/#`, stream, stream],

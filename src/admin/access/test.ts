@@ -32,12 +32,12 @@ export async function testRules(
   node: string,
   { query, call }: { readonly query: Query; readonly call: ApiCall },
 ): Promise<z.input<typeof ruleVerdict>> {
-  const { policies, users, tenants, reservations, methods, hasListenerAuth } = access
+  const { policies, users, tenants, reservations, rewrite, methods, hasListenerAuth } = access
   const { user, action, client, retain, will, groups: added = '' } = query
   if (action === 'sub' && (retain || will)) throw malformed('action: retain and will require pub')
   const known = userIn(access, user)
   const untested = known || user === '' ? [] : externalMethods.filter((method) => methods.includes(method))
-  const question = { ...query, reservations, destinations: services.destinations.configured }
+  const question = { ...query, reservations, rewrite, destinations: services.destinations.configured }
   const address = parseAddress(query.address ?? '')
   if (added === '' && (untested.length > 0 || hasListenerAuth)) {
     const session = await inSlices(sessionOf(services, query), services.clock)
@@ -45,9 +45,10 @@ export async function testRules(
       const own = session.rights as ClientPermissions | undefined
       const rights = address ? own?.at(address) : own
       const clientId = clientIdOf(session.clientId)
-      const answer = parseField('topic', () => answerFor(rights, { ...question, hasTenant: !!session.tenant }))
+      const subject = rights?.basis.subject ?? { user, groups: [], clientId }
+      const answer = parseField('topic', () => answerFor(rights, { ...question, hasTenant: !!session.tenant }, subject))
       return {
-        ...answerRecord(query, rights?.basis.subject ?? { user, groups: [], clientId }, answer),
+        ...answerRecord(query, subject, answer),
         session: clientId,
       }
     }

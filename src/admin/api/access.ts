@@ -201,6 +201,9 @@ export const ruleVerdict = z.object({
   user: z.string(),
   action: z.string(),
   topic: z.string(),
+  rewrittenTo: texts
+    .optional()
+    .describe('What `rewrite` makes of the topic or filter. The ACL rules are applied to these.'),
   clientId: z.string(),
   groups: texts,
   allowed: z.boolean(),

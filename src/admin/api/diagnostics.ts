@@ -84,7 +84,11 @@ export const diagnosticsContract = contractOf(paths.diagnostics, () => ({
     scope: 'read',
     nodes: 'first',
     query: z.object({ from: z.string().describe("The publisher's client ID."), ...possibleMessage }),
-    answer: z.object({ node: z.string(), checks: z.array(check) }),
+    answer: z.object({
+      node: z.string(),
+      checks: z.array(check),
+      rewrittenTo: z.string().optional().describe('What `rewrite` makes of the topic.'),
+    }),
   },
   accounting: {
     summary: "Accounts for each node's messages: delivered, queued, or dropped by reason",

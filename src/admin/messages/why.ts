@@ -36,6 +36,7 @@ import { subscriptionOptions } from '../sessions/sessions.ts'
 import { consumerCheck } from '../destinations/why.ts'
 import { hasOriginal } from '../../base/message/original-topic.ts'
 import { clientOfPublisher } from '../../clients/connections/client.ts'
+import { attempt } from '../../base/util/attempt.ts'
 import { plural } from '../../base/util/quantities.ts'
 
 /** A message that might be published. */
@@ -71,12 +72,22 @@ export function* explainDelivery(
   if (session === undefined) throw missing('session', clientId)
   const publisher =
     possible.from === undefined ? undefined : findSession(broker, possible.from, tenantOf(session.clientId))
-  const sent = messageOf(broker, session, publisher, possible)
+  const topic = publisher
+    ? rewrittenBy(broker, publisher, possible.topic)
+    : possible.from === undefined
+      ? yield* topicMeantBy(broker, session, possible)
+      : possible.topic
+  const sent = messageOf(broker, session, publisher, { ...possible, topic })
   // The client gets a delayed or half message under its final topic.
   const address = broker.admission.address('publish', sent.topic)
   const message = address instanceof MqttError ? sent : addressed(sent, address)
   const matching = yield* matchingSubscriptions(broker, session, message)
-  const checks = [...banned, ...deliveryChecks(broker, session, message, matching, possible.from === clientId)]
+  const rewriting = rewriteChecks(session, message, publisher ? topic : possible.topic, topic, matching)
+  const checks = [
+    ...banned,
+    ...rewriting,
+    ...deliveryChecks(broker, session, message, matching, possible.from === clientId),
+  ]
   return { checks, recent: recentMessages(broker, session, message.topic.shown) }
 }
 
@@ -85,10 +96,56 @@ export function explainPublish(
   broker: Broker,
   tenant: string | undefined,
   possible: PossibleMessage & { from: string },
-) {
+): { checks: Check[]; rewrittenTo?: string } {
   const session = findSession(broker, possible.from, tenant)
   if (session === undefined) throw missing('session', possible.from)
-  return { checks: [...publishChecks(broker, session, messageOf(broker, session, session, possible))] }
+  let topic: string
+  try {
+    topic = broker.rewriting.rewriterOf(session)?.topicName(possible.topic) ?? possible.topic
+  } catch (error) {
+    if (!(error instanceof MqttError)) throw error
+    return { checks: [{ check: 'publish', result: 'no', found: error.message, change: remedies.rewrite }] }
+  }
+  const checks = [...publishChecks(broker, session, messageOf(broker, session, session, { ...possible, topic }))]
+  if (topic === possible.topic) return { checks }
+  const found = `${possible.topic} is rewritten to ${topic}`
+  return { checks: [{ check: 'publish', result: 'note', found }, ...checks], rewrittenTo: topic }
+}
+
+// ── rewriting ────────────────────────────────────────────────────────────────────────────────────────────────────
+
+/** Where the messages of a client on a topic go. */
+function rewrittenBy({ rewriting }: Broker, session: Session, topic: string): string {
+  return attempt(() => rewriting.rewriterOf(session)?.topicName(topic)) ?? topic
+}
+
+/** Without a publisher, the topic is taken as the subscriber would write it, unless its subscriptions match only the topic as it is. */
+function* topicMeantBy(broker: Broker, session: Session, possible: PossibleMessage): Steps<string> {
+  const rewriter = broker.rewriting.rewriterOf(session)
+  if (rewriter === undefined) return possible.topic
+  const { topic } = possible
+  const subscribed = attempt(() => rewriter.filters(topic))?.[0]?.filter
+  const rewritten = subscribed === undefined ? rewrittenBy(broker, session, topic) : parseFilter(subscribed).filter
+  for (const candidate of [rewritten, topic]) {
+    const message = messageOf(broker, session, undefined, { ...possible, topic: candidate })
+    if ((yield* matchingSubscriptions(broker, session, message)).filters.length > 0) return candidate
+  }
+  return rewritten
+}
+
+function rewriteChecks(
+  session: Session,
+  { topic }: Message,
+  given: string,
+  meant: string,
+  { filters }: MatchingSubscriptions,
+): Check[] {
+  const expected = (filters.length === 0 ? undefined : session.propertyFilters?.sentFilters?.of(topic)) ?? [topic]
+  const names = expected.map(({ shown }) => shown).join(' and ')
+  return [
+    ...(given === meant ? [] : [`${given} is rewritten to ${meant}`]),
+    ...(names === topic.shown ? [] : [`it receives ${topic.shown} as ${names}`]),
+  ].map((found) => ({ check: 'subscriptions', result: 'note', found }))
 }
 
 // ── the publisher ────────────────────────────────────────────────────────────────────────────────────────────────

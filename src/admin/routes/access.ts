@@ -9,6 +9,7 @@ import type { ConfiguredTenants } from '../../clients/limits/tenants.ts'
 import { AccessAdmin, type PasswordTools } from '../access/changes.ts'
 import { checkEnrolment, type Enrolment } from '../access/enrolment.ts'
 import { AccessLists } from '../access/lists.ts'
+import type { RewriteRule } from '../../broker/rewrite/rules.ts'
 import { type RuleTestServices, testRules } from '../access/test.ts'
 import { userIn } from '../access/user-in.ts'
 import { affiliationWithin } from '../callers/bounds.ts'
@@ -39,6 +40,7 @@ export interface AccessInUse extends Record<(typeof userSources)[number], Readon
   readonly usersFile?: string | undefined
   readonly tenants: ConfiguredTenants
   readonly reservations?: Reservations
+  readonly rewrite?: readonly RewriteRule[] | undefined
 }
 
 /** Users, groups and permission rules. */

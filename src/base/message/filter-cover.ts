@@ -11,3 +11,21 @@ export function filterCovers(outer: string, inner: string): boolean {
   }
   return wide.length === narrow.length || wide[narrow.length] === '#'
 }
+
+/** The filter for the topics that both filters match. Undefined: there are none. */
+export function filterIntersection(one: string, other: string): string | undefined {
+  if (one.startsWith('$') !== other.startsWith('$')) return undefined
+  // A topic has at least one level.
+  const [left, right] = [one, other].map((filter) => (filter === '#' ? ['+', '#'] : filter.split('/'))) as [
+    string[],
+    string[],
+  ]
+  const common: string[] = []
+  for (let at = 0; at < Math.max(left.length, right.length); at++) {
+    const [a, b] = [left[at], right[at]]
+    if (a === '#' || b === '#') return [...common, ...(a === '#' ? right : left).slice(at)].join('/')
+    if (a === undefined || b === undefined || (a !== b && a !== '+' && b !== '+')) return undefined
+    common.push(a === '+' ? b : a)
+  }
+  return common.join('/')
+}

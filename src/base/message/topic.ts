@@ -30,6 +30,20 @@ export interface TopicAccount {
   copies: number
 }
 
+/** The last results of `rewrite` rules for a topic. A token stands for those to whom a result applies. */
+class CachedRewrites {
+  publisherToken: object | undefined = undefined
+  receiverToken: object | undefined = undefined
+  /** The topics under which the receiver expects a message. */
+  expected: readonly Topic[] = []
+  /** `mapped` is the topic's name by this template of a `TopicMapping`. */
+  template: string | undefined = undefined
+  mapped: Topic | undefined = undefined
+
+  /** @param rewritten where the publisher's messages go */
+  constructor(public rewritten: Topic) {}
+}
+
 /** A checked topic name. `TopicTable` reuses the objects of frequent names, so results can be cached on them. */
 export class Topic {
   route: CachedRoute | undefined = undefined
@@ -45,6 +59,7 @@ export class Topic {
   withoutAttributes: object | undefined = undefined
   /** The entries of `devices.topics`, if none of them matches. */
   withoutDevice: object | undefined = undefined
+  rewrites: CachedRewrites | undefined = undefined
   /** Length of the tenant prefix; 0 when the topic belongs to no tenant. */
   readonly hiddenBytes: number
   /** The name as clients send and receive it, without the tenant prefix. */
@@ -73,6 +88,10 @@ export class Topic {
   /** Takes an equal text that is in memory anyway, so that those who keep `name` keep no second copy. */
   shareName(name: string): void {
     this.#name = name
+  }
+
+  rewriteCache(): CachedRewrites {
+    return (this.rewrites ??= new CachedRewrites(this))
   }
 
   /** The name without the tenant prefix, for rules, hooks and messages. */

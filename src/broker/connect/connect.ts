@@ -13,6 +13,7 @@ import { holdUntilAnswered, holdWhileConnected } from '../../clients/connections
 import type { RemoteAckCounter, SessionDecision } from '../../coordination/port/cluster-port.ts'
 import type { Limits } from '../../clients/limits/limits.ts'
 import type { MqttParts } from '../mqtt-handler.ts'
+import type { SubscribeHandler } from '../subscribe-handler.ts'
 import { noCapacity, remedies } from '../../base/message/remedies.ts'
 
 /**
@@ -22,6 +23,7 @@ import { noCapacity, remedies } from '../../base/message/remedies.ts'
 const steps: readonly Step[] = [
   checkEmptyClientId,
   identify, // can wait for authentication
+  assignRewriteRules,
   authorizeWill, // can wait for a hook
   catchUpWithHolder, // can wait for I/O threads
   admit,
@@ -30,18 +32,20 @@ const steps: readonly Step[] = [
   openSession, // closes the holder
   confirmSession, // can wait for the disk and for other nodes
   reviewSubscriptions, // can wait for a hook
+  subscribeAutomatically, // can wait for a hook, the disk and other nodes
   accept, // sends CONNACK
 ]
 
+type ConnectParts = MqttParts & { readonly subscribing: SubscribeHandler }
 type Step = (request: ConnectRequest, next: Next) => void
 type Next = (request: ConnectRequest) => void
 
 /** One CONNECT and the results of its steps. Its holder is the connection that has the session now, on this node. */
 class ConnectRequest {
-  readonly parts: MqttParts
+  readonly parts: ConnectParts
   readonly takeoverLoops: TakeoverLoops
   readonly client: MqttClient
-  /** `authorizeWill` adds the tenant's prefix to the topic of the will. */
+  /** `authorizeWill` rewrites the topic of the will, and adds the tenant's prefix. */
   packet: ConnectPacket
   /** From `identify`, for CONNACK: the last data of an exchange such as SCRAM. */
   authenticationData: Uint8Array | undefined = undefined
@@ -54,7 +58,7 @@ class ConnectRequest {
   /** From `openSession`. */
   opened: OpenedSession | undefined = undefined
 
-  constructor(parts: MqttParts, takeoverLoops: TakeoverLoops, client: MqttClient, packet: ConnectPacket) {
+  constructor(parts: ConnectParts, takeoverLoops: TakeoverLoops, client: MqttClient, packet: ConnectPacket) {
     this.parts = parts
     this.takeoverLoops = takeoverLoops
     this.client = client
@@ -72,10 +76,10 @@ interface OpenedSession {
 
 /** Runs `steps` for each CONNECT. */
 export class ConnectHandshake {
-  readonly #parts: MqttParts
+  readonly #parts: ConnectParts
   readonly #takeoverLoops: TakeoverLoops
 
-  constructor(parts: MqttParts) {
+  constructor(parts: ConnectParts) {
     this.#parts = parts
     this.#takeoverLoops = new TakeoverLoops(parts.host)
   }
@@ -110,23 +114,29 @@ function identify(request: ConnectRequest, next: Next): void {
   })
 }
 
+function assignRewriteRules(request: ConnectRequest, next: Next): void {
+  request.parts.rewriting.assignRules(request.client)
+  next(request)
+}
+
 function authorizeWill(request: ConnectRequest, next: Next): void {
   const { parts, client, packet } = request
   const { will } = packet
   if (!will) return next(request)
+  const rewritten = client.rewriter?.topicName(will.topic) ?? will.topic
   const unsupported = unsupportedBy(client.listener, will.qos, will.retain)
-  const refuse = (error: MqttError): void => client.fail(error.with({ topic: will.topic }))
+  const refuse = (error: MqttError): void => client.fail(error.with({ topic: rewritten }))
   if (unsupported) return refuse(unsupported)
   if (will.payload.length > parts.limits.payloadBytes) return refuse(willTooLarge)
-  const { topicPrefix } = client
-  const prefixed = topicPrefix ? { ...will, topic: topicPrefix.topic(will.topic) } : will
+  const topic = client.topicPrefix?.topic(rewritten) ?? rewritten
+  const prefixed = topic === will.topic ? will : { ...will, topic }
   parts.wills.authorize(client, prefixed, (denied) => {
     const isTolerated =
       denied?.reason === Reason.notAuthorized &&
       (client.listener.acceptDeniedWills || parts.permissions.policySet.policies.some(({ isOfEmqx }) => isOfEmqx))
     if (denied && !isTolerated) return refuse(denied)
     request.isWillDenied = denied !== undefined
-    if (topicPrefix) request.packet = { ...packet, will: prefixed }
+    if (prefixed !== will) request.packet = { ...packet, will: prefixed }
     next(request)
   })
 }
@@ -305,6 +315,8 @@ const longestReviewMs = 1000
 function reviewSubscriptions(request: ConnectRequest, next: Next): void {
   const { parts, client, opened } = request
   if (!opened!.present || client.state === 'closed') return next(request)
+  // If the session has moved on meanwhile, its next connection does this.
+  if (client.session!.connection === client) parts.rewriting.renewSubscriptions(client)
   const ask = (answer: () => void): void => {
     let isAnswered = false
     let timer: { discard(): void } | undefined
@@ -318,6 +330,14 @@ function reviewSubscriptions(request: ConnectRequest, next: Next): void {
     if (!isAnswered) timer = parts.wheel.at(parts.now() + longestReviewMs, answerOnce)
   }
   holdWhileConnected<void>(client, ask, () => next(request))
+}
+
+/** Before CONNACK, so that a command that answers the client's first message finds the subscription on every node. */
+function subscribeAutomatically(request: ConnectRequest, next: Next): void {
+  const { parts, client } = request
+  const entries = client.state === 'closed' ? [] : parts.rewriting.automaticEntries(client)
+  if (entries.length === 0) return next(request)
+  parts.subscribing.subscribeBeforeConnack(client, entries, () => next(request))
 }
 
 /** Sends CONNACK, and then the queued messages. */

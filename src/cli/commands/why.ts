@@ -23,7 +23,10 @@ interface WhyFlags extends AdminFlags, SampleFlags {
   readonly from?: string
 }
 
-type NodeExplanation = Pick<Explanation, 'checks' | 'recent'> & { readonly node?: string | undefined }
+type NodeExplanation = Pick<Explanation, 'checks' | 'recent'> & {
+  readonly node?: string | undefined
+  readonly rewrittenTo?: string | undefined
+}
 
 const help = `
 Runs the same checks as a real delivery, in the same order. The last line is the answer:
@@ -65,7 +68,12 @@ export function whyCommand(io: Io): Command {
         from === undefined
           ? undefined
           : await explanationOf(admin.call(api.diagnostics.whyPublisher, { ...message, from }), from)
-      const subscriber = await explanationOf(admin.call(api.diagnostics.why, { client, ...message }), client)
+      const explainDelivery = (published: string): Promise<NodeExplanation> =>
+        explanationOf(admin.call(api.diagnostics.why, { client, ...message, topic: published }), client)
+      let subscriber = await explainDelivery(topic)
+      // Only the publisher's node knows which rules apply to it.
+      if (publisher?.rewrittenTo !== undefined && publisher.node !== subscriber.node)
+        subscriber = await explainDelivery(publisher.rewrittenTo)
       const hasLostSession = subscriber.node === undefined && (await endedWithoutExpiry(admin, client, tenant))
       const checks = [...(publisher?.checks ?? []), ...(hasLostSession ? [endedSession] : subscriber.checks)]
       const { node, recent } = subscriber

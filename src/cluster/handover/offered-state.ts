@@ -5,6 +5,7 @@ import type { Lsn } from '../../store/port.ts'
 import type { HandoverContext } from './context.ts'
 import { movedEpoch } from './epochs.ts'
 import type { HeldId } from './held-packet-ids.ts'
+import { mergedConditions } from '../../sessions/property-filters.ts'
 import { conditionsOf, type SessionSnapshot } from './snapshot-frame.ts'
 
 /** What a session brings into a merge besides its queue. */
@@ -68,11 +69,12 @@ function addSubscription(
   const { qos } = unpackGrant(offered)
   const ownConditions = session.propertyFilters?.conditions.get(filter)
   const differs = own !== undefined && JSON.stringify(ownConditions) !== JSON.stringify(conditions.get(filter))
-  if (own !== undefined && unpackGrant(own).qos >= qos && !(differs && ownConditions)) return false
+  const kept = differs ? mergedConditions(ownConditions, conditions.get(filter)) : conditions.get(filter)
+  if (own !== undefined && unpackGrant(own).qos >= qos && JSON.stringify(kept) === JSON.stringify(ownConditions))
+    return false
   const grant = unpackGrant(own ?? offered)
   const merged = { ...grant, qos: grant.qos > qos ? grant.qos : qos }
-  // Either set of conditions would drop messages that the other one accepts.
-  session.subscribe(filter, packGrant(merged), differs ? undefined : conditions.get(filter))
+  session.subscribe(filter, packGrant(merged), kept)
   parts.broker().tree.subscribe(session, parseFilter(filter), merged)
   sessions.recordSubscription(session, filter)
   return true

@@ -12,6 +12,7 @@ import {
   varint,
 } from '../../coordination/port/wire/fields.ts'
 import type { WillPacket } from '../../mqtt/packets.ts'
+import { withSourcesAsField, withSourcesAsPair } from '../../sessions/property-entries.ts'
 import type { Conditions } from '../../sessions/property-filters.ts'
 import type { Session } from '../../sessions/session.ts'
 import type { FeedProgress } from '../../sessions/stored-feeds.ts'
@@ -77,8 +78,9 @@ export const subscriptionList = list(row(text, i32))
 /** The conditions of subscriptions, by their filter. */
 export const conditionList: Codec<ReadonlyMap<string, Conditions>> = converted(
   list(row<[string, Conditions]>(text, struct({ properties: list(row(text, text)), partition: flagged(varint) }))),
-  (conditions) => [...conditions],
-  (entries) => (entries.length === 0 ? noConditions : new Map(entries)),
+  (conditions) => Array.from(conditions, ([filter, one]): [string, Conditions] => [filter, withSourcesAsPair(one)]),
+  (entries) =>
+    entries.length === 0 ? noConditions : new Map(entries.map(([filter, one]) => [filter, withSourcesAsField(one)])),
 )
 
 export function conditionsOf({ propertyFilters }: Session): ReadonlyMap<string, Conditions> {

@@ -6,7 +6,7 @@ import { clientFilter } from '../../mqtt/tenant-topic-prefix.ts'
 import { type TopicFilter, topicMatches } from '../../base/message/topic.ts'
 import type { BrokerServices } from '../../clients/broker-services.ts'
 import { clientIdOf } from '../../sessions/client-key.ts'
-import { type DestinationFilter, shownAddress, topicOfAddress, topicPrefixOf } from '../address.ts'
+import { type DestinationFilter, nameOfAddress, shownAddress, topicOfAddress, topicPrefixOf } from '../address.ts'
 import type { AttachRequest } from '../consumer.ts'
 import { bindingsOf, type Definition } from '../definition.ts'
 import type { HostedDestination } from '../hosted-destination.ts'
@@ -50,6 +50,19 @@ export class ConsumerFilters {
         { remedy: remedies.destinationFilter },
       )
     return undefined
+  }
+
+  /** `$queue/plant/hall/#` is also EMQX's shared subscription to `plant/hall/#`, and only its author knows which is meant. */
+  creates({ address, client, expects, closesOnDelete }: AttachRequest): void {
+    if (expects?.mustCover !== false || closesOnDelete === true || !address.startsWith('$queue/')) return
+    const filter = shown(expects.filter)
+    const remedy = `if EMQX's shared subscription is meant, subscribe to $share/GROUP/${nameOfAddress(shownAddress(address))}/${filter}`
+    this.#log.log('creates', (more) =>
+      this.#parts.host.log.warn(
+        { client: clientIdOf(client), address, filter, remedy, ...more },
+        'a subscription creates a queue',
+      ),
+    )
   }
 
   /**

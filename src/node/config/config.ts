@@ -48,6 +48,7 @@ import { cacheWithin, defaultStore, failoverStore, type StoreConfig } from './st
 import { expandHome } from '../../base/platform/files/home.ts'
 import { formatsOf } from './formats.ts'
 import type { FormatRule } from '../../payloads/formats/formats.ts'
+import type { AutoSubscription, RewriteRule } from '../../broker/rewrite/rules.ts'
 import type { SharedSettings } from '../../routing/shared-strategy.ts'
 
 /** The complete configuration with all defaults. Only `loadConfig` creates one, and it is never changed. */
@@ -119,6 +120,8 @@ export interface Config {
   readonly devices?: DevicesConfig | undefined
   readonly reconnectLoops?: ReconnectLoopSettings | undefined
   readonly sharedSubscriptions?: SharedSettings | undefined
+  readonly rewrite?: readonly RewriteRule[] | undefined
+  readonly autoSubscribe?: readonly AutoSubscription[] | undefined
   /** Queues and streams. */
   readonly destinations?: Definitions | undefined
   readonly formats?: readonly FormatRule[] | undefined
@@ -308,6 +311,8 @@ export function* readConfig(sources: ConfigSources): Steps<Config> {
     devices,
     reconnectLoops: file?.values.reconnectLoops,
     sharedSubscriptions: file?.values.sharedSubscriptions,
+    rewrite: file?.values.rewrite as RewriteRule[] | undefined,
+    autoSubscribe: file?.values.autoSubscribe as AutoSubscription[] | undefined,
     destinations: destinationEntries.length > 0 ? new Map(destinationEntries) : undefined,
     outputs: outputs.length > 0 ? outputs : undefined,
     connectors: connectors.length > 0 ? new Map(connectors.map((one) => [one.name, one])) : undefined,

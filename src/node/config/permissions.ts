@@ -71,6 +71,11 @@ const who = object(
   when: ({ issues }) => issues.length === 0,
 })
 
+export const whoSchema = z.preprocess(
+  (given) => (given === 'everybody' || given === 'anonymous' ? { [given]: true } : given),
+  who,
+)
+
 const actionNames = [...actions, 'read', 'write'] as const
 
 // The list replaces the short forms.
@@ -86,12 +91,10 @@ const rule = object(
     effect: z
       .enum(['allow', 'deny'], 'must be allow or deny')
       .describe('A deny rule overrides all allow rules, unless they have a higher `priority`.'),
-    who: z
-      .preprocess((given) => (given === 'everybody' || given === 'anonymous' ? { [given]: true } : given), who)
-      .describe(
-        'Clients that the rule applies to. A client must match one of `everybody`, `anonymous`, `users`, ' +
-          '`groups` and `clientIds` (default: all clients), and each of the other keys.',
-      ),
+    who: whoSchema.describe(
+      'Clients that the rule applies to. A client must match one of `everybody`, `anonymous`, `users`, ' +
+        '`groups` and `clientIds` (default: all clients), and each of the other keys.',
+    ),
     actions: z
       .array(action, 'must be a list of actions')
       .min(1, 'must list an action')

@@ -22,6 +22,7 @@ import { outputsSchema } from './outputs.ts'
 import { publicUrl } from './public-url.ts'
 import { ratesSchema } from './rates.ts'
 import { reconnectLoopsSchema } from './reconnect-loops.ts'
+import { autoSubscribeSchema, rewriteSchema } from './rewrite.ts'
 import { sharedSubscriptionsSchema } from './shared-subscriptions.ts'
 import { replicaSchema } from './replica.ts'
 import { destinationsSchema } from './destinations.ts'
@@ -527,6 +528,14 @@ export const fileSchema = object(
     sharedSubscriptions: sharedSubscriptionsSchema
       .optional()
       .describe('Which member of a shared subscription receives a message. Use the same settings on all nodes.'),
+    rewrite: rewriteSchema
+      .optional()
+      .describe(
+        'Rules that map the topics and filters of MQTT clients to others. The first rule that matches applies.',
+      ),
+    autoSubscribe: autoSubscribeSchema
+      .optional()
+      .describe('Subscriptions that MQTT clients get when they connect, if their permissions allow them.'),
     tracing: tracingSchema
       .optional()
       .describe('Sends message traces to an OpenTelemetry collector. Changes require a restart.'),

@@ -200,7 +200,7 @@ describe('limits', () => {
   test('a refusal is an alarm with the key of the limit', async () => {
     const broker = await startBroker({ limits: { clientQueues: 1 } })
     const client = await RawClient.connect(broker, 5, { clientId: 'c' })
-    for (const name of 'abc') await client.subscribe(`$queue/${name}/#`, 1)
+    for (const name of 'abc') await client.subscribe(`$queue/${name}/t/#`, 1)
     expect(await textsAt(broker)).toEqual([
       'anonymous clients reached limits.clientQueues or a fair-share quota of it 2 times, so requests were rejected; queue "a" accounts for 100% of the usage',
     ])

@@ -351,7 +351,7 @@ const causes: Record<AlarmKind, Cause> = {
   },
   async limit() {
     const node = await adminNode({ limits: { clientQueues: 4 } })
-    for (const name of 'abc') await offline(node.broker, name, `$queue/${name}/#`)
+    for (const name of 'abc') await offline(node.broker, name, `$queue/${name}/t/#`)
     return { node, names: { owner: 'anonymous clients' }, end: () => node.ask('DELETE', '/v1/queues/a') }
   },
   async 'takeover-loop'(pass) {

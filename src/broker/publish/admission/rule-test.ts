@@ -27,6 +27,9 @@ import { denialBy } from './needs.ts'
 import { isReservedBy, publishActions, publishDenial, type Reservations } from './permission-checks.ts'
 import { neededFilters, reservedFilter, subscribeDenial } from '../../../destinations/consumers/subscribe-checks.ts'
 import type { Permitted } from '../../../sessions/rights.ts'
+import { emqxFilterRefusal } from '../../rewrite/emqx-filters.ts'
+import { RewriteRules } from '../../rewrite/rewriter.ts'
+import type { RewriteRule } from '../../rewrite/rules.ts'
 import { hasOriginal } from '../../../base/message/original-topic.ts'
 
 // The functions of the broker decide. This file only finds the rules that explain their answers.
@@ -35,6 +38,7 @@ export interface Question {
   /** The client belongs to a tenant. */
   readonly hasTenant?: boolean | undefined
   readonly reservations?: Reservations | undefined
+  readonly rewrite?: readonly RewriteRule[] | undefined
   /** The queues and streams of the configuration. */
   readonly destinations?: Definitions | undefined
   /** Keys of the configuration that may give the client further rules. */
@@ -58,6 +62,8 @@ interface RuleResult {
 
 export interface RuleAnswer extends RuleResult {
   readonly unusable: string[]
+  /** The topics or filters that were tested instead of the one in the question. */
+  readonly rewrittenTo?: string[] | undefined
   /** How to allow what the rules deny. */
   readonly remedy?: string | undefined
 }
@@ -66,7 +72,7 @@ export interface RuleAnswer extends RuleResult {
 export function answerOf(policies: readonly Policy[], subject: Subject, question: Question): RuleAnswer {
   const { user = '', groups, clientId } = subject
   const rights = new Permissions(policies).limiting({ user, groups }, clientId)?.at(subject.address)
-  const answer = answerFor(rights, question)
+  const answer = answerFor(rights, question, subject)
   const configured = policies.flatMap(({ externalSource }) => externalSource ?? [])
   const others = (question.untested ?? []).filter((key) => !configured.some((one) => one.startsWith(key)))
   const untested = [...configured, ...others].join(' and ')
@@ -76,7 +82,34 @@ export function answerOf(policies: readonly Policy[], subject: Subject, question
 }
 
 /** As `answerOf`, for the permissions of a client that has authenticated. @param rights undefined: it may do everything */
-export function answerFor(rights: ClientPermissions | undefined, question: Question): RuleAnswer {
+export function answerFor(
+  rights: ClientPermissions | undefined,
+  question: Question,
+  subject: Subject = { user: question.user, groups: [], clientId: '' },
+): RuleAnswer {
+  const { action, topic } = question
+  const rewriter = new RewriteRules(question.rewrite ?? [], topics).for(subject)
+  if (action === 'pub') parseTopicName(topic)
+  else parseFilter(topic)
+  let parts: readonly { readonly filter: string; readonly isRest?: boolean }[] | undefined
+  try {
+    parts = action === 'sub' ? rewriter?.filters(topic) : rewriter && [{ filter: rewriter.topicName(topic) }]
+  } catch (error) {
+    if (!(error instanceof MqttError)) throw error
+    return { ...refusedFor(action === 'pub' ? 'publish' : 'subscribe', error.message), unusable: [] }
+  }
+  const rewrittenTo = parts?.map(({ filter }) => filter)
+  if (parts === undefined || rewrittenTo!.join() === topic) return answerAsGiven(rights, question)
+  const answers = parts.map(({ filter }) => answerAsGiven(rights, { ...question, topic: filter }))
+  // As in `SubscribeHandler`, one rewritten part is enough.
+  const deciding = answers.find(({ allowed }, at) => allowed && !parts[at]!.isRest) ?? answers[0]!
+  const decisions = answers.flatMap((answer, at) =>
+    answer.decisions.map((one) => (parts.length === 1 ? one : { ...one, why: `${parts[at]!.filter}: ${one.why}` })),
+  )
+  return { ...deciding, decisions, rewrittenTo }
+}
+
+function answerAsGiven(rights: ClientPermissions | undefined, question: Question): RuleAnswer {
   const { action, topic, retain, will } = question
   const { policies, subject } = rights?.basis ?? { policies: [], subject: { user: '', groups: [], clientId: '' } }
   const basis = { policies, subject, rights, hasTenant: question.hasTenant === true }
@@ -123,6 +156,8 @@ export function explainPublishing(basis: Basis, address: Address, actions: numbe
 function maySubscribe(basis: Basis, { topic, destinations }: Question): RuleResult {
   const { policies, subject } = basis
   const parsed = parseFilter(topic)
+  const ofEmqx = emqxFilterRefusal(parsed.filter)
+  if (ofEmqx) return refusedFor('subscribe', ofEmqx.message)
   const denial = subscribeDenial(basis, parsed)
   if (denial === reservedFilter) return refusedFor('subscribe', denial.message)
   const destination = parseDestinationFilter(parsed)
@@ -166,11 +201,12 @@ function refusedFor(action: Action, why: string): RuleResult {
 
 /** The answer as `godwit acl test --json` and the admin API show it. */
 export function answerRecord({ user, action, topic }: Question, { clientId, groups }: Subject, answer: RuleAnswer) {
-  const { allowed, decisions, receiving, unusable, remedy } = answer
+  const { allowed, decisions, receiving, unusable, remedy, rewrittenTo } = answer
   return {
     user,
     action,
     topic,
+    ...(rewrittenTo && { rewrittenTo }),
     clientId,
     groups: [...(groups ?? [])],
     allowed,

@@ -17,7 +17,7 @@ export function askBroker(call: ApiCall, question: Question, flags: AclTestFlags
 
 /** Prints the result of `godwit acl test`. @returns whether the action is allowed */
 export function showAnswer(answer: RuleVerdict, { json }: AclTestFlags, io: Io): boolean {
-  const { user, action, topic, allowed, decisions, receiving, unusable, remedy, session } = answer
+  const { user, action, topic, allowed, decisions, receiving, unusable, remedy, session, rewrittenTo } = answer
   if (json) {
     printRecord(io, { ...answer })
     return allowed
@@ -26,6 +26,7 @@ export function showAnswer(answer: RuleVerdict, { json }: AclTestFlags, io: Io):
   const may = `${allowed ? 'may' : 'may not'} ${action === 'pub' ? 'publish' : 'subscribe'} to ${topic}`
   const lines = [
     `${allowed ? 'allowed' : 'denied'}: ${who} ${may}`,
+    ...(rewrittenTo ? [`  rewritten to: ${rewrittenTo.join(', ')}`] : []),
     ...decisions.map(({ action, why }) => `  ${action}: ${why}`),
     ...(receiving ? [`  receive: ${receiving.delivered} of the messages: ${receiving.why}`] : []),
   ]

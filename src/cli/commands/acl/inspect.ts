@@ -186,6 +186,7 @@ function answerOfFiles({ policies, config }: Rules, question: Question, flags: A
       hasTenant: tenant !== undefined,
       reservations: config && reservationsOf(config),
       destinations: config?.destinations,
+      rewrite: config?.rewrite,
     }),
   )
   const answer = unlessRefused(

@@ -335,6 +335,12 @@ export function namesEverybody(who: Who): boolean {
   return who.everybody ?? (hasConditions(who) && !(who.anonymous ?? who.users ?? who.groups ?? who.clientIds))
 }
 
+/** Whether `who` selects a client, as in a rule that allows. */
+export function clientTest(who: Who): (subject: Subject) => boolean {
+  const condition = compileConditions(who, true)
+  return (subject) => isFor(who, subject) && condition(subject)
+}
+
 function isFor(who: Who, subject: Subject): boolean {
   const { plain, anonymous, users, groups, clientIds } = who
   const { user, clientId } = subject
