@@ -48,6 +48,7 @@ export const codesByStatus = {
     'moving',
     'name-taken',
     'nameless',
+    'needs-force',
     'never-seen',
     'no-amqp-listener',
     'no-buffer',
@@ -189,7 +190,7 @@ export const routeCodes: {
     add: [...stored, 'exists', 'older-nodes'],
     delete: [...stored, 'no-such-token', 'not-confirmed'],
   },
-  bans: { add: [...stored, 'too-many-bans'], delete: [...stored, 'no-such-ban'] },
+  bans: { add: [...stored, 'too-many-bans', 'needs-force'], delete: [...stored, 'no-such-ban'] },
   cluster: {
     leave: [...clusterChange, 'would-lose'],
     drain: clusterChange,

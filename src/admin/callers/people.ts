@@ -28,7 +28,8 @@ export interface PeopleParts {
   readonly replacedBy: (hash: string) => string | undefined
 }
 
-const wrongPassword = 'wrong user name or password, or the user is not in any group in admin.groups'
+const wrongPassword =
+  'wrong user name or password, or the user may not log in: it must be in a group in admin.groups, and must not belong to a tenant'
 const noGroup = 'the user is not in any group in admin.groups'
 const severalLimits = 'the user is in several groups in admin.groups that have the same scope, but different limits'
 const delayed = new AdminProblem(

@@ -147,7 +147,10 @@ export function conditionsIn(where: string): AttributeCondition[] {
 function conditionOf(text: string): AttributeCondition {
   const condition = parseCondition(text)
   if (condition === undefined)
-    throw malformed(`where: ${JSON.stringify(text)} is not NAME=VALUE, NAME!=VALUE or a comparison such as NAME<VALUE`)
+    throw malformed(
+      `where: ${JSON.stringify(text)} is not NAME=VALUE, NAME!=VALUE or a comparison such as NAME<VALUE; ` +
+        'a comma separates conditions, so write a comma in a value as \\,',
+    )
   const ambiguity = ambiguityOf(condition)
   if (ambiguity !== undefined) throw malformed(`where: ${ambiguity}`)
   return condition

@@ -14,7 +14,7 @@ import { parsePublisher } from '../../clients/access/authorization/stored-publis
 import { clientIdOf } from '../../sessions/client-key.ts'
 import { contentOf } from '../messages/messages.ts'
 import { selectPage } from '../pages.ts'
-import { missing } from '../http/problem.ts'
+import { AdminProblem, missing } from '../http/problem.ts'
 import type { RetainedAdmin } from '../messages/retained.ts'
 import { bind, type Route } from '../http/route.ts'
 import { DeadLetterAdmin, type DeadLetterServices } from '../stored/dead-letter-admin.ts'
@@ -64,6 +64,11 @@ export function deadLetterRoutes(services: DeadLetterServices, node: string): re
   })
 }
 
+function notDelayed(id: number): AdminProblem {
+  const detail = `the delayed message ${id} is not waiting: it may already have been published or deleted`
+  return new AdminProblem(404, 'no-such-message', detail)
+}
+
 function sumOfAffected(answers: readonly Affected[]): Affected {
   return { messages: answers.reduce((sum, { messages }) => sum + messages, 0) }
 }
@@ -99,13 +104,13 @@ export function delayedRoutes(
         ({ id, dueSeconds }) => itemOf(id, dueSeconds),
       ),
     show: ({ path: { id } }) => {
-      if (!delayed.has(id)) throw missing('message', String(id))
+      if (!delayed.has(id)) throw notDelayed(id)
       const item = itemOf(id, delayed.describe(id)?.dueSeconds ?? 0)
       const message = delayed.message(id)
       return { ...item, ...(message && contentOf(message)) }
     },
     delete: ({ path: { id } }) => {
-      if (!delayed.remove(id)) throw missing('message', String(id))
+      if (!delayed.remove(id)) throw notDelayed(id)
       return { id }
     },
     deleteAll: {

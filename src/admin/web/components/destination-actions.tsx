@@ -3,7 +3,7 @@ import type { DestinationKind } from '../../api/destination-settings.ts'
 import type { SourceDetails } from '../../api/destinations.ts'
 import { api, type ApiRoute, type InputOf } from '../../api/index.ts'
 import { call } from '../api.ts'
-import { plural, withLocalZone, words } from '../format.ts'
+import { destinationName, plural, withLocalZone, words } from '../format.ts'
 import { useHasCluster } from '../in-use.ts'
 import { goTo, linkTo } from '../router.ts'
 import { Action } from './action.tsx'
@@ -50,14 +50,17 @@ const settings: Readonly<Record<string, Setting>> = {
 const visibleSettings = 5
 const optionLabels: Values = { '': 'default', true: 'yes', false: 'no' }
 
+function settingText(value: SourceDetails['settings'][string] | undefined): string {
+  return Array.isArray(value) ? JSON.stringify(value) : String(value ?? '')
+}
+
 function SettingFields({ kind, current = {} }: { kind: DestinationKind; current?: SourceDetails['settings'] }): VNode {
   const hasCluster = useHasCluster()
   const fields = Object.entries(settings)
     .filter(([name]) => name !== 'node' || hasCluster || current.node !== undefined)
     .filter(([, { only = kind }]) => only === kind)
     .map(([name, { label, example, isNumber, options }]) => {
-      const value = current[name] ?? ''
-      const field = { label, name, defaultValue: Array.isArray(value) ? JSON.stringify(value) : String(value) }
+      const field = { label, name, defaultValue: settingText(current[name]) }
       if (!options)
         return <Field {...field} type={isNumber ? 'number' : 'text'} placeholder={example && `e.g. ${example}`} />
       const all = ['', ...options]
@@ -86,7 +89,7 @@ function requestOf(name: string, values: Values, filterBefore?: unknown): InputO
     singleFilter(values.filter, 'Write several as ["a/#", "b/#"].')
   const given = Object.entries(settings).map(([key, { isNumber, options }]): [string, unknown] => {
     const text = values[key]
-    if (key === 'filter' && isList) return [key, JSON.parse(text!)]
+    if (key === 'filter' && isList) return [key, filterListOf(text!)]
     return [key, text && (isNumber ? Number(text) : options === flag ? text === 'true' : text)]
   })
   return { ...Object.fromEntries(given), name }
@@ -96,8 +99,23 @@ function settingsRoute(kind: DestinationKind): typeof api.queues.set {
   return api[`${kind}s`].set as ApiRoute as typeof api.queues.set
 }
 
-function withLabels({ message }: Error): never {
-  throw new Error(message.replace(/^\w+(?=:)/, (key) => settings[key]?.label ?? key))
+function filterListOf(text: string): unknown {
+  try {
+    return JSON.parse(text)
+  } catch (cause) {
+    throw new Error('Topic filter: write several as ["a/#", "b/#"].', { cause })
+  }
+}
+
+/** A request replaces all settings, so those that the form has not changed are read again. */
+async function changeOf(kind: DestinationKind, before: SourceDetails, values: Values) {
+  const { name } = before
+  const current = (await call(api[`${kind}s`].show, { name })).settings
+  const merged = Object.keys(settings).map((key): [string, string | undefined] => {
+    const isChanged = (values[key] ?? '') !== settingText(before.settings[key])
+    return [key, isChanged ? values[key] : settingText(current[key]) || undefined]
+  })
+  return { ...requestOf(name, Object.fromEntries(merged), current.filter), deleteMessages: true }
 }
 
 export async function createDestination(kind: DestinationKind, name: string, values: Values): Promise<void> {
@@ -106,7 +124,7 @@ export async function createDestination(kind: DestinationKind, name: string, val
     if (error.cause !== 404) throw error
   })
   if (existing) throw new Error(`The ${kind} ${name} already exists.`)
-  await call(settingsRoute(kind), requestOf(name, values)).catch(withLabels)
+  await call(settingsRoute(kind), requestOf(name, values))
 }
 
 export function Create({ kind }: { kind: DestinationKind }): VNode {
@@ -128,12 +146,12 @@ export function Create({ kind }: { kind: DestinationKind }): VNode {
 export function AddMessage({ kind, name }: { kind: DestinationKind | 'output'; name: string }): VNode {
   const run = async ({ topic = '', payload = '' }: Values): Promise<string> => {
     await call(api[`${kind}s`].add, { name, topic, payload, qos: 1 })
-    return `The message was added to ${name}.`
+    return `The message was added to ${destinationName(name)}.`
   }
   return (
     <Action
       label="Add message"
-      question={`The message is added directly to ${name}, without being published.`}
+      question={`The message is added directly to ${destinationName(name)}, without being published.`}
       run={run}
     >
       <Field label="Topic" name="topic" required />
@@ -146,15 +164,16 @@ export const positions = 'A position is earliest, latest, an offset or a local t
 
 export function DestinationActions({ kind, of }: { kind: DestinationKind; of: SourceDetails }): VNode {
   const { name } = of
+  const shown = destinationName(name)
   const deleted = (answer: { messages: number }): string =>
-    `${plural(answer.messages, 'message')} deleted from ${name}.`
+    `${plural(answer.messages, 'message')} deleted from ${shown}.`
   const saved = ({ node }: SourceDetails, { node: wanted }: { readonly node?: string | undefined }): string => {
     const moves = wanted !== undefined && wanted !== node && node !== 'alone'
-    return `The settings of ${name} were saved.${moves ? ` It is moving to node ${wanted}.` : ''}`
+    return `The settings of ${shown} were saved.${moves ? ` It is moving to node ${wanted}.` : ''}`
   }
   const removed = async (answer: { messages: number }): Promise<string> => {
     await goTo(linkTo('queues'))
-    return `The ${kind} ${name} was deleted with ${plural(answer.messages, 'message')}.`
+    return `The ${kind} ${shown} was deleted with ${plural(answer.messages, 'message')}.`
   }
   const isChangeable = of.origin !== 'configuration'
   return (
@@ -167,7 +186,7 @@ export function DestinationActions({ kind, of }: { kind: DestinationKind; of: So
           danger={false}
           question="An empty field selects the default. Lower limits can delete messages."
           route={settingsRoute(kind)}
-          input={(values) => ({ ...requestOf(name, values, of.settings.filter), deleteMessages: true })}
+          input={(values) => changeOf(kind, of, values)}
           done={saved}
         >
           <SettingFields kind={kind} current={of.settings} />
@@ -176,7 +195,7 @@ export function DestinationActions({ kind, of }: { kind: DestinationKind; of: So
       {kind === 'queue' ? (
         <Destructive
           label="Purge"
-          question={`Delete all messages in ${name}, including those in flight? This cannot be undone.`}
+          question={`Delete all messages in ${shown}, including those in flight? This cannot be undone.`}
           route={api.queues.purge}
           input={() => ({ name })}
           done={deleted}
@@ -195,7 +214,7 @@ export function DestinationActions({ kind, of }: { kind: DestinationKind; of: So
       {isChangeable && (
         <Destructive
           label="Delete"
-          question={`Delete the ${kind} ${name} with its messages? This cannot be undone.`}
+          question={`Delete the ${kind} ${shown} with its messages? This cannot be undone.`}
           route={api[`${kind}s`].delete}
           input={() => ({ name })}
           done={removed}

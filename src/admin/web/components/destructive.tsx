@@ -9,7 +9,7 @@ import { Field, type Values } from './form.tsx'
 interface DestructiveProps<Input, Answer> extends Omit<ActionProps, 'preview' | 'needsPreview' | 'run'> {
   readonly route: ApiRoute<Input, Answer>
   /** Makes the request from the fields of the dialog. */
-  readonly input: (values: Values) => NoInfer<Input>
+  readonly input: (values: Values) => NoInfer<Input> | Promise<NoInfer<Input>>
   /** Follows the counts in the preview. */
   readonly details?: (input: NoInfer<Input>) => Promise<ComponentChildren>
   /** Runs between the confirmation and the request. */
@@ -24,11 +24,11 @@ export function Destructive<Input extends object, Answer>(props: DestructiveProp
   const impactOf = async (request: Input): Promise<Impact> =>
     (await call(previewOf(route), { ...request, preview: true })).impact
   const preview = async (values: Values): Promise<VNode> => {
-    const request = input(values)
+    const request = await input(values)
     return <Counts impact={await impactOf(request)}>{await details?.(request)}</Counts>
   }
   const run = async (values: Values): Promise<string | VNode> => {
-    const request = input(values)
+    const request = await input(values)
     const expect = values.acceptsChanges === undefined ? (values.expect ?? '') : undefined
     await before?.()
     const answer = await call(expecting(route), { ...request, expect }).catch(async (error: Error) => {

@@ -114,7 +114,7 @@ export function Field({ label, hint, ...input }: Labelled & LooseInputHTMLAttrib
   // The strict type pairs each `type` with its ARIA roles, so it rejects a `type` that is chosen at run time.
   const attributes = input as InputHTMLAttributes
   return (
-    <div class={input.type === 'checkbox' ? 'check' : 'field grow'}>
+    <div class={input.type === 'checkbox' || input.type === 'radio' ? 'check' : 'field grow'}>
       <label for={id}>{label}</label>
       <input id={id} aria-describedby={hint && `${id}-hint`} {...verbatim} {...attributes} />
       {hint && <small id={`${id}-hint`}>{hint}</small>}

@@ -1,8 +1,9 @@
 import type { VNode } from 'preact'
 import type { BanItem, LoopItem } from '../../api/bans.ts'
-import { api } from '../../api/index.ts'
+import { api, type InputOf } from '../../api/index.ts'
 import { call } from '../api.ts'
-import { Action, type ActionProps } from '../components/action.tsx'
+import { Action } from '../components/action.tsx'
+import { Destructive } from '../components/destructive.tsx'
 import { Card, ClientLink } from '../components/display.tsx'
 import { Field, Select, type Values } from '../components/form.tsx'
 import { type Column, PagedTable } from '../components/table.tsx'
@@ -55,11 +56,10 @@ const loopColumns: Column<LoopItem>[] = [
 
 export function Bans(): VNode {
   const add = (
-    <Action
+    <Destructive
       label="Add ban"
       question={`Clients that match all completed fields are disconnected and rejected on all nodes. ${banEffects}`}
       primary
-      danger
       {...banning(({ client, user, address, tenant, fingerprint }) => ({ client, user, address, tenant, fingerprint }))}
     >
       <Field label="Client ID" name="client" />
@@ -68,7 +68,7 @@ export function Bans(): VNode {
       <Field label="Certificate fingerprint (SHA-256)" name="fingerprint" />
       <TenantField placeholder="all" />
       <Terms />
-    </Action>
+    </Destructive>
   )
   return (
     <>
@@ -95,15 +95,14 @@ export function BanClient({ client, user, address, tenant, fingerprint }: BanTar
     .map((one) => ({ ...one, tenant: tenant || (one.fingerprint ? undefined : '') }))
   const names = targets.map(shortText)
   return (
-    <Action
+    <Destructive
       label="Ban"
       question={`Matching clients are disconnected and rejected on all nodes. ${banEffects}`}
-      danger
       {...banning((values) => ({ ...targets[Number(values.target)]!, literal: true }))}
     >
       <Select label="Whom" name="target" options={Object.keys(names)} labels={Object.fromEntries(names.entries())} />
       <Terms />
-    </Action>
+    </Destructive>
   )
 }
 
@@ -129,19 +128,20 @@ function Terms(): VNode {
   )
 }
 
-/** The parts of an `Action` that add a ban. */
-function banning(targetOf: (values: Values) => BanTarget & { literal?: true }): Pick<ActionProps, 'warnings' | 'run'> {
-  const requestOf = (values: Values) => ({
-    ...targetOf(values),
-    reason: values.reason,
-    seconds: durations.get(values.duration!),
-  })
+/** The parts of a `Destructive` that add a ban. */
+function banning(targetOf: (values: Values) => BanTarget & { literal?: true }) {
+  const input = (values: Values): InputOf<typeof api.bans.add> => {
+    const target = targetOf(values)
+    if ((target.client ?? target.user ?? target.address ?? target.fingerprint) === undefined)
+      throw new Error('Enter a client ID, a user, an address or a certificate fingerprint.')
+    const { reason, duration, accepted } = values
+    return { ...target, reason, seconds: durations.get(duration!), force: accepted !== undefined }
+  }
   return {
-    warnings: async (values) => (await call(api.bans.add, { ...requestOf(values), dryRun: true })).warnings ?? [],
-    async run(values) {
-      const added = await call(api.bans.add, { ...requestOf(values), force: values.accepted !== undefined })
-      return `Banned ${shortText(added)}.`
-    },
+    route: api.bans.add,
+    input,
+    warnings: async (values: Values) => (await call(api.bans.add, { ...input(values), dryRun: true })).warnings ?? [],
+    done: (added: BanItem): string => `Banned ${shortText(added)}.`,
   }
 }
 

@@ -147,6 +147,12 @@ function Replay({ name }: { name: string }): VNode {
   )
 }
 
+/** The REST API accepts every name that Kafka does. */
+function groupWarnings(group: string): string[] {
+  if (group.trim() === '') return ['The name of this group consists only of spaces.']
+  return /[/+#]/.test(group) ? ['MQTT clients cannot join this group, because its name contains /, + or #.'] : []
+}
+
 function Groups({ name, address }: { name: string; address: string }): VNode {
   const reset = {
     route: api.streams.resetGroup,
@@ -190,6 +196,7 @@ function Groups({ name, address }: { name: string; address: string }): VNode {
       label="Add group"
       question={`If the group already exists, it moves to this position. ${positions}`}
       input={requestOf}
+      warnings={({ group = '' }) => Promise.resolve(groupWarnings(group))}
     >
       <Field label="Group" name="group" required />
       <Field label="Position" name="to" defaultValue="earliest" required />

@@ -1,9 +1,9 @@
 import type { ComponentChildren, VNode } from 'preact'
-import { useEffect } from 'preact/hooks'
+import { useEffect, useState } from 'preact/hooks'
 import { conditionTexts, parseCondition } from '../../api/attribute-conditions.ts'
 import type { DeviceItem } from '../../api/devices.ts'
-import { api } from '../../api/index.ts'
-import { call } from '../api.ts'
+import { api, type InputOf } from '../../api/index.ts'
+import { call, RequestError } from '../api.ts'
 import { Action } from '../components/action.tsx'
 import { Destructive } from '../components/destructive.tsx'
 import { Badge, Card, Code, Empty, Facts, Loaded } from '../components/display.tsx'
@@ -210,7 +210,15 @@ function Revoke({ device: { id, user = '', tenant = '' } }: OfDevice): VNode {
     warnings.map((text) => <p class="notice warn">{visible(text)}</p>)
   const preview = async (values: Values): Promise<VNode> => {
     const chosen = values['fingerprint'] || undefined
-    const { fingerprint, warnings } = await call(api.devices.revoke, { ...request, fingerprint: chosen, dryRun: true })
+    const { fingerprint, warnings } = await call(api.devices.revoke, {
+      ...request,
+      fingerprint: chosen,
+      dryRun: true,
+    }).catch((error: Error) => {
+      throw certificatesIn(error)
+        ? new Error('The device may be using several certificates. Choose the one to revoke.')
+        : error
+    })
     if (chosen === undefined) previewed = fingerprint
     return (
       <>
@@ -232,13 +240,43 @@ function Revoke({ device: { id, user = '', tenant = '' } }: OfDevice): VNode {
   }
   const question = `Revoke the certificate of ${id}? The device is disconnected, and all nodes reject the certificate until you remove its ban.`
   return (
-    <Action label="Revoke certificate" danger question={question} preview={preview} needsPreview run={run}>
-      <Field
-        label="Fingerprint"
-        name="fingerprint"
-        hint="Needed only if the device may be using several certificates."
-      />
+    <Action label="Revoke certificate" danger question={question} preview={preview} needsPreview previewsLive run={run}>
+      <CertificateChoice request={request} />
     </Action>
+  )
+}
+
+interface UsedCertificate {
+  readonly fingerprint: string
+  readonly use: string
+}
+
+/** The candidates, if the broker cannot tell which certificate to revoke. */
+function certificatesIn(error: Error): readonly UsedCertificate[] | undefined {
+  return error instanceof RequestError ? (error.problem.certificates as UsedCertificate[] | undefined) : undefined
+}
+
+function CertificateChoice({ request }: { request: InputOf<typeof api.devices.revoke> }): VNode | null {
+  const [certificates, setCertificates] = useState<readonly UsedCertificate[]>()
+  useEffect(() => {
+    // The preview shows other errors.
+    call(api.devices.revoke, { ...request, dryRun: true }).catch((error: Error) =>
+      setCertificates(certificatesIn(error)),
+    )
+  }, [])
+  if (!certificates) return null
+  return (
+    <fieldset>
+      <legend>Certificate</legend>
+      {certificates.map(({ fingerprint, use }) => (
+        <Field
+          label={`${fingerprint.slice(0, 16)}…: ${visible(use)}`}
+          name="fingerprint"
+          type="radio"
+          value={fingerprint}
+        />
+      ))}
+    </fieldset>
   )
 }
 
