@@ -2,6 +2,7 @@ import type { Config } from './config/config.ts'
 import type { DiskError, Host } from '../base/host.ts'
 import type { TopicTable } from '../base/message/topic.ts'
 import { openDataFolder } from '../base/platform/files/data-folder.ts'
+import { ImportFolder } from '../base/platform/files/import-files.ts'
 import { removeFolder, standInFolder } from '../base/platform/files/replicated-folder.ts'
 import { otherReplicaError, readHandedOver } from '../base/platform/files/handed-over.ts'
 import { oldSpaceLimit } from '../base/platform/process/memory.ts'
@@ -66,6 +67,7 @@ export async function openStore(
     await folder.close()
   }
   try {
+    new ImportFolder(data).checkFinished(config.mosquittoDb !== undefined)
     if (config.mosquittoDb !== undefined && !standIn) {
       const { importMosquittoDb } = await loadMosquittoImport()
       undoImport = await importMosquittoDb(config.mosquittoDb, {

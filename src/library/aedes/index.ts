@@ -2,6 +2,7 @@ import { silentLog } from '../../admin/api/log-level.ts'
 import type { Log } from '../../base/host.ts'
 import type { TopicTable } from '../../base/message/topic.ts'
 import { openDataFolder } from '../../base/platform/files/data-folder.ts'
+import { ImportFolder } from '../../base/platform/files/import-files.ts'
 import { clock } from '../../base/platform/host.ts'
 import { openDiskStore } from '../../store/disk-store.ts'
 import { AedesPersistence, type OpenedStore } from './persistence.ts'
@@ -38,6 +39,7 @@ export function aedesPersistence({ data, log = silentLog }: AedesPersistenceOpti
 async function open(data: string, log: Log, topics: TopicTable): Promise<OpenedStore> {
   const folder = await openDataFolder(data, true)
   try {
+    new ImportFolder(data).checkFinished()
     const { disk, lmdb, storeId } = folder
     const { store, recovered } = openDiskStore({ disk, lmdb, clock, log, storeId, topics })
     return { clock, store, recovered, close: () => folder.close() }

@@ -58,10 +58,11 @@ async function transfer(file: string, bytes: FileBytes, folder: ImportFolder, op
   if (obstacle !== undefined) throw new ImportRefusal(obstacle)
   const source = new MosquittoFile(bytes)
   log.info({ file, bytes: bytes.size }, 'importing mosquitto.db')
-  const disk = folder.begin()
+  const disk = folder.begin('start')
   const { store } = openDiskStore({ ...config.store, disk, clock, log, storeId, topics: new TopicTable() })
   const transfer = new MosquittoTransfer(source, store, host, {
     limits: config.limits,
+    queuesQos0: config.queueQos0Messages === true,
     bridges: config.outputs?.filter(({ kind }) => kind === 'bridge') ?? [],
     separatesUsers: config.auth?.sameClientId === 'separate',
     allowsAnonymous: config.listeners.some(({ allowAnonymous }) => allowAnonymous),

@@ -1,7 +1,8 @@
 import { closeSync, existsSync, fstatSync, openSync, readFileSync, readSync } from 'node:fs'
-import { rmSync, type Stats, statSync } from 'node:fs'
+import { rmSync, type Stats, statSync, writeFileSync } from 'node:fs'
 import { join, resolve } from 'node:path'
 import type { Disk } from '../../host.ts'
+import { DataFolderError } from './data-folder.ts'
 import { createFolder, ifPresent, isSystemError, rename, sync, writeAtomically } from './file-system.ts'
 import { NodeDisk } from './node-disk.ts'
 
@@ -63,7 +64,7 @@ function versionOf({ size, mtimeMs }: Stats): string {
 
 /**
  * Gives a data directory its first store atomically. The log is written to `import.new/log`, and then renamed. While `import.new`
- * exists without `log`, the directory counts as empty.
+ * exists without `log`, the directory counts as empty for another import, and cannot be used otherwise.
  */
 export class ImportFolder {
   readonly #root: string
@@ -85,9 +86,22 @@ export class ImportFolder {
     return ifPresent(() => readFileSync(this.#mark, 'utf8').trim())
   }
 
-  /** The disk for the new store, which must write no index. */
-  begin(): Disk {
+  /**
+   * An empty broker would tell each device that its session is gone.
+   * @param importsAtStart the caller imports a mosquitto.db, and so repeats that import
+   * @throws DataFolderError
+   */
+  checkFinished(importsAtStart = false): void {
+    if (this.hasStore || !existsSync(this.#draft)) return
+    if (importsAtStart && !existsSync(join(this.#draft, 'command'))) return
+    const advice = `run it again, or remove ${this.#draft} to start without its data`
+    throw new DataFolderError('unusable', `an import into ${this.#root} was interrupted; ${advice}`)
+  }
+
+  /** The disk for the new store, which must write no index. @param by what runs the import */
+  begin(by: 'start' | 'command'): Disk {
     createFolder(this.#draft)
+    writeFileSync(join(this.#draft, by), '')
     return new NodeDisk(this.#draft)
   }
 

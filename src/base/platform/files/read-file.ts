@@ -2,9 +2,10 @@
 // different encodings have appended. Decoding such a file as a whole would change user names, so each line is checked for UTF-8.
 
 import { isUtf8 } from 'node:buffer'
-import { closeSync, openSync, readSync } from 'node:fs'
+import { closeSync, fstatSync, openSync, readSync } from 'node:fs'
 import { getBOMEncoding } from '@exodus/bytes/encoding-lite.js'
 import { attempt } from '../../util/attempt.ts'
+import { MiB } from '../../util/units.ts'
 
 /** Text in an unknown encoding. The message says what to do. */
 export class EncodingError extends Error {
@@ -22,9 +23,30 @@ export class EncodingError extends Error {
 /** An archive or a compressed file in place of text. */
 export class ArchiveError extends EncodingError {}
 
-/** A whole text file, as `textPieces` reads it. @throws as `node:fs` does, and EncodingError */
-export function readText(path: string): string {
-  return [...readPieces(path)].join('')
+/** For a file that is read as one string. That takes three times its size in memory. */
+const maxTextBytes = 256 * MiB
+
+/** A whole text file, as `textPieces` reads it. @throws as `node:fs` does, also for a file that is too large, and EncodingError */
+export function readText(path: string, guessed?: () => void): string {
+  const descriptor = openSync(path, 'r')
+  try {
+    checkSize(fstatSync(descriptor).size)
+    // A pipe has no size.
+    let bytes = 0
+    const chunks = chunksOf(descriptor).map((chunk) => {
+      checkSize((bytes += chunk.length))
+      return chunk
+    })
+    return [...textPieces(chunks, guessed)].join('')
+  } finally {
+    closeSync(descriptor)
+  }
+}
+
+function checkSize(bytes: number): void {
+  if (bytes <= maxTextBytes) return
+  const message = `it is larger than ${maxTextBytes / MiB} MiB: check that it is the right file, or split it`
+  throw Object.assign(new Error(message), { code: 'EFBIG', syscall: 'read' })
 }
 
 /** `readText` in pieces, so that the event loop can run in between. @param guessed called when the text is in Windows-1252 */

@@ -105,6 +105,7 @@ function dataObstacles(config: Config, user: BrokerUser): Obstacle[] {
   const format = obstaclesOf(['data'], () => {
     if (data === undefined) return
     identityOf(data)
+    new ImportFolder(data).checkFinished(config.mosquittoDb !== undefined)
     if (cluster && !replica && readHandedOver(data)) throw otherReplicaError(data)
   })
   if (cluster === undefined) return format

@@ -1,9 +1,9 @@
 import { existsSync } from 'node:fs'
-import { createRequire } from 'node:module'
 import { pathToFileURL } from 'node:url'
 import type { AedesSource, SourcePacket, SourceSubscription } from '../../../node/aedes-import/transfer.ts'
 import { ImportRefusal } from '../../../node/mosquitto-db/import.ts'
 import { plural } from '../../support/text.ts'
+import { AedesDrivers } from './aedes-drivers.ts'
 
 /** The part of aedes-persistence 10 and 11 that an import calls. */
 interface Persistence {
@@ -27,8 +27,7 @@ const idleBroker = { id: 'godwit-import', subscribe: completes, unsubscribe: com
 
 /** Reads the persistence that a module exports, without changing its data. Its methods throw ImportRefusal. */
 export class AedesModule implements AedesSource {
-  /** The sessions with subscriptions that the source counts, but that were not found. */
-  unlisted = 0
+  readonly #drivers = new AedesDrivers()
   readonly #persistence: Persistence
   readonly #namedIds: SourceModule['clientIds']
   readonly #clientIds = new Set<string>()
@@ -51,13 +50,14 @@ export class AedesModule implements AedesSource {
 
   /** The number of client IDs that are known so far. */
   get size(): number {
-    return this.#clientIds.size
+    return Math.max(this.#clientIds.size, this.#drivers.subscribers.size)
   }
 
   async open(): Promise<void> {
-    adaptDrivers((clientId) => this.#clientIds.add(clientId))
     await reading(async () => {
       await this.#persistence.setup(idleBroker)
+      for (const clientId of this.#drivers.subscribers) this.#clientIds.add(clientId)
+      for await (const clientId of this.#drivers.queueOwners()) this.#clientIds.add(clientId)
       for await (const clientId of this.#namedIds ?? []) {
         if (typeof clientId !== 'string') throw new ImportRefusal('its export clientIds must contain only strings')
         this.#clientIds.add(clientId)
@@ -70,16 +70,15 @@ export class AedesModule implements AedesSource {
     let found = 0
     for (const id of this.#clientIds) {
       const subscriptions = (await reading(() => this.#persistence.subscriptionsByClient({ id }))) ?? []
-      if (subscriptions.length > 0) found++
+      if (subscriptions.length > 0 || this.#drivers.subscribers.has(id)) found++
       if (subscriptions.length > 0 || (await this.#hasQueue(id))) yield { clientId: id, subscriptions }
     }
     if ((await this.#count()) !== this.#counted)
       throw new ImportRefusal('the source changed during the import. Stop all Aedes processes first')
-    this.unlisted = Math.max(0, this.#counted - found)
-    if (this.unlisted > 0 && this.#namedIds === undefined)
+    if (found < this.#counted)
       throw new ImportRefusal(
         `the source counts ${plural(this.#counted, 'session')}, but lists only ${found}. ` +
-          'Export the client IDs from the module as clientIds',
+          'Export all client IDs from the module as clientIds',
       )
   }
 
@@ -87,9 +86,12 @@ export class AedesModule implements AedesSource {
     return streaming(() => this.#persistence.outgoingStream({ id }))
   }
 
-  /** In Aedes, `#` also matches topics that begin with `$`. */
-  retained(): AsyncIterable<SourcePacket> {
-    return streaming(() => this.#persistence.createRetainedStream('#'))
+  async *retained(): AsyncGenerator<SourcePacket> {
+    // A scan of Redis can return a key twice.
+    const seen = new Set<unknown>()
+    // In Aedes, `#` also matches topics that begin with `$`.
+    yield* this.#retainedExcept('#', seen)
+    for await (const topic of streaming(() => this.#drivers.clusterTopics())) yield* this.#retainedExcept(topic, seen)
   }
 
   wills(): AsyncIterable<unknown> {
@@ -105,42 +107,16 @@ export class AedesModule implements AedesSource {
     return (await reading(() => this.#persistence.countOffline())).clientsCount
   }
 
+  async *#retainedExcept(filter: string, seen: Set<unknown>): AsyncGenerator<SourcePacket> {
+    for await (const packet of streaming(() => this.#persistence.createRetainedStream(filter))) {
+      if (!seen.has(packet.topic)) yield packet
+      seen.add(packet.topic)
+    }
+  }
+
   async #hasQueue(id: string): Promise<boolean> {
     for await (const _ of this.queue(id)) return true
     return false
-  }
-}
-
-type Class = { readonly prototype: Record<string, (...values: unknown[]) => unknown> }
-
-/**
- * Replaces methods of the packages that the module has loaded, for the rest of this process. The persistences keep their
- * connections in private fields, so there is no instance to wrap.
- */
-function adaptDrivers(found: (clientId: string) => void): void {
-  const skip = (): Promise<number> => Promise.resolve(0)
-  for (const [file, loaded] of Object.entries(createRequire(import.meta.url).cache)) {
-    const is = (name: string): boolean => file.replaceAll('\\', '/').endsWith(name)
-    const exported = loaded?.exports as Class & Record<'Cluster' | 'Collection', Class>
-    // The interface cannot list sessions, but `setup` adds each subscription to this tree. The import needs no tree, so it stays empty.
-    if (is('/qlobber/aedes/qlobber-sub.js'))
-      exported.prototype['add'] = function (this: unknown, _filter, subscription) {
-        found((subscription as { clientId: string }).clientId)
-        return this
-      }
-    if (is('/ioredis/built/index.js'))
-      for (const { prototype } of [exported, exported.Cluster]) {
-        // Reading a queue or the wills removes the entries whose packets are gone.
-        prototype['lrem'] = skip
-        // `outgoingStream` ends silently after `maxSessionDelivery` messages.
-        const range = prototype['lrange']!
-        prototype['lrange'] = function (this: unknown, key, start) {
-          return range.call(this, key, start, -1)
-        }
-      }
-    // `setup` creates and drops indexes, and marks subscriptions for expiry.
-    if (is('/mongodb/lib/index.js'))
-      for (const name of ['createIndex', 'dropIndex', 'updateMany']) exported.Collection.prototype[name] = skip
   }
 }
 

@@ -1,4 +1,5 @@
 import { resolve } from 'node:path'
+import type { Disk } from '../../../base/host.ts'
 import { TopicTable } from '../../../base/message/topic.ts'
 import { openDataFolder } from '../../../base/platform/files/data-folder.ts'
 import { ImportFolder } from '../../../base/platform/files/import-files.ts'
@@ -19,7 +20,7 @@ import type { StoreImportFlags } from '../store.ts'
 import { AedesModule } from './aedes-source.ts'
 
 const notListed = [
-  'sessions without subscriptions, unless the module exports them in clientIds',
+  'sessions without subscriptions, unless they have a queue in LevelDB or Redis, or the module exports them in clientIds',
   'QoS 2 messages from clients that are waiting for PUBREL; if the client resends one, it is delivered twice',
 ]
 const claimNote =
@@ -74,8 +75,10 @@ async function importInto(config: Config, file: string, progress: Progress): Pro
   try {
     requireNoStore()
     draft.clear()
+    // First, so that a start notices an interruption of any later step.
+    const disk = draft.begin('command')
     source = await AedesModule.load(file)
-    return await transferAll(source, draft, folder.storeId, config, progress)
+    return await transferAll(source, draft, disk, folder.storeId, config, progress)
   } finally {
     if (!draft.hasStore) draft.clear()
     await folder.close()
@@ -86,6 +89,7 @@ async function importInto(config: Config, file: string, progress: Progress): Pro
 async function transferAll(
   source: AedesModule,
   draft: ImportFolder,
+  disk: Disk,
   storeId: number,
   config: Config,
   progress: Progress,
@@ -93,9 +97,8 @@ async function transferAll(
   let status = (): string => `listing sessions: ${countText(source.size)} found`
   progress.poll(() => status())
   await source.open()
-  const disk = draft.begin()
   const { store } = openDiskStore({ ...config.store, disk, clock, log, storeId, topics: new TopicTable() })
-  const transfer = new AedesTransfer(source, store, config.limits, clock.now())
+  const transfer = new AedesTransfer(source, store, config.limits, clock)
   const { counts } = transfer
   status = () => `importing: ${countText(counts.sessions)} of ${countsText({ ...counts, sessions: source.size })}`
   await writeAll(store, transfer.run())
@@ -106,8 +109,6 @@ async function transferAll(
   const warnings = Object.entries(transfer.remarks).flatMap(([kind, count]) =>
     count > 0 ? `${remarks[kind as keyof typeof remarks]} (${countText(count)})` : [],
   )
-  if (source.unlisted > 0)
-    warnings.push(`sessions that are missing from clientIds are not imported (${countText(source.unlisted)})`)
   return { counts, warnings }
 }
 

@@ -1,9 +1,10 @@
+import { readText } from '../../../base/platform/files/read-file.ts'
 import type { LineError } from '../../../clients/access/login/mosquitto-passwords.ts'
 import { guessedText } from '../../../node/config/files.ts'
 import { firstProblems } from '../../../node/config/problem.ts'
 import { hasCsvHeader, needsHashFlags } from '../../../fleet/devices/csv/reader.ts'
 import { CliError, Exit, type Io, note } from '../../support/io.ts'
-import { importReadError, readTextPieces } from '../../support/read-file.ts'
+import { importReadError } from '../../support/read-file.ts'
 import { escapeControls } from '../../support/terminal.ts'
 import { plural } from '../../support/text.ts'
 
@@ -21,7 +22,7 @@ export function readImport(path: string, io: Io): ImportedFile {
   let guesses = 0
   let text: string
   try {
-    text = [...readTextPieces(path, false, () => guesses++)].join('')
+    text = readText(path, () => guesses++)
   } catch (error) {
     throw importReadError(path, error)
   }
