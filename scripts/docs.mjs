@@ -116,7 +116,7 @@ function mosquittoPage() {
   const sections = Object.entries(optionRows).map(([scope, rows]) => {
     const cells = rows.map(([names, effect, note]) => [
       names.split(' ').map(code).join(', '),
-      effect === 'restricts' ? 'omitted' : effect,
+      { restricts: 'omitted', stops: 'error' }[effect] ?? effect,
       plain(note),
     ])
     return `## ${titles[scope]}\n\n${table(['Option', 'Result', 'In godwit'], cells)}`

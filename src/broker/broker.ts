@@ -372,6 +372,7 @@ export class Broker implements BrokerSide {
     Object.assign(parts.limits, limits, {
       overflow: durabilityPolicy.overflow,
       growsWindow: settings.growsWindow === true,
+      queueQos0Messages: settings.queueQos0Messages === true,
     })
     this.mqtt.context.limits = limits
     this.mqtt.context.temporaryRefusals = settings.temporaryRefusals ?? defaultTemporaryRefusals

@@ -27,6 +27,8 @@ export interface BrokerCoreOptions extends RewriteSettings {
   readonly limits: Limits
   /** The window of a fast client may grow beyond `limits.inflightMessages`. Default: false. */
   readonly growsWindow?: boolean | undefined
+  /** QoS 0 deliveries wait for offline clients. Default: false. */
+  readonly queueQos0Messages?: boolean | undefined
   /** Default: fsync for all messages; a full queue drops the newest. */
   readonly durabilityPolicy?: DurabilityPolicy
   /** Default: unlimited. */
@@ -78,6 +80,7 @@ export interface BrokerSettings extends Pick<
   BrokerCoreOptions,
   | 'limits'
   | 'growsWindow'
+  | 'queueQos0Messages'
   | 'durabilityPolicy'
   | 'rates'
   | 'tenants'

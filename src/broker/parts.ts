@@ -66,7 +66,7 @@ export interface BrokerParts extends BrokerServices, Omit<RouterParts, keyof Bro
   readonly delayed: DelayedMessages
   readonly delayedRoutes: DelayedRoutes
   // A reload changes these two in place.
-  readonly limits: Mutable<Limits> & Pick<Mutable<DurabilityPolicy>, 'overflow'>
+  readonly limits: Mutable<Limits> & Pick<Mutable<DurabilityPolicy>, 'overflow'> & { queueQos0Messages: boolean }
   readonly durabilityPolicy: Mutable<DurabilityPolicy>
   readonly watchdogs: Map<Client, Watchdog>
 }
@@ -93,7 +93,12 @@ export function createParts(
   const { clock, log, random } = host
   const access = options.access ?? { logIns: undefined, audit: undefined }
   const durabilityPolicy = { ...(options.durabilityPolicy ?? defaultDurabilityPolicy(store)) }
-  const limits = { ...options.limits, overflow: durabilityPolicy.overflow, growsWindow: options.growsWindow === true }
+  const limits = {
+    ...options.limits,
+    overflow: durabilityPolicy.overflow,
+    growsWindow: options.growsWindow === true,
+    queueQos0Messages: options.queueQos0Messages === true,
+  }
   const now = (): number => clock.now()
   const secret = (): number => random.below(0x1_0000_0000)
 

@@ -52,7 +52,7 @@ export interface BrokerServices {
   readonly cluster: Cluster
   readonly hooks: Hooks
   readonly observer: Observer
-  readonly limits: Limits & Pick<DurabilityPolicy, 'overflow'>
+  readonly limits: Limits & Pick<DurabilityPolicy, 'overflow'> & { readonly queueQos0Messages?: boolean }
   readonly durabilityPolicy: DurabilityPolicy
   readonly formats: Formats
   // From the fleet, if the broker has one.

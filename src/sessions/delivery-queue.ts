@@ -147,7 +147,7 @@ export abstract class DeliveryQueue extends Ring {
       // The other node counts this copy from now on.
       ledger.copies--
       if ((entry & stateBits) === waiting) this.waitingCount--
-      this.#freeEntry(slot, offset)
+      this.freeEntry(slot, offset)
     }
     this.end(move)
   }
@@ -269,7 +269,7 @@ export abstract class DeliveryQueue extends Ring {
   #remove(offset: number): void {
     if (this.state(offset) === waiting) this.waitingCount--
     else if (offset < this.cursor) this.unackedCount--
-    this.#freeEntry(this.slot(offset), offset)
+    this.freeEntry(this.slot(offset), offset)
     this.trim()
   }
 
@@ -372,7 +372,7 @@ export abstract class DeliveryQueue extends Ring {
 
   protected lose(loss: MessageLoss, slot: number, offset: number, message: Message | undefined): void {
     this.countLoss(loss, offset, message)
-    this.#freeEntry(slot, offset)
+    this.freeEntry(slot, offset)
   }
 
   protected countLoss(loss: MessageLoss, offset: number, known: Message | undefined): void {
@@ -386,7 +386,7 @@ export abstract class DeliveryQueue extends Ring {
   }
 
   /** Completes an entry. The caller then calls `#trim`. */
-  #freeEntry(slot: number, offset: number): void {
+  protected freeEntry(slot: number, offset: number): void {
     const lsn = this.page.lsn(slot)
     this.releaseMessage(slot)
     this.entries[slot] = gone

@@ -47,6 +47,8 @@ export interface OutboxLimits {
   readonly queueMessages: number
   readonly queueBytes: number
   readonly overflow: Overflow
+  /** A persistent session also queues deliveries with QoS 0. */
+  readonly queueQos0Messages?: boolean
 }
 
 /** Services that all outboxes share. */
@@ -75,6 +77,8 @@ export interface OutboxOwner extends LosingSubscriber {
   sentLarge?(message: Message): void
   /** Whether the next message must wait for an older command. If so, the owner pumps again later. */
   waitsForCommand?(message: Message): boolean
+  /** Whether the subscriptions that match a topic all have QoS 0. */
+  subscribesWithQos0?(topic: Topic): boolean
   /** Whether the subscription of the next message waits to be authorized again. If so, the owner pumps again later. */
   isSuspended?(topic: Topic): boolean
 }

@@ -63,6 +63,8 @@ export class Outbox extends DeliveryQueue {
   /** The client has completed the message before this number, although older ones were in flight. */
   #passedTo = 0
   #skipped = 0
+  /** Entries before this number may be deliveries with QoS 0; see `#hasQos0`. */
+  #qos0To = 0
   /**
    * `pump` has stopped at a message that is not durable yet. The caller resets it and calls again when more is durable.
    */
@@ -87,6 +89,16 @@ export class Outbox extends DeliveryQueue {
   /** The sequence number of the entry that was added last. */
   get newestSeq(): number {
     return this.next - 1
+  }
+
+  /** Whether a delivery with QoS 0 may still wait. */
+  get mayHaveQos0(): boolean {
+    return this.head + this.cursor < this.#qos0To
+  }
+
+  /** Any entry so far may be a delivery with QoS 0. */
+  markQos0(): void {
+    this.#qos0To = this.next
   }
 
   /** Messages in flight that are older than one that the client has completed. */
@@ -320,6 +332,7 @@ export class Outbox extends DeliveryQueue {
     this.#passedTo = this.#skipped = 0
     this.setWindow(window, window)
     this.maybeSentTo = this.sentTo
+    this.markQos0()
     this.cursor = 0
     this.unackedCount = 0
     // PUBREL is sent at once: only PUBLISH counts against the receive maximum [MQTT-3.3.4-10].
@@ -389,17 +402,33 @@ export class Outbox extends DeliveryQueue {
       }
       const seq = this.head + offset
       const dup = state === sent || seq < this.maybeSentTo
-      if (!sender.send(message, qos, (entry & retainBit) !== 0, dup, packetIdOf(seq), subscriptionIds, shared)) {
+      const isQos0 = this.context.limits.queueQos0Messages === true && this.#hasQos0(entry, seq, message)
+      const isRetained = (entry & retainBit) !== 0
+      const fits = isQos0
+        ? sender.send(message, 0, isRetained, false, 0, subscriptionIds, shared)
+        : sender.send(message, qos, isRetained, dup, packetIdOf(seq), subscriptionIds, shared)
+      if (!fits) {
         this.lose('too-large', slot, offset, message)
         continue
       }
       if (isLarge) this.owner.sentLarge?.(message)
+      if (isQos0) {
+        this.context.ledger.delivered++
+        this.freeEntry(slot, offset)
+        continue
+      }
       this.entries[slot] = (entry & ~stateBits) | sent
       this.unackedCount++
       if (!this.keepUntilAcked && !(entry & sharedBit)) this.releaseMessage(slot)
     }
     this.trim()
     return missing
+  }
+
+  /** A delivery with QoS 0 is stored like one with QoS 1, so the message and the subscriptions tell them apart. */
+  #hasQos0(entry: number, seq: number, { qos, topic }: Message): boolean {
+    if ((entry & (stateBits | qos2)) !== waiting || this.owner.subscribesWithQos0 === undefined) return false
+    return qos === 0 || (seq < this.#qos0To && this.owner.subscribesWithQos0(topic))
   }
 
   /**

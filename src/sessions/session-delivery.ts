@@ -3,7 +3,8 @@ import type { Message } from '../base/message/message.ts'
 import { protocolError } from '../base/message/reader.ts'
 import { MqttError, Reason } from '../base/message/reason.ts'
 import { remedies } from '../base/message/remedies.ts'
-import type { Delivery } from '../routing/delivery.ts'
+import { parseFilter, type Topic, topicMatches } from '../base/message/topic.ts'
+import { type Delivery, unpackGrant } from '../routing/delivery.ts'
 import { Entry, type Lsn } from '../store/port.ts'
 import { AdaptiveWindow, backlogWindow, startWindow } from './adaptive-window.ts'
 import type { HeldCopy } from './held-traffic.ts'
@@ -151,6 +152,8 @@ export abstract class SessionDelivery extends SessionRights implements LocalSubs
     if (this.retainedFeeds !== undefined && this.retainedFeeds.defers(message, delivery, retain)) return false
     if (message.qos > 0 && delivery.qos > 0)
       return this.#deliverToOutbox(this.#connected(), message, delivery, retain, isLimited, skipsFullQueues)
+    if (this.context.limits.queueQos0Messages === true && this.#queuesQos0(message))
+      return this.#deliverQos0ToOutbox(message, delivery, retain, isLimited)
     const connection = this.#connected()
     if (connection === undefined) return this.#drop('offline', message)
     if (connection.sender.congested && !this.#fitsDespiteCongestion(connection, message))
@@ -197,7 +200,7 @@ export abstract class SessionDelivery extends SessionRights implements LocalSubs
     isLimited: boolean,
     skipsFullQueues?: boolean,
   ): boolean {
-    const qos = (message.qos < delivery.qos ? message.qos : delivery.qos) as 1 | 2
+    const qos = message.qos === 2 && delivery.qos === 2 ? 2 : 1
     const outbox = this.openOutbox()
     const { group } = delivery
     if (outbox.unacked === 0) this.lastAckSeconds = this.context.seconds
@@ -224,6 +227,36 @@ export abstract class SessionDelivery extends SessionRights implements LocalSubs
     this.retainedFeeds?.queued(message, qos)
     if (needsRecord && qos === 2 && connection !== undefined) this.context.scheduler.pumpWhenDurable(this)
     return needsRecord
+  }
+
+  /** After a reconnect, new messages must not overtake the queued ones. No publisher was promised the reserve of a full disk. */
+  #queuesQos0(message: Message): boolean {
+    if (!this.persistent || (message.persistent && this.context.store.full)) return false
+    return this.#connected() === undefined || this.awakeOutbox?.mayHaveQos0 === true
+  }
+
+  #deliverQos0ToOutbox(
+    message: Message,
+    delivery: Delivery<LocalSubscriber>,
+    retain: boolean,
+    isLimited: boolean,
+  ): boolean {
+    // Its publisher cannot be rejected, so the limits apply with any overflow policy.
+    const skipsFullQueues = true
+    const needsRecord = this.#deliverToOutbox(undefined, message, delivery, retain, isLimited, skipsFullQueues)
+    this.awakeOutbox!.markQos0()
+    return needsRecord
+  }
+
+  subscribesWithQos0({ name }: Topic): boolean {
+    let [isMatched, hasHigherQos] = [false, false]
+    this.subscriptions.forEach((grant, filter) => {
+      if (hasHigherQos || !topicMatches(filter.startsWith('$share/') ? parseFilter(filter).filter : filter, name))
+        return
+      isMatched = true
+      hasHigherQos = unpackGrant(grant).qos > 0
+    })
+    return isMatched && !hasHigherQos
   }
 
   #enqueue(

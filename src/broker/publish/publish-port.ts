@@ -272,8 +272,8 @@ export class PublishPort {
     if (key !== undefined) return this.#once.publish(from, message, id, key)
     const { observer, limits, fullQueues, ledger } = this.#parts
     const session = from.session!
-    // A QoS 0 message that is not retained is never stored, so its topic need not be looked up.
-    const isStored = message.qos > 0 || message.retain
+    // A QoS 0 message that is not retained is usually not stored, so its topic need not be looked up.
+    const isStored = message.qos > 0 || message.retain || (limits.queueQos0Messages === true && !this.#full)
     const durability = isStored ? this.router.durabilityOf(message.topic, from.durability) : 'memory'
     const { smallBytes } = fullQueues
     const mayBeFull = this.#full || fullQueues.any || (smallBytes !== Infinity && message.bytes > smallBytes)

@@ -19,6 +19,8 @@ import type { MosquittoFile } from './format.ts'
 
 export interface TransferSettings {
   readonly limits: Limits
+  /** Queued QoS 0 messages are sent with QoS 0. */
+  readonly queuesQos0: boolean
   readonly bridges: readonly BufferDefinition[]
   /** Each user has client ids of their own. */
   readonly separatesUsers: boolean
@@ -125,7 +127,7 @@ export class MosquittoTransfer {
     for (const [filter, grant] of subscriptions) store.subscribed(number, filter, packGrant(grant))
     this.counts.sessions++
     this.counts.subscriptions += subscriptions.size
-    this.remarks.qos0 += session.qos0Messages
+    if (!this.#settings.queuesQos0) this.remarks.qos0 += session.qos0Messages
     if (isUnlimited && expirySeconds < neverSeconds) this.remarks.expiring++
     if (Buffer.byteLength(clientId) > limits.clientIdBytes) this.remarks.longId++
     if (!record?.port && clientId.startsWith('local.') && session.next > 0) this.remarks.noBridge++
@@ -166,8 +168,9 @@ export class MosquittoTransfer {
         const { deliveries, groups } = tree.match(message.topic)
         for (const matched of [...deliveries, ...groups.map((group) => group.deliveries[0]!)]) {
           const delivery = matched.subscriber === from ? matched.own : matched
-          // As for each offline client, there is no copy with QoS 0.
-          if (delivery === undefined || (delivery.qos === 0 && !delivery.subscriber.bridge)) continue
+          if (delivery === undefined) continue
+          // As for each offline client, there is usually no copy with QoS 0.
+          if (delivery.qos === 0 && !delivery.subscriber.bridge && !this.#settings.queuesQos0) continue
           const retain = message.retain && delivery.retainAsPublished ? Copy.retain : 0
           const flags = (delivery.qos === 2 ? Copy.qos2 : 0) | retain
           const subscriptionId = delivery.subscriptionIds?.[0] ?? 0

@@ -49,6 +49,12 @@ export class Conversion {
     const { global, listeners, bridges } = sectionsOf(this.lines, awaitsImport)
     const kept = this.#usable(listeners.map((section) => new ConfListener(section, global)))
     this.omitsListeners = this.leftOut.length > 0
+    // Without ACL rules, no publisher can lose a permission.
+    if (!kept.some((one) => one.get('acl_file') ?? one.get('dynamic_security') ?? one.goAuth?.aclQuery))
+      for (const line of this.lines.filter(({ option }) => option === 'check_retain_source')) {
+        line.mark('ignored', 'there are no ACL rules', true)
+        line.obstacle = undefined
+      }
     this.goAuth = kept.find(({ goAuth }) => goAuth)?.goAuth
     this.hints.push(...(this.goAuth?.hints ?? []))
     const storage = storageOf(global)
@@ -60,6 +66,7 @@ export class Conversion {
       user: userOf(global),
       ...loggingOf(global),
       maxConnections: global.get('global_max_connections')?.number() || undefined,
+      queueQos0Messages: global.get('queue_qos0_messages')?.flag() || undefined,
       limits: limitsOf(
         global,
         kept.map(({ own }) => own),
@@ -80,6 +87,15 @@ export class Conversion {
   get notes(): Problem[] {
     const listed = this.lines.filter(({ result, isQuiet }) => result !== 'converted' && !isQuiet)
     return [...this.leftOut, ...this.hints, ...listed.map((line) => line.problem(`${line.result}: ${line.note}`))]
+  }
+
+  /** Why godwit must not start with this file. */
+  get obstacles(): Problem[] {
+    return this.lines.flatMap((line) =>
+      line.obstacle === undefined
+        ? []
+        : line.problem(`${line.obstacle}. To start without this option, remove the line`),
+    )
   }
 
   /** The option that a key such as `listeners.0.tls.cert` comes from. */

@@ -19,7 +19,8 @@ export function parseConf(
     if (!(error instanceof ConfigError)) throw error
     return void problems.push(...error.problems)
   }
-  const { config, leftOut, notes, omitsListeners, isDataImplied } = conversion
+  const { config, leftOut, notes, obstacles, omitsListeners, isDataImplied } = conversion
+  if (obstacles.length > 0) return void problems.push(...obstacles)
   // One line may be the reason for several listeners.
   if (config === undefined)
     return void problems.push(...new Map(leftOut.map((one) => [`${one.source}:${one.line}`, one])).values())

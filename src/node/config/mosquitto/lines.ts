@@ -11,6 +11,8 @@ export class ConfLine {
   note = ''
   /** The start does not list it, because it changes nothing or another line gives the reason. */
   isQuiet = false
+  /** How godwit would lose messages or allow more than this line says. It does not start then. */
+  obstacle: string | undefined = undefined
 
   constructor(
     readonly source: string,

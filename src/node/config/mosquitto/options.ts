@@ -3,8 +3,11 @@
 /** `security`: all listeners, or one with `per_listener_settings true`. */
 export type OptionScope = 'global' | 'security' | 'listener' | 'bridge'
 
-/** `unsupported`: godwit behaves differently. `restricts`: it would allow more, so the listener or bridge is left out. */
-type Effect = 'converted' | 'ignored' | 'unsupported' | 'restricts'
+/**
+ * `unsupported`: godwit behaves differently. `restricts`: it would allow more, so the listener is left out. `stops`: it would lose
+ * messages or allow more, and leaving out a listener does not help, so it does not start.
+ */
+type Effect = 'converted' | 'ignored' | 'unsupported' | 'restricts' | 'stops'
 
 /** `neutral` matches the values that ask for nothing that godwit lacks. */
 type Row = readonly [options: string, effect: Effect, note: string, neutral?: RegExp]
@@ -28,6 +31,7 @@ export const optionRows: Readonly<Record<OptionScope, readonly Row[]>> = {
     ['max_inflight_messages', 'converted', 'limits.inflightMessages; 20 if it is not set'],
     ['max_queued_messages', 'converted', 'limits.queueMessages'],
     ['max_queued_bytes', 'converted', 'limits.queueBytes'],
+    ['queue_qos0_messages', 'converted', 'queueQos0Messages'],
     ['max_keepalive', 'converted', 'limits.keepAliveSeconds'],
     ['persistent_client_expiration', 'converted', 'limits.sessionExpirySeconds'],
     ['sys_interval', 'converted', 'limits.sysSeconds'],
@@ -46,15 +50,19 @@ export const optionRows: Readonly<Record<OptionScope, readonly Row[]>> = {
       noSetting,
     ],
     ['max_inflight_bytes', 'unsupported', 'limits.inflightMessages and limits.unsentBytes apply', /^0$/],
-    ['queue_qos0_messages', 'unsupported', 'QoS 0 messages are not kept for offline clients', off],
-    ['upgrade_outgoing_qos', 'unsupported', 'a message is never sent with a higher QoS than it has', off],
+    [
+      'upgrade_outgoing_qos',
+      'stops',
+      'a QoS 0 message is never sent with a higher QoS, so it can be lost; queue_qos0_messages keeps it for offline clients',
+      off,
+    ],
     [
       'allow_duplicate_messages',
       'unsupported',
       'a client receives a message only once for overlapping subscriptions',
       off,
     ],
-    ['check_retain_source', 'unsupported', 'a retained message stays when its publisher loses the permission', off],
+    ['check_retain_source', 'stops', 'a retained message stays when its publisher loses the permission', off],
     ['enable_control_api', 'unsupported', 'use the REST API instead of $CONTROL', off],
     ['global_plugin', 'converted', 'as plugin, for all listeners'],
     [
@@ -74,8 +82,8 @@ export const optionRows: Readonly<Record<OptionScope, readonly Row[]>> = {
       'plugin auth_plugin',
       'converted',
       'auth.mosquitto for the plugins password_file and acl_file, auth.sql for mosquitto-go-auth with ' +
-        'PostgreSQL or MySQL, formats for sparkplug_aware. dynamic_security needs an import. Any other, ' +
-        'except persist_sqlite, causes its listeners to be omitted',
+        'PostgreSQL or MySQL, formats for sparkplug_aware. dynamic_security needs an import. Any other ' +
+        'causes its listeners to be omitted, and persist_sqlite stops the start',
     ],
     ['auto_id_prefix', 'ignored', 'godwit assigns client IDs in its own format'],
     ['psk_file', 'converted', 'listeners[].tls.psk of the listeners with psk_hint'],
@@ -98,7 +106,7 @@ export const optionRows: Readonly<Record<OptionScope, readonly Row[]>> = {
     ['listener_auto_id_prefix', 'ignored', 'godwit assigns client IDs in its own format'],
     ['http_dir', 'unsupported', 'listeners do not serve files'],
     ['disable_client_cert_date_checks', 'unsupported', 'expired certificates are rejected', off],
-    ['mount_point', 'restricts', 'only tenants can separate topics'],
+    ['mount_point', 'restricts', 'a rule in rewrite can mount topics for a user or group, but not for a listener'],
     ['accept_protocol_versions', 'restricts', 'godwit accepts all MQTT versions', /^(?=.*3)(?=.*4).*5/],
     [
       'ciphers_tls1.3',
@@ -138,11 +146,11 @@ export const optionRows: Readonly<Record<OptionScope, readonly Row[]>> = {
       'ignored',
       noSetting,
     ],
-    ['bridge_tls_version', 'restricts', 'a bridge accepts TLS 1.2 and 1.3', /^tlsv1(\.[12])?$/],
-    ['bridge_ciphers bridge_ciphers_tls1.3', 'restricts', "a bridge's cipher suites are not configurable"],
-    ['bridge_psk bridge_identity', 'restricts', 'a bridge cannot use TLS-PSK'],
-    ['bridge_require_ocsp', 'restricts', 'OCSP is not supported', off],
-    ['bridge_bind_address', 'restricts', "the host's routing table determines which address a bridge uses"],
+    ['bridge_tls_version', 'stops', 'a bridge accepts TLS 1.2 and 1.3', /^tlsv1(\.[12])?$/],
+    ['bridge_ciphers bridge_ciphers_tls1.3', 'stops', "a bridge's cipher suites are not configurable"],
+    ['bridge_psk bridge_identity', 'stops', 'a bridge cannot use TLS-PSK'],
+    ['bridge_require_ocsp', 'stops', 'OCSP is not supported', off],
+    ['bridge_bind_address', 'stops', "the host's routing table determines which address a bridge uses"],
   ],
 }
 

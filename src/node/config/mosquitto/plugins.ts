@@ -45,7 +45,11 @@ export class Plugins {
       } else if (name === 'dynamic_security') this.#dynamicSecurity(plugin, global, listeners, awaitsImport)
       else if (isGoAuth(line, options)) this.#goAuth(plugin, awaitsImport)
       else if (name === 'persist_sqlite') {
-        line.mark('unsupported', 'godwit stores its data on disk, but does not import the SQLite file')
+        line.mark(
+          'unsupported',
+          'godwit does not import the SQLite file, and needs "persistence true" to store its own data',
+        )
+        line.obstacle = line.note
         global.add(line, name)
       } else if (name === 'sparkplug_aware') {
         for (const used of [line, ...uses.map(([, use]) => use)]) used.mark('converted', 'formats')

@@ -103,7 +103,12 @@ export function sectionsOf(lines: readonly ConfLine[], awaitsImport: boolean): S
     const { scope, effect, note, neutral } = known
     if (neutral?.test(line.words.join(' '))) markNeutral(line)
     else if (effect === 'restricts') sectionOf(line, scope).restrict(line, note)
-    else {
+    else if (effect === 'stops') {
+      line.obstacle = note
+      // A converted configuration must not have the bridge without its restriction.
+      if (scope === 'bridge') sectionOf(line, scope).restrict(line, note)
+      else line.mark('unsupported', note)
+    } else {
       line.mark(effect, note)
       if (effect !== 'converted') continue
       const section = sectionOf(line, scope)
