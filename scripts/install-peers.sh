@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Installs the Debian packages that test/system/interop, test/system/faults, test/system/net and the benchmarks use, and stops their services.
-# Installs Node-RED, @platformatic/kafka and aedes-persistence-redis into .peers, and with micromamba also Helm, Docker Compose, oauth2-proxy, librdkafka and RabbitMQ.
+# Installs Node-RED, @platformatic/kafka, aedes-persistence-redis and openapi-typescript into .peers, and with micromamba also Helm, Docker Compose, oauth2-proxy, librdkafka and RabbitMQ.
 # Does nothing when all of them are installed.
 # With the argument `replica`: those of test/system/postgres; with `ui`: those of test/system/ui; with `platforms`: those of test/system/platforms.
 # With `replica` and micromamba, it also installs MySQL, unless TEST_SIZE is smaller than `full`.
@@ -54,6 +54,15 @@ if [ "${1:-peers}" = peers ] && [ ! -e "$peers/aedes-redis/$aedes_redis" ]; then
   mkdir -p "$peers/aedes-redis"
   npm install --prefix "$peers/aedes-redis" --ignore-scripts --no-audit --no-fund --loglevel=error "aedes-persistence-redis@$aedes_redis"
   touch "$peers/aedes-redis/$aedes_redis"
+fi
+
+# It needs TypeScript 5.
+openapi_typescript=7.13.0
+if [ "${1:-peers}" = peers ] && [ ! -e "$peers/openapi/$openapi_typescript" ]; then
+  echo "peers: installing openapi-typescript $openapi_typescript"
+  mkdir -p "$peers/openapi"
+  npm install --prefix "$peers/openapi" --ignore-scripts --no-audit --no-fund --loglevel=error "openapi-typescript@$openapi_typescript"
+  touch "$peers/openapi/$openapi_typescript"
 fi
 
 # Debian 12 has neither Helm nor oauth2-proxy, and only an old Docker Compose.

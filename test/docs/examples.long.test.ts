@@ -40,7 +40,7 @@ test('the programs compile, and those of the README run', async () => {
       .map(({ text }, at) => ({
         name,
         text,
-        file: /^\/\/ (\w+)\.mjs\n/.exec(text)?.[1] ?? `${name.replace(/\W/g, '-')}-${at}`,
+        file: /^\/\/ (\w+)\.m[jt]s\n/.exec(text)?.[1] ?? `${name.replace(/\W/g, '-')}-${at}`,
       })),
   )
   expect(programs.length).toBeGreaterThan(1)
@@ -49,7 +49,9 @@ test('the programs compile, and those of the README run', async () => {
   const options = ['--noEmit', '--strict', '--skipLibCheck', '--module', 'nodenext', '--types', 'node']
   const files = programs.map(({ file }) => `${file}.mts`)
   const compiler = join(root, 'node_modules/typescript/bin/tsc')
-  const compiled = await run(process.execPath, [compiler, ...options, ...files], { cwd: folder })
+  const compiled = await run(process.execPath, [compiler, ...options, '--allowImportingTsExtensions', ...files], {
+    cwd: folder,
+  })
   expect(compiled).toEqual({ code: 0, out: '', err: '' })
   for (const { text } of programs.filter(({ name }) => name === 'README.md')) {
     writeFileSync(join(folder, 'example.mjs'), text)

@@ -1,4 +1,4 @@
-// Requests over HTTP, for the dashboard and `godwit/client`.
+// Requests with `fetch`, as the dashboard and `godwit/client` make them.
 import { AdminProblem, malformed } from './admin-problem.ts'
 import type { ErrorCode } from './error-codes.ts'
 

@@ -1,3 +1,4 @@
+import { fetchRequestOf } from '../api/fetch.ts'
 import { type ApiRoute, httpRequestOf } from '../api/index.ts'
 
 /** Dispatched on `window` when the broker does not accept the cookie. */
@@ -24,8 +25,8 @@ export async function call<Input extends object, Answer>(
   input: NoInfer<Input>,
 ): Promise<Answer> {
   const { target, body } = httpRequestOf(route, input)
-  const content = body && { headers: { 'content-type': 'application/json' }, body: JSON.stringify(body) }
-  const response = await fetch(belowPage(target), { method: route.method, ...content }).catch(() => {
+  const request = fetchRequestOf(route.method, target, body)
+  const response = await fetch(belowPage(target), request).catch(() => {
     throw new Error('The broker is not responding.')
   })
   if (response.ok) return (await response.json()) as Answer

@@ -1,4 +1,14 @@
-import { cpSync, existsSync, lstatSync, readdirSync, readFileSync, rmSync, symlinkSync, writeFileSync } from 'node:fs'
+import {
+  cpSync,
+  existsSync,
+  lstatSync,
+  mkdirSync,
+  readdirSync,
+  readFileSync,
+  rmSync,
+  symlinkSync,
+  writeFileSync,
+} from 'node:fs'
 import { join } from 'node:path'
 import { pathToFileURL } from 'node:url'
 import { expect, test } from 'vitest'
@@ -115,6 +125,35 @@ async function expectGuideWorks(project: string): Promise<void> {
   expect(await node('bundle.mjs')).toBe('sensors/hall: 21.5 °C\n')
 }
 
+/** Follows the guide for backends, with a broker on other ports. */
+async function expectBackendWorks(project: string): Promise<void> {
+  const { examples } = pages().find(({ name }) => name === 'docs/guides/backend.md')!
+  const command = join(project, 'node_modules/.bin/godwit')
+  const cwd = join(project, 'backend')
+  mkdirSync(cwd)
+  const admin = `127.0.0.1:${await freePort()}`
+  const start = ['start', '--admin', admin, '--listen', 'tcp://127.0.0.1:0']
+  const { port } = await readListeners(new Program(command, start, { cwd, env: { GODWIT_DATA: '' } }))
+  for (const { text } of examples.filter(({ language }) => language === 'ts')) {
+    const file = /^\/\/ (\S+)\n/.exec(text)?.[1] ?? 'billing.test.mts'
+    writeFileSync(join(cwd, file), text.replace('127.0.0.1:18083', admin).replace(':1883', `:${port}`))
+  }
+  const lines = examples.flatMap(({ language, text }) => (language === 'sh' ? text.split('\n') : []))
+  const shell = (start: string, program: string): Promise<string> =>
+    succeeds(cwd, 'sh', '-c', lines.find((line) => line.startsWith(start))!.replace(start, `GODWIT_DATA= ${program}`))
+
+  new Program(process.execPath, ['meter.mts'], { cwd })
+  await new Program(process.execPath, ['readings.mts'], { cwd }).out.until('devices/meter-1/telemetry: {"kwh":21.4}')
+  const env = { GODWIT_TOKEN: await shell('godwit', command) }
+  expect(await run(process.execPath, ['billing.mts'], { cwd, env })).toEqual({
+    code: 0,
+    out: 'meter-1 21.5\n',
+    err: '',
+  })
+  expect(await succeeds(cwd, process.execPath, '--test', 'billing.test.mts')).toMatch(/^\S+ pass 1$/m)
+  await shell('npx tsc', join(root, 'node_modules/.bin/tsc'))
+}
+
 test('the package works when installed from a tarball', async () => {
   const folder = temporary()
   // Without --ignore-scripts, npm would rebuild `dist` while other tests use it.
@@ -132,6 +171,7 @@ test('the package works when installed from a tarball', async () => {
   expect(bytesOnDisk(join(project, 'node_modules'))).toBeLessThan(53.5e6)
   await expectWorks(project, 'typescript')
   await expectGuideWorks(project)
+  await expectBackendWorks(project)
 }, 300_000)
 
 test(
