@@ -10,6 +10,8 @@ import { deadLetterRoutes, delayedRoutes } from '../../src/admin/routes/stored-m
 import { DeviceScans } from '../../src/admin/devices/scans.ts'
 import type { AccessInUse } from '../../src/admin/routes/access.ts'
 import { banRoutes } from '../../src/admin/routes/bans.ts'
+import { clusterRoutes } from '../../src/admin/routes/cluster.ts'
+import { withImpacts } from '../../src/admin/routes/impacts.ts'
 import { deviceRoutes } from '../../src/admin/routes/devices.ts'
 import { exchangeRoutes } from '../../src/admin/routes/exchanges.ts'
 import { kafkaTransactionRoutes } from '../../src/admin/routes/kafka-transactions.ts'
@@ -94,7 +96,8 @@ export class SimOperator {
       people: { groups: new Map() } as unknown as People,
       isReported: () => false,
     }
-    const routes = [
+    const routes = withImpacts([
+      ...clusterRoutes(control),
       ...messageRoutes(
         { broker, control, version: 'test', outputs, alarms: { read: () => [] } },
         new BusiestSampler(broker),
@@ -110,7 +113,7 @@ export class SimOperator {
       ...deviceRoutes(services, new DeviceScans(services.devices, services.clock), () => noUsers),
       ...deadLetterRoutes(services, self),
       ...delayedRoutes(services, self),
-    ]
+    ])
     let answer!: NodeAdmin['answer']
     const serve: OtherNodes['serve'] = (given) => void (answer = given)
     const nodes = { self, serve, names: () => this.#otherNodes(), ask: this.#ask.bind(this) }

@@ -431,8 +431,8 @@ test('a named rollout shows its stages and progress reports, and can be paused a
 
 test.each([
   ['--remaining-in', [], false],
-  ['--failed-in', [], false],
-  ['--failed-in', ['pump'], true],
+  ['--failed-in', [], true],
+  ['--failed-in', ['--remaining-in', 'fw'], false],
 ])('after a stop, %s %j leaves the rollout resumable: %s', async (flag, ids, isResumable) => {
   const { run, pump, acknowledge, stopped } = await fleet()
   const rollout = [
@@ -476,12 +476,15 @@ test('a stopped rollout is reported as stopped, and a retry warns of the devices
   expect((await run('show', 'fw', '--status', 'failed')).out).toContain('\tthe answer does not meet the success')
   const [, row] = cells((await run('ls')).out)
   expect([row![7], row![10]]).toEqual(['3', '2 not sent, 1 failed (FAILED includes not sent)'])
-  const warning = async (...ids: string[]) =>
-    /leaves out [^.]*/.exec((await run('send', ...ids, '--failed-in', 'fw', ...rollout, '--dry-run')).err)?.[0]
-  expect([await warning(), await warning('pump')]).toEqual([undefined, undefined])
-  expect((await run('send', 'pump', 'deaf', '--failed-in', 'fw', ...rollout)).err).toMatch(
+  const warning = async (...selection: string[]) => (await run('send', ...selection, ...rollout, '--dry-run')).err
+  expect(await warning('--failed-in', 'fw')).not.toContain('ends the stopped rollout')
+  expect(await warning('--remaining-in', 'fw')).toContain('clears its alarm. That rollout can then no longer be resumed.')
+  expect((await run('send', 'deaf', '--remaining-in', 'fw', '--name', 'fw-2', ...rollout)).err).toMatch(
     new RegExp(`ends the stopped rollout "fw" .* leaves out 1 device .* --remaining-in ${id}`),
   )
+  expect((await run('show', 'fw')).out).toMatch(/^after retries\t.*1 not sent.*\nretried by\tfw-2$/m)
+  expect((await run('show', 'fw', '--status', 'not-sent')).out).toMatch(/^deaf\t.*\twaiting in fw-2$/m)
+  expect((await run('show', 'fw-2')).out).toContain('to\tnot reached by "fw", deaf\n')
   expect((await run('resume', 'fw')).err).toMatch(new RegExp(`continued by another command.* --remaining-in ${id}`))
 })
 

@@ -65,9 +65,9 @@ test('ls, show, status and the metrics have the lag; pause, resume and rewind ch
   await run('outputs resume readings')
   await reaches({ state: 'running', lagMessages: 0 })
   expect(await run('outputs rewind readings --to 99999 --yes', 5)).toContain('the output ends at offset 4')
-  expect(await run('outputs rewind readings --to 2', 2)).toMatch(/resends 2 messages\..*confirm with --yes/)
+  expect(await run('outputs rewind readings --to 2', 2)).toMatch(/resends up to 2 messages\..*confirm with --yes/)
   expect(await run('outputs rewind readings --to 2 --yes')).toMatch(
-    /resends 2 messages\..*resumes at offset 2, with a lag of 2/s,
+    /resends up to 2 messages\..*resumes at offset 2, with a lag of 2/s,
   )
   await expect.poll(() => sink.payloads, patient).toEqual(['1', '2', '3', '2', '3'])
   for (const verb of ['show', 'pause', 'test', 'rm'])

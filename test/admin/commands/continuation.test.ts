@@ -60,8 +60,12 @@ test.each<[string, Row[], To, string]>([
   ['an unrelated command', [['nn'], ['ss']], { remainingIn: A }, '01'],
   ['a retry that has stopped', [['ff'], ['fn', { failedIn: A }]], { remainingIn: B }, '1'],
   ['a late success before the retry', [['fs'], ['nn', { failedIn: A }]], { remainingIn: B }, '0'],
-  ['a retry', [['fffnn'], ['swfsn', { failedIn: A }]], { failedIn: A }, '24'],
-  ['a request for the logs', [['fn'], ['ss', { failedIn: A, topic: 'logs' }]], { failedIn: A }, '01'],
+  ['a retry', [['fffnn'], ['swfsn', { failedIn: A }]], { failedIn: A }, '2'],
+  ['a retry, with both fields', [['fffnn'], ['swfsn', { failedIn: A }]], { failedIn: A, remainingIn: A }, '24'],
+  ['a stop', [['sffnn']], { failedIn: A }, '12'],
+  ['a continuation that has failed', [['fnnn'], ['.fsn', { remainingIn: A }]], { failedIn: A }, '01'],
+  ['a retry that has not reached a device', [['ff'], ['fn', { failedIn: A }]], { failedIn: A }, '01'],
+  ['a request for the logs', [['fn'], ['ss', { failedIn: A, topic: 'logs' }]], { failedIn: A }, '0'],
 ])('selects after %s', (_, rows, to, ids) => {
   expect(history(rows).select(to).ids).toBe(ids)
 })
@@ -74,7 +78,7 @@ test('a repeated retry on a corrected topic selects no device twice', () => {
 // prettier-ignore
 test.each<[string, Row[], To, string, string[]]>([
   ['its remaining devices', [['fn', { stop: 'new' }]], { remainingIn: A }, '01', [A]],
-  ['only a failed device', [['fn', { stop: 'new' }]], { failedIn: A }, '0', []],
+  ['only its failed devices', [['fn', { stop: 'new' }]], { failedIn: A }, '01', []],
   ['the failed devices, if none remain', [['fs', { stop: 'new' }]], { failedIn: A }, '01', [A]],
   ['those of a stopped continuation', [['fnn'], ['.fn', { remainingIn: A, stop: 'new' }]], { remainingIn: A }, '012', [B]],
 ])('cancels a stopped command if a resume would repeat it: %s', (_, rows, to, among, expected) => {

@@ -94,6 +94,43 @@ test('a rollout shows its stages and progress reports, and sends nothing while i
   expect(pumps.map(({ payloads }) => payloads)).toEqual(pumps.map(() => ['2.1']))
 })
 
+test('a stopped rollout is repaired with a corrected payload, and shows what became of its devices', async () => {
+  const { ui, pumps, report } = await startRollout()
+  const { main, page } = ui
+  const dialog = page.getByRole('dialog')
+  await report(2, 'error')
+  await shows(ui.card('Status'), /2.answered with an error/)
+  await shows(rows(main).getByRole('link'), pumps.map(({ options }) => options.clientId).join(' '))
+  const colours = await page.evaluate<string[]>(
+    `[...document.querySelectorAll('.parts [data-state=not-sent], .share [data-state=not-sent]')].map((one) => getComputedStyle(one).backgroundColor)`,
+  )
+  expect([colours.length > 1, new Set(colours).size]).toEqual([true, 1])
+  const failed = pumps.filter(({ payloads }) => payloads.length > 0)
+  for (const pump of pumps)
+    pump.on('message', (topic) => void pump.publish(topic.replace('update', 'result'), '{"state":"done"}', { qos: 1 }))
+  const retry = async (button: string, fields: Record<string, string>, preview: RegExp, result: string) => {
+    await press(main, button)
+    expect(await dialog.getByLabel('Payload').inputValue()).toBe('2.1')
+    expect(await dialog.getByLabel('By correlation data (MQTT 5)').isChecked()).toBe(false)
+    await submit(dialog, 'Preview', { Payload: '2.2', ...fields })
+    await shows(dialog, preview)
+    await press(dialog, 'Send')
+    await shows(ui.card('Command'), new RegExp(`Status ${result} Retry of firmware 2\\.1 Selection [a-z ]+ "firmware 2\\.1"`))
+    await ui.follow('firmware 2.1')
+  }
+
+  await retry('Retry failed devices', { Name: 'fix' }, /goes to 2 devices/, '2 succeeded')
+  expect(pumps.filter(({ payloads }) => payloads.includes('2.2'))).toEqual(failed)
+  await shows(ui.card('Command').getByRole('button'), /^Resume Send to remaining devices End rollout$/)
+  const two = pumps.filter((pump) => !failed.includes(pump)).slice(0, 2)
+  const listed = { Name: 'two', 'Only these device IDs': two.map(({ options }) => options.clientId).join(', ') }
+  await retry('Send to remaining devices', listed, /goes to 2 devices.*can then no longer be resumed/, '2 succeeded')
+  await retry('Send to remaining devices', { Name: 'rest' }, /goes to 8 devices/, '8 succeeded')
+  await ui.inspect('rollout-repaired', /2 failed 10 not sent After retries 12 succeeded Retries fix, two, rest /)
+  await shows(rows(main, 'failed'), /succeeded in fix/)
+  expect(await ui.card('Command').getByRole('button').count()).toBe(0)
+})
+
 test('a rollout that has stopped itself offers to resume first, and keeps its counts', async () => {
   const { ui, pumps, received, report } = await startRollout()
   await report(2, 'error')

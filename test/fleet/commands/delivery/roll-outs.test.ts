@@ -51,6 +51,19 @@ describe('a limit of failures with an expected answer', () => {
     )
   })
 
+  test.each([30, undefined])('keeps a late answer in its stage (answer within %s s)', (answerWithinSeconds) => {
+    const { plant, reached, answer, commands } = start(21)
+    const command = plant.command('update', { ...update, ...limit(3), answerWithinSeconds })
+    const [late, ...others] = reached()
+    for (const at of others) answer(at)
+    plant.advance((answerWithinSeconds ?? 600) * 1000)
+    for (const size of [6, 12]) expect(reached(3000).map((at) => answer(at))).toHaveLength(size)
+    plant.advance(1000)
+    answer(late!, '0')
+    const stages = finish(stagesOf(commands, command))!
+    expect(stages.map(({ size, statuses }) => `${statuses.failed}/${size}`)).toEqual(['1/3', '0/6', '0/12'])
+  })
+
   test('lets whoever wakes fill a stage, and raises no alarm while the others sleep', () => {
     const { plant, pumps, wake, reached, answer, commands } = start(20)
     for (const pump of pumps.slice(2)) pump.close()

@@ -11,19 +11,19 @@ type Step = 'pause' | 'cancel' | 'stop' | 'expire' | 'store' | 'restore' | Recip
 
 // The last column has the selections that include the device.
 test.each<[Step[], expected: string, string[]]>([
-  [['restore'], 'unconfirmed cancelled unconfirmed restored', ['failedIn', 'remainingIn']],
-  [['restore', 'restore', 'cancel'], 'unconfirmed cancelled unconfirmed restored', ['failedIn', 'remainingIn']],
-  [['pause', 'restore'], 'unconfirmed cancelled unconfirmed restored', ['failedIn', 'remainingIn']],
-  [['stop', 'store', 'restore'], 'unconfirmed cancelled unconfirmed restored', ['failedIn', 'remainingIn']],
-  [['expire', 'restore'], 'unconfirmed expired unconfirmed restored', ['failedIn', 'remainingIn']],
+  [['restore'], 'unconfirmed cancelled unconfirmed restored', ['remainingIn']],
+  [['restore', 'restore', 'cancel'], 'unconfirmed cancelled unconfirmed restored', ['remainingIn']],
+  [['pause', 'restore'], 'unconfirmed cancelled unconfirmed restored', ['remainingIn']],
+  [['stop', 'store', 'restore'], 'unconfirmed cancelled unconfirmed restored', ['remainingIn']],
+  [['expire', 'restore'], 'unconfirmed expired unconfirmed restored', ['remainingIn']],
   [['sent', 'restore'], 'unconfirmed cancelled unconfirmed restored', ['failedIn']],
   [['acknowledged', 'restore', 'expire'], 'unconfirmed acknowledged unconfirmed restored', ['failedIn']],
   [['acknowledged', 'cancel', 'restore', 'expire'], 'unconfirmed acknowledged unconfirmed restored', ['failedIn']],
   [['sent', 'restore', 'answered'], 'succeeded answered succeeded -', []],
   [['answered', 'restore'], 'succeeded answered succeeded -', []],
   [['refused', 'restore'], 'failed refused failed -', ['failedIn']],
-  [['cancel', 'restore'], 'not-sent cancelled failed offline', ['failedIn', 'remainingIn']],
-  [['expire', 'store', 'restore'], 'not-sent expired failed offline', ['failedIn', 'remainingIn']],
+  [['cancel', 'restore'], 'not-sent cancelled failed offline', ['remainingIn']],
+  [['expire', 'store', 'restore'], 'not-sent expired failed offline', ['remainingIn']],
 ])('%j gives "%s" in the event, the API and the counts', (steps, expected, selections) => {
   const site = new Site()
   const { commands, devices } = site.broker
