@@ -307,6 +307,7 @@ export class Broker implements BrokerSide {
   /** Deletes a retained message as clients do it, with an empty one. Earlier releases could retain any topic. */
   clearRetained(topic: Topic): Lsn {
     const { router } = this.publishing
+    this.#sys.forget(topic.name)
     return router.inject(clearingMessage(topic, undefined).keep(), router.durabilityOf(topic))
   }
 

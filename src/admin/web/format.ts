@@ -1,5 +1,4 @@
 import type { SourceSummary } from '../api/destinations.ts'
-import type { ShownContent } from '../api/messages.ts'
 
 export { bytesText, durationText, plural, sum } from '../api/units.ts'
 
@@ -54,19 +53,6 @@ const identifier =
 /** Writes identifiers such as `administrativeAction` and `queue-full` as words, also within a reason. */
 export function words(text: string): string {
   return text.replace(identifier, (name) => name.replace(/[A-Z]/g, ' $&').replaceAll('-', ' ').toLowerCase())
-}
-
-export function payloadText({
-  payload,
-  encoding,
-}: Partial<Pick<ShownContent, 'payload' | 'encoding'>>): string | undefined {
-  return encoding === 'base64' ? `base64: ${payload}` : payload
-}
-
-/** The name of a queue or stream as its AMQP client declared it: `eu~20orders` is `eu orders`. */
-export function destinationName(stored: string): string {
-  const bytesOf = (escapes: string): number[] => escapes.match(/\w\w/g)!.map((digits) => parseInt(digits, 16))
-  return stored.replace(/(~[0-9A-F]{2})+/g, (escapes) => new TextDecoder().decode(Uint8Array.from(bytesOf(escapes))))
 }
 
 export function offsetText({ partition, offset }: { partition?: number | undefined; offset: number }): string {

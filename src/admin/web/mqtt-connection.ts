@@ -1,12 +1,15 @@
 import type { IClientOptions, IPublishPacket, MqttClient } from 'mqtt'
 import { useEffect, useState } from 'preact/hooks'
 import { loggedOut } from './api.ts'
+import type { Payload } from './explorer/payload.ts'
 import { words } from './format.ts'
 
 export interface Received {
+  /** Counts the messages since the login. */
+  number: number
   atMs: number
   topic: string
-  text: string
+  bytes: Uint8Array
   qos: number
   retain: boolean
 }
@@ -21,7 +24,8 @@ interface Connection {
 }
 
 const mostMessages = 100
-const mostBytes = 2048
+/** Of all payloads. The latest message is kept whatever its size. */
+const mostBytes = 32 * 1024 * 1024
 /** A fast topic must not cause a rendering for each message. */
 const renderMs = 200
 
@@ -72,7 +76,7 @@ export async function connect(url: string, options: IClientOptions): Promise<voi
   let reason = 'The connection was closed.'
   client.on('message', (_topic, _payload, packet) => {
     if (current.client !== client) return
-    current = { ...current, messages: [receivedOf(packet), ...current.messages.slice(0, mostMessages - 1)] }
+    current = { ...current, messages: withLatest(current.messages, packet) }
   })
   client.on('error', ({ message }) => (reason = message))
   client.on('disconnect', ({ reasonCode = 0, properties }) => {
@@ -86,15 +90,18 @@ export async function connect(url: string, options: IClientOptions): Promise<voi
   update({ ...current, client })
 }
 
-function receivedOf({ topic, payload, qos, retain }: IPublishPacket): Received {
-  return { atMs: Date.now(), topic, qos, retain, text: textOf(payload as Uint8Array) }
+function withLatest(messages: readonly Received[], { topic, payload, qos, retain }: IPublishPacket): Received[] {
+  const bytes = payload as Uint8Array
+  const latest = { number: (messages[0]?.number ?? 0) + 1, atMs: Date.now(), topic, qos, retain, bytes }
+  let room = mostBytes - bytes.length
+  return [latest, ...messages.slice(0, mostMessages - 1).filter((one) => (room -= one.bytes.length) >= 0)]
 }
 
-function textOf(payload: Uint8Array): string {
-  const start = payload.subarray(0, mostBytes)
+/** A payload as the REST API would give it. */
+export function payloadOf(bytes: Uint8Array): Payload {
   try {
-    return new TextDecoder('utf-8', { fatal: true }).decode(start, { stream: payload.length > mostBytes })
+    return { payload: new TextDecoder('utf-8', { fatal: true }).decode(bytes), encoding: 'utf8' }
   } catch {
-    return `base64: ${btoa(String.fromCharCode(...start))}`
+    return { payload: btoa(Array.from(bytes, (byte) => String.fromCharCode(byte)).join('')), encoding: 'base64' }
   }
 }

@@ -273,10 +273,10 @@ test('a command is sent once, is watched until it finishes, and is sent again to
   await ui.card('Status').getByTitle('1 failed').click()
   await shows(rows(main).getByRole('link'), /^p2$/)
 
-  await press(main, 'Send again')
+  await press(main, 'Retry failed devices')
   await shows(dialog, 'goes to 1 device (1 connected). The topic for p2 is p2/set.')
   await press(dialog, 'Send')
-  await shows(main, /State finished Status 1 succeeded Sel.* p2 succeeded/)
+  await shows(main, /State finished Status 1 succeeded Retry of .* p2 succeeded/)
   expect(pumps.map(({ payloads }) => payloads)).toEqual([['off'], ['off'], ['off']])
 
   await ui.follow('Devices', 'p3')
@@ -286,7 +286,7 @@ test('a command is sent once, is watched until it finishes, and is sent again to
   await press(ui.card('Device'), 'Send command')
   await submit(dialog, 'Preview', { Topic: 'app', Payload: '01 ff', Format: 'hex' })
   await press(dialog, 'Send')
-  await shows(ui.card('Command'), 'Payload base64: Af8=')
+  await shows(ui.card('Command'), 'Payload hex 01 ff')
   await ui.act(main, 'Cancel command', 'The command was cancelled.', {}, 'Stop sending')
   await shows(rows(main), /^ann not sent/)
 

@@ -1,38 +1,4 @@
-import type { VNode } from 'preact'
 import { parseDuration } from '../../api/units.ts'
-import { Action } from './action.tsx'
-import type { Parent } from './display.tsx'
-import type { Values } from './form.tsx'
-
-interface Changed {
-  /** Such as "3 messages". */
-  readonly items: string
-  /** Why some of the selected items were not changed. */
-  readonly problem?: string
-  readonly unreachable?: readonly string[]
-}
-
-interface BulkProps extends Parent {
-  readonly label: string
-  /** Completes "3 messages would be …". */
-  readonly done: string
-  readonly question: string
-  /** Default: true. */
-  readonly danger?: boolean
-  readonly change: (values: Values, dryRun: boolean) => Promise<Changed>
-}
-
-/** An action on all items that match its fields. It counts them first. */
-export function Bulk({ done, change, ...action }: BulkProps): VNode {
-  const run = async (values: Values, dryRun: boolean): Promise<string> => {
-    const { items, problem, unreachable = [] } = await change(values, dryRun)
-    const text = dryRun ? `${items} would be ${done}.` : `${items} ${done}.`
-    if (unreachable.length > 0) throw new Error(`${text} No response from node ${unreachable.join(', ')}.`)
-    if (problem !== undefined) throw new Error(`${text} ${problem}`)
-    return text
-  }
-  return <Action danger {...action} preview={(values) => run(values, true)} run={(values) => run(values, false)} />
-}
 
 interface Incomplete {
   /** Why some of the selected items were not changed. */

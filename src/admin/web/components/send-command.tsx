@@ -10,7 +10,7 @@ import { Action } from './action.tsx'
 import { secondsOf } from './bulk.tsx'
 import { Code } from './display.tsx'
 import { Field, type Values } from './form.tsx'
-import { contentOf, PayloadFields } from './payload-fields.tsx'
+import { contentOf, PayloadFields, payloadValues } from './payload-fields.tsx'
 
 type Selection = InputOf<typeof api.commands.send>['to']
 
@@ -19,7 +19,7 @@ interface SendProps {
   readonly to?: Selection
   /** Completes "Send a command to …". */
   readonly whom: string
-  /** The command to send again. Its payload stays, because a text field would change bytes such as line ends. */
+  /** The command whose settings and payload the fields begin with. */
   readonly earlier?: CommandItem
   readonly label?: string
 }
@@ -29,9 +29,9 @@ export function SendCommand({ to, whom, earlier, label = 'Send command' }: SendP
     const { name, topic = '', answerTopic, answerIf, succeedsIf, failsIf, stopAfterFailures } = values
     return {
       name,
-      to: to ?? selectionOf(values),
+      to: to ? { ...to, ...idsOf(values.id) } : selectionOf(values),
       topic,
-      ...(earlier ? { payload: earlier.payload!, encoding: earlier.encoding } : contentOf(values)),
+      ...editedContent(values, earlier),
       expires: secondsOf('Expires after', values.expires),
       devicesPerMinute: numberOf(values.rate),
       answer: values.answer !== undefined,
@@ -47,7 +47,14 @@ export function SendCommand({ to, whom, earlier, label = 'Send command' }: SendP
   }
   const preview = async (values: Values): Promise<VNode> => {
     const { total, connected, example, incomplete, warnings } = await call(api.commands.preview, requestOf(values))
-    if (total === 0) throw new Error('No device is selected.')
+    if (total === 0)
+      throw new Error(
+        [
+          'No device is selected.',
+          ...warnings,
+          ...(/\s/.test(values.id ?? '') ? ['Separate several IDs with commas.'] : []),
+        ].join(' '),
+      )
     if (example === null) throw new Error('Topic: no selected device has a value for %d, %u or %c.')
     return (
       <>
@@ -75,15 +82,31 @@ export function SendCommand({ to, whom, earlier, label = 'Send command' }: SendP
       label={label}
       submit="Send"
       scope="command"
-      question={`Send ${earlier ? 'the same payload' : 'a command'} to ${whom}.`}
+      question={`Send a command to ${whom}.`}
       needsPreview
       preview={preview}
       run={run}
     >
       {!to && <SelectionFields />}
+      {earlier && <Field label="Only these device IDs" name="id" placeholder="optional, e.g. meter-1, meter-2" />}
       <Fields earlier={earlier} />
     </Action>
   )
+}
+
+/** An unchanged payload keeps its bytes, such as line ends, which a text field would change. */
+function editedContent(
+  values: Values,
+  earlier: CommandItem | undefined,
+): Pick<CommandItem, 'encoding'> & { payload: string } {
+  const before = earlier && payloadValues(earlier)
+  const isSame = before && before.text === (values.payload ?? '') && before.format === values.format
+  return isSame ? { payload: earlier.payload ?? '', encoding: earlier.encoding } : contentOf(values)
+}
+
+/** A text with commas is a list of exact IDs. Any other is one ID, or a pattern. */
+function idsOf(text: string | undefined): Pick<Selection, 'id' | 'devices'> {
+  return text?.includes(',') ? { devices: text.split(',').flatMap((id) => id.trim() || []) } : { id: text }
 }
 
 function numberOf(text: string | undefined): number | undefined {
@@ -95,7 +118,7 @@ function selectionOf({ id, group, where, all }: Values): Selection {
   const hasCondition = (id ?? group ?? where) !== undefined
   if (hasCondition === (all !== undefined))
     throw new Error('Either enter a device ID, a group or attributes, or check All devices.')
-  return hasCondition ? { id, group, where } : { all: true }
+  return hasCondition ? { ...idsOf(id), group, where } : { all: true }
 }
 
 function SelectionFields(): VNode {
@@ -103,7 +126,7 @@ function SelectionFields(): VNode {
     <div class="pairs">
       <Field label="Group" name="group" />
       <Field label="Attributes" name="where" placeholder="e.g. firmware<v1.10" />
-      <Field label="Device ID" name="id" placeholder="e.g. meter-*" />
+      <Field label="Device ID" name="id" placeholder="e.g. meter-* or meter-1, meter-2" />
       <Field label="All devices" name="all" type="checkbox" />
     </div>
   )
@@ -138,7 +161,7 @@ function Fields({ earlier }: Pick<SendProps, 'earlier'>): VNode {
         hint="%d stands for the device, %u for its user, and %c for its client ID."
         required
       />
-      {!earlier && <PayloadFields />}
+      <PayloadFields {...(earlier && payloadValues(earlier))} />
       <div class="pairs">
         <Field label="Expires after" name="expires" defaultValue={formatDuration(seconds)} required />
         <Field
@@ -171,7 +194,12 @@ function Fields({ earlier }: Pick<SendProps, 'earlier'>): VNode {
       </div>
       <details open={earlier?.answer}>
         <summary>Expect an answer</summary>
-        <Field label="By correlation data (MQTT 5)" name="answer" type="checkbox" defaultChecked={earlier?.answer} />
+        <Field
+          label="By correlation data (MQTT 5)"
+          name="answer"
+          type="checkbox"
+          defaultChecked={earlier?.answer && earlier.answerTopic === undefined}
+        />
         <Field
           label="On this topic (also MQTT 3.1.1)"
           name="answerTopic"
@@ -181,6 +209,7 @@ function Fields({ earlier }: Pick<SendProps, 'earlier'>): VNode {
         <Field
           label="Any message on that topic is the answer"
           name="anyAnswer"
+          defaultChecked={earlier?.answerTopic !== undefined && earlier.answerIf === undefined}
           type="checkbox"
           hint="Only if devices never publish there unasked. Otherwise enter a condition."
         />

@@ -2,18 +2,19 @@ import type { VNode } from 'preact'
 import type { DestinationKind } from '../../api/destination-settings.ts'
 import type { DestinationItem } from '../../api/destinations.ts'
 import { api } from '../../api/index.ts'
-import { bytesText, offsetText, payloadText, time, withLocalZone } from '../format.ts'
+import { bytesText, offsetText, time, withLocalZone } from '../format.ts'
 import { useKept } from '../kept.ts'
 import { useScope } from '../login.tsx'
 import { Card, Code } from './display.tsx'
 import { Field, Form, type Values } from './form.tsx'
+import { PayloadText } from './payload-text.tsx'
 import { type Column, PagedTable } from './table.tsx'
 
 const columns: Column<DestinationItem>[] = [
   { head: 'Offset', cell: offsetText },
   { head: 'Time', cell: (row) => time(row.at) },
   { head: 'Topic', cell: (row) => <Code text={row.topic} /> },
-  { head: 'Payload', cell: (row) => <Code text={payloadText(row)} /> },
+  { head: 'Payload', cell: (row) => <PayloadText of={row} /> },
   { head: 'Publisher', cell: (row) => row.publisher?.client, wide: true },
   { head: 'Size', cell: (row) => bytesText(row.bytes), right: true },
 ]
@@ -45,6 +46,7 @@ export function StoredMessages({ kind, name, topic }: MessagesProps): VNode {
         round={round}
         route={api[`${kind}s`].peek}
         query={{ ...filters, ...times, name, payload, newest: true }}
+        rowKey={(row) => `${row.priority} ${offsetText(row)}`}
         pace={isSearch ? 'rare' : 'usual'}
         columns={columns}
       >

@@ -9,7 +9,7 @@ import { Field, Select, type Values } from '../components/form.tsx'
 import { type Column, PagedTable } from '../components/table.tsx'
 import { TenantField } from '../components/tenant-field.tsx'
 import { time, visible, words } from '../format.ts'
-import { useAnswer } from '../polling.ts'
+import { usePolling } from '../polling.ts'
 import { linkTo } from '../router.ts'
 
 type BanTarget = Partial<Record<'client' | 'user' | 'address' | 'tenant' | 'fingerprint', string | undefined>>
@@ -106,10 +106,20 @@ export function BanClient({ client, user, address, tenant, fingerprint }: BanTar
   )
 }
 
-/** Names a ban of this client id. A client with a clean session has no other details after its ban. */
-export function BanNotice({ client, tenant = '' }: { client: string; tenant: string | undefined }): VNode | null {
-  const { data } = useAnswer(api.bans.list, { search: client })
-  const found = data?.items.find((ban) => ban.client === client && (ban.tenant ?? tenant) === tenant)
+/** Names a ban of this client ID or of its user. A client with a clean session has no other details after its ban. */
+export function BanNotice({ client, user, tenant = '' }: BanTarget & { client: string }): VNode | null {
+  const { data } = usePolling(JSON.stringify([client, user]), async () => {
+    const searches = [...new Set([client, user ?? client])]
+    const pages = await Promise.all(searches.map((search) => call(api.bans.list, { search, limit: 1000 })))
+    return pages.flatMap(({ items }) => items)
+  })
+  const found = data?.find(
+    (ban) =>
+      (ban.client !== undefined || (user !== undefined && ban.user === user)) &&
+      (ban.client ?? client) === client &&
+      (user === undefined || (ban.user ?? user) === user) &&
+      (ban.tenant ?? tenant) === tenant,
+  )
   if (!found) return null
   const until = found.expiresAt === undefined ? 'the ban is removed' : time(found.expiresAt)
   return (

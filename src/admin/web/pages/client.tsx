@@ -1,19 +1,20 @@
 import type { VNode } from 'preact'
 import type { Check, RecentMessageRecord } from '../../api/diagnostics.ts'
-import { api } from '../../api/index.ts'
+import { api, type InputOf } from '../../api/index.ts'
 import { queueUseText } from '../../api/queue-text.ts'
 import type { Purged, QueueItem } from '../../api/queue.ts'
 import type { SessionDetails, SessionSummary, SubscriptionOptions } from '../../api/sessions.ts'
 import { verdictOf } from '../../api/verdict.ts'
 import { call } from '../api.ts'
-import { Bulk } from '../components/bulk.tsx'
-import { Badge, Card, Code, Facts, Loaded } from '../components/display.tsx'
+import { Destructive } from '../components/destructive.tsx'
+import { Badge, Card, Code, Empty, Facts, Loaded } from '../components/display.tsx'
 import { Events } from '../components/events.tsx'
 import { Field, Form, Select, type Values } from '../components/form.tsx'
+import { PayloadText } from '../components/payload-text.tsx'
 import { type Column, PagedTable, Table } from '../components/table.tsx'
-import { bytesText, durationText, number, payloadText, plural, time, visible, words } from '../format.ts'
+import { bytesText, durationText, number, plural, time, visible, words } from '../format.ts'
 import { useScope } from '../login.tsx'
-import { useAnswer } from '../polling.ts'
+import { usePolling } from '../polling.ts'
 import { linkTo, type PageProps } from '../router.ts'
 import { BanClient, BanNotice } from './bans.tsx'
 import { DeleteSession, Disconnect } from './clients.tsx'
@@ -34,7 +35,7 @@ const disconnectColumns: Column<SessionDetails['disconnects'][number]>[] = [
 const messageColumns: Column<QueueItem>[] = [
   { head: 'State', cell: ({ state }) => <Badge state={state === 'queued' ? state : 'in flight'} /> },
   { head: 'Topic', cell: (row) => <Code text={row.topic} /> },
-  { head: 'Payload', cell: (row) => <Code text={payloadText(row)} /> },
+  { head: 'Payload', cell: (row) => <PayloadText of={row} /> },
   { head: 'QoS', cell: (row) => row.qos, right: true },
   { head: 'Size', cell: (row) => (row.bytes !== undefined ? bytesText(row.bytes) : undefined), right: true },
 ]
@@ -52,11 +53,37 @@ const recentColumns: Column<RecentMessageRecord>[] = [
 ]
 
 export function Client({ query: { id = '', tenant, user } }: PageProps): VNode {
+  const found = usePolling(JSON.stringify([id, tenant, user]), async () => {
+    try {
+      return { session: await call(api.sessions.show, { id, tenant, user }) }
+    } catch (error) {
+      if ((error as Error).cause !== 404) throw error
+      // A client whose session has ended may still be in the device registry, with its user.
+      const { items } = await call(api.devices.list, { id, tenant, user, limit: 2 })
+      return { why: (error as Error).message, device: items.length === 1 ? items[0] : undefined }
+    }
+  })
+  const { session, device } = found.data ?? {}
   return (
     <>
-      <BanNotice client={id} tenant={tenant} />
-      <Loaded from={useAnswer(api.sessions.show, { id, tenant, user })}>
-        {(session) => <Session session={session} />}
+      <BanNotice client={id} tenant={tenant} user={session?.user ?? device?.user ?? user} />
+      <Loaded from={found}>
+        {({ session, why = '' }) =>
+          session ? (
+            <Session session={session} />
+          ) : (
+            <Card
+              title="Session"
+              actions={device && <a href={linkTo('device', { client: id, user: device.user, tenant })}>Device</a>}
+            >
+              {device?.missingExpiry && <MissingExpiry {...device.missingExpiry} />}
+              <Empty>
+                The client is not connected, and {visible(why)}. It receives no messages, and none are queued for it. A
+                clean session ends when its client disconnects, and a persistent one when it expires or is deleted.
+              </Empty>
+            </Card>
+          )
+        }
       </Loaded>
       <ClientEvents client={id} tenant={tenant} />
     </>
@@ -156,27 +183,25 @@ export function MissingExpiry({ reason, remedy }: NonNullable<SessionDetails['mi
 }
 
 function Purge({ client: id, tenant, user }: SessionSummary): VNode {
-  const purge = async ({ filter }: Values, dryRun: boolean) => {
-    let [purged, inflight] = [0, 0]
-    for (let from: number | undefined = 0; from !== undefined;) {
-      const answer: Purged = await call(api.sessionQueue.purge, { id, tenant, user, filter, from, dryRun })
-      purged += answer.purged
-      inflight += answer.inflight
-      from = answer.next
+  const done = async ({ purged, inflight, next }: Purged, request: InputOf<typeof api.sessionQueue.purge>) => {
+    while (next !== undefined) {
+      const page = await call(api.sessionQueue.purge, { ...request, from: next })
+      purged += page.purged
+      inflight += page.inflight
+      next = page.next
     }
-    return {
-      items: plural(purged, 'queued message') + (inflight > 0 ? `, but not the ${number(inflight)} in flight,` : ''),
-    }
+    return `${plural(purged, 'queued message')}${inflight > 0 ? `, but not the ${number(inflight)} in flight,` : ''} deleted.`
   }
   return (
-    <Bulk
+    <Destructive
       label="Purge"
-      done="deleted"
-      question={`Delete the messages that are queued for ${id}? This cannot be undone.`}
-      change={purge}
+      question={`Delete the messages that are queued for ${id}? Those in flight are kept. This cannot be undone.`}
+      route={api.sessionQueue.purge}
+      input={({ filter }) => ({ id, tenant, user, filter })}
+      done={done}
     >
       <Field label="Topic filter" name="filter" placeholder="all topics" />
-    </Bulk>
+    </Destructive>
   )
 }
 

@@ -3,7 +3,8 @@ import { api } from '../../api/index.ts'
 import type { SessionSummary } from '../../api/sessions.ts'
 import { call } from '../api.ts'
 import { Action } from '../components/action.tsx'
-import { Bulk, secondsOf } from '../components/bulk.tsx'
+import { bulkOutcome, secondsOf } from '../components/bulk.tsx'
+import { Destructive } from '../components/destructive.tsx'
 import { Badge, Card, ClientLink } from '../components/display.tsx'
 import { Field, Form, patternOf, Select, type Values } from '../components/form.tsx'
 import { type Column, type Order, PagedTable } from '../components/table.tsx'
@@ -83,39 +84,27 @@ export function Disconnect({ client, tenant, user, state }: SessionSummary): VNo
 }
 
 /** @param stays the page has something to show without the session */
-export function DeleteSession({ client, tenant, user, state, stays }: SessionSummary & { stays?: boolean }): VNode {
-  const run = async (): Promise<string> => {
-    const { queued, inflight } = await call(api.sessions.delete, { id: client, tenant, user })
-    if (!stays) await goTo(linkTo('clients'))
-    return `The session of ${client} was deleted with ${plural(queued + inflight, 'message')}.`
-  }
-  const effect = state === 'online' ? 'The client is disconnected. ' : ''
-  const question = `Delete the session of ${client}, including its subscriptions and messages? ${effect}This cannot be undone.`
-  return <Action label="Delete" danger question={question} run={run} />
+export function DeleteSession({ client, tenant, user, stays }: SessionSummary & { stays?: boolean }): VNode {
+  return (
+    <Destructive
+      label="Delete"
+      question={`Delete the session of ${client}, including its subscriptions and messages? This cannot be undone.`}
+      route={api.sessions.delete}
+      input={() => ({ id: client, tenant, user })}
+      done={async ({ queued, inflight }) => {
+        if (!stays) await goTo(linkTo('clients'))
+        return `The session of ${client} was deleted.${undeliveredText(queued + inflight)}`
+      }}
+    />
+  )
+}
+
+function undeliveredText(messages: number): string {
+  if (messages === 0) return ''
+  return ` ${plural(messages, 'undelivered message')} ${messages === 1 ? 'was' : 'were'} discarded, or kept under Dead letters where those are enabled.`
 }
 
 function ManySessions(): VNode {
-  const disconnect = async ({ client = '*', user }: Values, dryRun: boolean) => {
-    const { nodes, unreachable } = await call(api.sessions.disconnectAll, { client, user, dryRun })
-    return {
-      items: plural(
-        sum(nodes, (node) => node.sessions),
-        'client',
-      ),
-      unreachable,
-    }
-  }
-  const remove = async ({ client, user, offline }: Values, dryRun: boolean) => {
-    const filters = {
-      client,
-      user,
-      state: 'offline',
-      offlineSeconds: secondsOf('Offline for at least', offline),
-    } as const
-    const { nodes, unreachable } = await call(api.sessions.deleteAll, { ...filters, dryRun })
-    const [sessions, messages] = [sum(nodes, (node) => node.sessions), sum(nodes, (node) => node.messages)]
-    return { items: `${plural(sessions, 'session')} with ${plural(messages, 'message')}`, unreachable }
-  }
   const fields = (
     <>
       <Field label="Client ID" name="client" hint="The full ID; * matches any characters." />
@@ -124,23 +113,39 @@ function ManySessions(): VNode {
   )
   return (
     <>
-      <Bulk
+      <Destructive
         label="Disconnect in bulk"
-        done="disconnected"
         question="Disconnect the matching clients? Without filters, all match."
-        change={disconnect}
+        route={api.sessions.disconnectAll}
+        input={({ client = '*', user }) => ({ client, user })}
+        done={(answer) => {
+          const clients = sum(answer.nodes, (node) => node.sessions)
+          return bulkOutcome(`${plural(clients, 'client')} disconnected.`, answer)
+        }}
       >
         {fields}
-      </Bulk>
-      <Bulk
+      </Destructive>
+      <Destructive
         label="Delete offline sessions"
-        done="deleted"
         question="Delete the matching offline sessions with their subscriptions and messages? Without filters, all match. This cannot be undone."
-        change={remove}
+        route={api.sessions.deleteAll}
+        input={({ client, user, offline }) => ({
+          client,
+          user,
+          state: 'offline',
+          offlineSeconds: secondsOf('Offline for at least', offline),
+        })}
+        done={(answer) => {
+          const total = (field: 'sessions' | 'messages'): number => sum(answer.nodes, (node) => node[field])
+          return bulkOutcome(
+            `${plural(total('sessions'), 'session')} deleted.${undeliveredText(total('messages'))}`,
+            answer,
+          )
+        }}
       >
         {fields}
         <Field label="Offline for at least" name="offline" placeholder="e.g. 7d" />
-      </Bulk>
+      </Destructive>
     </>
   )
 }

@@ -1,8 +1,8 @@
 import type { VNode } from 'preact'
-import type { ConfigChange, Setting } from '../../api/configuration.ts'
+import type { ConfigChange, ReloadReport, Setting } from '../../api/configuration.ts'
 import { api } from '../../api/index.ts'
 import { call } from '../api.ts'
-import { Action } from '../components/action.tsx'
+import { Destructive } from '../components/destructive.tsx'
 import { Card, Code, Loaded } from '../components/display.tsx'
 import { Field, Form } from '../components/form.tsx'
 import { type Column, Table } from '../components/table.tsx'
@@ -37,13 +37,29 @@ export function Configuration({ query }: PageProps): VNode {
     `${key} ${description ?? ''}`.toLowerCase().includes(search.toLowerCase()) &&
     !(hidesDefaults && source === 'default')
   const question = 'Reload the configuration on this node? Clients that can no longer authenticate are disconnected.'
+  // A reload discards the preview, whose changes are no longer pending.
+  const [reloads, setReloads] = useState(0)
+  const reload = (
+    <Destructive
+      label="Reload"
+      scope="admin"
+      danger={false}
+      question={question}
+      route={api.config.reload}
+      input={() => ({})}
+      done={(report) => {
+        setReloads((count) => count + 1)
+        return reloadedText(report)
+      }}
+    />
+  )
   return (
     <>
-      <Card title="Changes" actions={<Action label="Reload" scope="admin" question={question} run={reload} />}>
+      <Card title="Changes" actions={reload}>
         <p class="hint">
           Edit the configuration file of this node, preview the changes, and reload. An invalid file changes nothing.
         </p>
-        <Form submit="Preview changes" run={preview} />
+        <Form key={reloads} submit="Preview changes" run={preview} />
       </Card>
       <Card title="Settings in use">
         <div class="fields">
@@ -120,8 +136,7 @@ async function preview(): Promise<VNode> {
   )
 }
 
-async function reload(): Promise<string> {
-  const { changes, restart, disconnected, deleted, warnings = [] } = await call(api.config.reload, {})
+function reloadedText({ changes, restart, disconnected, deleted, warnings = [] }: ReloadReport): string {
   const users = deleted ? `, ${plural(deleted.users, 'user')} removed` : ''
   const rest = restart.length > 0 ? ` A restart is required for ${restart.map(({ key }) => key).join(', ')}.` : ''
   return `Reloaded: ${plural(changes.length, 'setting')} changed${users}, ${plural(disconnected, 'client')} disconnected.${rest}${warnings.map((one) => ` Warning: ${one}.`).join('')}`

@@ -1,11 +1,13 @@
 import type { IClientOptions, MqttClient } from 'mqtt'
 import type { VNode } from 'preact'
+import { useMemo } from 'preact/hooks'
 import { Card, Code, Empty, Facts, Problem } from '../components/display.tsx'
 import { Field, Form, Select, type Values } from '../components/form.tsx'
+import { PayloadText } from '../components/payload-text.tsx'
 import { type Column, Table } from '../components/table.tsx'
 import { time } from '../format.ts'
 import { useLogin } from '../login.tsx'
-import { changeFilters, connect, type Received, useMqtt } from '../mqtt-connection.ts'
+import { changeFilters, connect, payloadOf, type Received, useMqtt } from '../mqtt-connection.ts'
 
 type QoS = 0 | 1 | 2
 
@@ -20,10 +22,14 @@ function declarationOf({ clientId: id }: Values): IClientOptions {
 const messageColumns: Column<Received>[] = [
   { head: 'Time', cell: (row) => time(row.atMs) },
   { head: 'Topic', cell: (row) => <Code text={row.topic} /> },
-  { head: 'Payload', cell: (row) => <Code text={row.text} /> },
+  { head: 'Payload', cell: (row) => <ReceivedPayload bytes={row.bytes} /> },
   { head: 'Retained', cell: (row) => row.retain },
   { head: 'QoS', cell: (row) => row.qos, right: true },
 ]
+
+function ReceivedPayload({ bytes }: { bytes: Uint8Array }): VNode {
+  return <PayloadText of={useMemo(() => payloadOf(bytes), [bytes])} />
+}
 
 export function TestClient(): VNode {
   const { webSockets } = useLogin()
@@ -64,7 +70,7 @@ export function TestClient(): VNode {
         </div>
       )}
       <Card title="Received messages">
-        <Table columns={messageColumns} rows={messages}>
+        <Table columns={messageColumns} rows={messages} rowKey={({ number }) => String(number)}>
           Connect and subscribe to see messages here.
         </Table>
       </Card>

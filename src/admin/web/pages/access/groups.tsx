@@ -7,7 +7,7 @@ import { Field, Form, type Values } from '../../components/form.tsx'
 import { type Column, PagedTable } from '../../components/table.tsx'
 import { plural } from '../../format.ts'
 import { useKept } from '../../kept.ts'
-import { Change, namesOf, ReadOnly } from './shared.tsx'
+import { Change, namesOf, ReadOnly, Removal } from './shared.tsx'
 
 const columns: Column<GroupPage['items'][number]>[] = [
   { head: 'Name', cell: (row) => row.name },
@@ -20,11 +20,12 @@ const columns: Column<GroupPage['items'][number]>[] = [
       users === readOnlyUsers ? (
         <ReadOnly />
       ) : (
-        <Change
+        <Removal
           label="Remove"
-          danger
+
           question={`Remove ${plural(users - readOnlyUsers, 'stored user')} from the group ${name}? The users are kept.`}
-          send={(_, dryRun) => call(api.access.deleteGroup, { name, dryRun })}
+          route={api.access.deleteGroup}
+          input={{ name }}
           done={({ changed }) => `Removed ${plural(changed, 'user')} from ${name}.`}
         />
       ),

@@ -6,7 +6,7 @@ import { Badge, Card, Code } from '../../components/display.tsx'
 import { Field, Form, Select, singleFilter, TextArea, type Values } from '../../components/form.tsx'
 import { type Column, PagedTable } from '../../components/table.tsx'
 import { useKept } from '../../kept.ts'
-import { Change, namesOf, ReadOnly } from './shared.tsx'
+import { Change, namesOf, ReadOnly, Removal } from './shared.tsx'
 
 type Rule = RulePage['items'][number]
 
@@ -53,11 +53,12 @@ function RuleActions({ rule }: { rule: Rule }): VNode {
   return (
     <div class="buttons-of-entry">
       <SaveRule rule={rule} />
-      <Change
+      <Removal
         label="Remove"
-        danger
+
         question={`Remove this rule: ${rule.effect} ${rule.actions.join(', ')} on ${rule.topics.join(', ')} for ${rule.who}?`}
-        send={(_, dryRun) => call(api.access.deleteRule, { id: rule.id!, dryRun })}
+        route={api.access.deleteRule}
+        input={{ id: rule.id! }}
         done={() => 'Removed the rule.'}
       />
     </div>

@@ -1,10 +1,11 @@
 import type { VNode } from 'preact'
 import { ownLoginLine, previewLines } from '../../../api/access-changes.ts'
 import type { AccessPreview } from '../../../api/access.ts'
-import { api } from '../../../api/index.ts'
+import { api, type ApiRoute } from '../../../api/index.ts'
 import { proofWarning, type UserChangeKind } from '../../../api/name-proofs.ts'
 import { call } from '../../api.ts'
 import { Action } from '../../components/action.tsx'
+import { Destructive } from '../../components/destructive.tsx'
 import type { Parent } from '../../components/display.tsx'
 import type { Values } from '../../components/form.tsx'
 import { visible } from '../../format.ts'
@@ -16,7 +17,6 @@ interface ChangeProps<Answer> extends Parent {
   readonly question: string
   readonly submit?: string
   readonly primary?: boolean
-  readonly danger?: boolean
   readonly send: (values: Values, dryRun: boolean) => Promise<Answer>
   /** Follows the effects in the preview. */
   readonly notice?: (values: Values, answer: Answer) => Promise<VNode | undefined> | undefined
@@ -25,9 +25,34 @@ interface ChangeProps<Answer> extends Parent {
   readonly done: (answer: Answer) => string | VNode
 }
 
+type Previewed = { readonly preview?: AccessPreview }
+
 /** An action with a preview of the clients that it affects. */
-export function Change<Answer extends { readonly preview?: AccessPreview }>(props: ChangeProps<Answer>): VNode {
-  const { send, done, notice, warningsOf, ...action } = props
+export function Change<Answer extends Previewed>(props: ChangeProps<Answer>): VNode {
+  const { send, done, notice: _, warningsOf: __, ...action } = props
+  return (
+    <Action {...action} {...useEffects(props)} scope="admin" run={async (values) => done(await send(values, false))} />
+  )
+}
+
+interface RemovalProps<Input, Answer> extends Pick<ChangeProps<Answer>, 'label' | 'question' | 'notice' | 'done'> {
+  readonly route: ApiRoute<Input & { readonly dryRun?: boolean | undefined }, Answer>
+  readonly input: Input
+}
+
+/** A `Change` that removes something, and stops if it would affect other numbers than its preview. */
+export function Removal<Input extends object, Answer extends Previewed>(props: RemovalProps<Input, Answer>): VNode {
+  const { input, notice, ...action } = props
+  const { preview, warnings } = useEffects({ send: () => call(props.route, { ...input, dryRun: true }), notice })
+  return <Destructive {...action} scope="admin" input={() => input} details={() => preview({})} warnings={warnings} />
+}
+
+/** What the dry run of a change says. */
+function useEffects<Answer extends Previewed>({
+  send,
+  notice,
+  warningsOf,
+}: Pick<ChangeProps<Answer>, 'send' | 'notice' | 'warningsOf'>) {
   const isPerson = useLogin().user !== undefined
   const warnings = async (values: Values): Promise<string[]> => {
     if (!isPerson && !warningsOf) return []
@@ -48,15 +73,7 @@ export function Change<Answer extends { readonly preview?: AccessPreview }>(prop
       </>
     )
   }
-  return (
-    <Action
-      {...action}
-      scope="admin"
-      preview={preview}
-      warnings={warnings}
-      run={async (values) => done(await send(values, false))}
-    />
-  )
+  return { preview, warnings }
 }
 
 /** The notice that certificates or pre-shared keys still or again authenticate as these users, if there is one. */

@@ -14,7 +14,7 @@ import { useKept } from '../../kept.ts'
 import { linkTo } from '../../router.ts'
 import { untilText } from '../devices.tsx'
 import { ImportCsv } from './csv-button.tsx'
-import { Change, namesOf, proofNotice, ReadOnly } from './shared.tsx'
+import { Change, namesOf, proofNotice, ReadOnly, Removal } from './shared.tsx'
 
 type User = UserPage['items'][number]
 
@@ -133,11 +133,12 @@ function UserActions({ user }: { user: User }): VNode {
           />
         )}
       </Change>
-      <Change
+      <Removal
         label="Remove"
-        danger
+
         question={`Remove the user ${name}? Its sessions, last wills and open transactions are deleted, and its delayed messages become dead letters. ACL rules that name it are kept.`}
-        send={(_, dryRun) => call(api.access.deleteUser, { name, dryRun })}
+        route={api.access.deleteUser}
+        input={{ name }}
         notice={() => proofNotice('removed', [name])}
         done={() => `Removed the user ${name}.`}
       />
