@@ -22,7 +22,10 @@ test('delayed ls shows delayed messages in the order of their times, and rm canc
   expect([unconfirmed.code, unconfirmed.err]).toEqual([2, expect.stringContaining('--yes')])
   expect(await run(['delayed', 'rm', '1', '--yes'])).toMatchObject({ code: 0, err: 'message 1 was cancelled\n' })
   const again = await run(['delayed', 'rm', '1', '--yes'])
-  expect([again.code, again.err]).toEqual([4, 'error: there is no message "1"\n'])
+  expect([again.code, again.err]).toEqual([
+    4,
+    'error: the delayed message 1 is not waiting: it may already have been published or deleted\n',
+  ])
   expect((await run(['delayed', 'ls', '--no-headers'])).out).toContain('lamp/7200')
   expect((await run(['delayed', 'ls', '--no-headers'])).out).not.toContain('lamp/3600')
 })

@@ -15,7 +15,8 @@ import { attempt } from '../../base/util/attempt.ts'
 import { definedOnly } from '../../base/util/defined-only.ts'
 import { timeText } from '../../base/platform/host.ts'
 import { whyFull } from '../../store/port.ts'
-import { api, type ApiCall } from '../api/index.ts'
+import type { ApiCall } from '../api/index.ts'
+import { delayedOfBan } from '../stored/delayed-count.ts'
 import { mergePages, selectPage, pageSteps, shortKey } from '../pages.ts'
 import { AdminProblem, malformed } from '../http/problem.ts'
 import { bind, type Route } from '../http/route.ts'
@@ -155,6 +156,6 @@ function itemOf({ client, user, address, tenant, fingerprint, reason, createdMs,
 /** The delayed messages that a ban is about to withdraw. A failure to count them must not prevent the ban. */
 async function delayedOf(call: ApiCall, { client, user, tenant, address, fingerprint }: BanTarget): Promise<number> {
   if ((address ?? fingerprint) !== undefined) return 0
-  const found = await call(api.delayed.deleteAll, { client, user, tenant, dryRun: true }).catch(() => undefined)
+  const found = await delayedOfBan(call, { client, user, tenant }).catch(() => undefined)
   return found?.messages ?? 0
 }

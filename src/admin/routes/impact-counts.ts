@@ -3,6 +3,7 @@ import type { AccessPreview } from '../api/access.ts'
 import type { GroupSummary, SourceDetails } from '../api/destinations.ts'
 import type { Impact } from '../api/impact.ts'
 import { api, type ApiCall, type InputOf, pagesOf } from '../api/index.ts'
+import { delayedOfBan } from '../stored/delayed-count.ts'
 import type { Purged } from '../api/queue.ts'
 import type { SessionName } from '../api/sessions.ts'
 import { sum } from '../api/units.ts'
@@ -97,7 +98,7 @@ export async function banImpact(ban: InputOf<typeof api.bans.add>, call: ApiCall
       fields.every(([name, value]) => (value ?? one[name] ?? '') === (one[name] ?? '')),
     ).length
   if ((address ?? fingerprint) !== undefined || (client ?? user) === undefined) return { clients }
-  const delayed = await call(api.delayed.deleteAll, { client, user, tenant: tenant || undefined, dryRun: true })
+  const delayed = await delayedOfBan(call, { client, user, tenant })
   return withUnreachable({ clients, delayedMessages: delayed.messages }, delayed)
 }
 

@@ -36,7 +36,7 @@ test('only the right password of a person gives a scope, and all other answers a
   ])
   const answers = refused.map(async (one) => `${one.status} ${one.headers.get('www-authenticate')} ${await one.text()}`)
   expect([...new Set(await Promise.all(answers))]).toEqual([
-    expect.stringMatching(/^401 Bearer .*wrong user name or password/),
+    expect.stringMatching(/^401 Bearer .*wrong user name or password.*must not belong to a tenant/),
   ])
   const lines = await auditLines()
   expect(lines).toContainEqual(expect.objectContaining({ user: 'bea', action: 'dashboard log-in with the scope read' }))

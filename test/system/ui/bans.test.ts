@@ -24,7 +24,7 @@ test('bans a device that is connected to another node, and lists a reconnect loo
       .poll(() => visit(url, 'lamp-7').catch(({ code }: { code: number }) => code), { timeout: 20_000 })
       .toBe(0x8a)
 
-  await shows(ui.main, /Banned until .*: client lamp-7\./)
+  await shows(ui.main, /Banned until .*: client lamp-7, no tenant\./)
   await ui.follow('Show the bans')
   await ui.act(ui.main, 'Add ban', 'Banned address 192.0.2.0/24.', { 'Address or range': '192.0.2.9/24' })
   await ui.act(ui.main, 'Add ban', 'Banned client pump.', { 'Client ID': 'pump ' })
@@ -34,6 +34,6 @@ test('bans a device that is connected to another node, and lists a reconnect loo
   await shows(ui.card('Reconnect loops'), /fan-2 operator .* 4 Ban/)
   await ui.inspect('bans', 'floods the broker')
   await ui.act(rows(ui.main, fingerprint), 'Remove', `Removed the ban on fingerprint ${fingerprint}.`)
-  await ui.act(rows(ui.main, 'lamp-7'), 'Remove', 'Removed the ban on client lamp-7.')
+  await ui.act(rows(ui.main, 'lamp-7'), 'Remove', 'Removed the ban on client lamp-7, no tenant.')
   await expect.poll(() => visit(urls.c, 'lamp-7'), { timeout: 20_000 }).toBeUndefined()
 })

@@ -25,7 +25,10 @@ test('import a CSV file over plain HTTP in the local network, and connect with a
   const buffer = Buffer.from('Name;Password;Site\r\nlamp-1;;Köln\r\n=<b>pump;;north\r\n', 'latin1')
   await dialog.getByLabel('File').setInputFiles({ name: 'devices.csv', mimeType: 'text/csv', buffer })
   await press(dialog, 'Preview')
-  await shows(dialog, /2 lines cannot be used.*Line 2: "lamp-1" has no password/)
+  await shows(
+    dialog,
+    /2 lines cannot be used.*Line 2: "lamp-1" has no password[^"]* The same applies to 1 other line: 3\./,
+  )
   await dialog.getByLabel('Generate missing passwords').check()
   await press(dialog, 'Preview')
   await ui.inspect('csv-import', 'Import CSV')

@@ -56,6 +56,8 @@ test('people log in with their passwords, get the controls of their scope, and a
     await ui.follow('Clients', 'lamp')
     const operates = await isEnabled('Disconnect')
     expect([seesPayloads, sends, operates], scope).toEqual([rank >= 1, rank >= 2, rank >= 3])
+    await ui.follow('Diagnostics')
+    await shows(ui.card('Trace'), scope === 'read' ? /requires the inspect scope\.$/ : 'Start trace')
     await ui.follow('Users and permissions')
     await shows(main, scope === 'admin' ? 'read-user' : 'log in with the admin scope')
   }

@@ -194,7 +194,7 @@ test(
     await ui.expand('room', 'temp')
     await ui.follow('1')
     await press(main, 'Store')
-    await ui.inspect('store-no-connector', 'connectors: database: to: postgres://')
+    await ui.inspect('store-no-connector', /mode 600 .*connectors: database: to: postgres:/)
     const connectors = {
       influx: { to: `influxdb://${address}/db` },
       hook: { to: `http://${address}/in` },

@@ -266,7 +266,7 @@ function CertificateChoice({ request }: { request: InputOf<typeof api.devices.re
   }, [])
   if (!certificates) return null
   return (
-    <fieldset>
+    <fieldset class="radios">
       <legend>Certificate</legend>
       {certificates.map(({ fingerprint, use }) => (
         <Field
