@@ -6,7 +6,11 @@ import { visible } from '../format.ts'
 const short = { characters: 500, lines: 6 }
 
 /** A payload with its line breaks. A long one is cut until the user asks for all of it. Bytes are shown in hexadecimal. */
-export function PayloadText({ of: { payload, encoding } }: { of: Payload }): VNode {
+export function PayloadText({
+  of: { payload, encoding, isCut: isPartial },
+}: {
+  of: Payload & { readonly isCut?: boolean }
+}): VNode {
   const [showsAll, setShowsAll] = useState(false)
   if (payload === undefined) return <>–</>
   if (payload === '') return <span class="muted">empty</span>
@@ -25,6 +29,7 @@ export function PayloadText({ of: { payload, encoding } }: { of: Payload }): VNo
       {(isCut || showsAll) && (
         <button onClick={() => setShowsAll(!showsAll)}>{showsAll ? 'Show less' : 'Show all'}</button>
       )}
+      {isPartial && !isCut && <div class="muted">The broker has kept only this part.</div>}
     </div>
   )
 }
