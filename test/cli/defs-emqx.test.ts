@@ -40,7 +40,7 @@ test('an import replaces only the permissions, and a second one changes nothing'
   expect(text()).toBe(existing)
   expect((await run('import', acl, '--yes', '--prune')).code).toBe(0)
   const first = text()
-  expect(parse(first)).toMatchObject({ queues: { jobs: {} }, permissions: imported })
+  expect(parse(first)).toMatchObject({ queues: { jobs: {} }, permissions: imported, emqxAuthorization: true })
   expect(first).toContain('# the greenhouse')
   expect(await run('import', acl)).toMatchObject({ code: 0, err: 'nothing to change\n' })
   expect((await run('diff', acl)).code).toBe(0)

@@ -1,5 +1,5 @@
 import { mkdirSync, readFileSync, writeFileSync } from 'node:fs'
-import { hostname } from 'node:os'
+import { hostname, userInfo } from 'node:os'
 import { join } from 'node:path'
 import { beforeEach, expect, test } from 'vitest'
 import { parse } from 'yaml'
@@ -169,7 +169,7 @@ test('reports each line in the order of Mosquitto, without secrets', async () =>
   write('d/B.conf', 'allow_anonymous false;include_dir @')
   write('d/a.conf', 'listener 1;allow_anonymous true')
   write('d/c.conf.old', 'allow_anonymous true')
-  const text = 'include_dir @/d;;password_file @/pw;http_dir secret;queue_qos0_messages true'
+  const text = 'include_dir @/d;;password_file @/pw;http_dir secret;upgrade_outgoing_qos true'
   const { code, config, err } = await convert(text)
   expect([code, accessOf(config)]).toEqual([1, { listeners: [open], auth }])
   expect(
@@ -185,12 +185,35 @@ test('reports each line in the order of Mosquitto, without secrets', async () =>
     '/d/B.conf:2 include_dir ignored',
     '/m.conf:3 password_file converted',
     '/m.conf:4 http_dir unsupported',
-    '/m.conf:5 queue_qos0_messages unsupported',
+    '/m.conf:5 upgrade_outgoing_qos unsupported',
     '4 converted, 2 ignored, 2 unsupported',
   ])
   const json = (await convert(text, '--json')).config
   expect(json).toHaveProperty('lines.6.result', 'unsupported')
   expect(err + JSON.stringify(json)).not.toContain('secret')
+})
+
+const bridge = 'connection cloud;address 127.0.0.1:1;topic # out 1'
+
+test.each([
+  ['upgrade_outgoing_qos true', 'upgrade_outgoing_qos'],
+  ['upgrade_outgoing_qos false', undefined],
+  ['check_retain_source true;acl_file @/acl', 'check_retain_source'],
+  ['check_retain_source false;acl_file @/acl', undefined],
+  ['check_retain_source true', undefined],
+  ['global_plugin /lib/mosquitto_persist_sqlite.so', 'global_plugin'],
+  [`${bridge};bridge_psk 00`, 'bridge_psk'],
+  [`${bridge};bridge_bind_address 127.0.0.1`, 'bridge_bind_address'],
+  [`${bridge};bridge_require_ocsp false`, undefined],
+  ['max_inflight_bytes 1000;allow_duplicate_messages true', undefined],
+])('with %s, the start is stopped by %s', async (text, option) => {
+  write('m.conf', `user ${userInfo().username};${text}`)
+  const { code, err } = await godwit(['config', 'check', join(folder, 'm.conf')])
+  expect([code, /(\w+): [^:]*To start without this option/.exec(err)?.[1]]).toEqual([option ? 3 : 0, option])
+})
+
+test('queue_qos0_messages is converted', async () => {
+  expect(await convert('queue_qos0_messages true')).toMatchObject({ code: 0, config: { queueQos0Messages: true } })
 })
 
 test('a certificate does not replace a password, and the new file passes config check', async () => {

@@ -119,7 +119,7 @@ export const examples: Readonly<Record<string, Example>> = {
       plugin_opt_sync normal
       listener 1883
       allow_anonymous true`,
-    access: 'everybody',
+    access: 'refused',
     says: ['does not import the SQLite file'],
   },
   'Docker, with dynamic security': {
@@ -299,7 +299,7 @@ export const examples: Readonly<Record<string, Example>> = {
       bridge_cafile /etc/certs/ca.crt
       bridge_require_ocsp true
       topic # out 1`,
-    access: 'everybody',
-    says: [':6:1: bridge_require_ocsp: the bridge cloud is omitted'],
+    access: 'refused',
+    says: [':6:1: bridge_require_ocsp: OCSP is not supported'],
   },
 }

@@ -76,7 +76,7 @@ async function start(example: Pick<Example, 'conf' | 'included'>): Promise<Godwi
   write('etc/mosquitto/conf.d/local.conf', included)
   const flags = [
     ...(/^(listener|port) /m.test(`${main}\n${included}`) ? [] : ['--listen', 'tcp://127.0.0.1:0']),
-    ...(/persistence true|sqlite/.test(main) ? ['--admin', '127.0.0.1:0'] : []),
+    ...(/persistence true/.test(main) ? ['--admin', '127.0.0.1:0'] : []),
   ]
   const command = new Godwit(['start', '-c', conf, ...flags], given)
   running.push(command)
@@ -137,10 +137,10 @@ test('commands and SIGHUP work with a mosquitto.conf', async () => {
   expect(readFileSync(conf, 'utf8')).toBe(before)
 
   write('etc/mosquitto/passwd', userLine('eve'))
-  write('etc/mosquitto/conf.d/more.conf', 'queue_qos0_messages true')
+  write('etc/mosquitto/conf.d/more.conf', 'allow_duplicate_messages true')
   broker.signal('SIGHUP')
   await broker.err.until('the configuration was reloaded')
-  expect(broker.err.text).toContain('more.conf:1:1: queue_qos0_messages: unsupported')
+  expect(broker.err.text).toContain('more.conf:1:1: allow_duplicate_messages: unsupported')
   expect([await publishes(broker, ...asUser('ann')), await publishes(broker, ...asUser('eve'))]).toEqual([false, true])
 
   write('etc/mosquitto/conf.d/more.conf', '\nmax_packet_size 5')

@@ -11,10 +11,10 @@ const deny = (action: string, topic: string, more = {}) => ({ permission: 'deny'
 const topicOf = (name: string): Topic => new Topic(parseTopicName(name), Buffer.from(name))
 
 /** The rights of the user "u" with the client id "c", or why its log-in is refused. */
-function rightsOf(acl: unknown, rules?: readonly Rule[], clientId = 'c'): ClientPermissions | string {
+function rightsOf(acl: unknown, rules?: readonly Rule[], clientId = 'c', isOfEmqx = false): ClientPermissions | string {
   const identity = identityOf({ user: 'u', acl }, 'http', 'HTTP hook')
   if (typeof identity === 'string') return identity
-  return new Permissions(rules ? [compileRules(rules)] : []).for(identity, clientId)
+  return new Permissions(rules ? [{ ...compileRules(rules), isOfEmqx }] : []).for(identity, clientId)
 }
 
 const checks = {
@@ -132,8 +132,8 @@ describe('any acl', () => {
     return wanted.length === levels.length
   }
 
-  /** EMQX with no other rules. `retain` is undefined for a subscription. */
-  function emqxAllows(acl: Acl, subject: string, qos: number, retain?: boolean): boolean {
+  /** `retain` is undefined for a subscription. @param otherwise the result of EMQX's other rules */
+  function emqxAllows(acl: Acl, subject: string, qos: number, retain?: boolean, otherwise = true): boolean {
     const rules: EmqxRule[] = Array.isArray(acl)
       ? acl
       : Object.entries(acl).flatMap(([action, topics]) => topics.map((topic) => allow(action, topic)))
@@ -146,7 +146,7 @@ describe('any acl', () => {
           ? rule.topic.slice(3) === subject
           : covers(rule.topic.replace('${clientid}', 'c').replace('${username}', 'u'), subject)),
     )
-    return first ? first.permission === 'allow' : Array.isArray(acl)
+    return first ? first.permission === 'allow' : Array.isArray(acl) && otherwise
   }
 
   const topics = ['a', 'c', 'a/a', 'a/c', 'a/u', 'c/a', 'a/c/a', '$queue/q']
@@ -182,9 +182,10 @@ describe('any acl', () => {
 
   async function holds(
     check: (rights: ClientPermissions, acl: Acl, without: ClientPermissions) => void,
+    isOfEmqx = false,
   ): Promise<void> {
     const property = fc.property(acls, brokerRules, (acl, rules) => {
-      const rights = rightsOf(acl, rules)
+      const rights = rightsOf(acl, rules, 'c', isOfEmqx)
       fc.pre(typeof rights !== 'string')
       check(rights, acl, rightsOf(undefined, rules) as ClientPermissions)
     })
@@ -229,7 +230,21 @@ describe('any acl', () => {
       expect(lost).toEqual([])
     }))
 
-  test('has the same result for a whole filter, for each topic and in explanations', () =>
+  test('with emqxAuthorization, decides before the rules as in EMQX', () =>
+    holds((rights, acl, without) => {
+      const isConditional = Array.isArray(acl) && acl.some(({ qos, retain }) => (qos ?? retain) !== undefined)
+      for (const topic of topics.filter((one) => !one.startsWith('$'))) {
+        const ours = [checks.publish(rights, topic), checks.subscribe(rights, topic)]
+        const theirs = [
+          emqxAllows(acl, topic, 1, false, checks.publish(without, topic)),
+          emqxAllows(acl, topic, 1, undefined, checks.subscribe(without, topic)),
+        ]
+        // A rule with a condition may grant nothing.
+        expect(ours).toEqual(isConditional ? ours.map((one, at) => one && theirs[at]) : theirs)
+      }
+    }, true))
+
+  test.for([false, true])('has the same result for a filter, its topics and explanations (EMQX: %s)', (isOfEmqx) =>
     holds((rights) => {
       const { policies, subject } = rights.basis
       for (const topic of topics) {
@@ -242,5 +257,6 @@ describe('any acl', () => {
           explain(policies, subject, 'receive', topic).allowed,
         ]).toEqual([publishes, receives, publishes, receives])
       }
-    }))
+    }, isOfEmqx),
+  )
 })

@@ -57,6 +57,13 @@ test.for([
   ["a topic is a tenant's", queueOfB("yield { topic: '$tenant/n/a', payload: '' }"), 'reserved for tenants'],
   ['a payload is an object', queueOfB("yield { topic: 'a', payload: {} }"), 'neither a string nor bytes'],
   ['sessions are not listed', 'p.setup = async () => {}', 'counts 2 sessions, but lists only 0'],
+  ['clientIds is incomplete', "p.setup = async () => {}; export const clientIds = ['a', 'x']", 'but lists only 1'],
+  ['a PUBREL has no ID', queueOfB("yield { cmd: 'pubrel' }"), 'a PUBREL has no packet ID'],
+  [
+    'a property is invalid',
+    queueOfB("yield { topic: 'a', payload: '', properties: { contentType: 1 } }"),
+    'contentType',
+  ],
   ['the source changes', queueOfB("await p.cleanSubscriptions({ id: 'a' })"), 'the source changed'],
   ['the export is no persistence', 'p.setup = undefined', 'its default export must be a persistence'],
   ['the module has a syntax error', '{', 'the source failed'],
@@ -70,12 +77,14 @@ test.for([
   expect([project.hasStore, existsSync(join(project.data, 'import.new'))]).toEqual([false, false])
 })
 
-test('an import shows progress, leaves nothing when it is killed, and succeeds only once', async () => {
+test('an import shows progress, prevents a start when it is killed, and succeeds only once', async () => {
   const { project, patched, module } = await twoSessions()
   const stuck = project.import(patched(queueOfB('await new Promise(() => {})')))
-  await stuck.err.until('importing: 1 of 2 sessions, 2 subscriptions, 4 queued messages')
+  await stuck.err.until('importing: 1 of 2 sessions, 2 subscriptions, 2 queued messages')
   await stuck.kill()
   expect([project.hasStore, existsSync(join(project.data, 'import.new/log'))]).toEqual([false, true])
+  for (const config of [{}, { mosquittoDb: join(project.folder, 'mosquitto.db') }])
+    await expect(startBroker({ data: project.data, config })).rejects.toThrow('was interrupted; run it again')
   const { out } = await project.import(module, '--json').ended()
   expect(JSON.parse(out)).toMatchObject({ sessions: 2, queued: 4, warnings: [] })
   expect(await project.import(module).ended()).toMatchObject({
@@ -96,21 +105,48 @@ test('an empty or locked source is an error', async () => {
 
 test('what differs after the import is reported', async () => {
   const { project, patched } = await twoSessions()
-  const code = `await p.putWill({ id: 'a' }, { topic: 'gone', payload: 'x' })
-    await p.storeRetained({ topic: 'r', payload: 'x', properties: { contentType: 'text/plain' } })`
+  const code = `await p.putWill({ id: 'a' }, { topic: 'gone', payload: 'x' })`
   writeFileSync(join(project.folder, 'godwit.yaml'), 'limits: { queueMessages: 1 }')
   const { err } = await project.import(patched(code)).ended()
-  expect(err).toMatch(/last wills .*\(1\)\n.*MQTT 5 properties \(1\)\n.*limits.queueMessages.*\(2\)/)
+  expect(err).toMatch(/last wills .*\(1\)\n.*limits.queueMessages.*\(2\)/)
 })
 
 test('clientIds names the sessions that are not listed', async () => {
   const { project, patched } = await twoSessions()
   const code = `p.setup = async () => {}
     await p.outgoingEnqueue({ clientId: 'c' }, { topic: 't', payload: 'x', qos: 1, brokerId: 'b', brokerCounter: 1 })
-    export const clientIds = ['a', 'c', 'unknown']`
-  const { out, err } = await project.import(patched(code)).ended()
-  expect(out).toContain('2 sessions, 1 subscription, 3 queued messages')
-  expect(err).toContain('missing from clientIds are not imported (1)')
+    export const clientIds = ['a', 'b', 'c', 'unknown']`
+  const { out } = await project.import(patched(code)).ended()
+  expect(out).toContain('3 sessions, 2 subscriptions, 5 queued messages')
+})
+
+test('messages keep their properties and expiry times, and subscriptions their identifiers', async () => {
+  const { project, module } = levelBackend()
+  const code = `${module.replace('export default', 'const p =')}
+    const properties = { contentType: 'a/b', correlationData: Buffer.of(0), responseTopic: null, userProperties: { k: ['1', '2'] } }
+    await p.addSubscriptions({ id: 'a' }, [{ topic: 'set/+', qos: 1, subscriptionIdentifier: 42 }, { topic: 'other', qos: 1, subscriptionIdentifier: 7 }])
+    for (const [brokerCounter, seconds] of [-1, 3600].entries()) {
+      const packet = { topic: 'set/' + seconds, payload: 'x', qos: 1, properties, messageExpiry: Date.now() + seconds * 1000 }
+      await p.storeRetained(packet)
+      await p.outgoingEnqueue({ clientId: 'a' }, { ...packet, brokerId: 'b', brokerCounter })
+    }
+    export default p`
+  expect((await project.import(code).ended()).out).toContain('1 queued message and 1 retained message')
+  const { port } = await startBroker({ data: project.data })
+  const [[device], [reader]] = [await logInAt(port, { clientId: 'a', clean: false }), await logInAt(port)]
+  await reader.subscribe('set/#')
+  const properties = {
+    contentType: 'a/b',
+    correlationData: Buffer.of(0),
+    userProperties: { k: ['1', '2'] },
+    messageExpiryInterval: expect.closeTo(3500, -3) as number,
+  }
+  expect(await reader.remaining()).toMatchObject([{ topic: 'set/3600', properties }])
+  await reader.publish('set/new', 'x').remaining()
+  expect(await device.remaining()).toMatchObject([
+    { topic: 'set/3600', properties: { ...properties, subscriptionIdentifier: 42 } },
+    { topic: 'set/new', properties: { subscriptionIdentifier: 42 } },
+  ])
 })
 
 test.for([

@@ -40,6 +40,7 @@ export class Project {
 }
 
 export interface Persistence {
+  outgoingEnqueue(subscription: { clientId: string }, packet: object): Promise<void>
   destroy(): Promise<void>
 }
 
@@ -135,19 +136,42 @@ export function testBackend(create: () => Backend | Promise<Backend>): void {
     expect(await take(reader, 1)).toEqual(['$own/state on'])
   })
 
+  test('all retained messages and a queue without subscriptions are imported', async () => {
+    const backend = await create()
+    await withAedes(backend, async (_, publish) => {
+      for (let at = 0; at < 50; at++) await publish(`config/a:b,${at}`, 'x', 1, true)
+    })
+    const persistence = backend.open()
+    await persistence.outgoingEnqueue(
+      { clientId: 'a:ü' },
+      { topic: 't', payload: 'x', qos: 1, brokerId: 'b', brokerCounter: 1 },
+    )
+    // Redis does not close before its setup.
+    await withAedes({ ...backend, open: () => persistence }, async () => {})
+    const { out } = await backend.project.import(backend.module).ended()
+    expect(out).toContain('1 session, 0 subscriptions, 1 queued message and 50 retained')
+    expect(await take((await connect((await startBroker({ data: backend.project.data })).port, 'a:ü'))[0], 1)).toEqual([
+      't x',
+    ])
+  })
+
   test('QoS 2 messages in flight keep their packet IDs', async () => {
     const backend = await create()
     const [released, sent] = await withAedes(backend, async (port, publish) => {
       const [meter] = await connect(port, 'meter')
       await subscribe(meter, 'm', 2)
       const ids: number[] = []
+      // Redis moves a PUBREL to the end of the queue, so the order of the entries is not that of their IDs.
       for (const text of ['done', 'released', 'sent']) {
         await publish('m', text, 2)
         const messageId = (await meter.expect('publish')).messageId!
-        if (text !== 'sent') await meter.send({ cmd: 'pubrec', messageId }).expect('pubrel')
-        if (text === 'done') meter.send({ cmd: 'pubcomp', messageId })
-        else ids.push(messageId)
+        if (text !== 'done') ids.push(messageId)
+        else {
+          await meter.send({ cmd: 'pubrec', messageId }).expect('pubrel')
+          meter.send({ cmd: 'pubcomp', messageId })
+        }
       }
+      await meter.send({ cmd: 'pubrec', messageId: ids[0]! }).expect('pubrel')
       await meter.drop()
       return ids
     })

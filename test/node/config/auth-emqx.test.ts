@@ -4,6 +4,7 @@ import { comparedSettings } from '../../../src/node/compared-settings.ts'
 import { AuthFiles } from '../../support/auth.ts'
 
 const http = (body: unknown, url = 'https://host/') => ({ http: { url, body } })
+const headers = (given: object) => ({ http: { url: 'https://host/', headers: given } })
 const sql = (hash: object) => ({ sql: { url: 'postgres://u@db/d', query: 'select $1', hash } })
 const configOf = (auth: object) => new AuthFiles().config(JSON.stringify({ auth }))
 
@@ -16,6 +17,12 @@ test.each([
   [http('{"key": "planted"}'), /must be a map/],
   [http(['planted']), /must be a map/],
   [http(undefined, 'https://host/?id=${clientid}'), /cannot contain placeholders/],
+  [headers({ Authorization: 'planted' }), /auth\.http\.headers\.Authorization: is a secret/],
+  [headers({ a: 'planted\r\nb: c' }), /printable ASCII/],
+  [headers({ a: 'planted', A: 'planted' }), /set twice/],
+  [headers({ 'Content-Length': 1 }), /set by godwit/],
+  [headers({ 'Content-Type': 'application/x-www-form-urlencoded' }), /must be application\/json/],
+  [headers({ a: 'planted ${clientid}' }), /cannot contain placeholders/],
   [sql({ algorithm: 'md5' }), /auth\.sql\.hash: algorithm md5 needs saltPosition/],
   [sql({ algorithm: 'pbkdf2', iterations: 1 }), /needs macFun/],
 ])('%j is a configuration error', (auth, message) => {

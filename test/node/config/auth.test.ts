@@ -179,8 +179,8 @@ describe('abuse 15: reports each error with its place, and never accepts everyon
     ],
     [
       `auth: { jwt: { key: key.pem } }`,
-      '1:14: auth.jwt.issuer: is missing: must be a string',
-      '1:14: auth.jwt.audience: is missing: must be a string',
+      '1:14: auth.jwt.issuer: is missing: must be the value that tokens have, or false to accept tokens without it',
+      '1:14: auth.jwt.audience: is missing: must be the value that tokens have, or false to accept tokens without it',
     ],
     [`auth: { jwt: { ${jwt} } }`, '1:14: auth.jwt: must set exactly one of key (PEM), jwks and secretFile'],
     [

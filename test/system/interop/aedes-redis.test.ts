@@ -1,6 +1,6 @@
 import { createRequire } from 'node:module'
 import { join } from 'node:path'
-import { expect, test } from 'vitest'
+import { describe, expect, test } from 'vitest'
 import {
   type Backend,
   guideModule,
@@ -14,21 +14,36 @@ import { freePort, Program, root, run } from '../../support/program.ts'
 
 const packages = join(root, '.peers/aedes-redis/node_modules')
 
-async function redisBackend(): Promise<Backend & { readonly server: Program }> {
+async function redisBackend(isCluster = false): Promise<Backend & { readonly server: Program }> {
   const project = new Project(packages)
   const port = await freePort()
   const options = ['--bind', '127.0.0.1', '--port', `${port}`, '--save', '', '--enable-debug-command', 'local']
+  if (isCluster)
+    options.push(
+      '--cluster-enabled',
+      'yes',
+      '--cluster-port',
+      `${await freePort()}`,
+      '--cluster-announce-ip',
+      '127.0.0.1',
+    )
   const server = new Program('redis-server', options, { cwd: project.folder })
   await server.out.until('Ready to accept connections')
   const redis = createRequire(import.meta.url)(join(packages, 'aedes-persistence-redis')) as (
     options: object,
   ) => Persistence
   const ask = async (...words: string[]): Promise<string> => (await run('redis-cli', ['-p', `${port}`, ...words])).out
+  if (isCluster) {
+    await ask('cluster', 'addslotsrange', '0', '16383')
+    await expect.poll(() => ask('cluster', 'info')).toContain('cluster_state:ok')
+  }
+  const address = { host: '127.0.0.1', port }
+  const module = guideModule('aedes-persistence-redis').replace('6379', `${port}`)
   return {
     server,
     project,
-    module: guideModule('aedes-persistence-redis').replace('6379', `${port}`),
-    open: () => redis({ host: '127.0.0.1', port }),
+    module: isCluster ? module.replace(/\{ host.*\}/, '{ cluster: [$&] }') : module,
+    open: () => redis(isCluster ? { cluster: [address] } : address),
     dump: async () => [
       /^[0-9a-f]{40}/.exec(await ask('debug', 'digest'))![0],
       /rdb_changes_since_last_save:\d+/.exec(await ask('info', 'persistence'))![0],
@@ -37,6 +52,7 @@ async function redisBackend(): Promise<Backend & { readonly server: Program }> {
 }
 
 testBackend(redisBackend)
+describe('Redis Cluster', () => testBackend(() => redisBackend(true)))
 
 test('nothing is imported if Redis stops midway', async () => {
   const backend = await redisBackend()

@@ -1,10 +1,10 @@
-import { writeFileSync } from 'node:fs'
+import { truncateSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import * as fc from 'fast-check'
 import { describe, expect, test } from 'vitest'
 import { loadConfig } from '../../../../src/node/config/config.ts'
 import { readTextFile, readTextPieces } from '../../../../src/cli/support/read-file.ts'
-import { decodeText, textPieces } from '../../../../src/base/platform/files/read-file.ts'
+import { decodeText, readText, textPieces } from '../../../../src/base/platform/files/read-file.ts'
 import { temporaryFolder } from '../../../support/broker.ts'
 
 const utf16 = (text: string): Buffer => Buffer.concat([Buffer.from([0xff, 0xfe]), Buffer.from(text, 'utf16le')])
@@ -109,4 +109,13 @@ test('refuses text in an unknown encoding, except in comments', () => {
   // "ü" in code page 850.
   expect(() => decodeText(Buffer.from('j\x81rgen:x\n', 'latin1'))).toThrow('it is neither UTF-8 nor Windows-1252')
   expect(decodeText(Buffer.from('# j\x81rgen\nanna:x\n', 'latin1'))).toContain('\nanna:x\n')
+})
+
+test('a file that is too large is rejected by its size, whatever it contains', () => {
+  const file = join(temporaryFolder(), 'dump')
+  writeFileSync(file, '\0\n')
+  truncateSync(file, 256 * 2 ** 20)
+  expect(() => readText(file)).toThrow('NUL characters')
+  truncateSync(file, 256 * 2 ** 20 + 1)
+  expect(() => readText(file)).toThrow('it is larger than 256 MiB')
 })
