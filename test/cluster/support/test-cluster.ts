@@ -32,7 +32,7 @@ export interface TestClusterOptions {
   /** Default: `auto`, because tests read the reason codes of MQTT 5. */
   readonly temporaryRefusals?: Config['temporaryRefusals']
   readonly limits?: Partial<Limits>
-  readonly keeping?: Partial<Pick<Config, 'durability' | 'durabilityByTopic' | 'overflow'>>
+  readonly keeping?: Partial<Pick<Config, 'durability' | 'durabilityByTopic' | 'overflow' | 'queueQos0Messages'>>
   /** Whether clients must log in. All log-ins succeed. */
   readonly logIns?: boolean
   /** As `auth.sameClientId: takeover`. */
