@@ -64,8 +64,9 @@ async function measureInSync(kind, pair) {
   await all('report', 0, count)
   await pair[1].call('untilInSync')
 
-  // Setting the value has caused a scan and garbage in only one broker, which are no cost of a reading.
+  // Setting the value has caused two scans and garbage in only one broker, which are no cost of a reading.
   await all('list')
+  await sleep(settleMs)
   await all('bytes')
   const before = await all('cpuMicroseconds')
   for (let round = 0; round < rounds; round++)
