@@ -1,6 +1,7 @@
 // Counts the CPU instructions for a message in several builds, to find differences that are below the noise of a timer.
 // It covers parsing, routing and delivery, without sockets and disk. Needs valgrind.
 //   node bench/instructions.mjs CHECKOUT …
+// REWRITE adds 100 rewrite rules, which match no message (unused), each PUBLISH (publish), or also the subscription (both).
 import { spawnSync } from 'node:child_process'
 import { existsSync } from 'node:fs'
 import path from 'node:path'
@@ -12,6 +13,12 @@ import { sized } from './support/size.mjs'
 const perTurn = 500
 /** The difference of the two runs leaves out the start and the compiler. */
 const turns = sized({ short: 200, long: 1000 }, { short: 1, long: 2 })
+
+const rewriting = process.env.REWRITE
+const unusedRules = Array.from({ length: 99 }, (_, at) => ({ from: `v1/+/kind-${at}`, to: `devices/$1/kind-${at}` }))
+const rewrite = rewriting ? [...unusedRules, { from: 'v1/+', to: 'site/$1' }] : undefined
+const published = rewriting === 'publish' || rewriting === 'both' ? 'v1' : 'site'
+const subscribed = rewriting === 'both' ? 'v1/+' : 'site/+'
 
 async function publish(checkout, count) {
   // 0.8.0 names the directory `clients` differently.
@@ -29,6 +36,7 @@ async function publish(checkout, count) {
     limits: { ...(await load('clients/limits/limits')).defaultLimits, sysSeconds: 0 },
     store: new (await load('store/memory-store')).MemoryStore(),
     cluster: (await load('cluster/alone')).alone,
+    rewrite,
     hooks: {},
     observer: {},
     version: 'bench',
@@ -40,9 +48,15 @@ async function publish(checkout, count) {
     client.data(generate({ cmd: 'connect', clientId, keepalive: 0 }))
     return client
   })
-  subscriber.data(generate({ cmd: 'subscribe', messageId: 1, subscriptions: [{ topic: 'site/+', qos: 0 }] }))
+  subscriber.data(generate({ cmd: 'subscribe', messageId: 1, subscriptions: [{ topic: subscribed, qos: 0 }] }))
   const packetAt = (_, at) =>
-    generate({ cmd: 'publish', topic: `site/${at % 10}`, qos: at % 2, messageId: at + 1, payload: 'x'.repeat(100) })
+    generate({
+      cmd: 'publish',
+      topic: `${published}/${at % 10}`,
+      qos: at % 2,
+      messageId: at + 1,
+      payload: 'x'.repeat(100),
+    })
   const chunk = Buffer.concat(Array.from({ length: perTurn }, packetAt))
   for (let left = count; left > 0; left--) {
     publisher.data(chunk)

@@ -136,7 +136,7 @@ export class SubscribeHandler {
       if (filter === undefined) return Reason.topicFilterInvalid
       const sent = packet.filters[at]!
       const subscriptions = subscriptionsFor(session, sent, filter)
-      for (const subscription of subscriptions) lsn = removeSource(this.#parts, from, subscription, sent)
+      for (const subscription of subscriptions) lsn = removeSource(this.#parts, session, subscription, sent)
       return subscriptions.length === 0 ? Reason.noSubscriptionExisted : Reason.success
     })
     const { packetId } = packet
@@ -180,7 +180,7 @@ export class SubscribeHandler {
     answer.codes.push(code)
     if (code < 0x80) return
     session.cancelRetained(new Set(added))
-    for (const filter of added) if (session.subscriptions.has(filter)) removeSource(this.#parts, from, filter, sent)
+    for (const filter of added) if (session.subscriptions.has(filter)) removeSource(this.#parts, session, filter, sent)
   }
 
   #grant(from: MqttClient, packet: SubscribePacket, byEntry: readonly EntryRequests[]): void {

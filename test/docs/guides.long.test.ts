@@ -18,6 +18,7 @@ for (const [page, tags] of [
   ['docs/guides/desired-state.md', []],
   ['docs/guides/authentication.md', []],
   ['docs/guides/tenants.md', []],
+  ['docs/guides/topic-rewriting.md', []],
   ['docs/guides/api-tokens.md', []],
 ] as const)
   test(`${page} works as printed`, { tags: [...tags] }, () =>

@@ -14,7 +14,7 @@ export function filterCovers(outer: string, inner: string): boolean {
 
 /** The filter for the topics that both filters match. Undefined: there are none. */
 export function filterIntersection(one: string, other: string): string | undefined {
-  if (one.startsWith('$') !== other.startsWith('$')) return undefined
+  if (one.startsWith('$') !== other.startsWith('$') || differInLiteralStart(one, other)) return undefined
   // A topic has at least one level.
   const [left, right] = [one, other].map((filter) => (filter === '#' ? ['+', '#'] : filter.split('/'))) as [
     string[],
@@ -28,4 +28,14 @@ export function filterIntersection(one: string, other: string): string | undefin
     common.push(a === '+' ? b : a)
   }
   return common.join('/')
+}
+
+/** Spares most pairs of filters the splitting into levels. */
+function differInLiteralStart(one: string, other: string): boolean {
+  for (let at = 0; at < Math.min(one.length, other.length); at++) {
+    const [a, b] = [one[at], other[at]]
+    if (a === '+' || a === '#' || b === '+' || b === '#') return false
+    if (a !== b) return true
+  }
+  return false
 }

@@ -316,7 +316,7 @@ function reviewSubscriptions(request: ConnectRequest, next: Next): void {
   const { parts, client, opened } = request
   if (!opened!.present || client.state === 'closed') return next(request)
   // If the session has moved on meanwhile, its next connection does this.
-  if (client.session!.connection === client) parts.rewriting.renewSubscriptions(client)
+  if (client.session!.connection === client) parts.rewriting.renew(client.session!)
   const ask = (answer: () => void): void => {
     let isAnswered = false
     let timer: { discard(): void } | undefined

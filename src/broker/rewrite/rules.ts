@@ -50,7 +50,7 @@ export function compileRule(rule: RewriteRule): CompiledRule {
   const { from, who, only } = rule
   if (/[+#]/.test(rule.to)) throw new Error('must not contain wildcards: write $1 for the first one in from')
   const { filter: to, group } = parseFilter(rule.to)
-  if (group !== undefined && (only === 'publish' || hasPlaceholder(group) || /\$\d/.test(group)))
+  if (group !== undefined && (only === 'publish' || hasPlaceholder(group) || group.includes('$')))
     throw new Error('can be a shared subscription only for subscribing, and with a fixed group')
   const [publishes, subscribes] = [only !== 'subscribe' && group === undefined, only !== 'publish']
   if (/^\$(?!\d)/.test(to)) {

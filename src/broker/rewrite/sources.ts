@@ -1,7 +1,6 @@
 import { parseFilter } from '../../base/message/topic.ts'
 import type { SentFilter } from '../../base/message/topic-mapping.ts'
 import type { BrokerServices } from '../../clients/broker-services.ts'
-import type { MqttClient } from '../../clients/connections/mqtt-client.ts'
 import type { ConsumerRegistry } from '../../destinations/consumers/consumer-registry.ts'
 import type { RewrittenFilter } from '../../mqtt/rewriting.ts'
 import { clientFilter } from '../../mqtt/tenant-topic-prefix.ts'
@@ -54,15 +53,19 @@ export function subscriptionsFor(session: Session, sent: string, prefixed: strin
 
 /** Removes the filter `sent` from the sources of a subscription. @returns the position of the record */
 export function removeSource(
-  { sessions, consuming }: Pick<BrokerServices, 'sessions'> & { readonly consuming: ConsumerRegistry },
-  client: MqttClient,
+  { sessions, tree, consuming }: Pick<BrokerServices, 'sessions' | 'tree'> & { readonly consuming: ConsumerRegistry },
+  session: Session,
   subscription: string,
   sent: string,
 ): Lsn {
-  const session = client.session!
   const remaining = otherSources(session, subscription, { filter: sent, mappings: [] })
-  if (remaining.length === 0) return consuming.unsubscribe(client, subscription)
-  const conditions = withSources(session.propertyFilters?.conditions.get(subscription), remaining)
-  session.subscribe(subscription, session.subscriptions.get(subscription)!, conditions)
+  if (remaining.length > 0) {
+    const conditions = withSources(session.propertyFilters?.conditions.get(subscription), remaining)
+    session.subscribe(subscription, session.subscriptions.get(subscription)!, conditions)
+  } else if (session.connection) return consuming.unsubscribe(session.connection, subscription)
+  else {
+    session.unsubscribe(subscription)
+    tree.unsubscribe(session, parseFilter(subscription))
+  }
   return sessions.recordSubscription(session, subscription)
 }

@@ -50,7 +50,10 @@ async function testRules({ action, topic = '', user, client, retain }: Values): 
     retain: retain !== undefined,
     action: action === 'publish' ? 'pub' : 'sub',
   } as const
-  const { allowed, decisions, receiving, unusable, remedy, session, unknownUser } = await call(api.access.test, query)
+  const { allowed, decisions, receiving, unusable, remedy, session, unknownUser, rewrittenTo } = await call(
+    api.access.test,
+    query,
+  )
   const ofUnknown = `There is no user ${user} in the files or the built-in database. If a client could authenticate with this name, the rules would ${allowed ? 'allow' : 'deny'} this.`
   return (
     <>
@@ -58,6 +61,7 @@ async function testRules({ action, topic = '', user, client, retain }: Values): 
         {unknownUser ? visible(ofUnknown) : allowed ? 'Allowed.' : 'Denied.'}{' '}
         {receiving && visible(`Messages that are delivered: ${receiving.delivered} (${receiving.why}).`)}
       </p>
+      {rewrittenTo && <p class="notice">Rewritten to {visible(rewrittenTo.join(', '))}.</p>}
       {session !== undefined && <p class="notice">Tested with the rules of the client {visible(session)}.</p>}
       {remedy && <p class="notice">What to do: {visible(remedy)}</p>}
       {unusable.map((text) => (
