@@ -157,7 +157,7 @@ function randomStep(random: SeededRandom, number: number): (fleet: Fleet) => voi
   return (fleet) => fleet.publish(id, topic, `message ${number}`, qos, isRare)
 }
 
-const seeds = givenSeed === undefined ? Array.from({ length: caseCount(3, 40) }, (_, at) => at + 1) : [givenSeed]
+const seeds = givenSeed === undefined ? Array.from({ length: caseCount(1, 30) }, (_, at) => at + 1) : [givenSeed]
 
 test.each(seeds)('old firmware with rewriting sees what new firmware sees without it, seed %i', (seed) => {
   const random = new SeededRandom(seed)

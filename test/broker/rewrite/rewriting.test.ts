@@ -77,8 +77,8 @@ describe('publishing', () => {
     [{ from: 'a', to: 'b/%u/id-%c' }, 'a', 'b/ann/id-old'],
     [{ from: 'a', to: 'b', who: { users: ['ann'] } }, 'a', 'b'],
     [{ from: 'a', to: 'b', who: { users: ['bob'] } }, 'a', 'a'],
-    [{ from: 'a', to: 'b', who: { address: ['192.0.2.0/24'] } }, 'a', 'b'],
-    [{ from: 'a', to: 'b', who: { address: ['10.0.0.0/8'] } }, 'a', 'a'],
+    [{ from: 'a', to: 'b', who: { users: ['ann'], address: ['192.0.2.0/24'] } }, 'a', 'b'],
+    [{ from: 'a', to: 'b', who: { users: ['ann'], address: ['10.0.0.0/8'] } }, 'a', 'a'],
     [meters[0]!, '$delayed/1/v1/a/data', 'devices/a/telemetry'],
     [mountPoint[0]!, '$delayed/1/a', 'site/old/a'],
     [mountPoint[0]!, '$queue/jobs', 'site/old/$queue/jobs'],
@@ -127,17 +127,22 @@ describe('publishing', () => {
   )
 })
 
-test.each([undefined, '', 'a/b', 'a+', '#'])('%%u rejects the user name %j, where its rule is needed', (username) => {
-  const site = new Site([{ from: 'own/#', to: 'users/%u/$1' }], { autoSubscribe: [{ filter: 'to/%u', qos: 0 }] })
-  const user = username === undefined ? {} : { username }
-  const client = site.client('old', user)
-  expect(client.connection.session!.subscriptions.size).toBe(0)
-  expect(['own/x', '+/x', 'other', '#'].map((filter) => suback(client, filter).granted[0])).toEqual([0x8f, 0x8f, 0, 0])
-  const reasonString = expect.stringContaining('users/%u/$1 in rewrite needs a user name') as string
-  expect(client.publish('own/x').takePackets()).toMatchObject([{ reasonCode: 0x90, properties: { reasonString } }])
-  const will = { topic: 'own/will', payload: Buffer.from('x') }
-  expect(site.connect('old', { ...user, will }).takePackets()).toMatchObject([{ cmd: 'connack', reasonCode: 0x90 }])
-})
+test.each([undefined, '', 'a/b', 'a+', '#'])(
+  'a placeholder rejects the user name %j, where its rule is needed',
+  (username) => {
+    const site = new Site([{ from: 'own/#', to: 'users/%u/$1' }], { autoSubscribe: [{ filter: 'to/%u', qos: 0 }] })
+    const user = username === undefined ? {} : { username }
+    const client = site.client('old', user)
+    expect(client.connection.session!.subscriptions.size).toBe(0)
+    expect(['own/x', '+/x', 'other', '#'].map((filter) => suback(client, filter).granted[0])).toEqual([
+      0x8f, 0x8f, 0, 0,
+    ])
+    const reasonString = expect.stringContaining('users/%u/$1 in rewrite needs a user name') as string
+    expect(client.publish('own/x').takePackets()).toMatchObject([{ reasonCode: 0x90, properties: { reasonString } }])
+    const will = { topic: 'own/will', payload: Buffer.from('x') }
+    expect(site.connect('old', { ...user, will }).takePackets()).toMatchObject([{ cmd: 'connack', reasonCode: 0x90 }])
+  },
+)
 
 describe('subscribing', () => {
   const published = ['devices/a/commands', 'devices/a/telemetry', 'devices/b/commands', 'v1/a/other']
@@ -271,7 +276,8 @@ describe('a reload', () => {
       if (state === 'offline') old.close()
       site.reload(rules)
       if (state === 'offline') old = site.client('old', persistent)
-      for (const topic of topics) site.backend.publish(topic, topic)
+      for (const topic of topics) site.broker.inject({ topic, payload: Buffer.from(topic), qos: 0, retain: false })
+      site.runTurns()
       return publishesOf(old).map(({ topic, payload }) => `${String(payload)} as ${topic}`)
     }
     const unchanged = ['v1/a/cmd as v1/a/cmd', 'v1/b/commands as v1/b/commands']
