@@ -104,12 +104,13 @@ function operation(route: NamedRoute) {
   const withPayload = payloadScope === undefined ? '' : `; with \`payload=true\`: ${payloadScope}`
   const filters = route.contentFilters?.map((name) => `\`${name}\``).join(' or ')
   const withFilters = filters === undefined ? '' : `; with ${filters}: inspect`
+  const withLimit = route.limited === undefined ? '' : ` For a caller with a device limit: ${route.limited}`
   const json = type ?? 'application/json'
   return {
     operationId: `${method.toLowerCase()}${path.replace(/[^a-zA-Z0-9]+([a-zA-Z0-9]?)/g, (_, next: string) => next.toUpperCase())}`,
     tags: [route.group],
     summary,
-    description: `Scope: ${scope}${withPayload}${withFilters}. ${nodesTexts[nodes]}`,
+    description: `Scope: ${scope}${withPayload}${withFilters}. ${nodesTexts[nodes]}${withLimit}`,
     ...(scope === 'public' ? {} : { security: [{ token: [scope] }, { password: [scope] }] }),
     parameters: [
       ...parametersOf('path', parameters),

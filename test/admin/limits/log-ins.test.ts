@@ -68,9 +68,9 @@ test('a limit stops working if devices report its attribute', async () => {
 test.for([
   [{ scope: 'read', where: 'interval=5' }, /admin\.groups\.acme: .*"interval".*devices report it/],
   [{ scope: 'admin', group: 'north' }, /admin\.groups\.acme: a limit requires the scope read/],
-  [{ scope: 'read', where: 'customer!=globex' }, /admin\.groups\.acme\.where: must be .* NAME=VALUE/],
-  [{ scope: 'read', where: 'customer=' }, /admin\.groups\.acme\.where: must be .* NAME=VALUE/],
-  [{ scope: 'read', where: ',' }, /admin\.groups\.acme\.where: must be .* NAME=VALUE/],
+  [{ scope: 'read', where: 'customer!=globex' }, /admin\.groups\.acme\.where: .*must be .* NAME=VALUE/],
+  [{ scope: 'read', where: 'customer=' }, /admin\.groups\.acme\.where: .*must be .* NAME=VALUE/],
+  [{ scope: 'read', where: ',' }, /admin\.groups\.acme\.where: .*must be .* NAME=VALUE/],
   [{ scope: 'read', where: null }, /admin\.groups\.acme/],
   [{ scope: 'read', tenant: '' }, /admin\.groups\.acme\.tenant: is empty/],
   [{ scope: 'read', wehre: 'customer=acme' }, /wehre/],
