@@ -18,14 +18,14 @@ test('an application sets a desired value, sees it converge, and removes it', as
   const { id, ...accepted } = await broker.desired.set({ to: { id: 'meter-*' }, values: { interval: 300 } })
   expect(accepted).toMatchObject({ total: 1, drifted: 1 })
   expect(await received.until(1)).toEqual(['{"interval":300}'])
-  expect((await broker.devices.show('meter-1')).desired).toMatchObject({
+  expect((await broker.devices.show('meter-1'))?.desired).toMatchObject({
     state: 'pending',
     values: { interval: { desired: '300', reported: '900', desiredSince: expect.any(String) } },
   })
 
   await meter.publishAsync('devices/meter-1/status', '{"interval":300}', { qos: 1 })
   expect((await events.until(2))[1]).toContain('"state":"in-sync"')
-  expect((await broker.desired.show(id!)).counts).toEqual({ total: 1, 'in-sync': 1, pending: 0, stuck: 0 })
+  expect((await broker.desired.show(id!))?.counts).toEqual({ total: 1, 'in-sync': 1, pending: 0, stuck: 0 })
 
   expect((await broker.desired.delete(id!)).removed).toMatchObject([{ id }])
   expect((await broker.desired.list()).items).toEqual([])

@@ -44,7 +44,7 @@ export class DestinationAdmin<Kind extends Destination = Destination> {
   readonly #node: string
 
   constructor(
-    readonly kind: Kind['definition']['kind'],
+    readonly kind: Exclude<Kind['definition']['kind'], 'buffer'>,
     readonly services: DestinationServices,
     node: string,
   ) {

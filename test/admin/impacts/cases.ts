@@ -145,7 +145,7 @@ async function editedUsersFile() {
     const { target, body } = httpRequestOf(route, input)
     const { status, text } = await ask(route.method, target, body)
     const answer = JSON.parse(text) as { error: string; detail: string }
-    if (status !== 200) throw new AdminProblem(status, answer.error, answer.detail)
+    if (status !== 200) throw new AdminProblem(status, answer.error as AdminProblem['code'], answer.detail)
     return answer as never
   }
   const [file, password] = [join(temporaryFolder(), 'users.yaml'), await quickHash('secret')]
@@ -219,7 +219,10 @@ export const cases: readonly Case[] = [
   }),
   on(api.streams.deleteGroup, async () => {
     const { groups, ...rest } = await consumerGroup()
-    const measure = async () => ({ consumerGroups: (await groups()).length, unreadMessages: (await groups())[0]?.lag ?? 0 })
+    const measure = async () => ({
+      consumerGroups: (await groups()).length,
+      unreadMessages: (await groups())[0]?.lag ?? 0,
+    })
     return { ...rest, impact: { consumerGroups: 1, unreadMessages: 4 }, measure }
   }),
   on(api.outputs.rewind, async () => {
@@ -238,18 +241,34 @@ export const cases: readonly Case[] = [
     return { call, input: { name: 'hook' }, impact: { outputs: 1 }, measure }
   }),
 
-  on(api.retained.delete, async () => ({ ...(await retained()), input: { topic: 'lamps/1' }, impact: { retainedMessages: 1 } })),
-  on(api.retained.deleteAll, async () => ({ ...(await retained()), input: { filter: 'lamps/#' }, impact: { retainedMessages: 3 } })),
+  on(api.retained.delete, async () => ({
+    ...(await retained()),
+    input: { topic: 'lamps/1' },
+    impact: { retainedMessages: 1 },
+  })),
+  on(api.retained.deleteAll, async () => ({
+    ...(await retained()),
+    input: { filter: 'lamps/#' },
+    impact: { retainedMessages: 3 },
+  })),
   on(api.delayed.delete, async () => {
     const { id, ...rest } = await delayed()
     return { ...rest, input: { id }, impact: { delayedMessages: 1 } }
   }),
-  on(api.delayed.deleteAll, async () => ({ ...(await delayed()), input: { filter: 'lamps' }, impact: { delayedMessages: 3 } })),
+  on(api.delayed.deleteAll, async () => ({
+    ...(await delayed()),
+    input: { filter: 'lamps' },
+    impact: { delayedMessages: 3 },
+  })),
   on(api.deadLetters.delete, async () => {
     const { id, ...rest } = await letters()
     return { ...rest, input: { id }, impact: { deadLetters: 1 } }
   }),
-  on(api.deadLetters.deleteAll, async () => ({ ...(await letters()), input: { client: 'a' }, impact: { deadLetters: 2 } })),
+  on(api.deadLetters.deleteAll, async () => ({
+    ...(await letters()),
+    input: { client: 'a' },
+    impact: { deadLetters: 2 },
+  })),
   on(api.deadLetters.replayAll, async () => {
     const { call, count } = await letters()
     const measure = async () => ({ replayedLetters: await count() })
@@ -257,7 +276,11 @@ export const cases: readonly Case[] = [
   }),
 
   ...[api.sessions.delete, api.sessions.deleteByPath].map((route) =>
-    on(route, async () => ({ ...(await sessions()), input: { id: 'lamp-1' }, impact: { sessions: 1, queuedMessages: 3 } })),
+    on(route, async () => ({
+      ...(await sessions()),
+      input: { id: 'lamp-1' },
+      impact: { sessions: 1, queuedMessages: 3 },
+    })),
   ),
   ...[api.sessions.disconnect, api.sessions.disconnectByPath].map((route) =>
     on(route, async () => ({ ...(await sessions()), input: { id: 'lamp-2' }, impact: { clients: 1 } })),
@@ -267,7 +290,11 @@ export const cases: readonly Case[] = [
     input: { client: 'lamp-*' },
     impact: { sessions: 2, queuedMessages: 3, clients: 1 },
   })),
-  on(api.sessions.disconnectAll, async () => ({ ...(await sessions()), input: { client: '*' }, impact: { clients: 2 } })),
+  on(api.sessions.disconnectAll, async () => ({
+    ...(await sessions()),
+    input: { client: '*' },
+    impact: { clients: 2 },
+  })),
   on(api.sessionQueue.purge, sessionQueue),
   on(api.sessionQueue.purgeByPath, sessionQueue),
   on(api.bans.add, async () => {
@@ -287,7 +314,11 @@ export const cases: readonly Case[] = [
     return { call, input: { user: 'a' }, impact: { bans: 2 }, measure }
   }),
 
-  on(api.access.deleteUser, async () => ({ ...(await users()), input: { name: 'ann' }, impact: { users: 1, queuedMessages: 2 } })),
+  on(api.access.deleteUser, async () => ({
+    ...(await users()),
+    input: { name: 'ann' },
+    impact: { users: 1, queuedMessages: 2 },
+  })),
   on(api.access.apply, async () => ({
     ...(await users()),
     input: { users: [{ name: 'ann' }, { name: 'bob' }] },
@@ -351,7 +382,9 @@ export const cases: readonly Case[] = [
     const [server, meter] = [await authority.issue('CN=server'), await authority.issue('CN=meter')]
     for (const [name, { pem }] of Object.entries({ cert: server.cert, key: server.key, ca: authority.cert }))
       files.write(name, pem)
-    const listeners = [{ url: 'tls://127.0.0.1:0', tls: { cert: 'cert', key: 'key', ca: 'ca', requestCert: 'optional' } }]
+    const listeners = [
+      { url: 'tls://127.0.0.1:0', tls: { cert: 'cert', key: 'key', ca: 'ca', requestCert: 'optional' } },
+    ]
     const { call, connect } = await siteWith({ listeners, auth: { certificate: { user: 'cn' } } }, files)
     await connect('meter', { ca: authority.cert.pem, cert: meter.cert.pem, key: meter.key.pem })
     const measure = async () => ({ certificates: -(await lengthOf(call(api.bans.list, {}))) })
@@ -369,7 +402,11 @@ export const cases: readonly Case[] = [
   }),
   on(api.desired.unset, async () => ({ ...(await desiredValues()), input: { to: { all: true } } })),
 
-  on(api.exchanges.delete, async () => ({ ...(await exchanges()), input: { name: 'orders' }, impact: { exchanges: 1, bindings: 2 } })),
+  on(api.exchanges.delete, async () => ({
+    ...(await exchanges()),
+    input: { name: 'orders' },
+    impact: { exchanges: 1, bindings: 2 },
+  })),
   on(api.bindings.delete, async () => {
     const { binding, ...rest } = await exchanges()
     return { ...rest, input: { ...binding, routingKey: 'a' }, impact: { bindings: 1 } }
