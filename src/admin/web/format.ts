@@ -55,6 +55,12 @@ export function words(text: string): string {
   return text.replace(identifier, (name) => name.replace(/[A-Z]/g, ' $&').replaceAll('-', ' ').toLowerCase())
 }
 
+/** The name of a queue or stream as its AMQP client declared it: `eu~20orders` is `eu orders`. */
+export function destinationName(stored: string): string {
+  const bytesOf = (escapes: string): number[] => escapes.match(/\w\w/g)!.map((digits) => parseInt(digits, 16))
+  return stored.replace(/(~[0-9A-F]{2})+/g, (escapes) => new TextDecoder().decode(Uint8Array.from(bytesOf(escapes))))
+}
+
 export function offsetText({ partition, offset }: { partition?: number | undefined; offset: number }): string {
   return partition === undefined ? String(offset) : `${partition}:${offset}`
 }

@@ -132,7 +132,7 @@ function ManySessions(): VNode {
         input={({ client, user, offline }) => ({
           client,
           user,
-          state: 'offline',
+          state: 'offline' as const,
           offlineSeconds: secondsOf('Offline for at least', offline),
         })}
         done={(answer) => {

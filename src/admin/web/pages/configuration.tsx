@@ -1,4 +1,5 @@
 import type { VNode } from 'preact'
+import { useState } from 'preact/hooks'
 import type { ConfigChange, ReloadReport, Setting } from '../../api/configuration.ts'
 import { api } from '../../api/index.ts'
 import { call } from '../api.ts'
