@@ -32,7 +32,14 @@ function sample(layout?: keyof typeof layouts): DbWriter {
 
 test('a changed file is read, reported as damaged or refused, and no length in it is trusted', () => {
   const host = nodeHost({ debug() {}, info() {}, warn() {}, error() {} })
-  const settings = { limits: defaultLimits, bridges: [], separatesUsers: false, allowsAnonymous: false, wallMs: 1.8e12 }
+  const settings = {
+    limits: defaultLimits,
+    bridges: [],
+    queuesQos0: false,
+    separatesUsers: false,
+    allowsAnonymous: false,
+    wallMs: 1.8e12,
+  }
   const samples = (Object.keys(layouts) as (keyof typeof layouts)[]).map((layout) => sample(layout).bytes)
   const cases = caseCount(300, 100_000)
   let damaged = 0

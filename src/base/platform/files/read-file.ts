@@ -27,7 +27,12 @@ export class ArchiveError extends EncodingError {}
 const maxTextBytes = 256 * MiB
 
 /** A whole text file, as `textPieces` reads it. @throws as `node:fs` does, also for a file that is too large, and EncodingError */
-export function readText(path: string, guessed?: () => void): string {
+export function readText(path: string): string {
+  return readGuessedText(path, () => {})
+}
+
+/** As `readText`. @param guessed called when the text is in Windows-1252 */
+export function readGuessedText(path: string, guessed: () => void): string {
   const descriptor = openSync(path, 'r')
   try {
     checkSize(fstatSync(descriptor).size)

@@ -1,4 +1,4 @@
-import { readText } from '../../../base/platform/files/read-file.ts'
+import { readGuessedText } from '../../../base/platform/files/read-file.ts'
 import type { LineError } from '../../../clients/access/login/mosquitto-passwords.ts'
 import { guessedText } from '../../../node/config/files.ts'
 import { firstProblems } from '../../../node/config/problem.ts'
@@ -22,7 +22,7 @@ export function readImport(path: string, io: Io): ImportedFile {
   let guesses = 0
   let text: string
   try {
-    text = readText(path, () => guesses++)
+    text = readGuessedText(path, () => guesses++)
   } catch (error) {
     throw importReadError(path, error)
   }
