@@ -1,11 +1,13 @@
 import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { expect } from 'vitest'
+import type { ErrorCode } from '../../../src/admin/api/error-codes.ts'
 import type { Impact } from '../../../src/admin/api/impact.ts'
 import { api, type ApiCall, type ApiRoute, httpRequestOf } from '../../../src/admin/api/index.ts'
 import { sum } from '../../../src/admin/api/units.ts'
 import { localCalls, unlessMissing } from '../../../src/admin/http/requests.ts'
 import { AdminProblem } from '../../../src/admin/http/problem.ts'
+import { hashInProcess } from '../../cli/started.ts'
 import { TestCluster } from '../../cluster/support/test-cluster.ts'
 import { meterSettings } from '../../fleet/desired/kit.ts'
 import { amqpOf } from '../../protocols/amqp/support/client.ts'
@@ -120,6 +122,7 @@ async function sessionQueue() {
 
 /** Ann is offline with two messages. Bob and Cat are in the group `staff`. */
 async function users() {
+  hashInProcess()
   const site = await siteWith({ auth: { stored: true } })
   const { call, send, sleeper } = site
   const { password } = await call(api.access.addUser, { name: 'ann' })
@@ -144,13 +147,15 @@ async function editedUsersFile() {
   const call: ApiCall = async (route, input) => {
     const { target, body } = httpRequestOf(route, input)
     const { status, text } = await ask(route.method, target, body)
-    const answer = JSON.parse(text) as { error: string; detail: string }
+    const answer = JSON.parse(text) as { error: ErrorCode; detail: string }
     if (status !== 200) throw new AdminProblem(status, answer.error as AdminProblem['code'], answer.detail)
     return answer as never
   }
   const [file, password] = [join(temporaryFolder(), 'users.yaml'), await quickHash('secret')]
   const save = (...names: string[]): void =>
-    writeFileSync(file, JSON.stringify({ users: Object.fromEntries(names.map((name) => [name, { password }])) }))
+    writeFileSync(file, JSON.stringify({ users: Object.fromEntries(names.map((name) => [name, { password }])) }), {
+      mode: 0o600,
+    })
   save('ann', 'bob', 'cat')
   write(`auth: { users: '${file}' }`)
   await call(api.config.reload, {})
@@ -330,7 +335,7 @@ export const cases: readonly Case[] = [
     return { call, input: { name: 'staff' }, impact: { members: 2 }, measure }
   }),
   on(api.access.deleteRule, async () => {
-    const { call, connect } = await siteWith({ auth: { stored: true }, permissions: [] })
+    const { call, connect } = await siteWith({ auth: { stored: true } })
     const allow = (topic: string) =>
       call(api.access.addRule, { effect: 'allow', who: { anonymous: true }, actions: ['read'], topics: [topic] })
     const [{ id }] = [await allow('a'), await allow('b')]
@@ -400,7 +405,7 @@ export const cases: readonly Case[] = [
     const { id, ...rest } = await desiredValues()
     return { ...rest, input: { id: id! } }
   }),
-  on(api.desired.unset, async () => ({ ...(await desiredValues()), input: { to: { all: true } } })),
+  on(api.desired.unset, async () => ({ ...(await desiredValues()), input: { to: { all: true as const } } })),
 
   on(api.exchanges.delete, async () => ({
     ...(await exchanges()),

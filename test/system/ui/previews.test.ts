@@ -100,7 +100,12 @@ test('bulk removal begins with the chosen source, and attributes can be removed 
 
   const { password } = await ask('POST', 'users', { name: 'ann' })
   await ask('POST', 'users/import', { attributes: [{ name: 'ann', values: { site: 'north', floor: '1' } }] })
-  const meter = await device(url, 'meter', undefined, { username: 'ann', password: password as string, clean: true, properties: { sessionExpiryInterval: 0 } })
+  const meter = await device(url, 'meter', undefined, {
+    username: 'ann',
+    password: password as string,
+    clean: true,
+    properties: { sessionExpiryInterval: 0 },
+  })
   await open('#/device?id=meter')
   await ui.act(rows(ui.card('Attributes'), 'site'), 'Remove', 'Removed site.')
   await shows(rows(ui.card('Attributes')), /^floor 1 Edit ?Remove$/)
@@ -113,17 +118,23 @@ test('bulk removal begins with the chosen source, and attributes can be removed 
   await meter.endAsync()
   await ask('POST', 'bans', { user: 'ann' })
   await open('#/client?id=meter')
-  await ui.inspect('client-without-session', /Banned until .*user ann.*A clean session ends when its client disconnects/)
+  await ui.inspect(
+    'client-without-session',
+    /Banned until .*user ann.*A clean session ends when its client disconnects/,
+  )
 })
 
 test('payloads can be read in full, and pages say what is true', async () => {
-  const { ui, main, dialog, url, ask, publish, open, write } = await start()
+  const { ui, main, dialog, url, publish, open, write } = await start()
   const long = `first\r\nsecond\n${'x'.repeat(3000)}end`
   const showsInFull = async (): Promise<void> => {
     await press(main, 'Show all')
     await expect.poll(() => main.locator('.payload code').innerText()).toBe(long.replace('\r', ''))
   }
-  for (const [topic, page] of [['log/a', 'stream?name=log'], ['mails/a', 'queue?name=mails']] as const) {
+  for (const [topic, page] of [
+    ['log/a', 'stream?name=log'],
+    ['mails/a', 'queue?name=mails'],
+  ] as const) {
     await publish(topic, 1, long)
     await open(`#/${page}`)
     await shows(main.locator('h1'), page.split('=')[1]!)
@@ -166,7 +177,10 @@ test('payloads can be read in full, and pages say what is true', async () => {
 test('an output shows its latest messages after a restart', async () => {
   const connectors = `connectors: { hook: { to: '${(await receiver()).url}' } }`
   const first = await start(connectors)
-  await first.ask('POST', 'stored-outputs', { name: 'hook', definition: { connector: 'hook', filter: 't', body: 'text' } })
+  await first.ask('POST', 'stored-outputs', {
+    name: 'hook',
+    definition: { connector: 'hook', filter: 't', body: 'text' },
+  })
   await first.publish('t', 3, 'reading')
   await expect.poll(() => first.ask('GET', 'outputs/hook')).toMatchObject({ offset: 3 })
   await first.ui.page.goto('about:blank')

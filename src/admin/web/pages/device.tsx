@@ -75,6 +75,8 @@ function deviceOf({ id = '', user, tenant }: Values): Promise<DeviceItem> {
 // In the actions, an empty user or tenant means none, whereas a missing one would mean any.
 function Details({ query }: PageProps): VNode {
   const { id = '' } = query
+  // Bans, streams, sessions and events are not limited to some devices.
+  const seesAll = !useIsLimited()
   return (
     <Loaded from={usePolling(JSON.stringify(query), () => deviceOf(query), 'rare')}>
       {(device) => (
@@ -299,6 +301,7 @@ function Forget({ device: { id, user = '', tenant = '', gateway } }: OfDevice): 
 
 function Attributes({ device }: OfDevice): VNode {
   const { id, user = '', tenant = '', attributes, userAttributes = {} } = device
+  const fixed = conditionTexts(useLogin().limit?.where ?? '').map((text) => parseCondition(text)?.name)
   const requestOf = (name: string, value: string | null) => ({ id, user, tenant, attributes: { [name]: value } })
   const valueField = (value: string): VNode => <Field label="Value" name="value" defaultValue={value} required />
   const removeOwn = (name: string): VNode => (
