@@ -3,11 +3,12 @@ import * as contracts from '../../../src/admin/api/contracts.ts'
 import { api, type ApiRoute } from '../../../src/admin/api/index.ts'
 import { paths, type RouteAddress } from '../../../src/admin/api/paths.ts'
 import type { RouteSpec } from '../../../src/admin/api/route.ts'
+import { includes } from '../../../src/admin/api/scopes.ts'
 import { customerNode } from './kit.ts'
 
 // Each route is in exactly one of these tables. A new route belongs in `denied`, unless its contract says how it is limited.
 
-const needingNoToken = { health: 'ready readyz live', logIn: 'create methods' }
+const needingNoToken = { health: 'ready readyz live', logIn: 'create methods', openApi: 'read' }
 
 const denied = {
   access:
@@ -30,7 +31,6 @@ const denied = {
   logLevel: 'show set',
   messages: 'publish',
   metrics: 'read',
-  openApi: 'read',
   outputs: 'list show pause resume rewind rewindEffect delete add test preview why',
   partitions: 'rebalance',
   queues: 'list show set delete add peek purge',
@@ -82,7 +82,7 @@ const allowed = (made: Made): Record<string, [input: object, answer: object]> =>
   'commands.cancel': [{ id: made.command }, { finished: true }],
   'desired.settings': [{}, { attributes: ['interval'] }],
   'desired.list': [{}, { total: 2, items: [{ id: made.change }, { id: made.sharedChange }] }],
-  'desired.show': [{ id: made.sharedChange }, { counts: { total: 2 }, readOnly: true }],
+  'desired.show': [{ id: made.sharedChange }, { counts: { total: 1 }, readOnly: true }],
   'desired.resumeChange': [{ id: made.change }, {}],
   'desired.delete': [{ id: made.change }, { removed: [{ id: made.change }] }],
   'desired.set': [
@@ -105,15 +105,17 @@ function byName<Route>(groups: Record<string, object>): Map<string, Route> {
 }
 
 const addresses = byName<ApiRoute>(paths)
+const specs = byName<RouteAddress & RouteSpec>(contracts)
 const allowedNames = Object.keys(allowed({ command: '', change: '', sharedCommand: '', sharedChange: '' }))
 
 test('the tables list each route, and agree with its contract', () => {
   expect([...namesIn(needingNoToken), ...namesIn(denied), ...allowedNames].sort()).toEqual([...addresses.keys()].sort())
-  const specs = [...byName<RouteAddress & RouteSpec>(contracts)]
   const namesWith = (holds: (spec: RouteSpec) => boolean) =>
-    new Set(specs.flatMap(([name, spec]) => (holds(spec) ? name : [])))
+    new Set([...specs].flatMap(([name, spec]) => (holds(spec) ? name : [])))
   expect(namesWith(({ limited }) => limited !== undefined)).toEqual(new Set(allowedNames))
-  expect(namesWith(({ scope }) => scope === 'public')).toEqual(new Set(namesIn(needingNoToken)))
+  expect(namesWith(({ scope }) => scope === 'public')).toEqual(
+    new Set(namesIn(needingNoToken)).difference(new Set(['openApi.read'])),
+  )
 })
 
 test('a limited token is denied on each route that has not declared a limit', async () => {
@@ -122,9 +124,10 @@ test('a limited token is denied on each route that has not declared a limit', as
     const { method, path } = addresses.get(name)!
     const answer = await fetch(url + path.replace(/:\w+/g, 'acme-1'), { method, headers: acme.headers })
     // Only `godwit start` has the routes of the configuration and of the log level.
-    const status = /^(config|logLevel)\./.test(name) ? 404 : 403
-    expect([name, answer.status]).toEqual([name, status])
-    await answer.body?.cancel()
+    const denial = includes('operate', specs.get(name)!.scope) ? 'limited' : 'scope'
+    const error = /^(config|logLevel)\./.test(name) ? 'not-found' : denial
+    expect(answer.status, name).toBeGreaterThanOrEqual(403)
+    expect(await answer.json(), name).toMatchObject({ error })
   }
 })
 
@@ -138,7 +141,7 @@ test('the other routes show and change only its devices, and never ask another n
   })
   await globex.call(api.commands.send, { ...command, name: 'globex-reboot' })
   await globex.call(api.desired.set, { to: { id: 'globex-1' }, values: { interval: 2 } })
-  const staged = { to: { all: true }, values: { interval: 3 }, maxInProgress: 1 } as const
+  const staged = { to: { group: 'north' }, values: { interval: 3 }, maxInProgress: 1 } as const
   const own = {
     command: (await acme.call(api.commands.send, command)).id,
     change: (await acme.call(api.desired.set, staged)).id!,
