@@ -45,7 +45,7 @@ test('says which devices can answer without an answer topic', async () => {
   expect((await run('send', 'pump', ...off, '--answer')).err).toContain('MQTT 3.1.1 devices need --answer-topic')
 })
 
-test('sends, shows, lists and cancels a command, and sends it again where it has failed', async () => {
+test('sends, shows, lists and cancels a command, and sends it again where it was not sent', async () => {
   const { run, acknowledge } = await fleet()
   const file = new AuthFiles().write('payload', 'off\u001b')
   const send = ['send', '--all', '-t', 'd/%c/set', '-f', file, '--expires', '1h', '--rate', '60000', '--key', 'k']
@@ -84,7 +84,8 @@ test('sends, shows, lists and cancels a command, and sends it again where it has
     '1 succeeded, 1 unconfirmed, 1 not sent (FAILED includes not sent)',
     '-',
   ])
-  expect(JSON.parse((await run('send', '--failed-in', id, ...off, '--json')).out)).toMatchObject({ total: 1 })
+  expect((await run('send', '--failed-in', id, ...off)).err).toContain('not sent, use --remaining-in')
+  expect(JSON.parse((await run('send', '--remaining-in', id, ...off, '--json')).out)).toMatchObject({ total: 1 })
   expect(await run('show', 'other')).toMatchObject({ code: 4, err: containing('no command "other"') })
 })
 
@@ -355,8 +356,20 @@ test('a roll-out stops itself, and sending to the remaining devices ends its ala
   expect(await onTerminal('show', sent.id, '--status', 'not-sent')).toMatch(/^DEVICE +STATUS .*\ndeaf +not sent /)
   // Scripts rely on the order of the columns in a pipe.
   expect(cells((await run('show', sent.id, '--status', 'failed')).out)).toEqual([
-    ['DEVICE', 'STATE', 'RESULT', 'SINCE', 'WHY', 'USER', 'TENANT', 'ANSWER', 'STATUS', 'PROGRESS'],
-    ['pump', 'answered', 'failed', containing('T'), containing('condition'), '-', '-', '{"ok":false}', 'failed', '-'],
+    ['DEVICE', 'STATE', 'RESULT', 'SINCE', 'WHY', 'USER', 'TENANT', 'ANSWER', 'STATUS', 'PROGRESS', 'RETRY'],
+    [
+      'pump',
+      'answered',
+      'failed',
+      containing('T'),
+      containing('condition'),
+      '-',
+      '-',
+      '{"ok":false}',
+      'failed',
+      '-',
+      '-',
+    ],
   ])
   expect((await run('send', '--remaining-in', sent.id, ...off, '--dry-run')).out).toMatch(/1 device .* deaf/)
   await run('send', '--remaining-in', sent.id, ...off)
@@ -421,7 +434,7 @@ test('a named rollout shows its stages and progress reports, and can be paused a
     ]),
   )
   const [, row] = cells((await run('show', 'fw', '--status', 'delivered')).out)
-  expect(row!.slice(-3)).toEqual(['-', 'delivered', '{"percent":60}'])
+  expect(row!.slice(-4, -1)).toEqual(['-', 'delivered', '{"percent":60}'])
   const listed = async () => cells((await run('ls')).out)[1]!.filter((_, at) => at === 2 || at === 11)
   expect(await run('pause', 'fw')).toMatchObject({ code: 0, err: containing('is paused') })
   expect(await listed()).toEqual(['paused', 'fw'])
@@ -478,7 +491,9 @@ test('a stopped rollout is reported as stopped, and a retry warns of the devices
   expect([row![7], row![10]]).toEqual(['3', '2 not sent, 1 failed (FAILED includes not sent)'])
   const warning = async (...selection: string[]) => (await run('send', ...selection, ...rollout, '--dry-run')).err
   expect(await warning('--failed-in', 'fw')).not.toContain('ends the stopped rollout')
-  expect(await warning('--remaining-in', 'fw')).toContain('clears its alarm. That rollout can then no longer be resumed.')
+  expect(await warning('--remaining-in', 'fw')).toContain(
+    'clears its alarm. That rollout can then no longer be resumed.',
+  )
   expect((await run('send', 'deaf', '--remaining-in', 'fw', '--name', 'fw-2', ...rollout)).err).toMatch(
     new RegExp(`ends the stopped rollout "fw" .* leaves out 1 device .* --remaining-in ${id}`),
   )
@@ -511,7 +526,7 @@ test('a narrow terminal shows whole IDs', async () => {
   for (const [args, texts] of [
     [
       ['commands', 'ls'],
-      [`\n${id} `, `remainingIn=${id}`, clientId],
+      [`\n${id} `, `not reached by ${id}`, clientId],
     ],
     [['commands', 'show', id, '--status', 'not-sent'], [clientId]],
     [['devices', 'ls'], [clientId]],

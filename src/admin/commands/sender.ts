@@ -189,9 +189,11 @@ export class CommandSender {
   async #accept({ draft, recipients, continuation, warnings }: Selected): Promise<Acceptance> {
     const { commands, clock } = this.#parts
     if (recipients.size === 0) {
+      const isOnlyFailed = draft.failedIn !== undefined && draft.remainingIn === undefined
+      const hint = isOnlyFailed ? ['For the devices to which it was not sent, use --remaining-in (remainingIn).'] : []
       const detail = [
         `to: no device matches ${draft.selection}`,
-        [...continuation.skipped, ...draft.incomplete].join(' '),
+        [...continuation.skipped, ...draft.incomplete, ...hint].join(' '),
       ]
       throw new AdminProblem(409, 'no-recipients', detail.filter(Boolean).join('. '))
     }

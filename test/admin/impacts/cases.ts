@@ -335,7 +335,8 @@ export const cases: readonly Case[] = [
     return { call, input: { name: 'staff' }, impact: { members: 2 }, measure }
   }),
   on(api.access.deleteRule, async () => {
-    const { call, connect } = await siteWith({ auth: { stored: true } })
+    const permissions = [{ effect: 'allow', who: 'everybody', actions: ['publish'], topics: ['c'] }]
+    const { call, connect } = await siteWith({ auth: { stored: true }, permissions })
     const allow = (topic: string) =>
       call(api.access.addRule, { effect: 'allow', who: { anonymous: true }, actions: ['read'], topics: [topic] })
     const [{ id }] = [await allow('a'), await allow('b')]

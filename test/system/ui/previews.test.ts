@@ -189,5 +189,6 @@ test('an output shows its latest messages after a restart', async () => {
   const { ui, main, open } = await start(connectors, first.folder)
   await open('#/output?name=hook')
   await shows(main, /Offset 3 .*Sent since start 0/)
+  await press(ui.card('Latest messages'), 'Follow')
   await shows(ui.card('Latest messages'), /since the output started on this node.*reading/)
 })
