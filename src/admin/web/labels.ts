@@ -4,7 +4,8 @@
 export type Labels = ReadonlyMap<string, string>
 
 /** The field at the start of a message, after the objects that contain it: `messages.0: topic: `, `to.where: `. */
-const leadingPath = /^(?:(?:definition|messages|to|who)(?:\.\d+)?(?:\.|: ))*(\w+)(?:\.\d+)?: /
+const leadingPath =
+  /^(?:no message was accepted: )?(?:(?:definition|messages|to|who)(?:\.\d+)?(?:\.|: ))*(\w+)(?:\.\d+)?: /
 /** Quoted values and whole commands are matched so that they stay as they are. */
 const reference =
   /"(?:\\.|[^"\\])*"|\bgodwit [^;,.]*| \((?:--[a-z-]+|answer|[a-z]+[A-Z]\w*(?:, \w+)*)\)|(?<![\w./-])(?:--[a-z-]+|[a-z]+[A-Z]\w*)/g

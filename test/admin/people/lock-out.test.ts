@@ -2,11 +2,13 @@ import { expect, test } from 'vitest'
 import { AuthFiles } from '../../support/auth.ts'
 import { basic, groups, type Headers, peopleNode, writeUsers } from './kit.ts'
 
+const permissions = [{ effect: 'allow', who: 'everybody', actions: ['read'], topics: ['#'] }]
+
 /** The stored user ann is an admin, and the stored user pump is in two groups. `post` acts as ann by default. */
 async function start() {
   const files = new AuthFiles()
   writeUsers(files, { bea: { groups: ['support'] } })
-  const { node, url, read, status } = await peopleNode(files, { groups })
+  const { node, url, read, status } = await peopleNode(files, { groups }, { permissions })
   await node.api.call('POST', '/v1/users', { name: 'ann', password: 'pw', groups: ['admins'] })
   await node.api.call('POST', '/v1/users', { name: 'pump', groups: ['pumps', 'north'] })
   const token = { authorization: `Bearer ${read('data/admin-token')}` }

@@ -22,7 +22,7 @@ test.for([
   ['to: where: is wrong', 'Attributes: is wrong'],
   ['to: matches nothing', 'Devices: matches nothing'],
   ['topics.0: is wrong', 'Topic filters: is wrong'],
-  ['messages.0: topic: is wrong', 'Topic: is wrong'],
+  ['no message was accepted: messages.0: topic: is wrong', 'Topic: is wrong'],
   ['who.clientIds.2: is wrong', 'Client IDs: is wrong'],
   [
     'add --answer-topic with --answer-if (answerTopic, answerIf), or --answer (answer) for MQTT 5',
