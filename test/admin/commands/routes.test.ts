@@ -120,7 +120,7 @@ test('a repeated key returns the first command, also during the first request an
   expect((await commands.list()).total).toBe(1)
 })
 
-test('lists commands and recipients in pages, cancels, and sends again to those that have failed', async () => {
+test('lists commands and recipients in pages, cancels, and sends again to those that it has not reached', async () => {
   const { commands, clients } = await fleet()
   await clients.b.subscribe('d/b/set', 1)
   const { id } = await commands.send({ ...off, payload: Uint8Array.of(0xff) })
@@ -142,7 +142,7 @@ test('lists commands and recipients in pages, cancels, and sends again to those 
     items: [{ id: 'a', status: 'not-sent', state: 'cancelled', result: 'failed' }],
   })
 
-  const second = await commands.send({ ...off, to: { failedIn: id } })
+  const second = await commands.send({ ...off, to: { remainingIn: id } })
   expect(second.total).toBe(2)
   const first = await commands.list({ limit: 1 })
   expect(first).toMatchObject({ total: 2, items: [{ id: second.id }] })
@@ -380,8 +380,12 @@ test.each<[string, object, object, object]>([
   ['an original with any answer', { ...without('answerIf'), anyAnswer: true }, {}, without('answerIf')],
   ['an original with correlation data', without('answerTopic'), {}, without('answerTopic')],
 ])('the settings of a continuation with %s', async (_, original, given, expected) => {
-  const { commands } = await fleet()
-  await commands.cancel((await commands.send({ ...off, ...original, name: 'fw', expires: '7d' })).id)
+  const { commands, clients } = await fleet()
+  await clients.a.subscribe('d/a/set', 1)
+  await commands.send({ ...off, ...original, name: 'fw', expires: '7d' })
+  clients.a.send({ cmd: 'puback', messageId: (await clients.a.expect('publish')).messageId!, reasonCode: 0x80 })
+  await expect.poll(() => commands.show('fw')).toMatchObject({ statuses: { failed: 1 } })
+  await commands.cancel('fw')
   const request = { ...off, to: { remainingIn: 'fw' }, idempotencyKey: 'k', ...given }
   const sent = await commands.send(request)
   expect(Object.fromEntries(Object.entries(sent).filter(([name]) => name in rollout))).toEqual(expected)

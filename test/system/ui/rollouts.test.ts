@@ -115,7 +115,10 @@ test('a stopped rollout is repaired with a corrected payload, and shows what bec
     await submit(dialog, 'Preview', { Payload: '2.2', ...fields })
     await shows(dialog, preview)
     await press(dialog, 'Send')
-    await shows(ui.card('Command'), new RegExp(`Status ${result} Retry of firmware 2\\.1 Selection [a-z ]+ "firmware 2\\.1"`))
+    await shows(
+      ui.card('Command'),
+      new RegExp(`Status ${result} Retry of firmware 2\\.1 Selection [a-z ]+ "firmware 2\\.1"`),
+    )
     await ui.follow('firmware 2.1')
   }
 
@@ -127,7 +130,7 @@ test('a stopped rollout is repaired with a corrected payload, and shows what bec
   await retry('Send to remaining devices', listed, /goes to 2 devices.*can then no longer be resumed/, '2 succeeded')
   await retry('Send to remaining devices', { Name: 'rest' }, /goes to 8 devices/, '8 succeeded')
   await ui.inspect('rollout-repaired', /2 failed 10 not sent After retries 12 succeeded Retries fix, two, rest /)
-  await shows(rows(main, 'failed'), /succeeded in fix/)
+  await shows(rows(main, 'failed'), /fix succeeded/)
   expect(await ui.card('Command').getByRole('button').count()).toBe(0)
 })
 

@@ -23,16 +23,8 @@ const recipientColumns: Column<RecipientItem>[] = [
   { head: 'Status', cell: (row) => <Badge state={row.status} /> },
   { head: 'Since', cell: (row) => time(row.since) },
   { head: 'Reason', cell: (row) => row.problem ?? row.detail },
-  {
-    head: 'Retry',
-    cell: ({ retry }) =>
-      retry && (
-        <>
-          <Badge state={retry.status} /> in {commandLinks([retry])}
-        </>
-      ),
-    isOptional: true,
-  },
+  { head: 'Retry', cell: ({ retry }) => retry && commandLinks([retry]), isOptional: true },
+  { head: 'Status in retry', cell: ({ retry }) => retry && <Badge state={retry.status} />, isOptional: true },
 ]
 
 /** `id` in the address can also be the name of the command. */
