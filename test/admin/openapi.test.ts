@@ -51,7 +51,7 @@ test('the OpenAPI document has named schemas, tags, and the error codes of each 
   expect(codesOf(paths['/v1/devices/{id}']!['get']!)).toMatchObject({
     401: ['unauthorized'],
     404: ['no-such-device', 'no-such-node'],
-    409: expect.arrayContaining(['ambiguous']) as unknown,
+    409: ['ambiguous'],
   })
   expect(codesOf(paths['/livez']!['get']!)).not.toHaveProperty('401')
 })

@@ -116,7 +116,7 @@ export type ErrorCode =
 
 type Codes = readonly RestErrorCode[]
 
-/** The codes that follow from the kind of a route, whatever its handler does. */
+/** The codes that follow from the kind of a route, whatever its handler does. Here, `unavailable` has the status 503. */
 export const commonCodes = {
   any: ['malformed', 'host', 'address', 'content-type', 'failed', 'not-loaded', 'overloaded'],
   authenticated: ['unauthorized', 'scope', 'limited', 'origin', 'banned', 'delayed', 'unavailable'],
@@ -152,7 +152,7 @@ const output: Codes = ['no-such-output', 'not-configured', 'removed']
 const outputChange: Codes = [...output, ...stored, 'moving']
 const definitionChange: Codes = [...stored, 'not-possible', 'read-only', 'unconfirmed']
 const draft: Codes = ['no-such-output', 'busy', 'database', 'not-possible']
-const partition: Codes = ['no-such-partition', 'pending', 'moving']
+const partition: Codes = ['no-such-partition', 'pending', 'moving', 'unavailable']
 const partitionChange: Codes = [...partition, ...stored, 'incomplete']
 const stream: Codes = ['no-such-stream', ...partition]
 const streamChange: Codes = ['no-such-stream', ...partitionChange]
@@ -192,6 +192,7 @@ export const routeCodes: {
   },
   bans: { add: [...stored, 'too-many-bans', 'needs-force'], delete: [...stored, 'no-such-ban'] },
   cluster: {
+    routes: ['no-cluster'],
     leave: [...clusterChange, 'would-lose'],
     drain: clusterChange,
     moveClients: clusterChange,
@@ -274,7 +275,7 @@ export const routeCodes: {
     disconnect: [...session, 'offline'],
     delete: [...session, ...stored],
     deleteAll: stored,
-    drain: ['not-possible'],
+    drain: clusterChange,
   },
   traces: { start: ['too-many-traces'] },
   storedOutputs: {

@@ -129,18 +129,22 @@ function operation(route: NamedRoute) {
 
 /** A response for each status, with the codes that it can have. */
 function errorResponses({ group, member, scope, direct, nodes, impact }: NamedRoute): Record<string, object> {
-  const own = routeCodes as Partial<Record<string, Partial<Record<string, readonly RestErrorCode[]>>>>
+  const ofGroup = routeCodes[group as keyof typeof paths] as
+    Partial<Record<string, readonly RestErrorCode[]>> | undefined
+  const own = ofGroup?.[member] ?? []
   const codes = new Set([
     ...commonCodes.any,
     ...(scope === 'public' ? [] : commonCodes.authenticated),
     ...(direct ? [] : commonCodes.forwarded),
     ...(nodes === 'pages' ? commonCodes.paged : []),
     ...(impact ? commonCodes.previewed : []),
-    ...(own[group]?.[member] ?? []),
+    ...own,
   ])
   const responses: Record<string, object> = {}
   for (const [status, all] of Object.entries(codesByStatus)) {
-    const possible = all.filter((code) => codes.has(code))
+    const possible = all.filter((code) =>
+      status === '409' && code === 'unavailable' ? own.includes(code) : codes.has(code),
+    )
     if (possible.length > 0)
       responses[status] = { description: titles[Number(status)], content: problemContent(possible) }
   }

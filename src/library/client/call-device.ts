@@ -144,15 +144,13 @@ class DeviceCall {
       throw problem(504, 'timed-out', detail)
     }
     const { state, result, answer } = recipient
-    const why = [recipient.detail, recipient.problem].filter(Boolean).join('; ') || `its state is ${state}`
+    const why = [recipient.detail, recipient.problem].filter(Boolean).join('; ') || 'it has received the command'
     if (result === 'succeeded' && answer?.isCut === false) return parsed(answer)
     if (result === 'succeeded') throw problem(502, 'answer-too-large', 'succeeded, but its response exceeds 16 KiB')
-    if (state === 'answered' && result === 'unconfirmed')
-      throw problem(504, 'unconfirmed', `may or may not have executed the command: ${why}`)
-    const wasCancelledByOthers = this.#isFinished && state === 'cancelled'
-    if (wasCancelledByOthers)
-      throw problem(409, 'command-failed', `had not responded when the command was cancelled: ${why}`)
-    if (state === 'answered' || state === 'refused') throw problem(409, 'command-failed', `failed: ${why}`)
+    if (result === 'unconfirmed') throw problem(504, 'unconfirmed', `may or may not have executed the command: ${why}`)
+    const hasExpired = state === 'expired' || recipient.reason === 'no-answer'
+    if (state === 'answered' || (this.#isFinished && !hasExpired))
+      throw problem(409, 'command-failed', `has not succeeded, and its state is ${state}: ${why}`)
     throw problem(504, 'timed-out', `${late}, so the command is no longer sent: ${why}`)
   }
 }

@@ -30,7 +30,7 @@ async function pump(url: string, response?: string | Buffer) {
 
 const ask = { topic: 'get/%d', payload: 'go' }
 const commandsOf = async (api: BrokerMethods) => (await api.commands.list()).items
-const cancelled = [{ finished: true, cancelled: expect.any(String) as string }]
+const cancelled = [{ cancelled: expect.any(String) as string }]
 
 describe.each([
   ['over HTTP', testBroker],
@@ -121,6 +121,51 @@ describe('commands.call', () => {
     const { url, api } = await testBroker()
     await pump(url, response)
     await expect(api.commands.call('pump', { ...ask, ...options })).rejects.toMatchObject(expected)
+  })
+
+  test('returns the response to a call after one that the device has ignored, and keeps parallel calls apart', async () => {
+    const { url, api } = await testBroker()
+    const { client, commands } = await pump(url)
+    const call = (job: number, within?: string) =>
+      api.commands.call('pump', {
+        ...ask,
+        payload: `${job}`,
+        answerTopic: 'result/%d',
+        answerIf: `payload == ${job}`,
+        within,
+      })
+    await expect(call(1, '200ms')).rejects.toMatchObject({ code: 'timed-out' })
+    const calls = [call(2), call(3)]
+    await expect.poll(() => commands.items).toEqual(expect.arrayContaining(['2', '3']))
+    for (const job of ['1', '3', '2']) client.publish('result/pump', job, { qos: 1 })
+    expect(await Promise.all(calls)).toEqual([2, 3])
+  })
+
+  test('times out when the clock of the test broker advances', async () => {
+    const { broker, url, api } = await testBroker()
+    await (await pump(url)).client.endAsync()
+    const failure = api.commands.call('pump', { ...ask, within: '10m' }).catch((error: unknown) => error)
+    await expect.poll(() => commandsOf(api)).toHaveLength(1)
+    await broker.clock.advance('11m')
+    expect(await failure).toMatchObject({ code: 'timed-out', fields: { recipient: { state: 'expired' } } })
+  })
+
+  test('works with a limited token, and reaches no other device', async () => {
+    const { broker, url, api } = await testBroker()
+    await pump(url, '1')
+    await connectDevice(url, { clientId: 'other' })
+    await api.devices.set('pump', { customer: 'acme' })
+    const response = await fetch(`${broker.apiUrl}/v1/tokens`, {
+      method: 'POST',
+      headers: { authorization: `Bearer ${broker.token}`, 'content-type': 'application/json' },
+      body: JSON.stringify({ name: 'portal', scope: 'command', where: 'customer=acme' }),
+    })
+    const portal = connect({ url: broker.apiUrl, token: ((await response.json()) as { token: string }).token })
+    expect(await Array.fromAsync(portal.devices.all(), ({ id }) => id)).toEqual(['pump'])
+    expect(await portal.commands.call('pump', ask)).toBe(1)
+    await expect(portal.commands.call('other', ask)).rejects.toMatchObject({ code: 'no-such-device' })
+    const unanswered = portal.commands.call('pump', { ...ask, topic: 'unheard/%d', within: '200ms' })
+    await expect(unanswered).rejects.toMatchObject({ code: 'timed-out', fields: { recipient: { state: 'cancelled' } } })
   })
 
   test('reports a cancellation by somebody else', async () => {
