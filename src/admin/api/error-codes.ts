@@ -179,7 +179,7 @@ export const routeCodes: {
     importUsers: userChange,
     updateGroup: userChange,
     deleteGroup: [...userChange, 'no-such-group'],
-    addRule: accessChange,
+    addRule: [...accessChange, 'no-such-rule'],
     deleteRule: [...accessChange, 'no-such-rule'],
     test: session,
     apply: [...userChange, 'no-such-rule'],

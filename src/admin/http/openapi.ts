@@ -79,6 +79,8 @@ const schemaUri = (name: string): string => `#/components/schemas/${name}`
 function responseSchemas(routes: readonly NamedRoute[]): Record<string, object> {
   const registry = z.registry<{ id: string }>()
   for (const [id, schema] of Object.entries(namedSchemas())) registry.add(schema, { id })
+  const impact = z.record(z.string(), z.int()).describe('The counts of what the request would affect.')
+  registry.add(answerSchema(z.object({ impact }), 'this').describe('With `preview=true`.'), { id: 'ImpactPreview' })
   for (const { answer, unversioned, combined, nodes = 'this', typeName } of routes) {
     const schema = unversioned ? answer : answerSchema(answer, combined ? 'this' : nodes)
     // Routes may share a schema, but each instance has only one name.
@@ -106,6 +108,8 @@ function operation(route: NamedRoute) {
   const withFilters = filters === undefined ? '' : `; with ${filters}: inspect`
   const withLimit = route.limited === undefined ? '' : ` For a caller with a device limit: ${route.limited}`
   const json = type ?? 'application/json'
+  const success = { $ref: schemaUri(`${typeName}Response`) }
+  const preview = { $ref: schemaUri('ImpactPreview') }
   return {
     operationId: `${method.toLowerCase()}${path.replace(/[^a-zA-Z0-9]+([a-zA-Z0-9]?)/g, (_, next: string) => next.toUpperCase())}`,
     tags: [route.group],
@@ -120,7 +124,10 @@ function operation(route: NamedRoute) {
     ],
     ...(body && { requestBody: { $ref: `#/components/requestBodies/${typeName}Request` } }),
     responses: {
-      200: { description: 'Success', content: { [json]: { schema: { $ref: schemaUri(`${typeName}Response`) } } } },
+      200: {
+        description: 'Success',
+        content: { [json]: { schema: route.impact ? { anyOf: [success, preview] } : success } },
+      },
       ...errorResponses(route),
       default: { description: 'Another error, such as a request that is too large', content: problemContent() },
     },
