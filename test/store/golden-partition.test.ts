@@ -119,7 +119,11 @@ function makePartition(to: string): void {
   tokensOf(broker).add(token)
   const events = new Announcements(broker.parts.replicatedTables).update([alarm], () => true, 0, 0)
   expect([...events]).toEqual([['raised', alarm]])
-  const command = send(broker, [sleeping('pump'), sleeping('valve')], { expectsAnswer: true, expiresSeconds: 86_400 })
+  const command = send(broker, [sleeping('pump'), sleeping('valve')], {
+    expectsAnswer: true,
+    expiresSeconds: 86_400,
+    owner: 'limit',
+  })
   broker.commands.answered({ command, index: 0 }, Buffer.from('done'))
   writeDesired(broker)
   topologyOn(cluster)
@@ -208,6 +212,7 @@ function expectPartition(golden: string): void {
       ? []
       : [['devices/%c/set', Buffer.from('off'), 'answered - succeeded', 'waiting offline open', Buffer.from('done')]],
   )
+  expect(broker.commands.latest(1)[0]?.owner).toBe(/state-(7|8|9|10|11|12|13)\b/.test(golden) ? undefined : 'limit')
   const answers = ['a.error', 'a'].map((key) => topologyOn(cluster).publish('amq.fanout', key))
   expect(answers).toEqual([/state-(7|8|9|10)\b/.test(golden) ? 'return' : 'ack', 'return'])
   expect(cluster.client('c', 'ended', ann).present).toBe(false)
@@ -225,7 +230,7 @@ function expectPartition(golden: string): void {
 
 function writeDesired({ desired: { values, attempts } }: FleetBroker): void {
   values.write(values.nextId(), { id: 'sensor', user: 'ann' }, [['interval', '60']])
-  values.write(values.nextId(), { where: 'site=north' }, [['mode', 'eco']])
+  values.write(values.nextId(), { where: 'site=north', limit: { where: 'site=n*' } }, [['mode', 'eco']])
   const id = values.nextId()
   const stages = { size: 9, stopAfter: { amount: 5, isPercent: true }, control: noControl, hasEnded: false }
   values.writeRollout(id, { to: {}, values: { level: '3' }, ...stages })
@@ -240,6 +245,7 @@ function expectDesired(broker: FleetBroker, loadedAttempts: readonly unknown[]):
   const { now } = values.wantedBy(sensor, deviceKey(device))
   const wanted = Object.fromEntries(Array.from(now, ([name, change]) => [name, change.values.get(name)]))
   expect([wanted, values.isPaused]).toEqual([{ interval: '60', mode: 'eco', level: '3' }, true])
+  expect(now.get('mode')?.to.limit).toEqual({ where: 'site=n*' })
   expect(loadedAttempts).toContainEqual(attempt)
 }
 

@@ -60,7 +60,7 @@ export async function customerNode(admin: object = {}, people: Record<string, ob
     acme: await withToken({ name: 'acme', scope: 'operate', where: 'customer=acme' }),
     globex: await withToken({ name: 'globex', scope: 'operate', where: 'customer=globex' }),
     /** Connects a client that subscribes to all commands and desired values. `received` has their topics and payloads. */
-    async connect(id: string) {
+    connect: async (id: string) => {
       const options = { clientId: id, username: id, password: 'pw', reconnectPeriod: 0 }
       const client = await connectAsync(site.node.listeners[0]!.url.replace('tcp:', 'mqtt:'), options)
       onTestFinished(() => client.endAsync(true))
