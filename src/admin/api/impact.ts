@@ -11,7 +11,7 @@ export const impactKinds = {
   sessions: ['deletes', 'session'],
   queuedMessages: ['discards', 'undelivered message', 'or turns them into dead letters, where those are enabled'],
   clients: ['disconnects', 'client'],
-  subscriptions: ['ends', 'subscription'],
+  subscriptions: ['stops delivery to', 'subscription'],
   retainedMessages: ['deletes', 'retained message'],
   delayedMessages: ['cancels', 'delayed message'],
   deadLetters: ['removes', 'dead letter'],

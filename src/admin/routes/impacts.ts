@@ -23,7 +23,7 @@ import {
 type Entry = readonly [ApiRoute, NonNullable<Route['impact']>]
 
 function impact<Input>(route: ApiRoute<Input>, count: (input: Input, call: ApiCall) => Promise<Impact>): Entry {
-  return [route, count as Entry[1]]
+  return [route, count]
 }
 
 const dryRun = { dryRun: true } as const

@@ -73,6 +73,7 @@ function routesOf(all: readonly Device[]) {
         visitor(one)
       }),
     setAttributes: ({ tenant }: DeviceName, changes: object) => void seen.changes.push([tenant, changes]),
+    userAttributes: () => new Map(),
     remove: ({ tenant, user }: DeviceName) => void seen.changes.push([tenant, user]),
     whenConfirmed: (then: () => void) => then(),
   }

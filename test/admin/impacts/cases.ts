@@ -148,7 +148,7 @@ async function editedUsersFile() {
     const { target, body } = httpRequestOf(route, input)
     const { status, text } = await ask(route.method, target, body)
     const answer = JSON.parse(text) as { error: ErrorCode; detail: string }
-    if (status !== 200) throw new AdminProblem(status, answer.error as AdminProblem['code'], answer.detail)
+    if (status !== 200) throw new AdminProblem(status, answer.error, answer.detail)
     return answer as never
   }
   const [file, password] = [join(temporaryFolder(), 'users.yaml'), await quickHash('secret')]
@@ -341,9 +341,11 @@ export const cases: readonly Case[] = [
       call(api.access.addRule, { effect: 'allow', who: { anonymous: true }, actions: ['read'], topics: [topic] })
     const [{ id }] = [await allow('a'), await allow('b')]
     await (await connect('lamp')).subscribeAsync(['a', 'b'])
+    const receives = async (topic: string): Promise<boolean> =>
+      (await call(api.diagnostics.why, { client: 'lamp', topic })).checks.every(({ result }) => result !== 'no')
     const measure = async () => ({
       rules: await lengthOf(call(api.access.rules, {})),
-      subscriptions: await lengthOf(call(api.subscriptions.list, {})),
+      subscriptions: Number(await receives('a')) + Number(await receives('b')),
     })
     return { call, input: { id }, impact: { rules: 1, subscriptions: 1 }, measure }
   }),

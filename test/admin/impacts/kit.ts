@@ -35,7 +35,7 @@ export async function siteWith(settings: object = {}, files?: AuthFiles) {
         })),
       }),
     /** Leaves an offline session that subscribes to `jobs`. */
-    async sleeper(clientId: string, options?: IClientOptions): Promise<void> {
+    sleeper: async (clientId: string, options?: IClientOptions): Promise<void> => {
       const client = await connect(clientId, options)
       await client.subscribeAsync('jobs', { qos: 1 })
       await call(api.sessions.disconnect, { id: clientId })

@@ -352,7 +352,7 @@ function Attributes({ device }: OfDevice): VNode {
       question="You can filter the device registry by attributes."
       route={api.devices.set}
       input={({ name = '', value = '' }) => requestOf(name, value)}
-      done={(_, request) => `Set ${Object.keys(request.attributes as object)[0]}.`}
+      done={(_, request) => `Set ${Object.keys(request.attributes)[0]}.`}
     >
       <Field label="Name" name="name" placeholder="e.g. site" required />
       {valueField('')}
