@@ -218,7 +218,7 @@ describe('auth.certificate.groups', () => {
     const enter = async (id: string) => {
       const leave = sending(mqtt)(ports[0]!, id, () => {})
       onTestFinished(leave)
-      await expect.poll(() => sessions.get(id)?.connection, often).toBeDefined()
+      await expect.poll(() => sessions.get(id)?.connection?.state, often).toBe('connected')
       return leave
     }
     const publishes = (id: string): boolean => sessions.get(id)!.rights!.publishes(topics.named('light'))

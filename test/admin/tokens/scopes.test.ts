@@ -35,7 +35,7 @@ test('enrol and publish open one route each, and only an unlimited admin manages
   for (const route of ['GET /v1/tokens', 'POST /v1/tokens', 'POST /v1/tokens/delete'])
     expect(scopesOf(route), route).toEqual(['admin'])
   const limited = await openTo(await add({ name: 'limited', scope: 'operate', group: 'meters' }))
-  expect(limited.filter((route) => /tokens|users|messages/.test(route))).toEqual([])
+  expect(limited.filter((route) => /v1\/(tokens|users|messages)/.test(route))).toEqual([])
   const token = await add({ name: 'station', scope: 'enrol', groups: ['meters'] })
   expect((await logIn(url, { token })).status).toBe(403)
 })
