@@ -34,30 +34,35 @@ test('each route that can change something is either in the table or known not t
   expect(listed.sort()).toEqual(changing.sort())
 })
 
-test.each(cases.map((one) => [names.get(one.route)!, one] as const))('%s does what its preview counts', async (_, one) => {
-  const route = one.route as ApiRoute<object>
-  const { call, input, impact, measure } = await one.prepare()
-  const before = await measure()
-  const preview = await call(previewOf(route), { ...input, preview: true })
-  expect(expectationOf(preview.impact)).toBe(expectationOf(impact))
-  const outdated = call(expecting(route), { ...input, expect: 'messages:99' })
-  await expect(outdated).rejects.toMatchObject({ status: 409, code: 'changed' })
-  expect(await measure()).toEqual(before)
+test.each(cases.map((one) => [names.get(one.route)!, one] as const))(
+  '%s does what its preview counts',
+  async (_, one) => {
+    const route = one.route as ApiRoute<object>
+    const { call, input, impact, measure } = await one.prepare()
+    const before = await measure()
+    const preview = await call(previewOf(route), { ...input, preview: true })
+    expect(expectationOf(preview.impact)).toBe(expectationOf(impact))
+    const outdated = call(expecting(route), { ...input, expect: 'messages:99' })
+    await expect(outdated).rejects.toMatchObject({ status: 409, code: 'changed' })
+    expect(await measure()).toEqual(before)
 
-  await call(expecting(route), { ...input, expect: expectationOf(impact) })
-  const done = async (): Promise<Impact> => {
-    const changes = Object.entries(await measure()).map(([kind, now]) => [kind, before[kind as keyof Impact]! - now])
-    return Object.fromEntries(changes.filter(([, change]) => change !== 0)) as Impact
-  }
-  await eventually(done).toEqual(impact)
-})
+    await call(expecting(route), { ...input, expect: expectationOf(impact) })
+    const done = async (): Promise<Impact> => {
+      const changes = Object.entries(await measure()).map(([kind, now]) => [kind, before[kind as keyof Impact]! - now])
+      return Object.fromEntries(changes.filter(([, change]) => change !== 0)) as Impact
+    }
+    await eventually(done).toEqual(impact)
+  },
+)
 
 test('a session whose client has reconnected since the preview is kept, and the problem has the new counts', async () => {
   const { call, sleeper, connect } = await siteWith()
   await sleeper('lamp')
   const { impact } = await call(previewOf(api.sessions.delete), { id: 'lamp', preview: true })
   await connect('lamp')
-  await expect(call(expecting(api.sessions.delete), { id: 'lamp', expect: expectationOf(impact) })).rejects.toMatchObject({
+  await expect(
+    call(expecting(api.sessions.delete), { id: 'lamp', expect: expectationOf(impact) }),
+  ).rejects.toMatchObject({
     fields: { impact: { sessions: 1, clients: 1 } },
   })
   expect(await call(api.sessions.show, { id: 'lamp' })).toMatchObject({ state: 'online' })
@@ -70,6 +75,25 @@ test('an offset beyond the end of a stream deletes and skips nothing', async () 
   await expect(call(api.streams.trim, { name: 'log', before: '20270101' })).rejects.toThrow(`before: ${beyond}`)
   await expect(call(api.streams.resetGroup, { name: 'log', group: 'g', to: 20270101 })).rejects.toThrow(`to: ${beyond}`)
   expect(await call(api.streams.trim, { name: 'log', before: 3 })).toEqual({ messages: 3 })
+})
+
+test('previews count all partitions, and the following pages', async () => {
+  const { call, send } = await siteWith({ streams: { log: { filter: 'log/#', partitions: 3 } } })
+  await send('log/%n', 9, true)
+  const impactOf = async <Input extends object>(route: ApiRoute<Input>, input: NoInfer<Input>): Promise<string> =>
+    expectationOf((await call(previewOf(route), { ...input, preview: true })).impact)
+  const group = { name: 'log', group: 'audit' }
+  await call(api.streams.resetGroup, { ...group, to: 'earliest' })
+  expect(await impactOf(api.streams.resetGroup, { ...group, to: 'latest' })).toBe('skippedMessages:9')
+  await call(api.streams.resetGroup, { ...group, to: 'latest' })
+  expect(await impactOf(api.streams.resetGroup, { ...group, to: 'earliest' })).toBe('repeatedMessages:9')
+  expect(await impactOf(api.streams.trim, { name: 'log', before: 'latest' })).toBe('messages:9')
+  expect(await call(api.streams.trim, { name: 'log', before: 'latest' })).toEqual({ messages: 9 })
+
+  const page = { filter: 'log/#', limit: 2 }
+  expect(await impactOf(api.retained.deleteAll, page)).toBe('retainedMessages:9')
+  const { next } = await call(api.retained.deleteAll, page)
+  expect(await impactOf(api.retained.deleteAll, { ...page, cursor: next })).toBe('retainedMessages:7')
 })
 
 test('a preview is not audited as a change, and a misspelt one changes nothing', async () => {
