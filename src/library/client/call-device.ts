@@ -121,7 +121,9 @@ class DeviceCall {
   cancel(): Promise<RecipientItem | undefined> {
     return withTimeLimit(cancelSeconds * 1000, undefined, async (signal) => {
       const call = localCalls(this.#apiOf(signal))
-      const id = (this.#id ??= (await call(api.commands.preview, commandRequestOf(this.#command))).repeats)
+      const find = async () => (await call(api.commands.preview, commandRequestOf(this.#command))).repeats
+      // The broker may still be selecting the device of an interrupted request. A preview takes as long, so the second one finds it.
+      const id = (this.#id ??= (await find()) ?? (await find()))
       if (id === undefined) return undefined
       await call(api.commands.cancel, { id })
       return decisive((await call(api.commands.devices, { id })).items)

@@ -140,7 +140,7 @@ async function expectBackendWorks(project: string): Promise<void> {
   }
   const lines = examples.flatMap(({ language, text }) => (language === 'sh' ? text.split('\n') : []))
   const shell = (start: string, program: string): Promise<string> =>
-    succeeds(cwd, 'sh', '-c', lines.find((line) => line.startsWith(start))!.replace(start, `GODWIT_DATA= ${program}`))
+    succeeds(cwd, 'sh', '-c', lines.find((line) => line.startsWith(start))!.replace(start, `GODWIT_DATA= "${program}"`))
 
   new Program(process.execPath, ['meter.mts'], { cwd })
   await new Program(process.execPath, ['readings.mts'], { cwd }).out.until('devices/meter-1/telemetry: {"kwh":21.4}')
