@@ -20,7 +20,8 @@ test('the cluster page shows the replication to PostgreSQL, its outage, and a re
   const { ui, url, program } = await startSite({ replica: { url: postgres.url, timeoutSeconds: 30 } })
   const replication = ui.card('Replication')
   const copies = (): number => program.err.text.split('the replica is current').length - 1
-  await (await device(url, 'lamp')).publishAsync('lamp/state', 'on', { qos: 1, retain: true })
+  const lamp = await device(url, 'lamp')
+  await lamp.publishAsync('lamp/state', 'on', { qos: 1, retain: true })
   await ui.follow('Cluster')
   await ui.inspect('replication', /replicating .* [1-9]\d* 0 B Rebuild/)
   const before = copies()
@@ -29,9 +30,10 @@ test('the cluster page shows the replication to PostgreSQL, its outage, and a re
   await shows(replication, 'replicating')
 
   await postgres.stop()
-  void (await device(url, 'fan').catch(() => undefined))
+  const published = lamp.publishAsync('lamp/state', 'off', { qos: 1, retain: true })
   await shows(replication, 'unreachable')
   await postgres.start()
+  await published
   await shows(replication, 'replicating')
 })
 

@@ -63,6 +63,6 @@ test(
     expect(JSON.parse(String(body))).toEqual({ celsius: 21.5 })
     expect(headers['webhook-signature']).toBe(`v1,${createHmac('sha256', secret).update(signed).digest('base64')}`)
     await ui.follow('Outputs', 'hook')
-    await shows(ui.card('Summary'), /State running .* Sent 1 /)
+    await shows(ui.card('Summary'), /State running .* Sent since start 1 /)
   },
 )
