@@ -94,12 +94,12 @@ class DeviceCall {
   }
 
   async untilFinished(signal: AbortSignal): Promise<RecipientItem | undefined> {
-    const { send } = commandMethods(localCalls(this.#apiOf(signal)))
+    const commands = commandMethods(localCalls(this.#apiOf(signal)))
     // The first request does not wait, so that the ID is known when the command must be cancelled.
-    this.#id = (await send(this.#command)).id
+    this.#id = (await commands.send(this.#command)).id
     for (;;) {
       try {
-        const { id, finished, devices = [] } = await send({ ...this.#command, wait: waitSeconds })
+        const { id, finished, devices = [] } = await commands.send({ ...this.#command, wait: waitSeconds })
         this.#id = id
         this.#isFinished = finished
         if (finished) return decisive(devices)
