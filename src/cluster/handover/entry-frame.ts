@@ -44,8 +44,10 @@ export class EntryWriter {
       durabilityCode: DurabilityCode.highest,
       plain: true,
       groups: shared === undefined ? [] : [shared],
+      // A frame with QoS 0 has no position.
+      isSplit: message.qos === 0,
     }
-    this.#publish.write(writer, message, message.qos, false, position, recipients, nowMs)
+    this.#publish.write(writer, message, message.qos || 1, false, position, recipients, nowMs)
     const { command } = message.origin
     if (command === undefined) return
     writer.text(message.firstNode ?? this.#self)

@@ -128,7 +128,10 @@ test('messages keep their properties and expiry times, and subscriptions their i
     for (const [brokerCounter, seconds] of [-1, 3600].entries()) {
       const packet = { topic: 'set/' + seconds, payload: 'x', qos: 1, properties, messageExpiry: Date.now() + seconds * 1000 }
       await p.storeRetained(packet)
-      await p.outgoingEnqueue({ clientId: 'a' }, { ...packet, brokerId: 'b', brokerCounter })
+      const queued = { ...packet, brokerId: 'b', brokerCounter }
+      await p.outgoingEnqueue({ clientId: 'a' }, queued)
+      // This package stores the fields of MQTT 5 only when a message is sent.
+      await p.outgoingUpdate({ id: 'a' }, { ...queued, messageId: brokerCounter + 1 })
     }
     export default p`
   expect((await project.import(code).ended()).out).toContain('1 queued message and 1 retained message')
