@@ -120,6 +120,13 @@ const changes: readonly Change[] = [
   ['POST /v1/output-drafts/create-table', { ...jobs, definition }, 'failed', jobs],
   ['POST /v1/bans', { client: 'fan' }, 'done', { client: 'fan' }],
   ['POST /v1/bans/delete', { client: 'fan' }, 'done', { client: 'fan' }],
+  [
+    'POST /v1/tokens',
+    { name: 'portal', scope: 'read', group: 'g' },
+    'done',
+    { name: 'portal', scope: 'read', group: 'g' },
+  ],
+  ['POST /v1/tokens/delete', { name: 'portal' }, 'done', { name: 'portal' }],
   ['POST /v1/login/codes', undefined, 'done', {}],
   ['DELETE /v1/login', undefined, 'done', {}],
 ]

@@ -200,7 +200,10 @@ describe('auth.certificate.groups', () => {
   const textOf = (groups: string[], onListener = false): string => {
     const auth = { certificate: { ...certificate, groups } }
     const sections = {
-      listeners: [{ url: 'tls://127.0.0.1:0', tls, ...(onListener && { name: 'own', auth }) }],
+      listeners: [
+        { url: 'tls://127.0.0.1:0', tls, ...(onListener && { name: 'own', auth }) },
+        { url: 'tcp://127.0.0.1:0' },
+      ],
       auth: { stored: true, ...(!onListener && auth) },
       permissions: [{ effect: 'allow', who: { groups: ['lamps'] }, actions: ['publish'], topics: ['light'] }],
     }

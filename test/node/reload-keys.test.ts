@@ -219,6 +219,7 @@ const authRows: Row[] = [
   ['auth.certificate', 'removed', optional, { auth: { certificate: undefined } }, ['directAnn'], ['direct']],
   ['auth.certificate', 'added', { ...passwords, tls: optional.tls }, optional, ['ann', 'directAnn'], []],
   ['auth.certificate.user', 'changed', optional, { auth: { certificate: { user: 'email' } } }, ['ann'], ['direct']],
+  ['auth.certificate.groups', 'added', optional, { auth: { certificate: { user: 'cn', groups: ['meters'] } } }, ['ann', 'direct'], []],
   ['auth.psk', 'off', keyed, { auth: { psk: false } }, ['ann'], ['meter']],
   ['auth.scram', 'off', { auth: { ...byPassword, scram: true } }, { auth: { scram: false } }, ['ann', 'stored'], []],
   ['auth.http auth.http.url', 'changed', { auth: { users: 'only-bob', http: http('allow') } }, { auth: { http: http('deny') } }, ['bob'], ['ann']],
@@ -229,6 +230,7 @@ const authRows: Row[] = [
   ['auth.sameClientId', 'takeover', passwords, { auth: { sameClientId: 'takeover' } }, ['ann'], []],
   ['own.auth own.auth.mosquitto own.auth.mosquitto.password_file', 'changed', own(passwd('passwd')), own(passwd('new-passwd')), ['bob'], ['ann']],
   ['own.auth.certificate own.auth.certificate.user', 'changed', own(byName, optional.tls), own({ certificate: { user: 'email' } }), [], ['direct']],
+  ['own.auth.certificate.groups', 'added', own(byName, optional.tls), own({ certificate: { user: 'cn', groups: ['meters'] } }), ['direct'], []],
   ['own.auth.psk', 'off', own({ psk: true, ...passwd('passwd') }, keyed.tls), own(passwd('passwd')), ['ann'], ['meter']],
   ['own.auth.sameClientId', 'takeover', own(passwd('passwd')), own({ ...passwd('passwd'), sameClientId: 'takeover' }), ['ann'], []],
 ]
