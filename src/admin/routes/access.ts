@@ -59,7 +59,7 @@ export function accessRoutes(
       const { body, sender, call } = request
       if (!sender?.bounds) return admin.addUser(request)
       const user = { ...body, ...affiliationWithin(sender.bounds, body) }
-      await checkEnrolment(node, { devices: services.devices, access: access(), call }, user)
+      await checkEnrolment(node, { devices: services.devices, access: access(), clock, call }, user)
       return admin.addUser({ ...request, body: user })
     },
     updateUser: (request) => admin.updateUser(request),

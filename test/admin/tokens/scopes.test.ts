@@ -4,6 +4,7 @@ import type { RouteAddress } from '../../../src/admin/api/paths.ts'
 import type { RouteSpec } from '../../../src/admin/api/route.ts'
 import { storedScopes } from '../../../src/admin/api/scopes.ts'
 import { checkEnrolment } from '../../../src/admin/access/enrolment.ts'
+import { clock } from '../../../src/base/platform/host.ts'
 import type { Authenticator } from '../../../src/clients/access/identity.ts'
 import { logIn } from '../dashboard/kit.ts'
 import { groups } from '../people/kit.ts'
@@ -86,7 +87,8 @@ test.each([
     { people: { groups: new Map() }, directories },
     {
       devices: { accountOf: () => '' },
-      access: { methods: [], nameProofs: ['certificate'] },
+      clock,
+      access: { methods: [], nameProofs: ['certificate'], policies: [], stored: { rules: new Map() } as never },
       call: ({ path }) => Promise.resolve({ items: listedBy.includes(path) ? [{}] : [] } as never),
     },
     { name: 'meter', groups: ['meters'] },
@@ -124,4 +126,19 @@ test('a publish token reaches only its filters and tenant, and learns of no subs
   expect(await publish(owner, { topic: 'prices/a' })).toMatchObject({ noRecipient: [0] })
   await publish(north, { topic: 'a', retain: true })
   expect(['a', '$tenant/north/a'].filter(retained)).toEqual(['$tenant/north/a'])
+})
+
+test('an enrol token cannot take a name to which a rule grants access', async () => {
+  const rule = (effect: string, user: string) => ({
+    effect,
+    who: { users: [user] },
+    actions: ['publish'],
+    topics: ['#'],
+  })
+  const permissions = [rule('allow', 'backend'), rule('deny', 'meter')]
+  const { add, post, owner } = await tokenNode(tokenFiles(), { permissions })
+  expect(await post(owner, '/v1/permissions', rule('allow', 'billing'))).toMatchObject({ status: 200 })
+  const station = await add({ name: 'station', scope: 'enrol', groups: ['meters'] })
+  for (const [name, status] of Object.entries({ backend: 403, billing: 403, meter: 200 }))
+    expect(await post(station, '/v1/users', { name }), name).toMatchObject({ status })
 })
