@@ -1,7 +1,7 @@
 import { finish } from '../../base/util/steps.ts'
 import type { Rotation } from '../../clients/access/login/old-password.ts'
 import type { Validity } from '../../clients/connections/certificate-facts.ts'
-import { valuesOf } from './attributes.ts'
+import { currentRow, valuesOf } from './attributes.ts'
 import { type ExpiryNotice, expiryNoticeOf } from './certificates.ts'
 import type { DeviceContext, DirectoryUser } from './context.ts'
 import type { DesiredStatus } from './desired-status.ts'
@@ -408,8 +408,8 @@ export class Device implements DeviceDescription {
   /** A nameless connection also has the attributes that were set on the row of its user. Values from payloads may be another's. */
   #inheritedAttributes(): Map<string, string> | undefined {
     const { table, settings } = this.#context
-    const row = table.hasUserRows && this.user !== undefined ? table.get(userKey(this.user, this.tenant)) : undefined
-    const values = row && valuesOf(row)
+    const key = table.hasUserRows && this.user !== undefined ? userKey(this.user, this.tenant) : undefined
+    const values = key === undefined ? undefined : valuesOf(currentRow(this.#context, key))
     const shared = this.naming === 'connection' ? new NamelessUser(this.#context, this) : undefined
     if (shared?.userRow === undefined) return values
     const isOwn = (attribute: { name: string }): boolean =>

@@ -98,7 +98,10 @@ export class LiveDevice implements DeviceDescription {
     const { table, settings } = this.#parts.context
     const own = this.reported(name)
     if (own !== undefined || this.user === undefined) return own
-    const inRow = (key: string): string | undefined => new LazyRow(table.rows.get(key) ?? '').attribute(name)
+    const inRow = (key: string): string | undefined => {
+      const row = new LazyRow(table.rows.get(key) ?? '')
+      return hasEnded(this.#parts.context, this.user, row.account) ? undefined : row.attribute(name)
+    }
     // Only the row of a nameless connection has `presence`.
     const isShared = this.#row.presence !== undefined && !settings.attributes.some((one) => one.name === name)
     return (

@@ -125,7 +125,7 @@ export class DeviceView {
     nowMs: number,
   ): Device | 'refused-user' | undefined {
     const { id, user } = name
-    if (isTombstone(row) || (!listed && hasEnded(this.#context, user, row.account))) return undefined
+    if (isTombstone(row) || hasEnded(this.#context, user, row.account)) return undefined
     if (isByTopic(row)) return this.#deviceByTopic(name, row, nowMs)
     if (listed && id === user && !row.connection) return 'refused-user'
     return this.#deviceOf(name, row, listed, nowMs, id === user && row.connection?.client ? 'assumed' : 'id')
