@@ -1,4 +1,6 @@
+import { limitOfKey } from '../admin/api/device-limit.ts'
 import { selectorOf } from '../admin/desired/items.ts'
+import { limitTest } from '../admin/devices/selection.ts'
 import type { Hooks } from '../clients/connections/hooks.ts'
 import { inSlices } from '../base/util/steps.ts'
 import type { AccessInUse } from '../admin/routes/access.ts'
@@ -175,6 +177,7 @@ export class NodeAssembly<L extends Listeners = Listeners> {
     if (cluster) broker.commands.share()
     if (cluster) broker.desired.share()
     broker.desired.values.selectorOf = selectorOf
+    broker.commands.isWithinLimit = (owner, device) => limitTest(limitOfKey(owner))(device)
     broker.devices.useUsers(userDirectoryOf(config, broker.parts, oldPasswords))
     collections.isCurrent = this.sync === undefined
     broker.parts.accounts.node = cluster?.node ?? ''

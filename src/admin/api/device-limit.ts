@@ -1,5 +1,5 @@
 import { z } from 'zod'
-import { conditionTexts, parseCondition } from './attribute-conditions.ts'
+import { type AttributeCondition, conditionTexts, equalsCondition, parseCondition } from './attribute-conditions.ts'
 import type { Infer } from './route.ts'
 import type { Scope } from './scopes.ts'
 
@@ -54,6 +54,14 @@ export function limitKey(limit: DeviceLimit | undefined): string {
   if (limit === undefined) return ''
   const conditions = conditionTexts(limit.where ?? '').map((one) => JSON.stringify(parseCondition(one)))
   return JSON.stringify([limit.tenant, limit.group, [...new Set(conditions)].sort()])
+}
+
+/** The reverse of `limitKey`. */
+export function limitOfKey(key: string): DeviceLimit {
+  const [tenant, group, texts] = JSON.parse(key) as [string | null, string | null, string[]]
+  const conditions = texts.map((one) => JSON.parse(one) as AttributeCondition)
+  const where = conditions.map(({ name, value }) => equalsCondition(name, value)).join(',')
+  return { tenant: tenant ?? undefined, group: group ?? undefined, where: where || undefined }
 }
 
 /** The names of the attributes on which a limit rests. */

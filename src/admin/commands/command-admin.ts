@@ -26,7 +26,7 @@ export interface CommandServices extends Pick<AdminServices, 'clock' | 'store'> 
   readonly devices: Devices
 }
 
-export type RecipientTest = (name: RecipientName) => boolean
+export type RecipientTest = (name: RecipientName, command: Command) => boolean
 
 interface ListedRecipient {
   readonly name: DeviceName
@@ -125,8 +125,8 @@ export class CommandAdmin {
   }
 
   /** The open commands first, so that later ones do not hide a command that still waits. */
-  ofDevice(device: Device, request: PageRequest): Promise<ListPage<DeviceCommand>> {
-    return this.#read(() => this.#devicePage(device, request))
+  ofDevice(device: Device, request: PageRequest, isShown?: RecipientTest): Promise<ListPage<DeviceCommand>> {
+    return this.#read(() => this.#devicePage(device, request, isShown))
   }
 
   /** A finished command stays as it is. @throws AdminProblem */
@@ -181,7 +181,7 @@ export class CommandAdmin {
     return earlier ? { ...item, detail: `the device waits for ${holdText(earlier)}` } : item
   }
 
-  *#devicePage(device: Device, request: PageRequest): Steps<ListPage<DeviceCommand>> {
+  *#devicePage(device: Device, request: PageRequest, isShown?: RecipientTest): Steps<ListPage<DeviceCommand>> {
     const { commands } = this.#services
     const { user, tenant, naming } = device
     const key = deviceKey(device)
@@ -189,6 +189,7 @@ export class CommandAdmin {
     const anyClientKey = user !== undefined && naming === 'id' ? deviceKey({ id: user, user, tenant }) : undefined
     const selection = new PageSelection<ListedRecipient & Recipient>({ ...request, descending: true })
     const steps = commands.visitDevice({ key, topicKey: key, anyClientKey }, (name, progress, recipient) => {
+      if (isShown?.(name, recipient.command) === false) return
       selection.total++
       selection.offer(Number(progress.result === 'open'), recipient.command.id, { name, progress, ...recipient })
     })
@@ -212,7 +213,7 @@ export class CommandAdmin {
     const { status, state, result, withoutRemaining } = request
     const selection = new PageSelection<ListedRecipient>(request)
     const steps = commands.visit(command, (name, progress, index) => {
-      if (isShown?.(name) === false) return
+      if (isShown?.(name, command) === false) return
       if ((state ?? progress.state) !== progress.state || (result && result !== shownResultOf(progress))) return
       if (status && status !== statusOf(progress)) return
       if (withoutRemaining && isRemaining(progress)) return

@@ -4,10 +4,11 @@ import type { Device } from '../../fleet/devices/device.ts'
 import { deviceKey, userDeviceKey } from '../../fleet/devices/keys.ts'
 import { inSlices, type Steps } from '../../base/util/steps.ts'
 import type { CommandItem, CommandLink, DeviceCommand, RecipientFilter, RecipientItem } from '../api/commands.ts'
-import { type DeviceLimit, limitKey } from '../api/device-limit.ts'
+import { type DeviceLimit, limitKey, limitOfKey } from '../api/device-limit.ts'
 import type { ListPage, PageRequest } from '../api/pages.ts'
 import { beyondLimit } from '../callers/limit.ts'
 import type { DeviceScans } from '../devices/scans.ts'
+import { type DeviceTest, limitTest } from '../devices/selection.ts'
 import { missing } from '../http/problem.ts'
 import { mergePages, pageSteps, showPage } from '../pages.ts'
 import type { CommandAdmin, CommandServices, RecipientTest } from './command-admin.ts'
@@ -28,6 +29,8 @@ export class LimitedCommands {
   readonly #scans: DeviceScans
   readonly #limit: DeviceLimit
   readonly #owner: string
+  /** By `Command.owner`. */
+  readonly #sendersLimits = new Map<string, DeviceTest>()
 
   constructor(services: CommandServices, admin: CommandAdmin, scans: DeviceScans, limit: DeviceLimit) {
     this.#services = services
@@ -72,7 +75,7 @@ export class LimitedCommands {
 
   /** @param device is within the limit */
   async ofDevice(device: Device, request: PageRequest): Promise<ListPage<DeviceCommand>> {
-    const page = await this.#admin.ofDevice(device, request)
+    const page = await this.#admin.ofDevice(device, request, (_, command) => this.#isKeptBySender(device, command))
     const shown = await this.#itemsOf(this.#commandsOf(page.items.map(({ command }) => command)))
     const items = page.items.flatMap((item) => {
       const command = shown.get(item.command.id)
@@ -96,6 +99,13 @@ export class LimitedCommands {
     return owner === this.#owner
   }
 
+  /** A device that has passed from one customer to another must not show the commands of the former one. */
+  #isKeptBySender(device: Device, { owner }: Command): boolean {
+    return (
+      owner === undefined || this.#sendersLimits.getOrInsertComputed(owner, (key) => limitTest(limitOfKey(key)))(device)
+    )
+  }
+
   async #find(id: string): Promise<{ command: Command; item: CommandItem }> {
     const command = commandBy(this.#services.commands, id, '', this.#owner)
     const item = command && (await this.#itemsOf([command])).get(command.id)
@@ -116,7 +126,10 @@ export class LimitedCommands {
       if (this.#isOwn(command)) items.set(command.id, commandItem(command, commands))
       else {
         const counts = emptyCounts()
-        yield* commands.visit(command, (name, progress) => void (isWithin(name) && countProgress(counts, progress, 1)))
+        yield* commands.visit(
+          command,
+          (name, progress) => void (isWithin(name, command) && countProgress(counts, progress, 1)),
+        )
         if (totalOf(counts) > 0) items.set(command.id, partOf(commandItem(command, commands), counts))
       }
       yield
@@ -124,21 +137,24 @@ export class LimitedCommands {
     return items
   }
 
-  /** Whether a recipient of these commands is within the limit now. */
+  /** Whether a recipient of these commands is within the limit now, and within that of their sender. */
   async #testFor(commands: readonly Command[]): Promise<RecipientTest> {
     const size = commands.reduce((sum, command) => sum + command.size, 0)
     if (size === 0) return () => false
     const names = size <= maxLookedUp ? await inSlices(this.#namesIn(commands), this.#services.clock) : undefined
-    const [devices, users] = [new Set<string>(), new Set<string>()]
+    const [devices, users] = [new Map<string, Device>(), new Map<string, Device>()]
     await this.#scans.read({
       names,
       visit(device) {
-        devices.add(deviceKey(device))
+        devices.set(deviceKey(device), device)
         // A command from before the first connection of a user is stored under the name of that user.
-        if (device.naming === 'id') users.add(userDeviceKey(device))
+        if (device.naming === 'id') users.set(userDeviceKey(device), device)
       },
     })
-    return (name) => devices.has(deviceKey(name)) || (name.isAnyClient && users.has(deviceKey(name)))
+    return (name, command) => {
+      const device = devices.get(deviceKey(name)) ?? (name.isAnyClient ? users.get(deviceKey(name)) : undefined)
+      return device !== undefined && this.#isKeptBySender(device, command)
+    }
   }
 
   *#namesIn(commands: readonly Command[]): Steps<string[]> {

@@ -22,7 +22,8 @@ export function holdWarnings({ counts, isPartial }: HeldDevices): string[] {
 /** Such as `the earlier command "firmware-2.1", which is paused`. */
 export function holdText(earlier: Command): string {
   const why = earlier.control?.isPaused ? 'is paused' : isBounded(earlier) ? 'runs in stages' : 'has a rate limit'
-  return `the earlier command ${labelOf(earlier)}, which ${why}`
+  // A name belongs to one device limit, and the reader may have another.
+  return `the earlier command ${earlier.owner === undefined ? labelOf(earlier) : earlier.id}, which ${why}`
 }
 
 /** @param waiting the recipients to which the command has not been sent */

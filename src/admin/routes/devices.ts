@@ -1,5 +1,5 @@
 import { type DeviceLimit, limitAttributes } from '../api/device-limit.ts'
-import { type AttributeValues, deviceContract, type Revocation } from '../api/devices.ts'
+import { type AttributeValues, deviceContract, type DeviceItem, type Revocation } from '../api/devices.ts'
 import { beyondLimit } from '../callers/limit.ts'
 import type { RequestSender } from '../cluster/across-nodes.ts'
 import { DeviceAdmin, type DeviceServices } from '../devices/device-admin.ts'
@@ -18,10 +18,10 @@ export function deviceRoutes(
   return bind(deviceContract, {
     list: ({ query, sender }) => devicesOf(sender).list(query),
     summary: ({ query, sender }) => devicesOf(sender).summary(query),
-    show: ({ path, query, sender }) => devicesOf(sender).show({ ...path, ...query }),
-    set: ({ path, query, body, sender }) => {
+    show: async ({ path, query, sender }) => shownTo(sender, await devicesOf(sender).show({ ...path, ...query })),
+    set: async ({ path, query, body, sender }) => {
       if (sender?.limit) refuseLimitAttributes(sender.limit, body.attributes)
-      return devicesOf(sender).set({ ...path, ...query }, body.attributes)
+      return shownTo(sender, await devicesOf(sender).set({ ...path, ...query }, body.attributes))
     },
     delete: ({ path, query }) => devices.remove({ ...path, ...query }),
     revoke: {
@@ -29,6 +29,13 @@ export function deviceRoutes(
       audited: ({ fingerprint }: Revocation) => ({ fingerprint }),
     },
   })
+}
+
+/** A value of the user that the device overrides may name its former customer, or that of the user's other devices. */
+function shownTo(sender: RequestSender | undefined, device: DeviceItem): DeviceItem {
+  if (!sender?.limit || !device.userAttributes) return device
+  const inherited = Object.entries(device.userAttributes).filter(([name, value]) => device.attributes[name] === value)
+  return { ...device, userAttributes: Object.fromEntries(inherited) }
 }
 
 /** Also for an unchanged value, which would replace the one that the device inherits from its user. @throws AdminProblem */

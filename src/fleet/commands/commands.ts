@@ -5,6 +5,7 @@ import { isLeader } from '../../coordination/quorum/leader.ts'
 import { BackgroundWork } from '../../base/util/background-work.ts'
 import type { Steps } from '../../base/util/steps.ts'
 import type { Lsn } from '../../store/port.ts'
+import type { DeviceDescription } from '../devices/device.ts'
 import { Admissions } from './admissions.ts'
 import { CommandCatalog } from './catalog.ts'
 import type {
@@ -68,6 +69,8 @@ const unwrittenAnswerBytes = 256
 export class Commands {
   /** Whether any recipient is open. A field, because each connect and subscription reads it. */
   hasOpen = false
+  /** Whether a device is within the limit that `Command.owner` identifies. The REST API defines limits, so the node supplies this. */
+  isWithinLimit: (owner: string, device: DeviceDescription) => boolean = () => false
   readonly submissions: Submissions
   readonly admissions: Admissions
   readonly holds: Holds

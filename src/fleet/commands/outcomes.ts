@@ -51,6 +51,7 @@ const reasonLetters: Record<RecipientReason, string> = {
   'reserved-topic': 't',
   'unsupported-gateway': 'y',
   'nameless-client': 'z',
+  'beyond-limit': 'v',
 }
 /**
  * A reservation has the state `sent` with one of these letters, so that it wins over each reason for waiting. It shows as waiting.

@@ -42,6 +42,7 @@ export const recipientReasons = {
   'unsupported-gateway':
     'the device reports through a bridge of this broker or another protocol, not through an MQTT client',
   'user-deleted': "the device's user was deleted",
+  'beyond-limit': "the device is no longer within the device limit of the command's sender",
   restored:
     'the broker was restored from a backup, and does not know whether the device received or answered the command after that backup',
 } as const

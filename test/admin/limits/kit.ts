@@ -35,39 +35,59 @@ function callerOf(url: string, headers: Headers) {
   return { headers, send, call }
 }
 
-/** A node with two devices of each of the customers acme and globex, and an `operate` token for each customer. */
-export async function customerNode(admin: object = {}, people: Record<string, object> = {}) {
+export function customerFiles(people: Record<string, object>): AuthFiles {
   const files = new AuthFiles()
   writeUsers(files, { ...users, ...people })
+  return files
+}
+
+/** A node with two devices of each of the customers acme and globex, and an `operate` token for each customer. */
+export async function customerNode(admin: object = {}, people: Record<string, object> = {}) {
+  const site = await customerSite(customerFiles(people), admin)
+  await site.assignCustomers()
+  return {
+    ...site,
+    acme: await site.withToken({ name: 'acme', scope: 'operate', where: 'customer=acme' }),
+    globex: await site.withToken({ name: 'globex', scope: 'operate', where: 'customer=globex' }),
+  }
+}
+
+/** The node of `customerNode`, without attributes and tokens. */
+export async function customerSite(files: AuthFiles, admin: object, more: object = {}, data = 'data') {
   const settings = {
+    ...more,
     devices: structuredClone(deviceSettings),
     tenants: { initech: {} },
     permissions: [{ effect: 'allow', who: 'everybody', actions: ['publish', 'subscribe', 'receive'], topics: ['#'] }],
   }
-  const site = await peopleNode(files, admin, settings)
+  const site = await peopleNode(files, admin, settings, data)
   const as = (headers: Headers) => callerOf(site.url, headers)
-  const operator = as(bearer(site.read('data/admin-token')))
+  const operator = as(bearer(site.read(`${data}/admin-token`)))
   const withToken = async (request: InputOf<typeof api.tokens.add>) =>
     as(bearer((await operator.call(api.tokens.add, request)).token))
-  for (const id of Object.keys(users))
-    await operator.call(api.devices.set, { id, attributes: { customer: id.split('-')[0]! } })
   return {
     ...site,
     settings,
     as,
     operator,
     withToken,
-    acme: await withToken({ name: 'acme', scope: 'operate', where: 'customer=acme' }),
-    globex: await withToken({ name: 'globex', scope: 'operate', where: 'customer=globex' }),
+    async assignCustomers() {
+      for (const id of Object.keys(users))
+        await operator.call(api.devices.set, { id, attributes: { customer: id.split('-')[0]! } })
+    },
     /** Connects a client that subscribes to all commands and desired values. `received` has their topics and payloads. */
-    connect: async (id: string) => {
-      const options = { clientId: id, username: id, password: 'pw', reconnectPeriod: 0 }
+    connect: async (id: string, clientId = id) => {
+      const options = { clientId, username: id, password: 'pw', reconnectPeriod: 0 }
       const client = await connectAsync(site.node.listeners[0]!.url.replace('tcp:', 'mqtt:'), options)
       onTestFinished(() => client.endAsync(true))
       const received: string[] = []
       client.on('message', (topic, payload) => received.push(`${topic} ${payload.toString()}`))
       await client.subscribeAsync(['set/#', `config/${id}`], { qos: 1 })
-      return { received, publish: (topic: string, payload: string) => client.publishAsync(topic, payload, { qos: 1 }) }
+      return {
+        received,
+        end: () => client.endAsync(),
+        publish: (topic: string, payload: string) => client.publishAsync(topic, payload, { qos: 1 }),
+      }
     },
   }
 }

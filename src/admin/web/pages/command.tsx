@@ -205,6 +205,7 @@ const reasonLabels: Readonly<Record<string, string>> = {
   'qos-0': 'subscribed with QoS 0',
   'bad-name': 'with an unusable name',
   'user-deleted': 'with a deleted user',
+  'beyond-limit': "beyond the sender's limit",
   'gateway-acknowledged': 'acknowledged by a gateway',
   'unnamed-device': 'not named in the topic',
   'reserved-topic': 'with a reserved topic',

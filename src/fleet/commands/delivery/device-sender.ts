@@ -4,6 +4,7 @@ import type { Message } from '../../../base/message/message.ts'
 import type { Delivery } from '../../../routing/delivery.ts'
 import type { Session } from '../../../sessions/session.ts'
 import type { Timed } from '../../../sessions/wheel.ts'
+import { deviceKey } from '../../devices/keys.ts'
 import type { PendingCommand } from '../../devices/problems.ts'
 import type { Command, DeviceKeys, Progress, Recipient } from '../command.ts'
 import { versionOf } from '../drafts.ts'
@@ -407,6 +408,7 @@ export class DeviceSender implements Timed {
     switch (verdict) {
       case 'skip':
         return undefined
+      case 'beyond-limit':
       case 'bad-name':
       case 'too-large':
         return void commands.advance(recipient, 'refused', verdict)
@@ -458,6 +460,7 @@ export class DeviceSender implements Timed {
     const { isOvertaken } = progress
     return {
       isDue: history !== undefined,
+      isBeyondLimit: history !== undefined && this.#isBeyondLimit(recipient),
       hasValidTopics: topic !== undefined,
       isPermitted:
         topic !== undefined &&
@@ -481,6 +484,16 @@ export class DeviceSender implements Timed {
         session.awaitsRetained(topic.name),
       isCongested: sender.congested,
     }
+  }
+
+  #isBeyondLimit(recipient: Recipient): boolean {
+    const { commands, devices } = this.#parts
+    const { owner } = recipient.command
+    if (owner === undefined) return false
+    const find = (key: string | undefined) => (key === undefined ? undefined : devices.live.find(key, this.#client))
+    // A recipient that had never connected may have another ID now.
+    const device = find(deviceKey(commands.nameOf(recipient)!)) ?? find(devices.connections.deviceKeyOf(this.#client))
+    return device === undefined || !commands.isWithinLimit(owner, device)
   }
 
   /** The backoff is for a device that reconnects. A connection from before the command neither causes one nor waits for one. */

@@ -2,6 +2,8 @@
 export interface Offer {
   /** The command has not ended for this device, and has not been delivered. */
   readonly isDue: boolean
+  /** The sender has a device limit, and the device has left it, such as for another customer. */
+  readonly isBeyondLimit: boolean
   readonly hasValidTopics: boolean
   readonly isPermitted: boolean
   readonly isSubscribed: boolean
@@ -28,6 +30,7 @@ export interface Offer {
 /** The first rule that applies decides, and the last one always does. */
 const rules = [
   ['skip', (offer) => !offer.isDue],
+  ['beyond-limit', (offer) => offer.isBeyondLimit],
   ['bad-name', (offer) => !offer.hasValidTopics],
   ['not-permitted', (offer) => !offer.isPermitted],
   ['not-subscribed', (offer) => !offer.isSubscribed],

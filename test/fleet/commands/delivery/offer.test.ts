@@ -3,6 +3,7 @@ import { decide, type Offer, type Verdict } from '../../../../src/fleet/commands
 
 const ready: Offer = {
   isDue: true,
+  isBeyondLimit: false,
   hasValidTopics: true,
   isPermitted: true,
   isSubscribed: true,
@@ -22,6 +23,7 @@ const held = { isOnSameTopic: false, isOverdue: false }
 /** In the order of their precedence. */
 const obstacles: [Partial<Offer>, Verdict][] = [
   [{ isDue: false }, 'skip'],
+  [{ isBeyondLimit: true }, 'beyond-limit'],
   [{ hasValidTopics: false }, 'bad-name'],
   [{ isPermitted: false }, 'not-permitted'],
   [{ isSubscribed: false }, 'not-subscribed'],
