@@ -25,7 +25,7 @@ export async function tokenNode(files = tokenFiles(), more: object = {}, data = 
     files,
     owner,
     post,
-    async add(request: InputOf<typeof api.tokens.add>): Promise<string> {
+    add: async (request: InputOf<typeof api.tokens.add>): Promise<string> => {
       const answer: Record<string, unknown> = await post(owner, '/v1/tokens', request)
       expect(answer).toMatchObject({ status: 200 })
       return answer['token'] as string

@@ -6,6 +6,8 @@ import { storedScopes } from '../../../src/admin/api/scopes.ts'
 import { checkEnrolment } from '../../../src/admin/access/enrolment.ts'
 import { clock } from '../../../src/base/platform/host.ts'
 import type { Authenticator } from '../../../src/clients/access/identity.ts'
+import { as, logInAt } from '../../node/kit.ts'
+import { token as jwt, tokenKey } from '../../support/auth.ts'
 import { logIn } from '../dashboard/kit.ts'
 import { groups } from '../people/kit.ts'
 import { bearer, tokenFiles, tokenNode } from './kit.ts'
@@ -73,6 +75,22 @@ test('an enrol token creates new users in its groups and tenant, and replaces no
   await reload({ groups: { ...groups, pumps: 'read' } })
   expect(await post(plain, '/v1/users', { name: 'new' })).toMatchObject({ status: 403 })
   expect(users()).toEqual(created)
+})
+
+test('an enrol token cannot take the name of a JWT client, but can that of a removed user', async () => {
+  const files = tokenFiles()
+  files.write('token.pem', tokenKey)
+  const auth = { users: 'users.yaml', jwt: { key: 'token.pem', issuer: 'i', audience: 'a' } }
+  const { node, add, post, owner } = await tokenNode(files, { auth })
+  const station = await add({ name: 'station', scope: 'enrol', groups: ['meters'] })
+  const enrol = async (name: string) => (await post(station, '/v1/users', { name, password: 'password' })).status
+  const port = Number(new URL(node.listeners[0]!.url).port)
+  const connect = async (name: string, password: string) =>
+    (await logInAt(port, { clientId: name, ...as(name, password) }))[1]
+  expect([await connect('thing', await jwt({ exp: 4_000_000_000 })), await enrol('thing')]).toEqual([0, 409])
+  expect([await enrol('meter'), await connect('meter', 'password')]).toEqual([200, 0])
+  await post(owner, '/v1/users/delete', { name: 'meter' })
+  expect(await enrol('meter')).toBe(200)
 })
 
 test.each([
