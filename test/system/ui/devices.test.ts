@@ -242,7 +242,7 @@ test('a command is sent once, is watched until it finishes, and is sent again to
   await shows(ui.card('States'), '3 devices')
   await press(main, 'Send command')
   await submit(dialog, 'Preview', { Topic: '%u/#' })
-  await shows(dialog.getByRole('alert'), /^topic/)
+  await shows(dialog.getByRole('alert'), /^Topic: /)
   expect(await dialog.getByRole('button', { name: 'Send' }).isDisabled()).toBe(true)
   await dialog.getByText('Expect an answer', { exact: true }).click()
   await submit(dialog, 'Preview', { Topic: '%u/set', Payload: 'off', 'On this topic (also MQTT 3.1.1)': '%u/result' })
