@@ -6,9 +6,9 @@ import { packetIdCount, packetIdOf } from '../../../src/sessions/ring.ts'
 
 const packetId = fc.oneof(fc.integer({ min: 1, max: 8 }), fc.integer({ min: 1, max: packetIdCount }))
 
-test('each PUBREL keeps its packet ID, and messages keep their order', () => {
+test('each PUBREL keeps its packet ID, and messages keep their order', async () => {
   const messages = fc.array(fc.option(packetId, { nil: undefined }))
-  fc.assert(
+  await fc.assert(
     fc.property(fc.uniqueArray(packetId), messages, fc.constantFrom(0, maxUnusedNumbers), (released, ids, unused) => {
       const numbers = new QueueNumbers(new Set(released), ids[0], { unused })
       const kept: number[] = []
@@ -29,8 +29,8 @@ test('each PUBREL keeps its packet ID, and messages keep their order', () => {
   )
 })
 
-test('the IDs of one connection need no unused numbers, wherever they begin', () => {
-  fc.assert(
+test('the IDs of one connection need no unused numbers, wherever they begin', async () => {
+  await fc.assert(
     fc.property(
       fc.integer({ min: packetIdCount - 20, max: packetIdCount }),
       fc.array(fc.boolean()),
