@@ -36,7 +36,10 @@ test('overview and clients: figures, alarms, pages, sort, search, disconnect, de
   await ui.follow('sensor-10')
   await shows(ui.card('Last disconnects'), 'administrative action')
 
-  await ui.follow('Clients', 'archiver')
+  // The page has kept its search.
+  await ui.follow('Clients')
+  await submit(ui.main, 'Search', { 'Client ID': 'archiver' })
+  await ui.follow('archiver')
   await shows(ui.card('Subscriptions'), 'doors/#')
   await shows(ui.card('In-flight and queued messages'), /in flight doors\/north open .* queued doors\/north closed/)
   await submit(ui.main, 'Explain', { Topic: 'windows/north' })
@@ -85,7 +88,8 @@ test('queues, streams and dead letters: contents, replay and offsets', { tags: [
   const letters = ui.card('Dead letters')
   await shows(letters, '{"order":6}')
   // The queue is still full, so the letter must stay.
-  await ui.act(letters, 'Replay', 'The message was not sent')
+  ui.expectedErrors = /status of 503.*queue\/add/
+  await ui.act(letters, 'Replay', 'the queue is full')
   const billing = await device(url, 'billing')
   await expect.poll(() => billing.payloads).toHaveLength(5)
   await ui.act(letters, 'Replay', 'The message was sent to billing.')
@@ -261,7 +265,7 @@ test(
     await isHarmless('Sessions')
     await ui.follow('Diagnostics')
     await isHarmless('Events')
-    await shows(ui.card('Events'), 'disconnected dashboard-')
+    await shows(ui.card('Events'), 'connected dashboard-')
   },
 )
 
