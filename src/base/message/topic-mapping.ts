@@ -20,11 +20,30 @@ export function wildcardReference(levels: readonly string[], at: number): string
 
 /** @param name a topic, or a filter that the mapping's filter covers */
 export function fillTemplate(template: string, name: string): string {
-  const levels = name.split('/')
-  return template.replace(/(\/?)\+(\d+)([+#])/g, (_, slash: string, index: string, wildcard: string) => {
-    const at = Number(index)
+  let filled = ''
+  let copied = 0
+  for (let at = template.indexOf('+'); at >= 0; at = template.indexOf('+', copied)) {
+    filled += template.slice(copied, at)
+    let index = 0
+    while (template[++at] !== '+' && template[at] !== '#') index = 10 * index + template.charCodeAt(at) - zero
+    copied = at + 1
+    const start = startOfLevel(name, index)
+    const end = start < 0 || template[at] === '#' ? -1 : name.indexOf('/', start)
+    if (start >= 0) filled += end < 0 ? name.slice(start) : name.slice(start, end)
     // "a/#" matches "a" too.
-    if (at >= levels.length) return ''
-    return slash + (wildcard === '#' ? levels.slice(at).join('/') : levels[at]!)
-  })
+    else if (filled.endsWith('/')) filled = filled.slice(0, -1)
+  }
+  return filled + template.slice(copied)
+}
+
+const zero = 0x30
+
+/** -1: the name has no such level. */
+function startOfLevel(name: string, index: number): number {
+  let start = 0
+  for (let left = index; left > 0; left--) {
+    start = name.indexOf('/', start) + 1
+    if (start === 0) return -1
+  }
+  return start
 }

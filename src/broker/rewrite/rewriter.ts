@@ -1,13 +1,13 @@
 import { filterCovers, filterIntersection } from '../../base/message/filter-cover.ts'
 import { MqttError, Reason } from '../../base/message/reason.ts'
 import { remedies } from '../../base/message/remedies.ts'
-import { maxTopicBytes, parseFilter, Topic, type TopicTable } from '../../base/message/topic.ts'
+import { maxTopicBytes, parseFilter, type Topic, type TopicTable } from '../../base/message/topic.ts'
 import { fillTemplate, type TopicMapping } from '../../base/message/topic-mapping.ts'
 import type { Subject } from '../../clients/access/rules/placeholders.ts'
 import { parseDestinationFilter } from '../../destinations/address.ts'
 import type { Rewriter, RewrittenFilter } from '../../mqtt/rewriting.ts'
 import { maxUncountedTopicBytes } from '../../mqtt/topic-aliases.ts'
-import { FilterIndex } from '../../routing/filter-index.ts'
+import { RuleIndex } from './rule-index.ts'
 import { type CompiledRule, compileRule, type RewriteRule, unusableNameText, withNames } from './rules.ts'
 
 type Topics = Pick<TopicTable, 'named'>
@@ -18,28 +18,19 @@ export class RewriteRules {
   readonly topics: Topics
   /** Stands for all clients in `Topic.rewrites`. */
   readonly token: object = {}
-  readonly #publishing = new FilterIndex<CompiledRule, CompiledRule>()
-  readonly #mountPoints: readonly CompiledRule[]
+  readonly publishing: RuleIndex
 
   /** @param rules checked by `compileRule` */
   constructor(rules: readonly RewriteRule[], topics: Topics) {
     this.all = rules.map(compileRule)
     this.topics = topics
-    for (const rule of this.all) if (rule.publishes) this.#publishing.set(rule, rule, [rule.from])
-    this.#mountPoints = this.all.filter(({ publishes, isMountPoint }) => publishes && isMountPoint)
+    this.publishing = new RuleIndex(this.all.filter(({ publishes }) => publishes))
   }
 
   /** Undefined: no rule applies to the client. */
   for(subject: Subject): Rewriter | undefined {
     const applies = this.all.some(({ appliesTo }) => appliesTo?.(subject) !== false)
     return applies ? new ClientRewriter(this, subject) : undefined
-  }
-
-  /** The rules of all clients for a published topic, in their order. */
-  matching(topic: Topic): readonly CompiledRule[] {
-    const rules = this.#publishing.matching(topic).map(({ value }) => value)
-    if (!topic.name.startsWith('$') || this.#mountPoints.length === 0) return rules
-    return this.all.filter((rule) => rules.includes(rule) || this.#mountPoints.includes(rule))
   }
 }
 
@@ -74,7 +65,7 @@ class ClientRewriter implements Rewriter {
 
   #rewriteAndCache(sent: Topic): Topic {
     const { shown, tenantPrefix } = sent
-    const { name, isShared } = this.#rewrite(shown, tenantPrefix === '' ? sent : undefined)
+    const { name, isShared } = this.#rewrite(shown)
     const rewritten = name === shown ? sent : this.#rules.topics.named(tenantPrefix + name)
     if (rewritten.bytes.length + sent.bytes.length > maxUncountedTopicBytes) return rewritten
     const cache = sent.rewriteCache()
@@ -85,21 +76,21 @@ class ClientRewriter implements Rewriter {
   }
 
   topicName(sent: string): string {
-    return this.#rewrite(sent, undefined).name
+    return this.#rewrite(sent).name
   }
 
-  /** @param topic has the name `sent`. @returns `isShared` if all clients get this name */
-  #rewrite(sent: string, topic: Topic | undefined): { name: string; isShared: boolean } {
-    if (request.test(sent)) return { name: sent, isShared: true }
-    const outer = wrapper.exec(sent)?.[0] ?? ''
+  /** @returns `isShared` if all clients get this name */
+  #rewrite(sent: string): { name: string; isShared: boolean } {
+    const isSpecial = sent[0] === '$'
+    const outer = isSpecial ? (wrapper.exec(sent)?.[0] ?? '') : ''
+    if (isSpecial && (outer === sent || request.test(sent))) return { name: sent, isShared: true }
     const inner = sent.slice(outer.length)
-    if (inner === '') return { name: sent, isShared: true }
-    const rules = this.#rules.matching(
-      topic !== undefined && outer === '' ? topic : new Topic(inner, Buffer.from(inner)),
-    )
-    const rule = rules.find((one) => this.#applies(one))
-    const name = rule === undefined ? sent : outer + this.#fill(rule, inner, Reason.topicNameInvalid)
-    return { name, isShared: !rules.some(({ dependsOnClient }) => dependsOnClient) }
+    let isShared = true
+    for (const rule of this.#rules.publishing.matching(inner)) {
+      isShared &&= !rule.dependsOnClient
+      if (this.#applies(rule)) return { name: outer + this.#fill(rule, inner, Reason.topicNameInvalid), isShared }
+    }
+    return { name: sent, isShared }
   }
 
   filters(sent: string): readonly RewrittenFilter[] | undefined {
@@ -142,13 +133,13 @@ class ClientRewriter implements Rewriter {
   #fill(rule: CompiledRule, sent: string, reason: Reason): string {
     const invalid = (why: string): MqttError =>
       new MqttError(reason, 'godwit', why, { topic: sent, remedy: remedies.rewrite })
-    const template = withNames(rule.template, this.#subject)
+    const template = rule.dependsOnClient ? withNames(rule.template, this.#subject) : rule.template
     if (template === undefined) throw invalid(unusableNameText('rewrite', rule.to))
     const filled = fillTemplate(template, sent)
     // A level that the client has chosen must not make it one of the broker's topics.
     if (filled === '' || (filled.startsWith('$') && !template.startsWith('$')))
       throw invalid(`rewriting to ${rule.to} gives a topic that is empty or begins with "$"`)
-    if (Buffer.byteLength(filled) > maxTopicBytes)
+    if (3 * filled.length > maxTopicBytes && Buffer.byteLength(filled) > maxTopicBytes)
       throw invalid(`rewriting to ${rule.to} gives a topic that is too long`)
     return filled
   }
