@@ -120,7 +120,7 @@ test('a revocation disconnects each client with the certificate, and replaces a 
   await devices.revoke('meter', { fingerprint: planned.fingerprint })
   await expect.poll(() => clients.some(({ connected }) => connected)).toBe(false)
   await expect(connect(stolen)).rejects.toMatchObject(banned)
-  await bans.add({ fingerprint: planned.fingerprint, seconds: 60 })
+  await bans.add({ fingerprint: planned.fingerprint, seconds: 60, force: true })
   await devices.revoke('meter')
   expect((await bans.list()).items.map(({ expiresAt }) => expiresAt)).toEqual([undefined])
 })

@@ -17,7 +17,7 @@ test('bans a device that is connected to another node, and lists a reconnect loo
 
   await ui.follow('Clients', 'lamp-7')
   ui.expectedErrors = /404/
-  await ui.act(ui.main, 'Ban', 'Banned client lamp-7.', { Reason: 'floods the broker' })
+  await ui.act(ui.main, 'Ban', 'Banned client lamp-7.', { Duration: 'until removed', Reason: 'floods the broker' })
   expect(await ended).toMatchObject({ reasonCode: 0x98 })
   for (const url of Object.values(urls))
     await expect

@@ -31,10 +31,10 @@ test('the cluster page shows the replication to PostgreSQL, its outage, and a re
 
   await postgres.stop()
   const published = lamp.publishAsync('lamp/state', 'off', { qos: 1, retain: true })
-  await shows(replication, 'unreachable')
+  await shows(replication, /ECONNREFUSED .* [1-9]\d* B Rebuild/)
   await postgres.start()
   await published
-  await shows(replication, 'replicating')
+  await shows(replication, /replicating .* 0 B Rebuild/)
 })
 
 test('a person whom a reverse proxy has authenticated gets the scope of their groups', full, async () => {

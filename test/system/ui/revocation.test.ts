@@ -84,4 +84,11 @@ test('revokes the certificate of a device on three nodes, and lifts the revocati
   await shows(dialog, /does not cover/)
   await dialog.getByRole('button', { name: 'Revoke certificate' }).click()
   expect(await thiefEnded).toMatchObject({ reasonCode: 0x98 })
+
+  await dialog.getByRole('button', { name: 'Close' }).click()
+  await ui.follow('Bans')
+  const pasted = { 'Certificate fingerprint (SHA-256)': new X509Certificate(replacement.cert.pem).fingerprint256 }
+  await ui.act(ui.main, 'Add ban', 'Banned fingerprint', { ...pasted, Duration: 'until removed' })
+  for (const url of urls)
+    await expect.poll(() => connect(url, replacement).catch(({ code }: { code: number }) => code)).toBe(0x8a)
 })
