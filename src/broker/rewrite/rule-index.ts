@@ -2,7 +2,7 @@ import type { CompiledRule } from './rules.ts'
 
 // Rules by the levels of their `from`.   root ─ "v1" ─ "+" ─ "data" {ending}
 //                                                     └ {open}: `v1/#`
-// A `FilterIndex` would also build a cached match for each new topic, which costs a fleet with many topics a fifth of its throughput.
+// A `FilterIndex` would also build a cached match for each new topic, which is wasted on topics that rarely repeat.
 
 class Level {
   readonly literals = new Map<string, Level>()
