@@ -27,7 +27,7 @@ test('import a CSV file over plain HTTP in the local network, and connect with a
   await press(dialog, 'Preview')
   await shows(
     dialog,
-    /2 lines cannot be used.*Line 2: "lamp-1" has no password[^"]* The same applies to 1 other line: 3\./,
+    /2 lines cannot be used.*Line 2: "lamp-1" has no password.* The same applies to 1 other line: 3\./,
   )
   await dialog.getByLabel('Generate missing passwords').check()
   await press(dialog, 'Preview')
