@@ -16,11 +16,8 @@ import { Bans } from './pages/bans.tsx'
 import { Client } from './pages/client.tsx'
 import { Clients } from './pages/clients.tsx'
 import { Commands } from './pages/commands.tsx'
-import { DeadLetters } from './pages/dead-letters.tsx'
-import { Delayed } from './pages/delayed.tsx'
 import { Device } from './pages/device.tsx'
 import { Devices } from './pages/devices.tsx'
-import { Output, Outputs } from './pages/outputs.tsx'
 import { Overview } from './pages/overview.tsx'
 import { Queues } from './pages/queues.tsx'
 import { Retained } from './pages/retained.tsx'
@@ -46,10 +43,14 @@ const Change = onDemand(async () => (await import('./pages/desired.tsx')).Change
 const Cluster = onDemand(async () => (await import('./pages/cluster.tsx')).Cluster)
 const Command = onDemand(async () => (await import('./pages/command.tsx')).Command)
 const Configuration = onDemand(async () => (await import('./pages/configuration.tsx')).Configuration)
+const DeadLetters = onDemand(async () => (await import('./pages/dead-letters.tsx')).DeadLetters)
+const Delayed = onDemand(async () => (await import('./pages/delayed.tsx')).Delayed)
 const Desired = onDemand(async () => (await import('./pages/desired.tsx')).Desired)
 const Diagnostics = onDemand(async () => (await import('./pages/diagnostics.tsx')).Diagnostics)
 const Exchange = onDemand(async () => (await import('./pages/exchanges.tsx')).Exchange)
 const Exchanges = onDemand(async () => (await import('./pages/exchanges.tsx')).Exchanges)
+const Output = onDemand(async () => (await import('./pages/outputs.tsx')).Output)
+const Outputs = onDemand(async () => (await import('./pages/outputs.tsx')).Outputs)
 const OutputForm = onDemand(async () => (await import('./pages/output-form.tsx')).OutputForm)
 const Tokens = onDemand(async () => (await import('./pages/tokens.tsx')).Tokens)
 const TestClient = onDemand(async () => (await import('./pages/test-client.tsx')).TestClient)

@@ -11,7 +11,7 @@ import { Dashboard, press, rows, shows, submit, useBrowser } from './browser.ts'
 useBrowser()
 
 const loadedOnDemand =
-  /^(mqtt|csv-import|csv-export|access|cluster|command|configuration|desired|diagnostics|exchanges|output-form|test-client|tokens)\b/
+  /^(mqtt|csv-import|csv-export|access|cluster|command|configuration|dead-letters|delayed|desired|diagnostics|exchanges|output-form|outputs|test-client|tokens)\b/
 
 test('the bundle has less than 90 kB gzipped without the parts that are loaded on demand, and the licences of its libraries', () => {
   const folder = join(root, 'dist/dashboard')
