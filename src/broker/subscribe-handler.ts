@@ -64,6 +64,8 @@ interface RequestedFilter extends FilterToCheck {
   /** With the topic prefix of the client's tenant. */
   readonly filter: string
   readonly conditions?: Conditions | undefined
+  /** Instead of the packet's. */
+  readonly subscriptionId?: number
   readonly start?: StreamStart | undefined
   readonly starts?: readonly StreamStart[] | undefined
   readonly fixedPrefetch?: number | undefined
@@ -109,7 +111,7 @@ export class SubscribeHandler {
   /** As a SUBSCRIBE without SUBACK. The retained messages follow CONNACK. @param entries none is for a queue or stream */
   subscribeBeforeConnack(from: MqttClient, entries: readonly SubscribeEntry[], then: () => void): void {
     const { gate, cluster } = this.#parts
-    const byEntry = requestsOf({ entries }, from).map((requests) => requests.map((one) => keepingQos(one, from)))
+    const byEntry = requestsOf({ entries }, from).map((requests) => requests.map((one) => keepingOptions(one, from)))
     authorizeFilters(this.#parts, from, byEntry.flat(), () => {
       const { lsn } = this.#grantAll(from, byEntry, 0)
       const barrier = cluster.subscribeBarrier(lsn > 0)
@@ -222,7 +224,7 @@ export class SubscribeHandler {
     const request = (asked.rewritten ?? session.propertyFilters?.sentFilters) ? besideOtherSources(asked, from) : asked
     const { entry, filter, parsed, destination } = request
     const { tree, sessions, observer, store, retained, cluster } = this.#parts
-    const grant = grantOf(entry, subscriptionId)
+    const grant = grantOf(entry, request.subscriptionId ?? subscriptionId)
     const existed = session.subscriptions.has(filter)
     const lacksStore = session.persistent && store.full
     // Devices subscribe again each time they connect, which needs no space on the disk.
@@ -387,6 +389,15 @@ function keepingQos(request: RequestedFilter, { session, listener }: MqttClient)
   const existing = unpackGrant(session!.subscriptions.get(request.filter) ?? 0).qos
   const qos = Math.min(Math.max(request.entry.qos, existing), listener.maxQos) as QoS
   return { ...request, entry: { ...request.entry, qos } }
+}
+
+/** A client that resumes its session does not repeat the options of its own subscription. */
+function keepingOptions(request: RequestedFilter, from: MqttClient): RequestedFilter {
+  const { subscriptions, propertyFilters } = from.session!
+  const { noLocal, retainAsPublished, subscriptionId } = unpackGrant(subscriptions.get(request.filter) ?? 0)
+  const entry = { ...request.entry, noLocal, retainAsPublished }
+  const conditions = propertyFilters?.conditions.get(request.filter)
+  return keepingQos({ ...request, entry, subscriptionId, conditions }, from)
 }
 
 /** Other filters of the client may have been rewritten to the same subscription, and must keep what they have asked for. */

@@ -17,6 +17,8 @@ export interface Rewriter {
   topic(sent: Topic): Topic
   /** As `topic`, for names without that prefix. */
   topicName(sent: string): string
+  /** The name under which the client can publish to this topic; the topic itself if there is no other. */
+  sentName(topic: string): string
   /** The rest comes last. @returns undefined if no rule changes the subscription @throws MqttError as `parseFilter`, and 0x8F */
   filters(sent: string): readonly RewrittenFilter[] | undefined
 }

@@ -2,6 +2,7 @@ import { asRetainedCopy } from '../routing/bridge-id.ts'
 import type { Connection } from '../mqtt/connection.ts'
 import type { Message } from '../base/message/message.ts'
 import { parseFilter, topicMatches } from '../base/message/topic.ts'
+import { attempt } from '../base/util/attempt.ts'
 import { type Delivery, MergedDelivery, unpackGrant } from '../routing/delivery.ts'
 import type { Lsn } from '../store/port.ts'
 import type { RetainedSource, SessionContext } from './session-context.ts'
@@ -322,8 +323,17 @@ export abstract class RetainedFeeds {
     const { clientId, connection } = this.session
     const hidesOwn = feed.delivery.own === undefined && connection?.getsOwnRetained !== true
     if (hidesOwn && isPublishedBy(clientId, message)) return false
+    if (this.#isReplacedByRule(message)) return false
     // The message may have expired since the search began [MQTT-3.3.2-5].
     return message.expiresAtMs > nowMs
+  }
+
+  /** A wide filter also finds what was retained under an old topic before its rule existed, and would get it after the current value. */
+  #isReplacedByRule({ topic }: Message): boolean {
+    const { propertyFilters, connection } = this.session
+    if (propertyFilters?.sentFilters?.of(topic).every((expected) => expected === topic) !== true) return false
+    const [replacement] = attempt(() => connection?.rewriter?.filters(topic.shown)) ?? []
+    return replacement !== undefined && replacement.mappings.length > 0
   }
 
   /** Messages with QoS 0 leave no record, and must not arrive twice. */

@@ -1,8 +1,9 @@
 import { filterCovers, filterIntersection } from '../../base/message/filter-cover.ts'
 import { MqttError, Reason } from '../../base/message/reason.ts'
 import { remedies } from '../../base/message/remedies.ts'
-import { maxTopicBytes, parseFilter, type Topic, type TopicTable } from '../../base/message/topic.ts'
+import { maxTopicBytes, parseFilter, type Topic, type TopicTable, topicMatches } from '../../base/message/topic.ts'
 import { fillTemplate, type TopicMapping } from '../../base/message/topic-mapping.ts'
+import { attempt } from '../../base/util/attempt.ts'
 import type { Subject } from '../../clients/access/rules/placeholders.ts'
 import { parseDestinationFilter } from '../../destinations/address.ts'
 import type { Rewriter, RewrittenFilter } from '../../mqtt/rewriting.ts'
@@ -77,6 +78,16 @@ class ClientRewriter implements Rewriter {
 
   topicName(sent: string): string {
     return this.#rewrite(sent).name
+  }
+
+  sentName(topic: string): string {
+    const leadsThere = (sent: string): boolean => attempt(() => this.topicName(sent)) === topic
+    if (leadsThere(topic)) return topic
+    const candidates = this.#rules.all.flatMap(({ reverse }) => {
+      const match = reverse && withNames(reverse.match, this.#subject)
+      return match !== undefined && topicMatches(match, topic) ? [fillTemplate(reverse!.template, topic)] : []
+    })
+    return candidates.find((sent) => sent !== '' && leadsThere(sent)) ?? topic
   }
 
   /** @returns `isShared` if all clients get this name */

@@ -208,6 +208,19 @@ describe('subscribing', () => {
     expect(after('v1/a/#')).toEqual([0])
   })
 
+  test.each<[string, RewriteRule[], string[]]>([
+    ['v1/a/#', meters, ['v1/a/cmd new', 'v1/a/other old']],
+    ['#', forOld, ['v1/a/cmd new', 'v1/a/other old']],
+    ['#', meters, ['devices/a/commands new', 'v1/a/cmd old', 'v1/a/other old']],
+  ])('%s gets no outdated retained message under a topic that is rewritten for it (%#)', (filter, rules, expected) => {
+    const site = new Site([])
+    for (const topic of ['v1/a/cmd', 'v1/a/other']) site.backend.publish(topic, 'old', { retain: true })
+    site.reload(rules)
+    site.backend.publish('devices/a/commands', 'new', { retain: true })
+    const received = publishesOf(site.client('old').subscribe(filter))
+    expect(received.map(({ topic, payload }) => `${topic} ${String(payload)}`)).toEqual(expected)
+  })
+
   test('a message that was in flight keeps its topic after UNSUBSCRIBE', () => {
     const site = new Site(mountPoint)
     const old = site.client('old', persistent).subscribe('cmd', 1)
@@ -237,6 +250,15 @@ describe('subscribing', () => {
 })
 
 describe('a mount point', () => {
+  test('confines the check of an idle transaction, which reaches its producer', () => {
+    const site = new Site(mountPoint)
+    site.backend.subscribe('#')
+    const old = site.client('old').subscribe('check')
+    old.publish('$tx/1/a', 'x', { qos: 1, messageId: 1, properties: { responseTopic: 'check' } })
+    site.advance(1000 * site.broker.parts.limits.transactionSeconds + 1000)
+    expect([topicsOf(site.backend), topicsOf(old)]).toEqual([['site/old/check'], ['check']])
+  })
+
   test.each([
     ['#', ['a', 'site/other/a']],
     ['+', ['a']],
@@ -351,6 +373,16 @@ describe('autoSubscribe', () => {
     expect(site.broker.parts.events.read({ client: 'old', limit: 10 }).events).toContainEqual(
       expect.objectContaining({ type: 'refused', topic: 'secret' }),
     )
+  })
+
+  test('keeps the options that the client has given a resumed subscription', () => {
+    const site = new Site([], { autoSubscribe: [entry('a')] })
+    const subscriptions = [{ topic: 'a', qos: 1 as const, nl: true }]
+    const properties = { subscriptionIdentifier: 7 }
+    site.client('old', persistent).send({ cmd: 'subscribe', messageId: 1, subscriptions, properties }).close()
+    const old = site.client('old', persistent).publish('a', 'own')
+    site.backend.publish('a', 'other')
+    expect(publishesOf(old)).toMatchObject([{ payload: Buffer.from('other'), properties }])
   })
 
   test('waits for a hook, and does not lower the QoS of a resumed subscription', async () => {

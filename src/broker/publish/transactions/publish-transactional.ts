@@ -11,6 +11,7 @@ import { outageError, unlessOutage } from '../../../store/replica-outage.ts'
 import { type Address, isTransactionId } from '../admission/address.ts'
 import { addressed } from '../admission/admission.ts'
 import { type Client, holdWhileConnected } from '../../../clients/connections/client.ts'
+import { isMqttClient } from '../../../clients/connections/mqtt-client.ts'
 import type { PublishOnce } from '../deduplication/publish-once.ts'
 import type { PublishSteps } from '../publish-port.ts'
 import { MovableKind } from '../../../coordination/port/transfer/movable.ts'
@@ -158,8 +159,11 @@ export class PublishTransactional {
     if (responseTopic === undefined) return this.#add(received)
     const fail = ({ reason, message }: MqttError): void =>
       this.#fail(received, error(reason, `response topic: ${message}`))
-    const name = message.topic.tenantPrefix + responseTopic
-    const address = orRefusal(() => admission.address('tx-check', this.#parts.topics.named(name)))
+    const rewriter = isMqttClient(from) ? from.rewriter : undefined
+    const address = orRefusal(() => {
+      const name = message.topic.tenantPrefix + (rewriter?.topicName(responseTopic) ?? responseTopic)
+      return admission.address('tx-check', this.#parts.topics.named(name))
+    })
     if (address instanceof MqttError) return fail(address)
     const { topic } = address
     const check = new Message(topic, 1, false, Buffer.from(request.id))

@@ -59,7 +59,8 @@ export function messageOf(
   const { id, payload, expectsAnswer, expiresMs } = command
   if (shown === undefined || (expectsAnswer && answerFilter === undefined)) return undefined
   // A response topic must not contain wildcards [MQTT-3.3.2-14].
-  const responseTopic = /[+#]/.test(answerFilter ?? '') ? undefined : answerFilter
+  const answerTopic = /[+#]/.test(answerFilter ?? '') ? undefined : answerFilter
+  const responseTopic = answerTopic && (client.rewriter?.sentName(answerTopic) ?? answerTopic)
   try {
     const topic = topics.named(client.topicPrefix?.topic(shown) ?? shown)
     const properties = expectsAnswer

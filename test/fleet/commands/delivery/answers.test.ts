@@ -35,6 +35,18 @@ describe('with MQTT 5', () => {
     expect(commands.flatMap((one) => plant.outcomes(one))).toEqual(['answered zero', 'sent', 'answered two'])
   })
 
+  test.each([
+    ['site/%u/state', 'state'],
+    [undefined, '$command/answer'],
+  ])('a device with a mount point reaches the answer topic %s through %s', (answerTopic, expected) => {
+    const plant = new Plant({ pump: {} }, {}, { rewrite: [{ from: '#', to: 'site/%u/$1' }] })
+    const pump = plant.connect().subscribe('set', 1)
+    const command = plant.command('get', { topic: 'site/%u/set', expectsAnswer: true, answerTopic })
+    const { responseTopic = '', correlationData } = messagesOf(pump)[0]!.properties!
+    pump.publish(responseTopic, '21', { properties: { correlationData } })
+    expect([responseTopic, plant.outcomes(command)]).toEqual([expected, ['answered 21']])
+  })
+
   test('a command that expects no answer has no response topic', () => {
     const plant = new Plant()
     plant.command('off')
