@@ -91,7 +91,7 @@ export const remedies = {
     'subscribe with QoS 1, or set allowQos0 with godwit queues add or godwit streams add if its messages may be lost',
   rewrite: 'correct the client, or the rule in rewrite or autoSubscribe; godwit acl test shows what a rule does',
   emqxFilter:
-    'change the filter in the client, or keep it with a rule in rewrite, as the guide to topic rewriting shows',
+    'change the filter in the client, or keep it with a rule in rewrite; godwit acl test shows what a rule does',
   noDestination: 'create it with godwit queues add or godwit streams add',
   destinationFilter:
     'correct the filter in the client; godwit queues show and godwit streams show print the stored filter',
