@@ -18,6 +18,7 @@ const outlines: Readonly<Record<string, string>> = {
   'dead-letters': 'M8 12H2V3h12v5M2 3l6 5 6-5m-3.5 7.5l4 4m0-4l-4 4',
   diagnostics: 'M1 8h3l2-5 4 10 2-5h3',
   access: 'M8 2a3 3 0 100 6 3 3 0 000-6M2 14c1-5 11-5 12 0',
+  tokens: 'M5 8a3 3 0 100 6 3 3 0 000-6m2.2.8L14 2m-2.5 2.5l2 2',
   bans: 'M8 2a6 6 0 100 12A6 6 0 008 2M4 4l8 8',
   configuration: 'M2 4h12M2 8h12M2 12h12M5 2v4m6 0v4m-4 0v4',
   'test-client': 'M2 4l4 4-4 4m6 0h6',

@@ -30,7 +30,10 @@ interface MessagesProps {
 export function StoredMessages({ kind, name, topic }: MessagesProps): VNode {
   const payload = useScope('inspect')
   // Each round begins on the first page, and does not show the result of the previous one while it loads.
-  const [{ filters, round }, setSearch] = useKept('search', { filters: {} as Values, round: 0 })
+  const [{ filters, round }, setSearch] = useKept<{ filters: Values; round: number }>('search', {
+    filters: {},
+    round: 0,
+  })
   const { since, until } = filters
   const times = { since: since && withLocalZone(since), until: until && withLocalZone(until) }
   const isSearch = Object.keys(filters).length > 0
