@@ -24,6 +24,13 @@ export interface TextGuard {
   allowsUnchecked(client: unknown): boolean
 }
 
+interface SentAliases {
+  readonly maximum: number
+  /** Characters that the topics of further aliases may have. Their memory counts in no limit. */
+  space: number
+  byTopic: Map<string, number> | undefined
+}
+
 /**
  * Encodes packets for one client, according to its version, maximum packet size and topic alias maximum. It extends
  * `SendBuffer` and does not own one, as one more object would cost each delivery one more cache line.
@@ -38,10 +45,8 @@ export class PacketSender extends SendBuffer {
   /** The client has set Request Problem Information explicitly: acknowledgements then name the durability, and an unknown packet id. */
   #sendsDetails = false
   #maximumPacketBytes = noPacketLimit
-  #aliases: Map<string, number> | undefined = undefined
-  #aliasMaximum = 0
-  /** Characters that the topics of further aliases may have. Their memory counts in no limit. */
-  #aliasSpace = 0
+  /** Undefined: the client gets no topic aliases. */
+  #aliases: SentAliases | undefined = undefined
 
   constructor(stream: ByteStream, turn: SendTurn, limitBytes: number, clock: Clock) {
     super(stream, turn, limitBytes)
@@ -59,8 +64,8 @@ export class PacketSender extends SendBuffer {
     this.#sendsReasonStrings = packet.wantsProblemInformation
     this.#sendsDetails = packet.asksForProblemInformation
     this.#maximumPacketBytes = Math.min(packet.maximumPacketBytes, noPacketLimit) | 0
-    this.#aliasMaximum = Math.min(packet.topicAliasMaximum, aliases)
-    this.#aliasSpace = maxUncountedTopicBytes + 80 * aliases
+    const maximum = Math.min(packet.topicAliasMaximum, aliases)
+    if (maximum > 0) this.#aliases = { maximum, space: maxUncountedTopicBytes + 80 * aliases, byTopic: undefined }
   }
 
   /**
@@ -87,7 +92,7 @@ export class PacketSender extends SendBuffer {
       !retain &&
       !dup &&
       subscriptionIds === undefined &&
-      this.#aliasMaximum === 0
+      this.#aliases === undefined
     ) {
       if (message.frameEnd - message.frameStart > this.#maximumPacketBytes) return false
       if (qos === 0) this.forward(message)
@@ -127,7 +132,8 @@ export class PacketSender extends SendBuffer {
     const content = 2 + message.topic.wire.length + (packetId ? 2 : 0) + message.payloadLength
     if (this.#packetBytes(content, properties) > this.#maximumPacketBytes) return false
     // No alias is set if that would make the packet too large.
-    const aliased = this.#aliasMaximum > 0 && this.#packetBytes(content, properties + 3) <= this.#maximumPacketBytes
+    const aliased =
+      this.#aliases !== undefined && this.#packetBytes(content, properties + 3) <= this.#maximumPacketBytes
     const alias = aliased ? this.#alias(message.topic) : 0
     if (alias !== 0) properties += 3
     this.publish(message, header, packetId, properties, alias, expirySeconds, subscriptionIds)
@@ -160,13 +166,14 @@ export class PacketSender extends SendBuffer {
 
   /** The alias of a topic: negative when this PUBLISH must set it, 0 when it gets none. */
   #alias({ name }: Topic): number {
-    const aliases = (this.#aliases ??= new Map<string, number>())
-    const alias = aliases.get(name)
+    const aliases = this.#aliases!
+    const byTopic = (aliases.byTopic ??= new Map<string, number>())
+    const alias = byTopic.get(name)
     if (alias !== undefined) return alias
-    if (aliases.size >= this.#aliasMaximum || name.length > Math.min(maxUncountedTopicBytes, this.#aliasSpace)) return 0
-    this.#aliasSpace -= name.length
-    aliases.set(name, aliases.size + 1)
-    return -aliases.size
+    if (byTopic.size >= aliases.maximum || name.length > Math.min(maxUncountedTopicBytes, aliases.space)) return 0
+    aliases.space -= name.length
+    byTopic.set(name, byTopic.size + 1)
+    return -byTopic.size
   }
 
   pubrel(packetId: number, reason: number = Reason.success): void {

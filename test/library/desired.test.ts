@@ -20,7 +20,7 @@ test('an application sets a desired value, sees it converge, and removes it', as
   expect(await received.until(1)).toEqual(['{"interval":300}'])
   expect((await broker.devices.show('meter-1'))?.desired).toMatchObject({
     state: 'pending',
-    values: { interval: { desired: '300', reported: '900', desiredSince: expect.any(String) } },
+    values: { interval: { desired: '300', reported: '900', desiredSince: expect.any(String) as unknown } },
   })
 
   await meter.publishAsync('devices/meter-1/status', '{"interval":300}', { qos: 1 })

@@ -51,15 +51,18 @@ test('a rewind does not count the replays that it leaves out', async () => {
   expect(accepted).toHaveLength(12)
 })
 
-test.each([0, 1])('an output that was removed while paused with %d messages is created again unpaused', async (count) => {
-  const { call, stored, publish, definition, accepted } = await webhook({ status: () => 200 })
-  await call(api.outputs.pause, { name: 'hook' })
-  if (count > 0) publish('t', 'old')
-  await stored.remove('hook')
-  await stored.create('hook', definition, { resume: true })
-  publish('t', 'new')
-  await eventually(() => accepted).toEqual(['old', 'new'].slice(1 - count))
-})
+test.each([0, 1])(
+  'an output that was removed while paused with %d messages is created again unpaused',
+  async (count) => {
+    const { call, stored, publish, definition, accepted } = await webhook({ status: () => 200 })
+    await call(api.outputs.pause, { name: 'hook' })
+    if (count > 0) publish('t', 'old')
+    await stored.remove('hook')
+    await stored.create('hook', definition, { resume: true })
+    publish('t', 'new')
+    await eventually(() => accepted).toEqual(['old', 'new'].slice(1 - count))
+  },
+)
 
 test('deleted $SYS topics return, even if their values stay the same', { tags: ['slow'] }, async () => {
   const { call } = await siteWith({ limits: { sysSeconds: 1 } })
@@ -73,7 +76,8 @@ test('an explanation names the subscription that a rule has rejected', async () 
   const permissions = [{ effect: 'allow', who: 'everybody', actions: ['subscribe', 'receive'], topics: ['lamps/#'] }]
   const { call, connect } = await siteWith({ permissions })
   await expect((await connect('lamp')).subscribeAsync('doors/+')).rejects.toThrow()
-  const found = async (topic: string) => (await call(api.diagnostics.why, { client: 'lamp', topic })).checks.at(-1)!.found
+  const found = async (topic: string) =>
+    (await call(api.diagnostics.why, { client: 'lamp', topic })).checks.at(-1)!.found
   await eventually(() => found('doors/north')).toMatch(/^its subscription to doors\/\+ was rejected/)
   expect(await found('fans/north')).toBe('it has no subscriptions')
 })
