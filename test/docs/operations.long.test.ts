@@ -18,8 +18,9 @@ test('the requests in the reference of the admin API succeed', slow, () => {
   const addPump =
     "printf 'name,password,groups\\npump-1,secret-1,pumps\\n' > pumps.csv\ngodwit users import pumps.csv --stored"
   const start = `${config}\`\`\`sh\ngodwit start\n${addPump}\n\`\`\`\n`
+  // `npx` would download its program. test/system/interop/openapi-typescript.test.ts runs an installed one.
   return new OperatorGuide().follow(
     'docs/reference/rest-api.md',
-    (text) => start + text.replaceAll('curl ', 'curl --fail '),
+    (text) => start + text.replaceAll('curl ', 'curl --fail ').replace(/```sh\nnpx openapi-typescript .*\n```/, ''),
   )
 })

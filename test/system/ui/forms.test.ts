@@ -99,6 +99,7 @@ test('a person is warned before locking themselves out, and sees their generated
   ui.expectedErrors = /status of 401/
   await call(api.access.addUser, { name: 'ann', password: 'pw', groups: ['admins'] })
   await press(page.getByRole('banner'), 'Log out')
+  await main.getByRole('button', { name: 'Log in', exact: true }).waitFor()
   await submit(main, 'Log in', { Name: 'ann', Password: 'pw' })
   await ui.follow('Bans')
   await press(main, 'Add ban')
@@ -116,6 +117,7 @@ test('a person is warned before locking themselves out, and sees their generated
   await shows(ui.card('Users'), 'you have been logged out')
   const Password = await dialog.locator('code').innerText()
   await press(dialog, 'Close')
+  await main.getByRole('button', { name: 'Log in', exact: true }).waitFor()
   await submit(main, 'Log in', { Name: 'ann', Password })
   await shows(page.getByRole('banner'), 'ann · admin')
 })
