@@ -49,6 +49,7 @@ test('a customer logs in, and sees only its devices, their commands and their de
   // Any request that the limit denies is an error in the console, and fails the test.
   ui.expectedErrors = /status of 401/
   await press(ui.page.locator('header'), 'Log out')
+  await ui.main.getByRole('button', { name: 'Log in', exact: true }).waitFor()
   await submit(ui.main.locator('form').first(), 'Log in', { Name: 'ann', Password: 'correct horse' })
 
   const inspect = async (name: string, text: string | RegExp): Promise<void> => {
@@ -82,6 +83,7 @@ test('a customer logs in, and sees only its devices, their commands and their de
   await press(dialog, 'Send')
   await expect.poll(() => own.payloads).toEqual(['2', '{"interval":300}', 'off'])
   expect(other.payloads).not.toContain('off')
+  await shows(ui.main, 'Recipients')
   await ui.page.goto(new URL('#/clients', ui.link).href)
   await shows(ui.main, 'Page not found')
 })
