@@ -43,7 +43,7 @@ export class Agreement {
       called: (reader, answer) => {
         const call = desiredCall.read(reader)
         if (call?.type === 'admit') this.#admit(call.change, call.devices, answer)
-        else if (call?.digest === values.digest && !store.stalled) store.whenDurable(values.rows.lsn, () => answer(1))
+        else if (call?.digest === values.digest && !store.stalled) store.whenDurable(this.#lsn(), () => answer(1))
         else {
           parts.push()
           answer(0)
@@ -61,9 +61,10 @@ export class Agreement {
     return leaderOf(cluster, this.#calls.channel) === this.#calls.channel.self && this.hasMajority && this.#isCurrent()
   }
 
-  /** The `DesiredValues.version` that needs no further confirmation. Only a node without a cluster has one. */
+  /** The `DesiredValues.version` that needs no further confirmation. Only a node without a cluster can have one. */
   get settledVersion(): number {
-    return this.#parts.cluster.alone ? this.#confirmedVersion : -1
+    const { cluster, values } = this.#parts
+    return cluster.alone && !values.dependsOnAttributes ? this.#confirmedVersion : -1
   }
 
   /** Callers share one round, which begins after the call. @param then gets the confirmed version, or undefined */
@@ -82,6 +83,12 @@ export class Agreement {
   tick(): void {
     if (this.#wasCurrent || this.#calls.channel.nodes().length === 0) return
     this.#wasCurrent = this.hasMajority && this.#isCurrent()
+  }
+
+  /** A device whose attribute is lost in a crash would get the value of an earlier selection. */
+  #lsn(): number {
+    const { store, values } = this.#parts
+    return values.dependsOnAttributes ? store.sync() : values.rows.lsn
   }
 
   #ask(): void {

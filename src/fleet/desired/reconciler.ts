@@ -217,7 +217,9 @@ export class Reconciler {
     const { agreement, values } = this.#parts
     if (Math.max(job.version ?? -1, agreement.settledVersion) >= values.versionOf(device)) return true
     // Without a majority, the jobs of all devices that wake would pile up. A survey follows its return.
-    if (agreement.hasMajority) this.#unconfirmed.set(device.key, job)
+    if (!agreement.hasMajority) return false
+    if (values.dependsOnAttributes) device.write()
+    this.#unconfirmed.set(device.key, job)
     return false
   }
 

@@ -110,6 +110,11 @@ export class DesiredValues {
     return this.#rules
   }
 
+  /** Whether the attributes of a device can decide which value it gets. */
+  get dependsOnAttributes(): boolean {
+    return this.rules.some(({ attributes }) => attributes.length > 0)
+  }
+
   /** The rollouts that have not ended, even if later changes have replaced all their values. */
   get rollouts(): ReadonlyMap<string, Rollout> {
     return this.#rollouts

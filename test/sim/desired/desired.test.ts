@@ -1,6 +1,10 @@
-import { expect } from 'vitest'
+import { expect, test } from 'vitest'
 import { searchSeeds } from '../../support/search.ts'
 import { DesiredSimulation } from './simulation.ts'
+
+test('a crash does not lose the attribute by which a device has got the newer of two values', async () => {
+  expect(await new DesiredSimulation(['a'], 1_111_585_841).run()).toBeGreaterThan(0)
+})
 
 for (const nodes of [['a'], ['a', 'b', 'c']])
   searchSeeds(
