@@ -307,7 +307,7 @@ export class Checker {
     const exact = deliveries.filter(({ qos, repeated, rejected }) => qos === 2 && !repeated && !rejected).length
     if (exact > groups.size) this.#fail('exactly once', `${about} came ${exact} times with QoS 2`)
     const isQuiet = publication.number >= this.#quietFrom
-    if (publication.ackedSeq === Infinity && !isQuiet) return
+    if (publication.refused || (publication.ackedSeq === Infinity && !isQuiet)) return
     const owed = [...groups.values()].filter(
       ({ members, sure, qos }) => sure && (qos > 0 || isQuiet) && members.every(({ alive }) => alive),
     )

@@ -22,6 +22,8 @@ export interface ClientParts {
   readonly isUp: () => boolean
   /** Whether the broker is disconnecting all clients. */
   readonly isDraining: () => boolean
+  /** Whether the broker has rejected a message while it had as many retained ones as its limit allows. */
+  readonly hasReachedRetainedLimit: () => boolean
   /** Reports a violated rule and ends the simulation. */
   readonly fail: (rule: string, what: string) => never
 }

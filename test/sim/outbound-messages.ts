@@ -93,10 +93,15 @@ export class OutboundMessages {
 
   #acknowledged(wire: Wire, publication: Publication, packet: Received): void {
     const { time, records, fail } = this.#parts
+    const reason = packet.reasonCode ?? 0
+    if (reason === 0x97 && publication.retain && this.#parts.hasReachedRetainedLimit()) {
+      // An earlier copy may have been accepted, so a resent message counts as unacknowledged.
+      if (publication.sends > 1) return
+      publication.refused = true
+    }
     const lsn = publication.id === '' ? undefined : records.messageLsn(publication.id)
     if (lsn !== undefined && lsn >= wire.stamp.durable)
       fail('ack before durable', `${packet.cmd} of ${publication.id} left before lsn ${lsn}`)
-    const reason = packet.reasonCode ?? 0
     // MQTT 3.x acknowledgements cannot report a refusal [MQTT-3.3.5-2 of 3.1.1].
     if (this.#version === 5 ? publication.refused !== reason >= 0x80 : reason !== 0)
       fail('refusal', `${packet.cmd} of ${publication.id} to ${publication.topic} says ${reason}`)

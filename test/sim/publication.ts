@@ -27,8 +27,8 @@ export interface Publication {
   ackedMs: number
   /** The reason code of the acknowledgement (MQTT 5). */
   ackedReason: number
-  /** The broker must refuse it. */
-  readonly refused: boolean
+  /** The broker must refuse it, or has done so at the limit for retained messages. */
+  refused: boolean
   /** A will that the broker must not publish, as its client has sent DISCONNECT. */
   isWithdrawn: boolean
   /** A will that the broker must publish. */

@@ -71,6 +71,7 @@ export class BrokerSimulation {
   readonly #machine: Machine
   #hash = 0x811c9dc5
   #draining = false
+  #hasReachedRetainedLimit = false
   #isStarting = false
   #steps = 0
 
@@ -118,8 +119,13 @@ export class BrokerSimulation {
       isUp: () => this.#machine.isUp,
       dial: (wire, clientId) => this.dial(wire, clientId),
       isDraining: () => this.#draining,
+      hasReachedRetainedLimit: () => this.#hasReachedRetainedLimit,
       fail: (rule, what) => this.fail(rule, what),
     }
+  }
+
+  #isAtRetainedLimit(): boolean {
+    return this.broker.retained.size >= this.limits.retainedMessages
   }
 
   get process(): Process {
@@ -288,6 +294,10 @@ export class BrokerSimulation {
         if (remote === undefined) this.fail('warning', message)
         // The hooks deny some messages and subscriptions on purpose.
         if ((packet === 'PUBLISH' || packet === 'SUBSCRIBE') && reason === 'notAuthorized') return
+        if (packet === 'PUBLISH' && reason === 'quotaExceeded' && this.#isAtRetainedLimit()) {
+          this.#hasReachedRetainedLimit = true
+          return
+        }
         // A client that reconnects often while its old connections are still open looks like two clients.
         if (message.startsWith('two clients use the same client ID')) return
         const gone = this.links.find((link) => link.remote === remote)?.wasCut === true

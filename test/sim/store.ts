@@ -1,5 +1,6 @@
 import { MessageRouter } from '../../src/broker/publish/message-router.ts'
 import type { Message } from '../../src/base/message/message.ts'
+import { RetainedFeeds } from '../../src/sessions/retained-feeds.ts'
 import type { Durability, Lsn, SessionHead, StateSource, Store, StoredCopy } from '../../src/store/port.ts'
 import { patch } from './patch.ts'
 import { idOf } from './publication.ts'
@@ -28,6 +29,18 @@ patch(
     function (this: MessageRouter, ...copy) {
       isRedelivery = true
       deliverMoved.apply(this, copy)
+      isRedelivery = false
+    },
+)
+
+// So is the copy of a retained message for a new subscription.
+patch(
+  RetainedFeeds.prototype as unknown as { deliver(...copy: unknown[]): void },
+  'deliver',
+  (deliver) =>
+    function (this: unknown, ...copy) {
+      isRedelivery = true
+      deliver.apply(this, copy)
       isRedelivery = false
     },
 )
