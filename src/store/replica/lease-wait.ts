@@ -26,15 +26,19 @@ export function* awaitLease(
   log.info({ node, seconds: Math.ceil(found.leaseLeftMs / 1000) }, 'waiting for the lease of the previous broker')
   // Until then, a commit may be the last one of a broker that has crashed or is stopping.
   const graceEndMs = clock.now() + leaseMs.serving
-  for (let { commit } = found; ;) {
+  let commitAfterGrace: number | undefined = undefined
+  for (;;) {
     yield* pause(clock, retryMs)
+    // During an outage, a read can end long after it began.
+    const isInGrace = clock.now() < graceEndMs
     const copy = yield* read()
     if (copy?.epoch !== epoch || !mayBeRunning(copy, restores)) return
-    if (clock.now() < graceEndMs) commit = copy.commit
-    else if (copy.commit > commit)
+    if (isInGrace) continue
+    commitAfterGrace ??= copy.commit
+    if (copy.commit > commitAfterGrace)
       throw new ReplicaError(
         `the replica of "${node}" is in use by a running broker: give this one its own replica.schema, or stop the other one first`,
       )
-    else if (copy.commit === found.commit && database.showsConnection && !copy.isConnected) return
+    if (copy.commit === found.commit && database.showsConnection && !copy.isConnected) return
   }
 }
