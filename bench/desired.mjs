@@ -29,6 +29,7 @@ const rounds = countOption(values, 'rounds')
 const readingsPerTurn = 25_000
 /** The registry writes the rows of the last readings within this time. */
 const settleMs = sized(5000, 100)
+const memorySamples = sized(5, 2)
 
 function start(kind, hasDesired) {
   const data = mkdtempSync(join(tmpdir(), 'godwit-bench-'))
@@ -80,8 +81,12 @@ async function measureInSync(kind, pair) {
   record(`${title}: more CPU time for a reading`, 100 * (desired / plain - 1), '%', 5, times)
 
   await all('list')
-  await sleep(settleMs)
-  const bytes = await all('bytes')
+  // Recent reports and the store's buffers are freed at different times in the two brokers, so the least figure counts.
+  const bytes = [Infinity, Infinity]
+  for (let sample = 0; sample < memorySamples; sample++) {
+    await sleep(2 * settleMs)
+    for (const [at, held] of (await all('bytes')).entries()) bytes[at] = Math.min(bytes[at], held)
+  }
   record(`${title}: more memory for a device`, (bytes[1] - bytes[0]) / count, 'bytes', 50)
   const copies = await pair[1].call('received')
   if (copies > 0) throw new Error(`devices that were in sync have received ${copies} messages`)
