@@ -9,6 +9,8 @@ import type { NodeId } from './transport/peers.ts'
 const currentTicks = 10
 /** A link that has only been reset is usually up again after this number of ticks. */
 const redialTicks = 5
+/** A running node is dialled several times in this number of ticks. */
+const dialTicks = 30
 
 /** The other nodes, as links, membership, gossip and the tables in the store know them. */
 export class KnownNodes {
@@ -22,7 +24,9 @@ export class KnownNodes {
   readonly #persistedTables: PersistedTables
   readonly #clientAddresses = new Map<NodeId, string>()
   readonly #reachableTicks = new Map<NodeId, number>()
-  readonly #redialTicksLeft = new Map<NodeId, number>()
+  /** The tick at which each link was last lost. */
+  readonly #unlinkedAt = new Map<NodeId, number>()
+  #ticks = 0
 
   constructor(links: Links, membership: Membership, gossip: Gossip, persistedTables: PersistedTables) {
     this.#links = links
@@ -105,21 +109,26 @@ export class KnownNodes {
 
   /** A live node has lost its link a moment ago. If a session moved now, that node's new messages could overtake its waiting ones. */
   get isAnyRedialled(): boolean {
-    for (const node of this.#redialTicksLeft.keys())
-      if (this.#links.version(node) === 0 && this.#membership.state(node) === 'alive') return true
+    for (const [node, at] of this.#unlinkedAt)
+      if (this.#ticks - at < redialTicks && this.#links.version(node) === 0 && this.#membership.state(node) === 'alive')
+        return true
     return false
   }
 
+  /** Has an unreachable node had too little time to connect, since our start or the end of its last link? */
+  mayConnectSoon(node: NodeId): boolean {
+    return this.#ticks - (this.#unlinkedAt.get(node) ?? 0) < dialTicks
+  }
+
   tick(): void {
-    for (const [node, left] of this.#redialTicksLeft)
-      if (left > 1) this.#redialTicksLeft.set(node, left - 1)
-      else this.#redialTicksLeft.delete(node)
+    this.#ticks++
+    for (const [node, at] of this.#unlinkedAt) if (this.#ticks - at >= dialTicks) this.#unlinkedAt.delete(node)
     for (const node of this.reachable()) this.#reachableTicks.set(node, (this.#reachableTicks.get(node) ?? 0) + 1)
   }
 
   unlinked(node: NodeId): void {
     this.#reachableTicks.delete(node)
-    this.#redialTicksLeft.set(node, redialTicks)
+    this.#unlinkedAt.set(node, this.#ticks)
   }
 
   /** The value of a key in each table: from gossip, or from the store as long as gossip has not brought it since our start. */

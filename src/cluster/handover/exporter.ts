@@ -272,9 +272,12 @@ export class SessionExporter {
    * @param uninformed nodes that may not do so yet
    */
   startBarrier(exported: ExportedSession, uninformed: readonly NodeId[]): void {
-    if (!exported.isOffer && this.#context.parts.nodes.isAnyRedialled) return this.cancel(exported)
-    exported.state.advance('startBarrier')
+    const { nodes } = this.#context.parts
     const unreachable = this.#context.unreachable()
+    // A node that only the receiver reaches would send new messages there, ahead of those that it has queued for this node.
+    const isAwaited = (node: NodeId): boolean => !uninformed.includes(node) && nodes.mayConnectSoon(node)
+    if (!exported.isOffer && (nodes.isAnyRedialled || unreachable.some(isAwaited))) return this.cancel(exported)
+    exported.state.advance('startBarrier')
     const ended = (hasPassed: boolean): void => {
       if (this.find(exported.to, exported.id) !== exported) return
       if (!hasPassed || this.#cannotRecord(exported.session)) return this.cancel(exported)
