@@ -72,7 +72,10 @@ interface BackgroundSync {
   readonly kind: ChannelKind
   /** The least time between two pulls from a node over one link. */
   readonly pullPauseMs: number
-  /** True: new keys that a node pushes wait until the keys that were missed have been pulled from that node. */
+  /**
+   * True: new keys that a node pushes wait until the keys that were missed have been pulled from that node. The rows for one request
+   * are sent in the order of their keys, so a crash of the receiver cannot keep a row and lose an earlier one.
+   */
   readonly keepsOrder?: boolean
   /** False: the row of another node is ignored. */
   readonly accepts: (key: string, row: string) => boolean
@@ -361,12 +364,13 @@ export class LargeTableSync implements Drainable {
   }
 
   #answer(node: string, buckets: ValueOf<typeof bucketHashes>): void {
-    const missing = buckets.map(({ bucket, hashes }) => {
+    const missing = buckets.flatMap(({ bucket, hashes }) => {
       const rows = this.#rowsOf(bucket)
       const known = new Set(hashes)
       return known.size === 0 ? rows : rows.filter(([, key, row]) => !known.has(this.#digest.hashOf(key, row)))
     })
-    for (const rows of inFrames(missing.flat())) this.#send(node, { type: 'rows', rows })
+    if (this.#background?.keepsOrder) missing.sort(([, a], [, b]) => (a < b ? -1 : 1))
+    for (const rows of inFrames(missing)) this.#send(node, { type: 'rows', rows })
     this.#send(node, { type: 'answered' })
   }
 

@@ -16,7 +16,7 @@ import { namesDevice } from './topic-template.ts'
 //   ID a INDEX    answer       its time, whether it is cut, and its payload in Base64; until then, the latest progress report
 //
 // Outcomes are merged one by one. Of two versions of any other row, the lesser text wins: the tombstone, or the earlier time.
-// Before that, headers are compared by `rankOf`.
+// Before that, headers are compared by `rankOf`. The key of an answer sorts before that of its outcome, so it is pulled first.
 
 export const tombstone = '-'
 const notCancelled = 'z'.repeat(timeChars)

@@ -1,5 +1,7 @@
-import { expect, test } from 'vitest'
+import { expect, test, vi } from 'vitest'
 import type { DrainProgress } from '../../../src/cluster/drain.ts'
+import { ReplicatedTable } from '../../../src/coordination/tables/table.ts'
+import { partsOfKey, rowKinds } from '../../../src/fleet/commands/rows.ts'
 import type { TestClient } from '../../cluster/support/client.ts'
 import { TestCluster, type TestClusterOptions } from '../../cluster/support/test-cluster.ts'
 import { listOf } from '../../fleet/devices/kit.ts'
@@ -110,4 +112,25 @@ test('a node that is restored from a backup learns the outcomes since then, and 
   restore()
   restart(cluster, 'a', 'kill')
   expect([lamp.texts, wake(cluster, 'a', 'lamp').texts, states('a')]).toEqual([['off'], [], { lamp: 'acknowledged' }])
+})
+
+// Otherwise a power failure could leave an answered command without its answer. The seed decides the buckets of the rows.
+test.each([2, 3])('a returning node stores missed answers before their outcomes: seed %i', (seed) => {
+  const cluster = new TestCluster(['a', 'b'], options, seed)
+  const lamps = Array.from({ length: 8 }, (_, at) => wake(cluster, 'a', `lamp-${at}`))
+  cluster.crash('b')
+  const { broker } = cluster.machine('a')
+  const { id } = accept(broker, listOf(broker), 'state?', { answerTopic: 'answers/%u' })
+  cluster.run(15_000)
+  for (const [at, lamp] of lamps.entries()) lamp.publish(`answers/lamp-${at}`, 'on', 0)
+  cluster.run(1000)
+  // A restart forgets the order in which the rows were written.
+  restart(cluster, 'a', 'kill')
+
+  using receive = vi.spyOn(ReplicatedTable.prototype, 'receive')
+  cluster.restart('b')
+  cluster.until(() => outcomesOf(cluster.machine('b').broker, id).length > 0)
+  const kinds = receive.mock.calls.filter(([key]) => key.startsWith(id)).map(([key]) => partsOfKey(key).kind)
+  expect(kinds.filter((kind) => kind === rowKinds.answer)).toHaveLength(lamps.length)
+  expect(kinds.lastIndexOf(rowKinds.answer)).toBeLessThan(kinds.indexOf(rowKinds.outcomes))
 })
