@@ -83,7 +83,7 @@ function orderRules(kind, lines, pathsOf) {
 }
 
 const withoutSchemas =
-  '^src/(admin/api/(access-changes|admin-problem|fetch|attribute-conditions|control-characters|conversion-text|csv-text|declaration-text|device-csv|device-import|gateway-refusal|impact|index|paths|scopes|verdict|alarm-kinds|letter-reasons|name-proofs|natural-order|new-fields|rewind-text|node-state|queue-text|resend|token-text|units)|base/message/(publisher-source|pasted-argument)|base/util/quantities|outputs/postgres/(alter-table|conversion-text)|sessions/(losses|unlimited-queue))\\.ts$'
+  '^src/(admin/api/(access-changes|admin-problem|fetch|attribute-conditions|control-characters|conversion-text|csv-text|declaration-text|device-csv|device-import|gateway-refusal|impact|index|paths|scopes|verdict|alarm-kinds|letter-reasons|name-proofs|natural-order|new-fields|rewind-text|node-state|queue-text|resend|token-text|units)|base/message/(publisher-source|pasted-argument)|base/util/(natural-order|quantities)|outputs/postgres/(alter-table|conversion-text)|sessions/(losses|unlimited-queue))\\.ts$'
 /** What `godwit/client` loads besides its own folder. */
 const ofClient =
   '^src/(admin/(methods|\\w+/methods|http/(requests|route-methods)|api/(access-changes|admin-problem|fetch|index|live-positions|paths|units|verdict))|base/util/(attempt|back-off|quantities))\\.ts$'

@@ -1,15 +1,15 @@
-import { naturalOrder } from './api/natural-order.ts'
 import type { Page, PageRequest, SortKey } from './api/pages.ts'
-import type { Steps } from '../base/util/steps.ts'
+import type { IdBatch, IdOrder } from '../base/util/id-windows.ts'
+import { naturalOrder, plainOrder } from '../base/util/natural-order.ts'
+import { sortInSteps, type Steps } from '../base/util/steps.ts'
 
 export type Compare = (a: SortKey[0], b: SortKey[0]) => number
 
-const plainly: Compare = (a, b) => (a === b ? 0 : a < b ? -1 : 1)
 const naturally: Compare = (a, b) =>
-  typeof a === 'string' && typeof b === 'string' ? naturalOrder(a, b) : plainly(a, b)
+  typeof a === 'string' && typeof b === 'string' ? naturalOrder(a, b) : plainOrder(a, b)
 
 export function comparisonOf(natural: boolean | undefined): Compare {
-  return natural ? naturally : plainly
+  return natural ? naturally : plainOrder
 }
 
 export interface PageRange extends PageRequest {
@@ -24,6 +24,19 @@ export interface PageEntry<Item> {
   readonly id: string
   readonly item: Item
 }
+
+/** A list whose values are IDs, and which can be read in their order. */
+export interface OrderedList<Key> {
+  /** The number of keys, including those whose items are not selected. */
+  readonly size: number
+  /** See `IdWindows.batch`. */
+  batch(order: IdOrder, from: string | undefined): Steps<IdBatch<Key> | undefined>
+  /** Offers the selected items among these. */
+  offer(keys: readonly Key[]): Steps<void>
+}
+
+/** So many keys can be read in order, however short the list is. */
+const minOrderedReads = 4096
 
 /**
  * Selects one page of a list, whose items are offered in any order: the first `limit` items after the cursor, by value and then by id.
@@ -81,10 +94,34 @@ export class PageSelection<Item> {
   /** @returns the page among the items so far */
   *trim(): Steps<readonly PageEntry<Item>[]> {
     const { limit } = this.range
-    const entries = yield* sorted(this.#entries, (a, b) => this.order(a.value, b.value) || this.order(a.id, b.id))
+    const entries = yield* sortInSteps(this.#entries, (a, b) => this.order(a.value, b.value) || this.order(a.id, b.id))
     this.#entries = entries.slice(0, limit)
     this.#last = entries[limit - 1]
     return this.#entries
+  }
+
+  /**
+   * Reads a list from the cursor until the page is full. Set `total` first.
+   * @returns false: the selected items are so rare that a scan is faster, which needs a new selection
+   */
+  *readInOrder<Key>(list: OrderedList<Key>): Steps<boolean> {
+    const { cursor, limit } = this.range
+    let from = cursor?.[0]
+    if (typeof from === 'number') return false
+    if (this.total === 0) return true
+    const expectedReads = Math.min(1, limit / this.total) * list.size
+    if (expectedReads > minOrderedReads + list.size / 16) return false
+    for (let left = minOrderedReads + 4 * expectedReads; left > 0;) {
+      const batch: IdBatch<Key> | undefined = yield* list.batch(this.range, from)
+      if (batch === undefined) return false
+      yield* list.offer(batch.keys)
+      if (this.#entries.length >= limit) yield* this.trim()
+      from = batch.next
+      if (from === undefined || (this.#last !== undefined && this.order(this.#last.value, from) < 0)) return true
+      left -= batch.keys.length
+      yield
+    }
+    return false
   }
 
   *page(): Steps<Page<Item>> {
@@ -96,21 +133,4 @@ export class PageSelection<Item> {
       descending: this.sign < 0,
     }
   }
-}
-
-/** Entries that are sorted or merged in one step. */
-const entriesPerStep = 2048
-
-/** A merge sort, because `Array.sort` cannot pause. */
-function* sorted<Entry>(entries: Entry[], order: (a: Entry, b: Entry) => number): Steps<Entry[]> {
-  yield
-  if (entries.length <= entriesPerStep) return entries.sort(order)
-  const half = entries.length >> 1
-  const a = yield* sorted(entries.slice(0, half), order)
-  const b = yield* sorted(entries.slice(half), order)
-  for (let i = 0, j = 0, at = 0; at < entries.length; at++) {
-    if (at % entriesPerStep === 0) yield
-    entries[at] = j === b.length || (i < a.length && order(a[i]!, b[j]!) <= 0) ? a[i++]! : b[j++]!
-  }
-  return entries
 }

@@ -7,7 +7,8 @@ import { isRemaining, shownResultOf, statusOf } from '../../fleet/commands/outco
 import type { Device, DeviceName } from '../../fleet/devices/device.ts'
 import type { Devices } from '../../fleet/devices/devices.ts'
 import { deviceKey } from '../../fleet/devices/keys.ts'
-import { inSlices, serial, type Steps } from '../../base/util/steps.ts'
+import { IdWindows } from '../../base/util/id-windows.ts'
+import { inSlices, serial, type Steps, visitInSteps } from '../../base/util/steps.ts'
 import type { DeviceScans } from '../devices/scans.ts'
 import { refuseStalled, untilStored } from '../full-disk.ts'
 import { AdminProblem, missing } from '../http/problem.ts'
@@ -37,12 +38,17 @@ interface ListedRecipient {
 /** The search for a device with other ids. It is among the last recipients, because the connected ones come first. */
 const otherIdsSearch = { recipients: 1000, offline: 20 } as const
 
+/** So many commands keep the order of their recipients between two pages. */
+const maxOrderedCommands = 4
+
 /** Shows, pauses and cancels commands. Each node has all of them, so it asks no other node. */
 export class CommandAdmin {
   readonly #services: CommandServices
   readonly #scans: DeviceScans
   /** Lists are read one after the other, so that many dashboards delay clients no more than one does. */
   readonly #inTurn = serial()
+  /** By the ID of the command, the most recently listed last. */
+  readonly #windows = new Map<string, IdWindows<number>>()
 
   constructor(services: CommandServices, scans: DeviceScans) {
     this.#scans = scans
@@ -210,27 +216,74 @@ export class CommandAdmin {
     isShown?: RecipientTest,
   ): Steps<ListPage<RecipientItem>> {
     const { commands } = this.#services
-    const { status, state, result, withoutRemaining } = request
-    const selection = new PageSelection<ListedRecipient>(request)
-    const steps = commands.visit(command, (name, progress, index) => {
-      if (isShown?.(name, command) === false) return
-      if ((state ?? progress.state) !== progress.state || (result && result !== shownResultOf(progress))) return
-      if (status && status !== statusOf(progress)) return
-      if (withoutRemaining && isRemaining(progress)) return
-      selection.total++
-      const value = shortKey(name.id)
-      if (selection.mayInclude(value)) selection.offer(value, String(index), { name, progress, index })
-    })
-    while (!steps.next().done) {
-      if (selection.isOverfull) yield* selection.trim()
-      yield
-    }
-    const retries = yield* Retries.of(commands, command)
-    const page = showPage(yield* selection.page(), (recipient) => {
-      const retry = retries.of(recipient.name, recipient.progress)
+    const inOrder = isShown ? undefined : yield* this.#selectInOrder(command, request)
+    const found = yield* (inOrder ?? (yield* this.#selectByScan(command, request, isShown))).page()
+    // Only failed recipients show a retry.
+    const hasFailed = found.items.some(({ progress }) => progress.result === 'failed')
+    const retries = hasFailed ? yield* Retries.of(commands, command) : undefined
+    const page = showPage(found, (recipient) => {
+      const retry = retries?.of(recipient.name, recipient.progress)
       const item = this.#recipientItem(command, recipient)
       return retry ? { ...item, retry: { ...commandLink(retry.command), status: retry.status } } : item
     })
     return mergePages([page], request.limit, request.natural) as ListPage<RecipientItem>
   }
+
+  /** @returns undefined: the page needs a scan */
+  *#selectInOrder(
+    command: Command,
+    request: PageRequest & RecipientFilter,
+  ): Steps<PageSelection<ListedRecipient> | undefined> {
+    const recipients = this.#services.commands.recipientsOf(command)
+    if (recipients === undefined) return undefined
+    const windows = this.#windowsOf(command)
+    const selection = new PageSelection<ListedRecipient>(request)
+    selection.total = recipients.count((progress) => meets(progress, request))
+    const isRead = yield* selection.readInOrder<number>({
+      size: recipients.size,
+      batch: (order, from) => windows.batch(recipients, order, from),
+      offer: (indexes) =>
+        visitInSteps(indexes, indexes.length, (index) => {
+          const recipient = recipients.at(index)
+          if (recipient && meets(recipient.progress, request)) offer(selection, recipient)
+        }),
+    })
+    return isRead ? selection : undefined
+  }
+
+  *#selectByScan(
+    command: Command,
+    request: PageRequest & RecipientFilter,
+    isShown?: RecipientTest,
+  ): Steps<PageSelection<ListedRecipient>> {
+    const selection = new PageSelection<ListedRecipient>(request)
+    const steps = this.#services.commands.visit(command, (name, progress, index) => {
+      if (isShown?.(name, command) === false || !meets(progress, request)) return
+      selection.total++
+      offer(selection, { name, progress, index })
+    })
+    while (!steps.next().done) {
+      if (selection.isOverfull) yield* selection.trim()
+      yield
+    }
+    return selection
+  }
+
+  #windowsOf({ id }: Command): IdWindows<number> {
+    const all = this.#windows
+    const windows = all.get(id) ?? new IdWindows<number>()
+    all.delete(id)
+    if (all.set(id, windows).size > maxOrderedCommands) all.delete(all.keys().next().value!)
+    return windows
+  }
+}
+
+function meets(progress: Progress, { status, state, result, withoutRemaining }: RecipientFilter): boolean {
+  if ((state ?? progress.state) !== progress.state || (result && result !== shownResultOf(progress))) return false
+  return (!status || status === statusOf(progress)) && !(withoutRemaining && isRemaining(progress))
+}
+
+function offer(selection: PageSelection<ListedRecipient>, recipient: ListedRecipient): void {
+  const value = shortKey(recipient.name.id)
+  if (selection.mayInclude(value)) selection.offer(value, String(recipient.index), recipient)
 }

@@ -21,11 +21,18 @@ import type { AdminServices } from '../services.ts'
 import { DeviceCounts } from './counts.ts'
 import { gapTest, GapTexts } from './gaps.ts'
 import type { DeviceReader, DeviceScans } from './scans.ts'
-import { ambiguousId, type DeviceTest, deviceTest, isOwnedBy, SkippedValues } from './selection.ts'
+import { ambiguousId, type DeviceTest, deviceTest, isOwnedBy, SkippedValues, standingTest } from './selection.ts'
 
 export type DeviceServices = Pick<AdminServices, 'devices' | 'clock' | 'store'>
 
 type Incomplete = Pick<DeviceSummary, 'incomplete'>
+
+type ListRequest = PageRequest & DeviceFilter & { readonly sort: DeviceOrder; readonly descending: boolean }
+
+interface Selected {
+  readonly selection: PageSelection<Device>
+  readonly incomplete: Incomplete
+}
 
 const sortValues: Record<DeviceOrder, (device: Device) => string | number> = {
   id: ({ id }) => shortKey(id),
@@ -43,26 +50,15 @@ export class DeviceAdmin {
     this.#scans = scans
   }
 
-  async list(
-    request: PageRequest & DeviceFilter & { readonly sort: DeviceOrder; readonly descending: boolean },
-  ): Promise<ListPage<DeviceItem> & Incomplete> {
+  async list(request: ListRequest): Promise<ListPage<DeviceItem> & Incomplete> {
     const { clock } = this.#services
     const skipped = new SkippedValues()
     const wallMs = clock.wall()
     const isSelected = deviceTest(request, wallMs, skipped)
-    const valueOf = sortValues[request.sort]
-    const selection = new PageSelection<Device>(request)
     const needsTimes = request.sort !== 'id' || this.#scans.needsTimes(request)
     if (needsTimes) skipped.isUnconfirmed = await this.#scans.fetchTimes('all')
-    const incomplete = await this.#read(request, skipped, {
-      visit(device) {
-        if (!isSelected(device)) return
-        selection.total++
-        const value = valueOf(device)
-        if (selection.mayInclude(value)) selection.offer(value, positionOf(device), device)
-      },
-      between: () => (selection.isOverfull ? selection.trim() : undefined),
-    })
+    const { selection, incomplete } =
+      (await this.#selectInOrder(request)) ?? (await this.#selectByScan(request, isSelected, skipped))
     const found = await inSlices(selection.page(), clock)
     const show = needsTimes
       ? (device: Device) => itemOf(device, wallMs, skipped.isUnconfirmed)
@@ -124,6 +120,46 @@ export class DeviceAdmin {
     return item
   }
 
+  /** @returns undefined: the order or the filter needs a scan */
+  async #selectInOrder(request: ListRequest): Promise<Selected | undefined> {
+    const { limit: _, cursor, natural: __, descending: ___, sort, ...filter } = request
+    const isSelected = sort === 'id' && standingTest(filter)
+    if (!isSelected) return undefined
+    const selection = new PageSelection<Device>(request)
+    const [gaps, concerns] = [new GapTexts(), gapTest(request)]
+    // A device is offered twice if its client changes from a generated ID to the name of its user meanwhile.
+    const offered = new Set<string>()
+    const isRead = await this.#scans.readPage({
+      selection,
+      isSelected,
+      // The first page has checked all connected clients, and since then their messages can change only the counts by state.
+      checksAll: cursor === undefined || filter.state !== undefined,
+      visit(device) {
+        const value = sortValues.id(device)
+        if (!selection.mayInclude(value)) return
+        const position = positionOf(device)
+        if (offered.size < offered.add(position).size) selection.offer(value, position, device)
+      },
+      visitGap: (gap) => void (concerns(gap) && gaps.add(gap)),
+    })
+    return isRead ? { selection, incomplete: incompleteOf(gaps.sentences('list')) } : undefined
+  }
+
+  async #selectByScan(request: ListRequest, isSelected: DeviceTest, skipped: SkippedValues): Promise<Selected> {
+    const valueOf = sortValues[request.sort]
+    const selection = new PageSelection<Device>(request)
+    const incomplete = await this.#read(request, skipped, {
+      visit(device) {
+        if (!isSelected(device)) return
+        selection.total++
+        const value = valueOf(device)
+        if (selection.mayInclude(value)) selection.offer(value, positionOf(device), device)
+      },
+      between: () => (selection.isOverfull ? selection.trim() : undefined),
+    })
+    return { selection, incomplete }
+  }
+
   /** Reads the devices of a page again with the times that were held back. @returns shows one of them */
   async #withTimes(devices: readonly Device[], isSelected: DeviceTest): Promise<(device: Device) => DeviceItem> {
     const later = new Map<string, Device>()
@@ -140,8 +176,7 @@ export class DeviceAdmin {
   async #read(filter: DeviceFilter, skipped: SkippedValues, reader: DeviceReader): Promise<Incomplete> {
     const [gaps, concerns] = [new GapTexts(), gapTest(filter)]
     await this.#scans.read({ ...reader, visitGap: (gap) => void (concerns(gap) && gaps.add(gap)) })
-    const incomplete = [...gaps.sentences('list'), ...skipped.sentences]
-    return incomplete.length === 0 ? {} : { incomplete }
+    return incompleteOf([...gaps.sentences('list'), ...skipped.sentences])
   }
 
   /** @throws AdminProblem unless exactly one device matches */
@@ -174,6 +209,10 @@ export class DeviceAdmin {
       ? 'godwit events --type refused lists connection attempts by clients that have never authenticated'
       : `the user of that name has the device ${JSON.stringify(id)}, and godwit devices ls --user lists all its devices`
   }
+}
+
+function incompleteOf(incomplete: string[]): Incomplete {
+  return incomplete.length === 0 ? {} : { incomplete }
 }
 
 /** @throws AdminProblem */

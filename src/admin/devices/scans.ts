@@ -1,10 +1,11 @@
-import type { Device, ListGap } from '../../fleet/devices/device.ts'
+import type { Device, ListGap, Standing } from '../../fleet/devices/device.ts'
 import type { Devices } from '../../fleet/devices/devices.ts'
 import type { WantedTimes } from '../../fleet/devices/row-calls.ts'
 import { inSlices, serial, type SliceClock, type Steps } from '../../base/util/steps.ts'
 import type { DeviceLimit } from '../api/device-limit.ts'
 import type { DeviceFilter } from '../api/devices.ts'
 import { plural } from '../../base/util/quantities.ts'
+import type { PageSelection } from '../page-selection.ts'
 import { limitTest } from './selection.ts'
 
 /** What one request does in a scan. */
@@ -17,7 +18,19 @@ export interface DeviceReader {
   between?(): Steps<unknown> | undefined
 }
 
-type ScannedList = Pick<Devices, 'refresh' | 'visit' | 'fetchConnections' | 'fetchTimes' | 'heldWithinMs' | 'isFull'>
+/** A request for a page in the order of IDs, whose filter needs only the `Standing` of a device. */
+export interface PageReader extends Pick<DeviceReader, 'visit' | 'visitGap'> {
+  /** `visit` offers devices to it, but does not count them. */
+  readonly selection: PageSelection<Device>
+  readonly isSelected: (device: Device | Standing) => boolean
+  /** As in `Devices.count`. */
+  readonly checksAll: boolean
+}
+
+type ScannedList = Pick<
+  Devices,
+  'refresh' | 'visit' | 'count' | 'fetchConnections' | 'fetchTimes' | 'heldWithinMs' | 'isFull'
+>
 
 /** Keeps a step of the scan short. */
 const maxReaders = 32
@@ -32,6 +45,8 @@ export class DeviceScans {
   readonly #list: ScannedList
   readonly #clock: SliceClock
   readonly #inTurn = serial()
+  /** A page need not wait for the scans. */
+  readonly #pagesInTurn = serial()
   #next: { readonly readers: DeviceReader[]; readonly ended: Promise<void> } | undefined
 
   constructor(list: ScannedList, clock: SliceClock) {
@@ -82,6 +97,35 @@ export class DeviceScans {
     return this.#next.ended
   }
 
+  /** Reads little more than the devices of one page. @returns false: the page needs `read`, with a new selection */
+  readPage(reader: PageReader): Promise<boolean> {
+    return this.#pagesInTurn(() => inSlices(this.#page(reader), this.#clock, sliceMs))
+  }
+
+  *#page(reader: PageReader): Steps<boolean> {
+    const { selection, isSelected, checksAll } = reader
+    const count = (device: Device | Standing, devices = 1): void => {
+      if (isSelected(device)) selection.total += devices
+    }
+    const offer = (device: Device): void => void (isSelected(device) && reader.visit(device))
+    const ofNameless = {
+      device(device: Device): void {
+        count(device)
+        offer(device)
+      },
+      gap: (gap: ListGap) => reader.visitGap?.(gap),
+    }
+    const steps = this.#list.count({ device: (device) => count(device), counted: count }, ofNameless, checksAll)
+    let step = steps.next()
+    for (; !step.done; step = steps.next()) {
+      if (selection.isOverfull) yield* selection.trim()
+      yield
+    }
+    const list = step.value
+    if (list === undefined) return false
+    return yield* selection.readInOrder({ ...list, offer: (keys) => list.visit(keys, { device: offer }) })
+  }
+
   *#scan(readers: readonly DeviceReader[], names?: readonly string[]): Steps<void> {
     if (this.#next?.readers === readers) this.#next = undefined
     yield* this.#list.refresh(names)
@@ -107,6 +151,11 @@ class LimitedScans extends DeviceScans {
     super(list, clock)
     this.#all = all
     this.#isWithin = limitTest(limit)
+  }
+
+  /** The counts of the registry cannot tell which devices are within a limit. */
+  override readPage(): Promise<boolean> {
+    return Promise.resolve(false)
   }
 
   override read(reader: DeviceReader): Promise<void> {

@@ -2,7 +2,7 @@ import { ambiguityOf, type AttributeCondition, conditionTexts, parseCondition } 
 import type { DeviceLimit } from '../api/device-limit.ts'
 import type { DeviceChoice, DeviceFilter } from '../api/devices.ts'
 import { isExpiring } from '../../fleet/devices/certificates.ts'
-import type { Device, DeviceDescription } from '../../fleet/devices/device.ts'
+import type { Device, DeviceDescription, Standing } from '../../fleet/devices/device.ts'
 import { cutText } from '../../base/message/own-text.ts'
 import { AdminProblem, malformed } from '../http/problem.ts'
 import { TextPattern } from '../text-pattern.ts'
@@ -10,6 +10,7 @@ import { comparisonTest, isComparison } from './comparison.ts'
 
 export type DeviceTest = (device: Device) => boolean
 type DescriptionTest = (device: DeviceDescription) => boolean
+type AffiliationTest = (device: Pick<DeviceDescription, 'tenant' | 'groups'>) => boolean
 type Description = Pick<DeviceFilter, 'id' | 'user' | 'group' | 'tenant' | 'where'>
 
 const maxQuotedChars = 40
@@ -80,6 +81,18 @@ export function deviceTest(filter: DeviceFilter, wallMs: number, skipped?: Skipp
   return allOf(tests)
 }
 
+/** As `deviceTest`, for the conditions by which the registry counts its devices. @returns undefined if the filter has others */
+export function standingTest({
+  state,
+  tenant,
+  group,
+  ...others
+}: DeviceFilter): ((device: Device | Standing) => boolean) | undefined {
+  if (Object.values(others).some((value) => value !== undefined)) return undefined
+  const isAffiliated = allOf(affiliationTests({ tenant, group }))
+  return (device) => (state === undefined || device.state === state) && isAffiliated(device)
+}
+
 /** As `deviceTest`, for the conditions that describe a device. @throws AdminProblem when `where` is invalid */
 export function descriptionTest(description: Description): DescriptionTest {
   return allOf(descriptionTests(description))
@@ -94,12 +107,17 @@ function descriptionTests(
   { id, user, group, tenant, where = '' }: Description,
   skipped?: SkippedValues,
 ): DescriptionTest[] {
-  const tests: DescriptionTest[] = []
-  if (tenant !== undefined) tests.push((device) => (device.tenant ?? '') === tenant)
-  if (group !== undefined) tests.push(({ groups }) => (group === '' ? groups.length === 0 : groups.includes(group)))
+  const tests: DescriptionTest[] = affiliationTests({ tenant, group })
   if (id !== undefined) tests.push(textTest(id, (device) => device.id))
   if (user !== undefined) tests.push(textTest(user, (device) => device.user))
   return [...tests, ...conditionsIn(where).map((condition) => attributeTest(condition, skipped))]
+}
+
+function affiliationTests({ tenant, group }: Description): AffiliationTest[] {
+  const tests: AffiliationTest[] = []
+  if (tenant !== undefined) tests.push((device) => (device.tenant ?? '') === tenant)
+  if (group !== undefined) tests.push(({ groups }) => (group === '' ? groups.length === 0 : groups.includes(group)))
+  return tests
 }
 
 function allOf<Tested>(tests: readonly ((device: Tested) => boolean)[]): (device: Tested) => boolean {

@@ -18,6 +18,11 @@ export class MultiMap<V> {
     return known instanceof Set ? known : [known]
   }
 
+  /** As `BucketMap.keys`. */
+  keys(): Iterable<string> {
+    return this.#values.keys()
+  }
+
   count(key: string): number {
     const known = this.#values.get(key)
     return known instanceof Set ? known.size : Number(known !== undefined)

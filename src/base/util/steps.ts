@@ -107,3 +107,20 @@ export function serial(): <T>(work: () => Promise<T>) => Promise<T> {
     return done
   }
 }
+
+/** Entries that are sorted or merged in one step. */
+const entriesPerStep = 2048
+
+/** A merge sort, because `Array.sort` cannot pause. */
+export function* sortInSteps<Entry>(entries: Entry[], order: (a: Entry, b: Entry) => number): Steps<Entry[]> {
+  yield
+  if (entries.length <= entriesPerStep) return entries.sort(order)
+  const half = entries.length >> 1
+  const a = yield* sortInSteps(entries.slice(0, half), order)
+  const b = yield* sortInSteps(entries.slice(half), order)
+  for (let i = 0, j = 0, at = 0; at < entries.length; at++) {
+    if (at % entriesPerStep === 0) yield
+    entries[at] = j === b.length || (i < a.length && order(a[i]!, b[j]!) <= 0) ? a[i++]! : b[j++]!
+  }
+  return entries
+}

@@ -72,6 +72,10 @@ export class ReplicatedTable<T> implements Iterable<[key: string, row: T]> {
     return this.#rows[Symbol.iterator]()
   }
 
+  keys(): Iterable<string> {
+    return this.#rows.keys()
+  }
+
   /** The rows that other nodes get. */
   shared(): [key: string, row: T][] {
     return [...this].filter(([key]) => this.declaration.isLocal?.(key) !== true)

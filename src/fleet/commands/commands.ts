@@ -39,6 +39,7 @@ import {
   witnessOf,
 } from './outcomes.ts'
 import { isNamed } from './recipient-names.ts'
+import { Recipients } from './recipients.ts'
 import { encodeAnswer } from './rows.ts'
 import { Silences, type Stall } from './silences.ts'
 import { commandLimits, type RecipientReason, type RecipientState, recipientStates } from './states.ts'
@@ -291,6 +292,12 @@ export class Commands {
         visitor(name, this.#progressAt(chunk, offset), chunk.number * chunkSize + offset)
       yield
     }
+  }
+
+  /** Reads single recipients. @returns undefined: some of them have not arrived, or the command is removed */
+  recipientsOf({ id }: Command): Recipients | undefined {
+    const stored = this.#catalog.byId.get(id)
+    return stored?.isInUse ? new Recipients(stored, this.#circumstances) : undefined
   }
 
   /** Visits the recipients with these keys in all commands, also in finished ones, which have no index. */

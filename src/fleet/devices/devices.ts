@@ -32,7 +32,7 @@ import { Gateways } from './gateways/gateways.ts'
 import type { BridgeSource, ReportSource } from './gateways/reporter.ts'
 import { TopicReports } from './gateways/topic-reports.ts'
 import { shortestSilenceMs } from './groups.ts'
-import { boundedName, deviceKey, nameOf, namelessKey, userDeviceKey, userKey } from './keys.ts'
+import { boundedName, deviceKey, kindOf, nameOf, namelessKey, userDeviceKey, userKey } from './keys.ts'
 import { LiveDevices } from './live-devices.ts'
 import type { PendingCommand } from './problems.ts'
 import { Readings } from './readings.ts'
@@ -47,7 +47,7 @@ import { DeviceScan, scanItemsPerStep } from './scan.ts'
 import { defaultDeviceSettings, type DeviceSettings } from './settings.ts'
 import { DeviceTable } from './table.ts'
 import { maxPeriodMs, TimeLag } from './time-lag.ts'
-import { DeviceView } from './view.ts'
+import { type CountingVisitor, type DevicesById, DeviceView, type ListVisitor } from './view.ts'
 
 /** A tick with more connects, disconnects and copies of messages than this writes as few rows as it can. */
 const busy = { connections: 20, copies: 500 } as const
@@ -298,7 +298,9 @@ export class Devices {
 
   /** Brings the list up to date with the clients of this node. Run it before reading. @param names as in `visit` */
   refresh(names?: readonly string[]): Steps<void> {
-    return names === undefined ? this.#catchUp('values') : this.#refreshNamed(names, 'values')
+    return names === undefined
+      ? this.#catchUp('values')
+      : this.#refreshKeys(this.#context.table.index.keysOf(names), 'values')
   }
 
   /** Fetches the recent connects and disconnects of the other nodes. @param then gets the nodes that have not answered */
@@ -324,6 +326,31 @@ export class Devices {
    */
   visit(visitor: (device: Device) => void, names?: readonly string[], gap?: (gap: ListGap) => void): Steps<void> {
     return this.#view.walk({ device: (device) => visitor(device), gap }, itemsPerStep, names)
+  }
+
+  /**
+   * Counts all devices, without reading those whose rows are settled.
+   * @param ofNameless gets the devices and gaps of nameless clients in place of `visitor`
+   * @param checksAll as `refresh`. Otherwise, it checks only the connected clients whose devices are visited
+   * @returns undefined: the devices cannot be read in order
+   */
+  *count(visitor: CountingVisitor, ofNameless: ListVisitor, checksAll: boolean): Steps<DevicesById | undefined> {
+    const [view, { settled }, { table }] = [this.#view, this.#scan, this.#context]
+    yield* checksAll ? this.refresh() : this.#refreshKeys(table.index.allNameless(), 'values')
+    if (!this.#isStopped) yield* inGroups(this.#changes.writeAll())
+    settled.begin()
+    const read = yield* view.walkUnsettled(visitor, itemsPerStep, settled.summaries(), ofNameless)
+    if (view.hasLongName) return undefined
+    const refresh = (keys: readonly string[]): Steps<void> =>
+      this.#refreshKeys(checksAll ? [] : keys.filter((key) => kindOf(key) === 'device'), 'values')
+    return {
+      size: view.ids.size,
+      batch: (order, from) => table.byId.batch(view.ids, order, from),
+      *visit(keys, reader) {
+        yield* refresh(keys)
+        for (const key of keys) read(reader, key)
+      },
+    }
   }
 
   observe(observer: DeviceObserver): void {
@@ -462,16 +489,16 @@ export class Devices {
     yield* this.reports.writeUrgent()
   }
 
-  *#refreshNamed(names: readonly string[], urgency: Urgency): Steps<void> {
+  *#refreshKeys(keys: Iterable<string>, urgency: Urgency): Steps<void> {
     yield* this.#writeConnections()
     if (this.#isStopped || this.#parts.store.full) return
-    yield* inGroups(this.#catchUpWith(names, urgency))
+    yield* inGroups(this.#catchUpWith(keys, urgency))
     yield* this.#writeConnections()
   }
 
-  *#catchUpWith(names: readonly string[], urgency: Urgency): Steps<void> {
+  *#catchUpWith(keys: Iterable<string>, urgency: Urgency): Steps<void> {
     const seen = new Set<MqttClient>()
-    for (const key of this.#context.table.index.keysOf(names)) {
+    for (const key of keys) {
       const clients = [...this.connections.withKey(deviceKey(nameOf(key)))].filter((client) => !seen.has(client))
       for (const client of clients) seen.add(client)
       yield* this.connections.sweep(urgency, clients)
@@ -497,7 +524,8 @@ export class Devices {
 
   *#sendRows(wanted: readonly WantedTimes[]): Steps<void> {
     yield* this.#writeConnections()
-    for (const names of wanted) if (names !== 'all') yield* this.#refreshNamed(names, 'all')
+    for (const names of wanted)
+      if (names !== 'all') yield* this.#refreshKeys(this.#context.table.index.keysOf(names), 'all')
     if (wanted.includes('all')) {
       yield* this.refresh()
       yield* inGroups(this.#changes.writeHeld('all'))

@@ -59,6 +59,12 @@ export class RowIndex {
     return keys.filter((key) => kindOf(key) === 'nameless' && isOf(nameOf(key), owner))
   }
 
+  /** The keys of all nameless connections. Some are repeated. */
+  *allNameless(): Iterable<string> {
+    for (const name of this.#nameless.keys())
+      yield* [...this.#nameless.get(name)].filter((key) => kindOf(key) === 'nameless')
+  }
+
   /** The number of nameless connections with this user name, in all tenants. */
   namelessCount(user = ''): number {
     return this.#nameless.count(user)

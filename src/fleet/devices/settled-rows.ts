@@ -46,17 +46,18 @@ export class SettledRows {
     this.#isOutdated = true
   }
 
-  /** Brings each summary up to date, and then yields it. Undefined ends a step. Call `begin` first, and run only one at a time. */
+  /** Brings each summary up to date, and then yields it. Undefined ends a step. Call `begin` first. Several may run at a time. */
   *summaries(): Generator<BucketSummary | undefined, void, void> {
     const { table, clock } = this.#context
-    const buckets = bucketCount / this.#summaries.length
-    for (const [at, known] of this.#summaries.entries()) {
+    const all = this.#summaries
+    const buckets = bucketCount / all.length
+    for (const [at, known] of all.entries()) {
       const summary = known.holdsAt(clock.wall()) ? known : new BucketSummary()
       if (summary !== known) {
-        this.#summaries[at] = summary
-        yield* this.#settle(summary, table.rows.buckets(at * buckets, (at + 1) * buckets))
+        all[at] = summary
+        yield* this.#settle(all, summary, table.rows.buckets(at * buckets, (at + 1) * buckets))
         summary.isComplete = true
-      } else if (summary.unsettled) yield* this.#settle(summary, [this.#unsettledRows(summary)])
+      } else if (summary.unsettled) yield* this.#settle(all, summary, [this.#unsettledRows(summary)])
       yield summary
       if (this.#endsStep(work.other * (1 + summary.counts.length))) yield
     }
@@ -79,12 +80,17 @@ export class SettledRows {
     for (const summary of this.summaries()) if (summary === undefined) yield
   }
 
-  *#settle(summary: BucketSummary, lists: Iterable<[key: string, text: string]>[]): Generator<undefined, void, void> {
+  /** @param all the summaries of this walk. After another walk has replaced them, the users may be different or unread */
+  *#settle(
+    all: readonly BucketSummary[],
+    summary: BucketSummary,
+    lists: Iterable<[key: string, text: string]>[],
+  ): Generator<undefined, void, void> {
     const { clock } = this.#context
     let nowMs = clock.wall()
     for (const rows of lists)
       for (const [key, text] of rows) {
-        const settlement = this.#settlementOf(key, text, nowMs)
+        const settlement = all === this.#summaries ? this.#settlementOf(key, text, nowMs) : undefined
         if (settlement) summary.settle(key, settlement, nowMs)
         else summary.addUnsettled(key)
         if (!this.#endsStep(settlement ? work.settledRow : work.other)) continue
@@ -96,6 +102,8 @@ export class SettledRows {
   /** It ends even if rows change all the time. */
   *#unsettledRows(summary: BucketSummary): Iterable<[key: string, text: string]> {
     for (const key of Array.from(summary.unsettled!)) {
+      // Another walk may have settled it during a pause.
+      if (!summary.unsettled?.has(key)) continue
       const text = this.#context.table.rows.get(key)
       if (text === undefined) summary.forget(key)
       else yield [key, text]

@@ -1,5 +1,6 @@
 import type { Clock } from '../../base/host.ts'
 import { bucketCount } from '../../base/util/bucket-map.ts'
+import { IdWindows } from '../../base/util/id-windows.ts'
 import { ReplicatedTable } from '../../coordination/tables/table.ts'
 import type { Store } from '../../store/port.ts'
 import { textCodec } from '../../store/tables/codecs.ts'
@@ -25,6 +26,8 @@ const twoByteCharacter = /[\u0100-\uffff]/
 export class DeviceTable {
   readonly rows: ReplicatedTable<string>
   readonly index = new RowIndex()
+  /** The keys of the devices' rows. `DeviceView` adds the users. */
+  readonly byId = new IdWindows<string>([{}, { natural: true }])
   readonly gateways = new GatewayIndex()
   /** The rows of `Runs` that the store had, so that the start passes over the table only once. */
   readonly loadedRuns = new Map<string, string>()
@@ -95,6 +98,8 @@ export class DeviceTable {
       this.#heapBytes += heapBytesOf(key) * (Number(row !== undefined) - Number(before !== undefined))
     this.gateways.replace(key, before, row, bytesBefore, bytes)
     this.index.replace(key, before, row)
+    if (kindOf(key) === 'device' && (before === undefined || row === undefined))
+      this.byId[row === undefined ? 'delete' : 'add']({ id: nameOf(key).id, key })
     this.hasUserRows ||= kindOf(key) === 'user'
   }
 }

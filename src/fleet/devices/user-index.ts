@@ -24,8 +24,11 @@ export class UserIndex {
   /** Lists of users that are still to be read. */
   readonly #unread: Iterator<string>[]
   readonly #changed: string[] = []
+  readonly #onAdded: (user: string) => void
 
-  constructor(directory: UserDirectory) {
+  /** @param onAdded called when a user gets its number */
+  constructor(directory: UserDirectory, onAdded: (user: string) => void = () => {}) {
+    this.#onAdded = onAdded
     this.#directory = directory
     this.#unread = [directory.names()[Symbol.iterator]()]
   }
@@ -33,7 +36,7 @@ export class UserIndex {
   /** The index for the users after a reload: this one, if it can keep the stored users. */
   reloaded(directory: UserDirectory): UserIndex {
     const [before, after] = [this.#directory.namesInFiles, directory.namesInFiles]
-    if (before === undefined || after === undefined) return new UserIndex(directory)
+    if (before === undefined || after === undefined) return new UserIndex(directory, this.#onAdded)
     this.#directory = directory
     this.#unread.push(before()[Symbol.iterator](), after()[Symbol.iterator]())
     return this
@@ -80,7 +83,10 @@ export class UserIndex {
 
   #read(user: string): void {
     let number = this.#numbers.get(user)
-    if (number === undefined) this.#numbers.set(user, (number = this.names.push(user) - 1))
+    if (number === undefined) {
+      this.#numbers.set(user, (number = this.names.push(user) - 1))
+      this.#onAdded(user)
+    }
     const found = this.#directory.get(user)
     const shared = found && this.#share(found)
     this.affiliations[number] = found?.rotation ? { ...shared, rotation: found.rotation } : shared

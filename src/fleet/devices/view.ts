@@ -1,10 +1,11 @@
+import type { IdBatch, IdEntry, IdOrder, IdSource } from '../../base/util/id-windows.ts'
 import type { Steps } from '../../base/util/steps.ts'
 import type { BucketSummary } from './bucket-summary.ts'
 import { type DeviceContext, type DirectoryUser, hasEnded } from './context.ts'
 import { Device, type DeviceName, type DeviceNaming, type ListGap, noValues, type Standing } from './device.ts'
 import { entryFor } from './gateways/device-topic.ts'
 import { settingsFor, silenceOf } from './groups.ts'
-import { boundedName, kindOf, nameOf, userDeviceKey } from './keys.ts'
+import { boundedName, kindOf, maxNameChars, nameOf, userDeviceKey } from './keys.ts'
 import { LazyRow } from './lazy-row.ts'
 import { NamelessUser } from './nameless-user.ts'
 import { type DeviceRow, isByTopic, isTombstone } from './row.ts'
@@ -24,6 +25,18 @@ export interface CountingVisitor extends ListVisitor {
   counted(standing: Standing, count: number): void
 }
 
+/** The devices in the order of their IDs, except those of nameless clients. Some keys have no listed device. */
+export interface DevicesById {
+  readonly size: number
+  batch(order: IdOrder, from: string | undefined): Steps<IdBatch<string> | undefined>
+  visit(keys: readonly string[], visitor: ListVisitor): Steps<void>
+}
+
+/** Visits the device with a key of `DeviceTable.byId`, if that is listed. It leaves out the devices of nameless clients. */
+type KeyReader = (visitor: ListVisitor, key: string) => void
+
+/** In `DeviceTable.byId`, the key of a user is this and its name. */
+const userMark = 'u'
 /** Counting a user takes far less time than visiting it. */
 const countedUsersPerStep = 256
 const emptyRow = new LazyRow('')
@@ -49,11 +62,21 @@ export class DeviceView {
   frozenMs = Infinity
   /** A reload of the configuration can replace the index. */
   users: UserIndex
+  /** Whether a user's name has exceeded `maxNameChars`. Pages sort such a name by its hash, unlike `DeviceTable.byId`. */
+  hasLongName = false
   readonly #context: DeviceContext
 
   constructor(context: DeviceContext) {
     this.#context = context
-    this.users = new UserIndex(context.users)
+    this.users = new UserIndex(context.users, (user) => {
+      this.hasLongName ||= user.length > maxNameChars
+      context.table.byId.add(entryOfUser(user))
+    })
+  }
+
+  /** The source of `DeviceTable.byId`. */
+  get ids(): IdSource<string> {
+    return { size: this.#context.table.rows.size + this.users.names.length, entries: () => this.#idEntries() }
   }
 
   /** Takes a step for every `itemsPerStep` rows and users. @param names as in `Devices.visit` */
@@ -82,12 +105,17 @@ export class DeviceView {
     }
   }
 
-  /** As `walk`, but it only counts the settled rows and the users that have never connected. @param summaries undefined ends a step */
+  /**
+   * As `walk`, but it only counts the settled rows and the users that have never connected.
+   * @param summaries undefined ends a step
+   * @param ofNameless gets the devices and gaps of nameless clients in place of `visitor`
+   */
   *walkUnsettled(
     visitor: CountingVisitor,
     itemsPerStep: number,
     summaries: Iterable<BucketSummary | undefined>,
-  ): Steps<void> {
+    ofNameless: ListVisitor = visitor,
+  ): Steps<KeyReader> {
     const { table, clock } = this.#context
     const { users } = this
     yield* users.update(itemsPerStep)
@@ -107,11 +135,12 @@ export class DeviceView {
         this.#visitRow(visitor, key, table.rows.get(key), users, rest, clock.wall())
       }
     }
-    yield* this.#visitNamelessUsers(visitor, users, rest, itemsPerStep)
+    yield* this.#visitNamelessUsers(ofNameless, users, rest, itemsPerStep)
     for (let from = 0; from < userCount; from += countedUsersPerStep) {
       if (from > 0) yield
       this.#countUnseen(visitor, users, rest, from, Math.min(userCount, from + countedUsersPerStep))
     }
+    return (reader, key) => this.#visitKey(reader, key, users, rest)
   }
 
   /**
@@ -129,6 +158,21 @@ export class DeviceView {
     if (isByTopic(row)) return this.#deviceByTopic(name, row, nowMs)
     if (listed && id === user && !row.connection) return 'refused-user'
     return this.#deviceOf(name, row, listed, nowMs, id === user && row.connection?.client ? 'assumed' : 'id')
+  }
+
+  *#idEntries(): Iterable<IdEntry<string>> {
+    for (const key of this.#context.table.rows.keys()) if (kindOf(key) === 'device') yield { id: nameOf(key).id, key }
+    for (const user of this.users.names) yield entryOfUser(user)
+  }
+
+  /** @param rest of a walk that has ended */
+  #visitKey(visitor: ListVisitor, key: string, users: UserIndex, rest: Remainder): void {
+    const { table, clock } = this.#context
+    if (!key.startsWith(userMark)) return this.#visitRow(visitor, key, table.rows.get(key), users, rest, clock.wall())
+    const user = key.slice(userMark.length)
+    const number = users.numberOf(user)
+    if (number !== undefined && rest.hasDevice[number] === 0)
+      this.#visitUnseen(visitor, user, users.affiliations[number], rest, clock.wall())
   }
 
   *#rowsOf(names: readonly string[]): Iterable<[key: string, text: string | undefined]> {
@@ -266,4 +310,8 @@ export class DeviceView {
     const facts = { groups, listed, naming: isByUser ? 'user' : naming, nameless, silentAfterMs } as const
     return new Device(this.#context, name, row, facts, Math.min(nowMs, this.frozenMs))
   }
+}
+
+function entryOfUser(user: string): IdEntry<string> {
+  return { id: user, key: userMark + user }
 }

@@ -42,6 +42,7 @@ async function select(to: To, devices = fleet): Promise<string> {
     isFull: false,
     heldWithinMs: 0,
     fetchTimes: () => expect.unreachable(),
+    count: () => expect.unreachable(),
     fetchConnections: (then: (nodes: string[]) => void) => then([]),
     visit: (visitor: (one: Device) => void) => visitInSteps(devices, devices.length, visitor),
   }

@@ -8,7 +8,7 @@ import { deviceRoutes } from '../../../src/admin/routes/devices.ts'
 import { pagesOf } from '../../../src/admin/api/index.ts'
 import type { Device, DeviceName } from '../../../src/fleet/devices/device.ts'
 import type { Clock } from '../../../src/base/host.ts'
-import { visitInSteps } from '../../../src/base/util/steps.ts'
+import { type Steps, visitInSteps } from '../../../src/base/util/steps.ts'
 import { recordedLog } from '../kit.ts'
 
 const nowMs = Date.parse('2026-01-02T00:00:00Z')
@@ -72,6 +72,8 @@ function routesOf(all: readonly Device[]) {
         seen.visits++
         visitor(one)
       }),
+    // A fixed list has no order of IDs, so each page scans it.
+    count: () => visitInSteps([], 0, () => {}) as Steps<undefined>,
     setAttributes: ({ tenant }: DeviceName, changes: object) => void seen.changes.push([tenant, changes]),
     userAttributes: () => new Map(),
     remove: ({ tenant, user }: DeviceName) => void seen.changes.push([tenant, user]),
@@ -82,7 +84,6 @@ function routesOf(all: readonly Device[]) {
       expect.unreachable(),
     ),
     tokens: [],
-    sameSecret: () => false,
     host: 'localhost',
     log: recordedLog().log,
     audited: () => {},

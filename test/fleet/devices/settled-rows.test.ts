@@ -96,8 +96,9 @@ function history(seed: number): object[] {
 
 function compare(seed: number): void {
   const actual = history(seed)
-  vi.spyOn(DeviceView.prototype, 'walkUnsettled').mockImplementation(function (this: DeviceView, visitor, items) {
-    return this.walk(visitor, items)
+  vi.spyOn(DeviceView.prototype, 'walkUnsettled').mockImplementation(function* (this: DeviceView, visitor, items) {
+    yield* this.walk(visitor, items)
+    return () => expect.unreachable()
   })
   const wanted = history(seed)
   vi.restoreAllMocks()
