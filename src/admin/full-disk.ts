@@ -19,11 +19,24 @@ export function untilStored(
   { store, clock }: { store: Store; clock: Clock },
   wait: (done: () => void) => void,
 ): Promise<void> {
-  let stop: () => void
   return new Promise<void>((resolve, reject) => {
-    stop = clock.every(checkMs, () => {
-      if (store.stalled) reject(new AdminProblem(503, 'not-stored', notOnDisk))
-    })
-    wait(unlessOutage(store, resolve, () => reject(new AdminProblem(503, 'not-stored', notInReplica))))
-  }).finally(() => stop())
+    let hasEnded = false
+    let stop: (() => void) | undefined = undefined
+    const end = (why?: string): void => {
+      if (hasEnded) return
+      hasEnded = true
+      stop?.()
+      if (why === undefined) resolve()
+      else reject(new AdminProblem(503, 'not-stored', why))
+    }
+    wait(
+      unlessOutage(
+        store,
+        () => end(),
+        () => end(notInReplica),
+      ),
+    )
+    // A request that has written nothing needs no timer.
+    if (!hasEnded) stop = clock.every(checkMs, () => void (store.stalled && end(notOnDisk)))
+  })
 }

@@ -145,7 +145,7 @@ export class NodeAdmin {
 
   /** Without a listener, so no token is valid. */
   #createApi(): AdminApi {
-    return new AdminApi({ ...this.#options(), tokens: [], sameSecret: () => false, host: '' })
+    return new AdminApi({ ...this.#options(), tokens: [], host: '' })
   }
 
   #options(): Omit<AdminOptions, keyof AdminConfig> {
@@ -225,6 +225,7 @@ export class NodeAdmin {
         }),
       nodes,
       audited: (event) => access.access.audit?.administered(event),
+      hasAuditLog: () => access.access.audit !== undefined,
       log: this.#node.log,
     }
   }

@@ -5,7 +5,6 @@ import { AdminApi } from '../../src/admin/http/api.ts'
 import { selectPage } from '../../src/admin/pages.ts'
 import { AdminProblem, missing } from '../../src/admin/http/problem.ts'
 import type { Route } from '../../src/admin/http/route.ts'
-import { sameSecret } from '../../src/base/platform/http/server.ts'
 import { recordedLog } from './kit.ts'
 import { listRoute, route } from './routes/kit.ts'
 
@@ -76,7 +75,6 @@ function threeNodes(
       routes: (self === 'c' ? routesOfC : undefined) ?? numberRoutes(self, numbers),
       nodes,
       tokens: [{ secret: token, scope: 'admin' }],
-      sameSecret,
       host: 'localhost',
       log: recordedLog().log,
       audited: ({ action, party }) => audited.push(`${self}: ${action} from ${party.remote}`),

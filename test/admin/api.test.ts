@@ -5,7 +5,6 @@ import { singleNodeControl } from '../../src/admin/cluster/single-node-control.t
 import type { AdminEvent } from '../../src/clients/access/audit.ts'
 import { AdminApi } from '../../src/admin/http/api.ts'
 import type { ClusterControl } from '../../src/admin/cluster/control.ts'
-import { sameSecret } from '../../src/base/platform/http/server.ts'
 import { FakeControl, fakeTenants } from './fake-control.ts'
 import { controlled, recordedLog } from './kit.ts'
 import { route } from './routes/kit.ts'
@@ -31,7 +30,6 @@ function apiOf(control: ClusterControl = new FakeControl(), routes = controlled(
       { secret: token, scope: 'admin' },
       { secret: readToken, scope: 'read' },
     ],
-    sameSecret,
     host: 'Admin.Example',
     audited,
     log,

@@ -118,7 +118,7 @@ export class SimOperator {
     const serve: OtherNodes['serve'] = (given) => void (answer = given)
     const nodes = { self, serve, names: () => this.#otherNodes(), ask: this.#ask.bind(this) }
     const { log } = recordedLog()
-    const api = new AdminApi({ routes, nodes, log, tokens: [], sameSecret: () => false, host: '', audited() {} })
+    const api = new AdminApi({ routes, nodes, log, tokens: [], host: '', audited() {} })
     return { api, answer }
   }
 

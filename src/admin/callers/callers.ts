@@ -23,7 +23,6 @@ export interface LogInWays {
 
 export interface CallerOptions {
   readonly tokens: readonly AdminToken[]
-  readonly sameSecret: (a: string, b: string) => boolean
   readonly nodes: { readonly self: string; names(): readonly string[] }
   readonly ways?: LogInWays | undefined
 }
@@ -37,24 +36,25 @@ export interface CallerOptions {
  */
 export class Callers {
   readonly #options: CallerOptions
-  #tokens: readonly AdminToken[]
+  /** Those of the token files. */
+  #grants: readonly Grant[]
   #proxy: ProxyHeaders | undefined
 
   constructor(options: CallerOptions) {
     this.#options = options
-    this.#tokens = options.tokens
+    this.#grants = options.tokens.map(grantOf)
   }
 
   /** What the token of `admin.tokenFile` grants. */
   get owner(): Grant {
-    return grantOf(this.#tokens[0]!)
+    return this.#grants[0]!
   }
 
   /** A log-in ends with its token, whichever node has checked that. */
-  configure(proxy: AdminProxy | undefined, tokens = this.#tokens): void {
+  configure(proxy: AdminProxy | undefined, tokens?: readonly AdminToken[]): void {
     const logIns = this.#options.ways?.logIns
     const withToken = logIns?.all().filter(([, logIn]) => this.#hasToken(logIn)) ?? []
-    this.#tokens = tokens
+    if (tokens) this.#grants = tokens.map(grantOf)
     this.#proxy = proxy && new ProxyHeaders(proxy)
     for (const [key, logIn] of withToken) if (!this.#hasToken(logIn)) logIns!.end(key)
   }
@@ -97,9 +97,9 @@ export class Callers {
 
   /** @throws RefusedCaller for a token that has expired */
   ofToken(given: string): Grant | undefined {
-    // Compares with every token, so that the time does not tell which one is similar.
-    const [token] = this.#tokens.filter(({ secret }) => this.#options.sameSecret(given, secret))
-    return token ? grantOf(token) : this.#options.ways?.tokens.use(fingerprint(given))
+    // Only hashes are compared, so the time does not tell how similar a token is.
+    const hash = fingerprint(given)
+    return this.#grants.find(({ token }) => token!.fingerprint === hash) ?? this.#options.ways?.tokens.use(hash)
   }
 
   /** Whether a stored token has been revoked, or has expired, since it gave this grant. */
@@ -108,7 +108,7 @@ export class Callers {
   }
 
   hasTokenFile(name: string): boolean {
-    return this.#tokens.some((token) => token.name === name)
+    return this.#grants.some(({ token }) => token!.name === name)
   }
 
   /** The grant of a code, which cannot be used again. Undefined: the code or its token is no longer valid. */
@@ -142,7 +142,7 @@ export class Callers {
   }
 
   #hasToken({ token, scope }: Grant): boolean {
-    return this.#tokens.some((one) => one.scope === scope && fingerprint(one.secret) === token?.fingerprint)
+    return this.#grants.some((one) => one.scope === scope && one.token!.fingerprint === token?.fingerprint)
   }
 }
 

@@ -29,6 +29,8 @@ export interface ApiOptions extends ListenerNames, CallerOptions {
   readonly log: Log
   /** Called for each change, and for each request that is refused for its credentials or origin. */
   readonly audited: (event: AdminEvent) => void
+  /** False: `audited` has no effect at present. Default: true. */
+  readonly hasAuditLog?: (() => boolean) | undefined
   readonly nodes: OtherNodes
   readonly dashboard?: Pick<Dashboard, 'files' | 'publicUrl'> | undefined
 }
@@ -53,6 +55,8 @@ export class AdminApi {
   #loading: Promise<void> | undefined
   #hasFailed = false
   #unauthorizedRequests = 0
+  /** Each request is checked several times, and most have the same header. */
+  #lastAllowedHost: string | undefined
 
   constructor(options: ApiOptions) {
     this.#options = options
@@ -107,7 +111,7 @@ export class AdminApi {
 
   /** Checks the head of a request, so that only permitted clients can send a large body. Never rejects. */
   async open(head: HttpRequest): Promise<OpenHttpRequest<AdminResponse>> {
-    const audit = new RequestAudit(this.#options.audited, { ...head, remote: this.callers.remoteOf(head) })
+    const audit = this.#auditOf({ method: head.method, target: head.target, remote: this.callers.remoteOf(head) })
     try {
       this.#checkHost(head)
       const found = await this.#findFor(head, audit)
@@ -122,6 +126,10 @@ export class AdminApi {
       if (!isProbe) audit.failed(error)
       return { bodyBytes: defaultBodyBytes, answer: () => Promise.resolve(this.#failure(head, error)) }
     }
+  }
+
+  #auditOf(request: ForwardedRequest): RequestAudit {
+    return new RequestAudit(this.#options.audited, request, this.#options.hasAuditLog)
   }
 
   #failure({ method, target }: HttpRequest, error: unknown): AdminResponse {
@@ -140,7 +148,10 @@ export class AdminApi {
   }
 
   #isAllowedHost(header: string | undefined): boolean {
-    return isAllowedHost(header, this.#options, this.#options.dashboard?.publicUrl)
+    if (header !== undefined && header === this.#lastAllowedHost) return true
+    const isAllowed = isAllowedHost(header, this.#options, this.#options.dashboard?.publicUrl)
+    if (isAllowed) this.#lastAllowedHost = header
+    return isAllowed
   }
 
   async #authorize(head: HttpRequest, needed: Scope, audit: RequestAudit): Promise<Caller> {
@@ -257,7 +268,7 @@ export class AdminApi {
   async call(method: Route['method'], target: string, body?: object): Promise<unknown> {
     if (!this.#isComplete) await this.#load()
     const head = { method, target, remote: 'host program' }
-    const audit = new RequestAudit(this.#options.audited, head)
+    const audit = this.#auditOf(head)
     return audit.run(() => this.#answer(head, this.#find(head, audit), bytesOf(body), audit))
   }
 
@@ -293,7 +304,16 @@ export class AdminApi {
     this.#checkLimit(route, sender?.limit)
     const node = query.get('node') ?? undefined
     query.delete('node')
-    const request = { ...inputOf(found, body, audit), call: this.#callsFor(head), sender, remote }
+    const input = inputOf(found, body, audit)
+    // It names each field, because a spread takes several times as long.
+    const request = {
+      path: input.path,
+      query: input.query,
+      body: input.body,
+      call: this.#callsFor(head),
+      sender,
+      remote,
+    }
     return this.#across.run(route, request, node, { method, target: pathOf(target, query), remote, sender }, body)
   }
 
@@ -301,7 +321,7 @@ export class AdminApi {
   async #answerPeer(head: ForwardedRequest, body: Bytes): Promise<unknown> {
     if (!this.#isComplete) await this.#load()
     const { method, target } = head
-    const audit = new RequestAudit(this.#options.audited, head)
+    const audit = this.#auditOf(head)
     const found = this.#find(head, audit)
     if (found.route.direct) throw noSuchPath
     try {
@@ -367,7 +387,7 @@ function inputOf(
   const sent = route.method === 'GET' ? {} : parseBody(body)
   const input = {
     path: checked(route.parameters, parameters),
-    query: checked(route.query, Object.fromEntries(query)),
+    query: route.query === undefined ? {} : checkedBy(route.query, Object.fromEntries(query)),
     body: checked(route.body, sent),
   } as Parameters<Route['handle']>[0]
   audit?.checked(input, sent)

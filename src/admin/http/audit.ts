@@ -5,6 +5,7 @@ import { knownProblem } from './problem.ts'
 import type { Route } from './route.ts'
 
 type Fields = Readonly<Record<string, unknown>>
+type Input = Record<'path' | 'query' | 'body', object>
 
 /** A request of 1,000 messages must not fill the buffer of the audit log. */
 const maxListed = 100
@@ -18,9 +19,16 @@ export class RequestAudit {
   #target: Fields = {}
   #isPreview = false
   #sender: RequestSender | undefined
+  readonly #hasLog: () => boolean
+  /** What `checked` has not added to the target and the action yet. */
+  #unread: { readonly input: Input; readonly sent: unknown } | undefined
 
-  /** @param request its query is left out: a parameter that the route does not have may be a token */
-  constructor(write: (event: AdminEvent) => void, request: ForwardedRequest) {
+  /**
+   * @param request its query is left out: a parameter that the route does not have may be a token
+   * @param hasLog false: `write` has no effect, so a successful request need not be described
+   */
+  constructor(write: (event: AdminEvent) => void, request: ForwardedRequest, hasLog = (): boolean => true) {
+    this.#hasLog = hasLog
     this.#write = write
     this.#request = request
     this.#sender = request.sender
@@ -39,18 +47,21 @@ export class RequestAudit {
 
   /** The route is known. */
   found(route: Route, parameters: Fields, query: URLSearchParams): void {
-    const known = [...query].filter(([name]) => name === 'node' || Object.hasOwn(route.query?.shape ?? {}, name))
     this.#route = route
+    this.#target = parameters
+    if (query.size === 0) return
+    const known = [...query].filter(([name]) => name === 'node' || Object.hasOwn(route.query?.shape ?? {}, name))
     this.#target = { ...parameters, ...Object.fromEntries(known) }
     if (known.length > 0) this.#action += `?${new URLSearchParams(known).toString()}`
   }
 
   /** The request is valid, and begins. @param sent the body before defaults were added */
-  checked({ path, query, body }: Record<'path' | 'query' | 'body', object>, sent: unknown): void {
+  checked(input: Input, sent: unknown): void {
     if (!this.#isChange) return
-    this.#target = { ...this.#target, ...path, ...query, ...withoutContent(body), ...namesIn(body) }
-    const text = this.#route!.body === undefined ? '{}' : JSON.stringify(withoutContent(sent as object))
-    if (text !== '{}') this.#action += ` ${text}`
+    this.#unread = { input, sent }
+    // A reload can still add a log before the request ends.
+    if (!this.#hasLog()) return
+    this.#readInput()
     // The process may end before a slow change does.
     if (this.#route!.slow) this.#write({ event: 'administration-started', ...this.#common() })
   }
@@ -69,7 +80,7 @@ export class RequestAudit {
   async run<Answer>(handle: () => Answer | Promise<Answer>): Promise<Answer> {
     try {
       const answer = await handle()
-      if (this.#isChange) this.#done(Object(answer) as Fields)
+      if (this.#isChange && this.#hasLog()) this.#done(Object(answer) as Fields)
       return answer
     } catch (error) {
       this.failed(error)
@@ -82,6 +93,7 @@ export class RequestAudit {
     const refusal = error instanceof RefusedCaller ? error : undefined
     if (refusal?.user !== undefined) this.#sender = { user: refusal.user }
     const why = refusal?.why ?? message
+    this.#readInput()
     const line = { ...this.#common(), status, error: code, why }
     if (status === 401) this.#write({ event: 'log-in-denied', ...line })
     // Anybody can send requests to a public route, so they are combined like other refusals.
@@ -93,7 +105,18 @@ export class RequestAudit {
       this.#write({ event: 'administration', ...line, outcome: status === 504 ? 'unknown' : 'failed' })
   }
 
+  #readInput(): void {
+    if (this.#unread === undefined) return
+    const { input, sent } = this.#unread
+    const { path, query, body } = input
+    this.#unread = undefined
+    this.#target = { ...this.#target, ...path, ...query, ...withoutContent(body), ...namesIn(body) }
+    const text = this.#route!.body === undefined ? '{}' : JSON.stringify(withoutContent(sent as object))
+    if (text !== '{}') this.#action += ` ${text}`
+  }
+
   #done(answer: Fields): void {
+    this.#readInput()
     const outcome = this.#target['dryRun'] === true ? 'dry-run' : outcomeOf(answer)
     const result = { ...this.#route!.audited?.(answer as never), ...countsOf(answer) }
     this.#write({ event: 'administration', ...this.#common(), status: 200, outcome, result })
@@ -108,7 +131,13 @@ export class RequestAudit {
 
   #common() {
     const { scope, user, token } = this.#sender ?? {}
-    return { party: { user, remote: this.#request.remote }, action: this.#action, target: this.#target, scope, token }
+    return {
+      party: { user, remote: this.#request.remote },
+      action: this.#action,
+      target: { ...this.#target },
+      scope,
+      token,
+    }
   }
 }
 

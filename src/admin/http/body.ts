@@ -8,12 +8,13 @@ const maxDepth = 32
 const maxValues = 1_000_000
 /** Keys take much longer to parse than other values. 1,000 messages have up to 15,000. */
 const maxKeys = 50_000
+const decoder = new TextDecoder('utf-8', { fatal: true })
 
 /** Parses the body of a request. An empty one is `{}`. @throws AdminProblem */
 export function parseBody(body: Bytes): unknown {
   if (body.length === 0) return {}
   checkStructure(body)
-  const value = attempt((): unknown => JSON.parse(new TextDecoder('utf-8', { fatal: true }).decode(body)))
+  const value = attempt((): unknown => JSON.parse(decoder.decode(body)))
   if (value === undefined) throw malformed('the body is not valid JSON')
   return value
 }

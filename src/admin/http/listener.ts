@@ -1,6 +1,6 @@
 import type { Log } from '../../base/host.ts'
 import { removeAdminUrl, writeAdminUrl } from '../../base/platform/files/admin-files.ts'
-import { type OpenHttp, openHttp, sameSecret } from '../../base/platform/http/server.ts'
+import { type OpenHttp, openHttp } from '../../base/platform/http/server.ts'
 import { AdminApi, type ApiOptions } from './api.ts'
 import { paths } from '../api/paths.ts'
 import { openTokens, type TokenFiles } from '../callers/tokens.ts'
@@ -10,7 +10,7 @@ import { listenerNames } from './hosts.ts'
 import { type AdminResponse, errorAnswer } from './responses.ts'
 import type { RequestWaits } from './waits.ts'
 
-export interface AdminOptions extends Omit<ApiOptions, 'tokens' | 'sameSecret'>, TokenFiles {
+export interface AdminOptions extends Omit<ApiOptions, 'tokens'>, TokenFiles {
   readonly port: number
   /** Only clients of the local network are served. */
   readonly lan?: boolean
@@ -37,11 +37,11 @@ export interface OpenAdmin {
  * @throws AdminTokenError, or the system's error, with `code`, when it cannot listen
  */
 export async function openAdmin(options: AdminOptions): Promise<OpenAdmin> {
-  const { host, data, routes, loadRoutes, nodes, audited, dashboard, ways, log } = options
+  const { host, data, routes, loadRoutes, nodes, audited, hasAuditLog, dashboard, ways, log } = options
   const tokens = openTokens(options)
   const names = listenerNames(host)
   const publicUrl = dashboard?.publicUrl
-  const api = new AdminApi({ routes, loadRoutes, nodes, tokens, sameSecret, ...names, audited, dashboard, ways, log })
+  const api = new AdminApi({ routes, loadRoutes, nodes, tokens, ...names, audited, hasAuditLog, dashboard, ways, log })
   const { memoryBytes = Infinity, freeSockets = () => Infinity } = options
   const byMemory = Math.min(maxConnections, Math.floor(memoryBytes / memoryPerConnection))
   let waiting = 0
@@ -66,7 +66,7 @@ export async function openAdmin(options: AdminOptions): Promise<OpenAdmin> {
       overloaded,
       log,
       open: gated({ ...names, lan: options.lan === true, publicUrl, audited }, async (given) => {
-        const request = { ...given, target: localTarget(given.target, publicUrl) }
+        const request = publicUrl ? { ...given, target: localTarget(given.target, publicUrl) } : given
         // The addresses in the page are relative, so its own must end with a slash.
         const lacksSlash = publicUrl && `${given.target}/` === publicUrl.pathname
         const file = lacksSlash

@@ -26,6 +26,7 @@ export function errorAnswer(
 }
 
 const commonHeaders = { 'cache-control': 'no-store', 'x-content-type-options': 'nosniff' }
+const jsonHeaders = { 'content-type': 'application/json; charset=utf-8', ...commonHeaders }
 
 export function routeAnswer({ type, unversioned }: Route, answer: unknown): AdminResponse {
   if (type !== undefined)
@@ -33,8 +34,8 @@ export function routeAnswer({ type, unversioned }: Route, answer: unknown): Admi
   return jsonAnswer(200, unversioned ? (answer as object) : { schemaVersion, ...(answer as object) })
 }
 
-function jsonAnswer(status: number, fields: object, more: AdminResponse['headers'] = {}): AdminResponse {
-  const headers = { 'content-type': 'application/json; charset=utf-8', ...commonHeaders, ...more }
+function jsonAnswer(status: number, fields: object, more?: AdminResponse['headers']): AdminResponse {
+  const headers = more ? { ...jsonHeaders, ...more } : jsonHeaders
   return { status, headers, body: `${JSON.stringify(fields)}\n` }
 }
 

@@ -60,14 +60,19 @@ export function requestTopic(
 }
 
 /** @returns undefined when the message has expired already @throws AdminProblem */
-export function requestMessage(
+export function requestMessage(...request: Parameters<typeof passingMessage>): Message | undefined {
+  return passingMessage(...request)?.keep()
+}
+
+/** As `requestMessage`, for routing. As with a received packet, a recipient that keeps the message copies its payload. */
+export function passingMessage(
   { clock, limits }: Pick<AdminServices, 'clock' | 'limits'>,
   topic: Topic,
   retain: boolean,
   content: MessageContent,
 ): Message | undefined {
-  const { qos, properties = {}, expiresAt } = content
-  const { messageExpiryInterval = Infinity } = properties
+  const { qos, properties, expiresAt } = content
+  const messageExpiryInterval = properties?.messageExpiryInterval ?? Infinity
   const payload = payloadOf(content)
   const block = propertiesOf(content, limits)
   const bytes = topic.wire.length + payload.length + (block?.length ?? 0)
@@ -79,8 +84,8 @@ export function requestMessage(
     )
   const leftMs = expiresAt === undefined ? messageExpiryInterval * 1000 : Date.parse(expiresAt) - clock.wall()
   if (leftMs <= 0) return undefined
-  const expiresAtMs = clock.now() + leftMs
-  return new Message(topic, qos, retain, payload, 0, payload.length, block, expiresAtMs).keep()
+  const expiresAtMs = leftMs === Infinity ? Infinity : clock.now() + leftMs
+  return new Message(topic, qos, retain, payload, 0, payload.length, block, expiresAtMs)
 }
 
 /** A message that is added to a queue, a stream or an output without being published. @throws AdminProblem */
@@ -130,7 +135,8 @@ function withoutPadding(base64: string): string {
 }
 
 /** The encoded properties, without the expiry. @throws AdminProblem */
-export function propertiesOf({ properties = {} }: MessageContent, limits: Limits): Uint8Array | undefined {
+export function propertiesOf({ properties }: MessageContent, limits: Limits): Uint8Array | undefined {
+  if (properties === undefined) return undefined
   const { correlationData, messageExpiryInterval: _, ...rest } = properties
   // One too many is enough for the error, so the others are not encoded.
   rest.userProperties &&= rest.userProperties.slice(0, limits.userProperties + 1)

@@ -4,7 +4,7 @@ import type { Message } from '../../base/message/message.ts'
 import { Reason, MqttError } from '../../base/message/reason.ts'
 import { type Lsn, type Store, takesDeletions, whyFull } from '../../store/port.ts'
 import { messagesWithin, type TokenBounds } from '../callers/bounds.ts'
-import { requestMessage, requestTopic } from './messages.ts'
+import { passingMessage, requestTopic } from './messages.ts'
 import { AdminProblem, checkedBy, malformed } from '../http/problem.ts'
 import { untilStored } from '../full-disk.ts'
 import type { AdminServices } from '../services.ts'
@@ -34,7 +34,7 @@ export async function publishAll(
     },
     pause: (message) => services.publishing.laggingLogs.pause(message),
   })
-  return { ...answer, ...(noRecipient.length > 0 && { noRecipient }) }
+  return noRecipient.length > 0 ? { ...answer, noRecipient } : answer
 }
 
 /** For a token with the scope `publish`, which must not learn who subscribes. */
@@ -71,8 +71,8 @@ export function clearRetained(services: Pick<AdminServices, 'store' | 'topics' |
 }
 
 function readMessage(services: PublishServices, value: unknown): Message | undefined {
-  const { topic, tenant, retain, ...content } = checkedBy(publication, value)
-  return requestMessage(services, requestTopic(services, topic, tenant, 'admin'), retain, content)
+  const sent = checkedBy(publication, value)
+  return passingMessage(services, requestTopic(services, sent.topic, sent.tenant, 'admin'), sent.retain, sent)
 }
 
 export function storeFull(store: Store): AdminProblem {
@@ -132,7 +132,7 @@ export async function acceptAll<T>(
     if (slices.isOver()) await slices.next()
   }
   await untilDurable(services, last)
-  return { accepted, expired, refused, ...(stopped && { stopped }) }
+  return stopped ? { accepted, expired, refused, stopped } : { accepted, expired, refused }
 }
 
 /**

@@ -17,7 +17,6 @@ function cluster() {
   const ignore = (): void => {}
   const server = new AdminApi({
     tokens: [],
-    sameSecret: () => false,
     host: '',
     audited: ignore,
     log: { debug: ignore, info: ignore, warn: ignore, error: ignore },

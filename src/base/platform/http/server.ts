@@ -1,4 +1,3 @@
-import { createHash, timingSafeEqual } from 'node:crypto'
 import { createServer, type IncomingMessage, type ServerResponse } from 'node:http'
 import type { AddressInfo } from 'node:net'
 import type { Duplex } from 'node:stream'
@@ -76,6 +75,7 @@ interface Shared {
 
 /** The limit of connections bounds the memory of such bodies, and any client may send them. */
 const smallBodyBytes = 65_536
+const noBytes = Buffer.alloc(0)
 
 /** With Node's default of 511, a burst overflows the kernel's queue, and a health check must repeat its SYN after a second. */
 const backlog = 4096
@@ -171,7 +171,7 @@ function serve(request: IncomingMessage, response: ServerResponse, opened: OpenH
   const { options, connections } = shared
   const { bodyBytes } = opened
   // Copies chunks, because a slice would keep its whole buffer in memory: many tiny chunks could use much more than `bodyBytes`.
-  let body: Buffer = Buffer.alloc(0)
+  let body: Buffer = noBytes
   let bytes = 0
   let countedBytes = 0
   let state: 'reading' | 'refused' | 'overloaded' | 'answering' = 'reading'
@@ -184,15 +184,15 @@ function serve(request: IncomingMessage, response: ServerResponse, opened: OpenH
     if (connections.isCrowded) response.setHeader('connection', 'close')
     sendAnswer(response, answer)
   }
-  const tooLarge = `the request body must not exceed ${bodyBytes} bytes`
-  const refuse = (status: number, reason: string) => {
+  const refuseLarge = (): void => refuse(413, `the request body must not exceed ${bodyBytes} bytes`)
+  const refuse = (status: number, reason: string): void => {
     state = 'refused'
     response.setHeader('connection', 'close')
     // Discards the rest of the body.
     response.once('finish', () => request.destroy())
     send(options.malformed(status, reason))
   }
-  if (declaredBytes(request) > bodyBytes) return refuse(413, tooLarge)
+  if (declaredBytes(request) > bodyBytes) return refuseLarge()
   // Node uses the first one, but a proxy may have used the last.
   if (hosts(request) > 1) return refuse(400, 'a request must have one Host header')
   if (request.destroyed) return
@@ -200,7 +200,7 @@ function serve(request: IncomingMessage, response: ServerResponse, opened: OpenH
     if (state === 'refused') return
     const at = bytes
     bytes += chunk.length
-    if (bytes > bodyBytes) return refuse(413, tooLarge)
+    if (bytes > bodyBytes) return refuseLarge()
     if (state === 'overloaded') return
     if (bytes > body.length) body = grown(body, bytes, declaredBytes(request) || bodyBytes)
     chunk.copy(body, at)
@@ -208,7 +208,7 @@ function serve(request: IncomingMessage, response: ServerResponse, opened: OpenH
     count(body.length)
     if (shared.bodiesBytes <= Math.max(options.bodiesBytes, countedBytes)) return
     state = 'overloaded'
-    body = Buffer.alloc(0)
+    body = noBytes
     count(0)
   })
   request.on('end', () => {
@@ -223,7 +223,7 @@ function serve(request: IncomingMessage, response: ServerResponse, opened: OpenH
 function sendAnswer(response: ServerResponse, answer: HttpAnswer): void {
   const { status, headers, body, events } = answer
   if (events === undefined)
-    return void response.writeHead(status, { ...headers, 'content-length': Buffer.byteLength(body) }).end(body)
+    return void response.writeHead(status, { 'content-length': Buffer.byteLength(body), ...headers }).end(body)
   // A pipelined answer has no socket yet, and no `close` event if it never gets one.
   if (!response.socket) return void response.once('socket', () => queueMicrotask(() => sendAnswer(response, answer)))
   if (response.socket.destroyed) return
@@ -243,11 +243,5 @@ function declaredBytes(request: IncomingMessage): number {
 }
 
 function hosts({ rawHeaders }: IncomingMessage): number {
-  return rawHeaders.filter((name, at) => at % 2 === 0 && name.toLowerCase() === 'host').length
-}
-
-/** Compares secrets in constant time. */
-export function sameSecret(a: string, b: string): boolean {
-  const digest = (text: string) => createHash('sha256').update(text).digest()
-  return timingSafeEqual(digest(a), digest(b))
+  return rawHeaders.filter((name, at) => at % 2 === 0 && name.length === 4 && name.toLowerCase() === 'host').length
 }
