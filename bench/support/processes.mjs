@@ -166,6 +166,18 @@ export function processorNs(pid) {
   }
 }
 
+/** CPU time of the main thread of a process in nanoseconds. */
+export function mainThreadNs(pid) {
+  return Number(fileOf(pid, 'schedstat')?.split(' ')[0])
+}
+
+/** CPU time of the children of this process that have ended, in nanoseconds. Linux reports it in steps of 10 ms. */
+export function endedChildrenNs() {
+  // The fields cutime and cstime. The program's name comes before them, and can contain spaces.
+  const [user, system] = fileOf('self', 'stat').split(') ').at(-1).split(' ').slice(13)
+  return (Number(user) + Number(system)) * 1e7
+}
+
 function fileOf(pid, name) {
   try {
     return readFileSync(`/proc/${pid}/${name}`, 'utf8')

@@ -32,6 +32,10 @@ export const tinySizes = {
   fleet: { runs: ['--rounds 1 --contenders godwit --only pairs,connect-tls'], needs: mqload },
   'idle-memory': { runs: ['--clients 30', '--clients 30 --tls 1.3 --client-certificate --other dist/main.js'] },
   instructions: { runs: ['.'], needs: [program('valgrind')] },
+  interfaces: {
+    runs: ['--scale 0.01', '--scale 0.01 --only rewrite --rounds 2 --other dist/main.js'],
+    needs: [...postgres, ...mqload, program('mosquitto'), program('kcat')],
+  },
   'large-fleet': {
     runs: ['--devices 200 --idle-seconds 1', '--devices 200 --idle-seconds 0 --kill --rounds 1 --other dist/main.js'],
   },
