@@ -1,4 +1,5 @@
 import { Session } from 'node:inspector/promises'
+import { loadSystemCalls, releaseFreeMemory } from '../../../src/base/platform/net/epoll/system-calls.ts'
 import { SeededRandom } from '../../support/random.ts'
 import { ScriptRunner } from './script-runner.ts'
 import { Finding } from './finding.ts'
@@ -168,12 +169,17 @@ class MemoryTrend {
   }
 }
 
-/** After `gc()`, V8 keeps dozens of megabytes of empty pages and dead buffers. This collection returns them to the system. */
+/**
+ * After `gc()`, V8 keeps dozens of megabytes of empty pages and dead buffers, and glibc keeps over 100 MB that V8's compiler has freed.
+ * This returns both to the system, as a running broker does.
+ */
 async function releaseGarbage(): Promise<void> {
   const session = new Session()
   session.connect()
   await session.post('HeapProfiler.collectGarbage')
   session.disconnect()
+  await loadSystemCalls()
+  releaseFreeMemory()
 }
 
 function median(numbers: readonly number[]): number {
