@@ -1,7 +1,7 @@
 // Rolldown configuration that bundles the `godwit` command and the library into their entry files and dist/command/. Node needs twice
 // as long to start a broker from its hundreds of single modules. Those are for tests and benchmarks, and are not in the package.
 import { readdirSync, readFileSync } from 'node:fs'
-import { join, relative, sep } from 'node:path'
+import { join, relative, resolve, sep } from 'node:path'
 import { v8Plugins } from './v8-plugins.mjs'
 
 /**
@@ -45,6 +45,39 @@ const plainBufferList = {
     handler(_, importer) {
       return /mqtt-packet[\\/]parser\.js$/.test(importer) ? this.resolve('bl/BufferList.js', importer) : null
     },
+  },
+}
+
+/** Parts of mqtt.js for browsers, and its `connect`, because the commands open their own sockets. They are most of its code. */
+const nodeOnlyMqtt = {
+  name: 'node-only-mqtt',
+  resolveId: {
+    filter: { id: /^(readable-stream|worker-timers|\.\/lib\/connect)$/ },
+    handler(id, importer) {
+      if (!/node_modules[\\/]mqtt[\\/]build[\\/]/.test(importer)) return null
+      return id === 'readable-stream' ? { id: 'node:stream', external: true } : '\0unused.cjs'
+    },
+  },
+  load: { filter: { id: /^\0unused\.cjs$/ }, handler: () => 'module.exports = {}' },
+}
+
+/**
+ * An `import` of a module of Node.js reads all its exports, and so runs the getters that should load other modules only on demand,
+ * such as those for WebSocket in node:http and for the root certificates in node:tls.
+ */
+const lazyBuiltins = {
+  name: 'lazy-builtins',
+  generateBundle(_, files) {
+    const declaration = (__, names, module) => {
+      const pattern = names.replace('* as ', '').replaceAll(' as ', ': ')
+      const constants = pattern.replace(/^([\w$]+), \{/, '$1\n{').split('\n')
+      return `const ${constants.map((one) => `${one} = globalThis.process.getBuiltinModule(${module})`).join(', ')};`
+    }
+    for (const file of Object.values(files))
+      if (file.type === 'chunk')
+        file.code = file.code
+          .replace(/^import (.+) from ("node:.+");$/gm, declaration)
+          .replace(/^import "node:.+";\n/gm, '')
   },
 }
 
@@ -94,6 +127,23 @@ function chunkFileNames({ facadeModuleId: id }) {
 /** Node opens all imports of a module at once. With a file for each small shared module, a start would need over 128 descriptors. */
 const base = { name: 'base', test: (id) => /^base\/(message|util)\//.test(compiledPath(id)) }
 
+/** The static imports of these modules and of their imports. */
+function importsOf(paths, context) {
+  const ids = new Set(paths.map((path) => resolve('src', path)))
+  for (const id of ids) for (const imported of context.getModuleInfo(id)?.importedIds ?? []) ids.add(imported)
+  return ids
+}
+
+/** The part of `base` that `godwit pub` and `godwit status` need. Reading the rest would take a tenth of their time. */
+const shortCommands = ['cli/program.ts', 'cli/commands/pub.ts', 'cli/commands/status.ts', 'cli/support/client/link.ts']
+let ofShortCommands
+const commonBase = {
+  debugName: 'common',
+  name: (id, context) => ((ofShortCommands ??= importsOf(shortCommands, context)).has(id) ? 'common' : null),
+  test: base.test,
+  priority: 1,
+}
+
 export default {
   // Each replaces its single module, and is listed under `files` in package.json. build.mjs bundles `godwit/client` separately,
   // because it uses no module of Node.js, unlike the helper code of these files.
@@ -110,6 +160,12 @@ export default {
   external: Object.keys(dependencies).filter((name) => !alsoBundled.includes(name)),
   // No other file may import main.js: it waits for the command, so that import would never end.
   preserveEntrySignatures: 'strict',
-  plugins: [moduleUrls, ...v8Plugins, plainBufferList, silentMqtt, asciiOnly, licenses],
-  output: { dir: 'dist', entryFileNames, chunkFileNames, comments: false, codeSplitting: { groups: [base] } },
+  plugins: [moduleUrls, ...v8Plugins, plainBufferList, nodeOnlyMqtt, silentMqtt, lazyBuiltins, asciiOnly, licenses],
+  output: {
+    dir: 'dist',
+    entryFileNames,
+    chunkFileNames,
+    comments: false,
+    codeSplitting: { groups: [commonBase, base] },
+  },
 }

@@ -18,15 +18,18 @@ if (process.pid === 1)
       if (process.listenerCount(signal) === 1) process.exit(code)
     })
 
-const { tuneV8 } = await import('./base/platform/process/tuning.ts')
-// Keeps V8's young generation small, which would otherwise add 10 to 15% to the peak memory with a few thousand clients. Must be set
-// first, because V8 does not shrink it under load; a start lets it grow temporarily while it reads its state.
-const keepYoungGenerationSmall = (): void => tuneV8('--semi-space-growth-factor=1')
-keepYoungGenerationSmall()
-// V8 resets this flag when it creates the heap of a thread.
-process.on('worker', (worker) => worker.once('online', keepYoungGenerationSmall))
-// The clock is read for each packet, and the global is a getter that looks up its module each time.
-Object.defineProperty(globalThis, 'performance', { value: performance, writable: true, configurable: true })
+// After a change of a flag, V8 rejects the compiled code that Node.js has of its own modules. Scripts run these commands often.
+if (!['pub', 'rr', 'status', 'check', 'metrics', 'version', '--version'].includes(process.argv[2] ?? '')) {
+  const { tuneV8 } = await import('./base/platform/process/tuning.ts')
+  // Keeps V8's young generation small, which would otherwise add 10 to 15% to the peak memory with a few thousand clients. Must be set
+  // first, because V8 does not shrink it under load; a start lets it grow temporarily while it reads its state.
+  const keepYoungGenerationSmall = (): void => tuneV8('--semi-space-growth-factor=1')
+  keepYoungGenerationSmall()
+  // V8 resets this flag when it creates the heap of a thread.
+  process.on('worker', (worker) => worker.once('online', keepYoungGenerationSmall))
+  // The clock is read for each packet, and the global is a getter that looks up its module each time.
+  Object.defineProperty(globalThis, 'performance', { value: performance, writable: true, configurable: true })
+}
 if (process.argv[2] === 'start') {
   const { keepHeapHeadroom, useCompilers } = await import('./base/platform/process/process.ts')
   keepHeapHeadroom()

@@ -1,6 +1,5 @@
 import { mkdirSync, renameSync, writeFileSync } from 'node:fs'
 import { dirname, join } from 'node:path'
-import { z } from 'zod'
 import { hostPortText, parseHostPort } from '../../../base/util/host-port.ts'
 import { parseJson } from '../../../base/util/attempt.ts'
 import { ifPresent } from '../../../base/platform/files/file-system.ts'
@@ -11,18 +10,41 @@ import { readText } from '../../../base/platform/files/read-file.ts'
 import { characterFault } from '../../../base/platform/text/typed-text.ts'
 import { shownUrl } from '../../../node/config/secrets.ts'
 
-const path = z.string().overwrite((text) => expandHome(text))
-
 /** How to reach the admin listener of a node. */
-const context = z.strictObject({
-  data: path.exactOptional(),
-  admin: z.string().exactOptional(),
-  tokenFile: path.exactOptional(),
-})
-export type Context = Readonly<z.output<typeof context>>
+export interface Context {
+  readonly data?: string
+  readonly admin?: string
+  readonly tokenFile?: string
+}
 
-const fileSchema = z.strictObject({ current: z.string().exactOptional(), contexts: z.record(z.string(), context) })
-export type ContextsFile = z.output<typeof fileSchema>
+export interface ContextsFile {
+  current?: string
+  contexts: Record<string, Context>
+}
+
+/** It does not use zod, which takes longer to load than most commands run. @returns undefined: the value is invalid */
+function contextsFileOf(value: unknown): ContextsFile | undefined {
+  if (!isObject(value)) return undefined
+  const { contexts, ...rest } = value
+  if (!isObject(contexts) || !hasOnlyTexts(rest, ['current'])) return undefined
+  const entries: [name: string, context: Context][] = []
+  for (const [name, context] of Object.entries(contexts)) {
+    if (!hasOnlyTexts(context, ['data', 'admin', 'tokenFile'])) return undefined
+    const fields = Object.entries(context).map(
+      ([key, text]) => [key, key === 'admin' ? text : expandHome(text)] as const,
+    )
+    entries.push([name, Object.fromEntries(fields)])
+  }
+  return { ...rest, contexts: Object.fromEntries(entries) }
+}
+
+function hasOnlyTexts(value: unknown, keys: readonly string[]): value is Record<string, string> {
+  return isObject(value) && Object.entries(value).every(([key, text]) => keys.includes(key) && typeof text === 'string')
+}
+
+function isObject(value: unknown): value is Record<string, unknown> {
+  return typeof value === 'object' && value !== null && !Array.isArray(value)
+}
 
 /** The file with the contexts of the user; undefined when the environment names no folder. */
 function fileOf(env: Io['env']): string | undefined {
@@ -40,7 +62,7 @@ export function readContexts(env: Io['env']): ContextsFile {
   } catch (error) {
     throw new CliError(Exit.failure, `cannot read ${file}: ${(error as Error).message}`)
   }
-  const contexts = text === undefined ? { contexts: {} } : fileSchema.safeParse(parseJson(text)).data
+  const contexts = text === undefined ? { contexts: {} } : contextsFileOf(parseJson(text))
   if (contexts) return contexts
   const advice = characterFault(text!) ?? 'correct or delete it, and add the contexts again'
   throw new CliError(Exit.config, `${file} is damaged: ${advice}`)

@@ -59,6 +59,8 @@ export class ClientLink {
       connectTimeout: 15_000,
       // A busy broker may accept a later attempt; `#untilLost` knows which refusals are final.
       reconnectOnConnackError: reconnect,
+      // The cache has a buffer for each of 65,536 numbers, which takes longer to fill than most commands run.
+      writeCache: false,
       messageIdProvider: new UniqueMessageIdProvider(),
     }
     this.client = new ReceivingClient(open, options, receive)

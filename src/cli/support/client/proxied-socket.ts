@@ -1,7 +1,6 @@
 import { once } from 'node:events'
-import { connect, type Socket } from 'node:net'
+import { Socket } from 'node:net'
 import { Duplex } from 'node:stream'
-import { SocksClient } from 'socks'
 import type { HostPort } from '../../../base/util/host-port.ts'
 import type { Proxy } from './endpoint.ts'
 import { causeOf } from './fault.ts'
@@ -12,6 +11,7 @@ export class ProxiedSocket extends Duplex {
   readonly #target: HostPort
   readonly #proxy: Proxy
   readonly #socket: Socket
+  readonly #localAddress: string | undefined
 
   constructor(
     target: HostPort,
@@ -21,7 +21,8 @@ export class ProxiedSocket extends Duplex {
     super()
     this.#target = target
     this.#proxy = proxy
-    this.#socket = connect({ host: proxy.host, port: proxy.port, noDelay, ...(localAddress && { localAddress }) })
+    this.#localAddress = localAddress
+    this.#socket = new Socket().setNoDelay(noDelay)
     // `#open` and the listener for 'close' report errors.
     this.#socket.on('error', () => {})
   }
@@ -55,7 +56,10 @@ export class ProxiedSocket extends Duplex {
   async #open(): Promise<void> {
     const socket = this.#socket
     const { host, port, username, password } = this.#proxy
-    await once(socket, 'connect')
+    const localAddress = this.#localAddress
+    const { SocksClient } = await import('./socks.ts')
+    if (socket.errored) throw socket.errored
+    await once(socket.connect({ host, port, ...(localAddress && { localAddress }) }), 'connect')
     await SocksClient.createConnection({
       proxy: { host, port, type: 5, ...(username !== undefined && { userId: username, password: password ?? '' }) },
       command: 'connect',

@@ -2,7 +2,8 @@ import { appendFileSync } from 'node:fs'
 import { connect, isIP, type Socket } from 'node:net'
 import type { Duplex } from 'node:stream'
 import { connect as connectTls, type ConnectionOptions } from 'node:tls'
-import { createWebSocketStream, WebSocket } from 'ws'
+import type * as Ws from 'ws'
+import { loadPackage } from '../../../base/platform/load-package.ts'
 import { endpointUrl, type Endpoint, type Proxy } from './endpoint.ts'
 import { ProxiedSocket } from './proxied-socket.ts'
 
@@ -24,6 +25,7 @@ export interface ConnectionRoute {
 export function openStream(route: ConnectionRoute, version: 3 | 4 | 5): Duplex {
   const { protocol } = route.endpoint
   if (protocol === 'mqtt' || protocol === 'mqtts') return openSocket(route)
+  const { createWebSocketStream, WebSocket } = loadPackage('ws') as typeof Ws
   const subprotocol = version === 3 ? 'mqttv3.1' : 'mqtt'
   const webSocket = new WebSocket(endpointUrl(route.endpoint), [subprotocol], {
     createConnection: () => openSocket(route) as Socket,
