@@ -72,8 +72,9 @@ export class Suspect {
     return this.othersAccepted < proof.othersAccepted && hasOthers() ? 'tryOther' : 'bad'
   }
 
-  /** The accepted messages say nothing about this one after all. */
-  forgetOthers(): void {
+  /** Good messages have failed in the same way, so neither its failures nor the accepted messages say anything about this one. */
+  forget(): void {
+    this.failures = 0
     this.isOtherAccepted = false
     this.othersAccepted = 0
     this.repeats = 0

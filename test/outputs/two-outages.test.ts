@@ -54,3 +54,28 @@ test('a second outage of ten seconds makes no dead letter', () => {
 test('a long second outage makes no dead letter while a further message waits', () => {
   expect(outcomeOf({ messages: 3, secondOutageMs: 120_000 })).toEqual({ delivered: [0, 1, 2], letters: [] })
 })
+
+test('failures in an outage that has ended do not count against a message in the next one', () => {
+  const world = new World(1)
+  const { sink, source } = world
+  sink.storesPosition = false
+  world.batch = 1
+  sink.answer = down
+  world.publish('good', 'failing', 'good').start().run(60_000)
+  // The first message shows that the outage has ended. A long pause then ends the round before the third has its turn.
+  sink.answer = undefined
+  let pauses = 0
+  sink.intercept = ([offset]) => {
+    if (offset === 1 && pauses++ === 0) {
+      world.publish('good')
+      return undefined
+    }
+    if (offset === 2 && pauses++ === 1) return { type: 'retry', why: 'busy', afterMs: 5000 }
+    return sink.rows.includes(3) ? down : undefined
+  }
+  world.run(120_000)
+  expect({ delivered: sink.rows, letters: source.letters }).toEqual({ delivered: [0, 3], letters: [] })
+  sink.intercept = () => undefined
+  world.run(120_000)
+  expect({ delivered: sink.rows, letters: source.letters }).toEqual({ delivered: [0, 3, 2], letters: [1] })
+})

@@ -62,6 +62,8 @@ class SuspectMessage extends Suspect {
   /** It is tried again at `dueMs`. Otherwise it waits for an accepted message or the next round. */
   isRepeated = false
   dueMs = 0
+  /** Failures that an outage or chance has explained. They are not in `failures`. */
+  explainedFailures = 0
 
   constructor(offset: number, record: OutputRecord | undefined, failure: Retry | Blocked) {
     super()
@@ -71,8 +73,9 @@ class SuspectMessage extends Suspect {
     this.failure = failure
   }
 
-  override forgetOthers(): void {
-    super.forgetOthers()
+  override forget(): void {
+    this.explainedFailures += this.failures
+    super.forget()
     this.round = -1
     this.isRepeated = false
     this.dueMs = 0
@@ -203,14 +206,14 @@ export class Probes {
 
   accepted(probe: MessageProbe, offset: number): void {
     const suspect = this.#suspects.find((one) => one.offset === offset)
-    this.passed(suspect?.failures ?? 0)
+    this.passed(suspect ? suspect.failures + suspect.explainedFailures : 0)
     const isLeader = suspect !== undefined && suspect === this.#leader
     this.#needsTwoAccepted ||= isLeader
     this.remove(offset)
     for (const one of this.#suspects) {
       // The accepted messages have misled, as under a limit of the rate. Or an outage has ended, and the next failure may be that of a new one.
       const isVoid = (suspect?.repeats ?? 0) > 0 || (one.offset > offset && one.othersAccepted < 2)
-      if (isVoid) one.forgetOthers()
+      if (isVoid) one.forget()
       // A message that has failed itself proves little about others.
       else if (one.offset < offset && (suspect === undefined || isLeader || one.othersAccepted === 0))
         one.otherAccepted()
