@@ -132,3 +132,12 @@ test('the scan does not change what JSON.parse accepts, also on damaged texts', 
     { numRuns: 500 },
   )
 })
+
+test('a long integer keeps its digits at each position, also after shorter runs of digits', () => {
+  for (const filler of ['x', '1', '123456789012345x'])
+    for (let length = 0; length < 40; length++) {
+      const text = filler.repeat(40).slice(0, length)
+      expect(new Payload(Buffer.from(`["${text}",9007199254740993]`)).value()).toEqual([text, 9007199254740993n])
+    }
+  expect(new Payload(Buffer.from('9007199254740993')).value()).toBe(9007199254740993n)
+})
