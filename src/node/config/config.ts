@@ -18,7 +18,7 @@ import { type Connectors, connectorsOf } from './connectors.ts'
 import { checkData, checkHomeData, dataOf } from './data-directory.ts'
 import { type DevicesConfig, devicesOf } from './devices.ts'
 import { durabilitiesOf } from './durability.ts'
-import { type ParsedFile, parseFile, withoutPastedSecret } from './file.ts'
+import { type ParsedFile, parseFile, parseFileInSteps, withoutPastedSecret } from './file.ts'
 import { besideFile, type ReadFile, type ReadPieces, tryRead } from './files.ts'
 import { type FirstUser, firstUserOf, firstUserVariables } from './first-user.ts'
 import { type HooksConfig, hooksOf } from './hooks.ts'
@@ -185,7 +185,7 @@ export function* readConfig(sources: ConfigSources): Steps<Config> {
   const fromFlags = readFlags(flags, nameOf, problems)
   const fromEnv = readEnvironment(env, problems)
   const read = openFile(sources, problems)
-  const file = read && parseFile(read.name, read.text, problems)
+  const file = read && (yield* parseFileInSteps(read.name, read.text, problems))
   const values = file?.values
 
   const configured = configuredListeners(file)

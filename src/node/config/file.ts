@@ -1,15 +1,4 @@
-import {
-  isAlias,
-  isMap,
-  isScalar,
-  isSeq,
-  LineCounter,
-  type Pair,
-  parseDocument,
-  type Document,
-  visit,
-  type YAMLMap,
-} from 'yaml'
+import { isAlias, isMap, isScalar, isSeq, LineCounter, type Pair, type Document, visit, type YAMLMap } from 'yaml'
 import type { z } from 'zod'
 import { parseConf } from './mosquitto/file.ts'
 import { isMosquittoConf } from './mosquitto/options.ts'
@@ -18,6 +7,8 @@ import { keysAt, type FileConfig } from './schema.ts'
 import { hidden, isPath, isSecretName, mayBeSecret, minSecretLength, yamlFault } from './secrets.ts'
 import { unknownKeyHint } from './unknown-key.ts'
 import { commentFault, typingFaults } from '../../base/platform/text/typed-yaml.ts'
+import { finish, type Steps } from '../../base/util/steps.ts'
+import { readDocument } from './yaml-document.ts'
 import { ambiguousNumbers, checkValues, keepHeaderTexts, valueAt } from './readings.ts'
 
 /** A valid configuration file with the positions of its values. */
@@ -40,16 +31,18 @@ export type ProblemPlace = Pick<Problem, 'source' | 'line' | 'column' | 'key'>
 
 /** Parses a configuration file. Adds mistakes to `problems`, and returns undefined then. */
 export function parseFile(source: string, text: string, problems: Problem[]): ParsedFile | undefined {
-  return isMosquittoConf(source, text)
-    ? parseConf(source, text, problems, parseYaml)
-    : parseYaml(source, text, problems)
+  return finish(parseFileInSteps(source, text, problems))
 }
 
-function parseYaml(source: string, text: string, problems: Problem[]): ParsedFile | undefined {
+export function* parseFileInSteps(source: string, text: string, problems: Problem[]): Steps<ParsedFile | undefined> {
+  return isMosquittoConf(source, text)
+    ? parseConf(source, text, problems, (...converted) => finish(parseYaml(...converted)))
+    : yield* parseYaml(source, text, problems)
+}
+
+function* parseYaml(source: string, text: string, problems: Problem[]): Steps<ParsedFile | undefined> {
   const lines = new LineCounter()
-  // `uniqueKeys` compares each key with all others, which takes minutes for many tenants; see `repeatedKeys`.
-  const options = { lineCounter: lines, prettyErrors: false, stringKeys: true, uniqueKeys: false }
-  const document = parseDocument(text, options)
+  const document = yield* readDocument(text, lines)
   const at = (offset: number): Pick<Problem, 'line' | 'column'> => {
     const { line, col } = lines.linePos(offset)
     return { line, column: col }
@@ -81,6 +74,7 @@ function parseYaml(source: string, text: string, problems: Problem[]): ParsedFil
     return undefined
   }
   keepHeaderTexts(document, values)
+  yield
   const result = checkValues(values, (path) => locate(document, index, path, false).node)
   const ambiguous = [...ambiguousNumbers(document, values)].map(([path, message]) => ({ ...where(path), message }))
   if (result.data && ambiguous.length === 0) return { source, values: result.data, written: values, where }

@@ -115,10 +115,7 @@ const fileCases: readonly [file: string, errorText: string][] = [
   ],
   ['data: a\ndata: b', `${at('2:1')}YAML: Map keys must be unique`],
   ['data: !secret a', `${at('1:7')}YAML: Unresolved tag`],
-  [
-    'data: a\n---\ndata: b',
-    `${at('2:1')}YAML: Source contains multiple documents; please use YAML.parseAllDocuments()`,
-  ],
+  ['data: a\n---\ndata: b', `${at('2:1')}YAML: Source contains multiple documents`],
   ['data: *d', `${at('1:1')}YAML: Unresolved alias (the anchor must be set before the alias)`],
   [
     'x: &x loud\nlogLevel: *x',

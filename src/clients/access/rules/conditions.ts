@@ -47,8 +47,25 @@ function contains({ groups, bits }: Network, address: Network): boolean {
   return true
 }
 
+type NameTest = (name: string) => boolean
+
+/** The patterns that are in use. A reload validates, reviews and applies each rule, and most of its patterns are not new. */
+const nameTests = new Map<string, WeakRef<NameTest>>()
+const unusedTests = new FinalizationRegistry<string>((pattern) => {
+  if (nameTests.get(pattern)?.deref() === undefined) nameTests.delete(pattern)
+})
+
 /** @throws Error if the pattern is invalid */
-export function compileNamePattern(pattern: string): (name: string) => boolean {
+export function compileNamePattern(pattern: string): NameTest {
+  const known = nameTests.get(pattern)?.deref()
+  if (known) return known
+  const test = newNameTest(pattern)
+  nameTests.set(pattern, new WeakRef(test))
+  unusedTests.register(test, pattern)
+  return test
+}
+
+function newNameTest(pattern: string): NameTest {
   const compiled = (loadPackage('re2js') as { RE2JS: typeof RE2JS }).RE2JS.compile(pattern)
   // Checks come in runs for one client.
   let last: string | undefined

@@ -173,7 +173,7 @@ export class RuleStage implements Stage {
     const trees = new ShardedMap<RuleTree<Statement>>()
     for (const [at, statement] of statements.entries()) {
       if (at % itemsPerStep === 0) yield
-      const same = JSON.stringify(statement.who)
+      const same = audienceOf(statement.who)
       let tree = trees.get(same)
       if (!tree) {
         trees.set(same, (tree = new RuleTree()))
@@ -228,6 +228,15 @@ export class RuleStage implements Stage {
     this.#clientIds?.get(subject.clientId)?.forEach(visit)
     if (this.#groups !== undefined) for (const group of subject.groups) this.#groups.get(group)?.forEach(visit)
   }
+}
+
+/**
+ * Equal for statements that share a tree. It omits the conditions, which cannot be looked up by name: a search finds the statements
+ * by topic, and tests only their conditions.
+ */
+function audienceOf(who: Who): string {
+  if (namesEverybody(who)) return who.plain ? 'plain' : 'everybody'
+  return JSON.stringify([who.anonymous, who.users, who.groups, who.clientIds])
 }
 
 function isForFilter({ filters, patterns }: Statement, { levels, open }: RequestedTopic): boolean {
