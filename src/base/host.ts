@@ -295,6 +295,8 @@ export type PasswordWork =
 export interface PasswordHasher {
   /** Rejects with a BusyError when the queue is full. */
   hash(work: PasswordWork): Promise<Bytes>
+  /** Computes a hash in the event loop if that takes less time than passing it on. Undefined: use `hash`. */
+  hashAtOnce?(work: PasswordWork): Bytes | undefined
 }
 
 /** A queue is full. */

@@ -1,4 +1,4 @@
-import type { Authenticator, Identity } from '../clients/access/identity.ts'
+import type { AuthenticationResult, Authenticator, Identity } from '../clients/access/identity.ts'
 import { rotationOf } from '../clients/access/login/old-password.ts'
 import type { OldPasswords } from '../clients/access/login/old-passwords.ts'
 import { checkedHash } from '../clients/access/login/password-hash.ts'
@@ -41,11 +41,17 @@ export function storedAuthenticator(
   check: PasswordCheck,
   oldPasswords?: OldPasswords,
 ): Authenticator {
+  // One authentication looks its user up several times, and each lookup would parse the row.
+  let last: { name: string; version: number; user: PasswordUser | undefined } | undefined
   const table = {
     get size() {
       return users.size
     },
-    get: (name: string) => passwordUserOf(storedUserOf(auth, users, name)),
+    get: (name: string) => {
+      if (last?.name !== name || last.version !== users.version)
+        last = { name, version: users.version, user: passwordUserOf(storedUserOf(auth, users, name)) }
+      return last.user
+    },
     at(index: number) {
       const name = users.sample(index)
       return name === undefined ? undefined : passwordUserOf(users.get(name))
@@ -53,17 +59,21 @@ export function storedAuthenticator(
     nameAt: (index: number) => users.sample(index),
   }
   const passwords = new PasswordAuthenticator('users', table, check, undefined, oldPasswords)
+  const afterChange = (result: AuthenticationResult): AuthenticationResult => {
+    if (result === 'not-mine' || 'denied' in result) return result
+    const reviewed = reviewStored(auth, users, result.identity)
+    const identity = oldPasswords ? oldPasswords.watch(reviewed) : reviewed
+    return identity ? { identity } : { denied: 'the user was changed during authentication', busy: true }
+  }
   return {
     source: 'users',
     decoys: passwords,
     lookUp: table.get,
-    async authenticate(credentials) {
+    authenticate(credentials) {
       const { version } = users
-      const result = await passwords.authenticate(credentials)
-      if (result === 'not-mine' || 'denied' in result || version === users.version) return result
-      const reviewed = reviewStored(auth, users, result.identity)
-      const identity = oldPasswords ? oldPasswords.watch(reviewed) : reviewed
-      return identity ? { identity } : { denied: 'the user was changed during authentication', busy: true }
+      const answer = passwords.authenticate(credentials)
+      if (!(answer instanceof Promise)) return answer
+      return answer.then((result) => (version === users.version ? result : afterChange(result)))
     },
   }
 }

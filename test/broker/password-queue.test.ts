@@ -19,9 +19,14 @@ class Fleet {
   readonly server: InProcessBroker
   hashes = 0
   readonly #jobs: (() => void)[] = []
+  /** Whether hashes are fast enough for the event loop. */
+  hasFastHashes = false
 
   constructor(users: number, limits: Partial<Limits> = {}) {
-    const check = checkOf({ hash: (work) => this.#hash(work) })
+    const check = checkOf({
+      hash: (work) => this.#hash(work),
+      hashAtOnce: (work) => (this.hasFastHashes ? hashNow(work) : undefined),
+    })
     const table = new PasswordTable(times(users, (at) => [`u${at}`, { password: hashOf(`salt ${at}`) }] as const))
     const chain = new Chain([new PasswordAuthenticator('users', table, check)], check)
     const access = { logIns: { chain, scram: undefined, separate: false }, audit: undefined }
@@ -185,8 +190,22 @@ test('guesses that were sent together wait after the first failures', async () =
   expect(guesses.filter((guess) => answerTo(guess) !== undefined)).toHaveLength(passwordsAtOnce)
 })
 
-test('the cache does not answer a guesser who leaves before the check', async () => {
+test('with a fast hash, only a right password is answered without the queue', async () => {
+  const fleet = new Fleet(2)
+  fleet.hasFastHashes = true
+  await fleet.occupy()
+  const clients = [fleet.connect('u0'), fleet.connect('u1', { password: 'guess' }), fleet.connect('unknown')]
+  expect(fleet.online).toBe(1)
+  await settled()
+  expect(clients.map(answerTo)).toEqual([0, undefined, undefined])
+  await fleet.rounds(2)
+  expect(clients.slice(1).map(answerTo)).toEqual(times(2, () => Reason.badUserNameOrPassword))
+  expect(fleet.hashes).toBe(checksAtOnce + 2)
+})
+
+test.for(['the cache', 'a fast hash'])('%s does not answer a guesser who leaves before the check', async (what) => {
   const fleet = new Fleet(1)
+  fleet.hasFastHashes = what === 'a fast hash'
   fleet.connect('u0')
   await fleet.round()
   await fleet.occupy(3 * checksAtOnce)

@@ -241,9 +241,9 @@ export class Quota {
   }
 
   #limitOfNewOwner(owner: string): number {
-    const { limit } = this.take(owner, 0)
-    this.release(owner, 0)
-    return limit
+    const name = tenantOfOwner(owner)
+    const tenant = name === undefined ? undefined : (this.#shares.get(name) ?? new Share(this, name, undefined))
+    return new Share(this, owner, tenant).limit
   }
 
   /**

@@ -13,7 +13,6 @@ import {
   type IdentityReview,
   isExternalSource,
   logInRefusal,
-  type PasswordTurn,
   type Presented,
   type SentPassword,
   sources,
@@ -187,7 +186,7 @@ export class ClientAuthentication {
     })
     const refuses = (tenant = '', spelling?: string): boolean => this.#bans.refusesBeforeLogIn(client, tenant, spelling)
     const bannedSpellings = (name: string): string[] => this.#bans.index.spellings.othersOf(name)
-    const credentials = { ...credentialsOf(client, packet, turn), refuses, bannedSpellings }
+    const credentials = credentialsOf(client, packet, { turn, refuses, bannedSpellings })
     this.#whenPaced(client, () => this.#backOff(client, user, attempt, () => this.#askChain(client, credentials, then)))
   }
 
@@ -566,12 +565,21 @@ export function presentedBy(
 function credentialsOf(
   { clientId, remote, scheme, transport }: Client,
   packet: ClientLogIn,
-  turn: PasswordTurn,
+  { turn, refuses, bannedSpellings }: Required<Pick<Credentials, 'turn' | 'refuses' | 'bannedSpellings'>>,
 ): Credentials {
   const { username, password } = packet
   const { certificate, psk } = transport
-  const proofs = { ...(certificate && { certificate }), ...(psk && { pskIdentity: psk.identity }) }
-  const protocol = scheme ?? transport.protocol ?? 'tcp'
-  const idIsOurs = packet.clientId === '' ? { idIsOurs: true as const } : {}
-  return { clientId, ...idIsOurs, username, password, remote, protocol, turn, ...proofs }
+  return {
+    clientId,
+    username,
+    password,
+    remote,
+    protocol: scheme ?? transport.protocol ?? 'tcp',
+    turn,
+    refuses,
+    bannedSpellings,
+    ...(packet.clientId === '' && { idIsOurs: true }),
+    ...(certificate && { certificate }),
+    ...(psk && { pskIdentity: psk.identity }),
+  }
 }

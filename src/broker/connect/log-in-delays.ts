@@ -131,7 +131,8 @@ export class LogInDelays {
   }
 
   /** Passes on the result of a check that continues when the client disconnects, so that a wrong guess is counted. */
-  whenChecked<T>(client: Applicant, check: Promise<T>, answer: (result: T) => void): void {
+  whenChecked<T>(client: Applicant, check: T | Promise<T>, answer: (result: T) => void): void {
+    if (!(check instanceof Promise)) return answer(check)
     const pending = this.#pending.get(client)
     if (pending) pending.outlivesClient = true
     void check.then((result) => {

@@ -85,9 +85,15 @@ export interface Presented {
 /** The identity of a user in a file or in the store. */
 export function userIdentity(user: string, traits: UserTraits, source: CredentialSource): Identity {
   const { tenant, groups, storedSecret, clientId, disabled } = traits
-  const affiliation = { ...(tenant !== undefined && { tenant }), ...(groups && { groups }) }
-  const limits = { ...(clientId !== undefined && { clientId }), ...(disabled && { disabled }) }
-  return { user, source, ...affiliation, ...limits, ...(storedSecret !== undefined && { storedSecret }) }
+  return {
+    user,
+    source,
+    ...(tenant !== undefined && { tenant }),
+    ...(groups && { groups }),
+    ...(clientId !== undefined && { clientId }),
+    ...(disabled && { disabled }),
+    ...(storedSecret !== undefined && { storedSecret }),
+  }
 }
 
 /** The credentials of a client. */

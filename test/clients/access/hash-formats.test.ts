@@ -22,7 +22,7 @@ function hashOf(text: string): PasswordHash {
   return hash
 }
 
-function matches(text: string, password: string): Promise<boolean> {
+function matches(text: string, password: string): true | Promise<boolean> {
   return checkOf(blockingHasher).matches(hashOf(text), Buffer.from(password))
 }
 

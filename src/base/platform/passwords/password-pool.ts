@@ -1,7 +1,9 @@
 import { availableParallelism } from 'node:os'
 import { Worker } from 'node:worker_threads'
 import { BusyError, type Bytes, type PasswordHasher, type PasswordWork } from '../../host.ts'
+import { attempt } from '../../util/attempt.ts'
 import { MiB } from '../../util/units.ts'
+import { hashNow } from './password-work.ts'
 
 export interface PasswordPoolOptions {
   /** Most hashes at the same time; default: `hashingThreads` without a memory limit. */
@@ -33,8 +35,12 @@ export type HashAnswer = { readonly hash: Bytes } | { readonly fault: string }
 const maxBatch = 32
 
 function isQuick(work: PasswordWork): boolean {
-  if (work.kind === 'argon2id') return work.memoryKiB * work.passes <= 16
-  return work.kind === 'digest' || (work.kind === 'pbkdf2' && work.iterations <= 1000)
+  return isInstant(work) || (work.kind === 'pbkdf2' && work.iterations <= 1000)
+}
+
+/** Such a hash costs the event loop less time than queueing it and exchanging messages with a thread. */
+function isInstant(work: PasswordWork): boolean {
+  return work.kind === 'digest' || (work.kind === 'argon2id' && work.memoryKiB * work.passes <= 16)
 }
 
 /**
@@ -74,6 +80,11 @@ export class PasswordPool implements PasswordHasher {
       this.#queue.push({ work, resolve, reject })
       this.#next()
     })
+  }
+
+  hashAtOnce(work: PasswordWork): Bytes | undefined {
+    // After an error, `hash` tries again and reports it.
+    return isInstant(work) ? attempt(() => hashNow(work)) : undefined
   }
 
   /** Ends the threads, and rejects pending hashes. */

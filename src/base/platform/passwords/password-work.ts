@@ -2,7 +2,7 @@
 
 import { createHash, pbkdf2Sync, timingSafeEqual } from 'node:crypto'
 import { createRequire } from 'node:module'
-import { hashRaw, hashRawSync, type Options } from '@node-rs/argon2'
+import type * as Argon2 from '@node-rs/argon2'
 import type * as Bcrypt from '@node-rs/bcrypt'
 import type { Bytes, PasswordHasher, PasswordWork } from '../../host.ts'
 
@@ -15,7 +15,7 @@ const bcryptHashChars = 31
 export function hashNow(work: PasswordWork): Bytes {
   switch (work.kind) {
     case 'argon2id':
-      return hashRawSync(work.password, optionsOf(work))
+      return argon2().hashRawSync(work.password, optionsOf(work))
     case 'bcrypt': {
       const password = work.prehash ? createHash(work.prehash).update(work.password).digest('hex') : work.password
       return Buffer.from(bcrypt().hashSync(password, work.cost, work.salt).slice(-bcryptHashChars))
@@ -33,23 +33,24 @@ export function hashNow(work: PasswordWork): Bytes {
   }
 }
 
+// Many brokers need neither library, so each is loaded for its first hash. Unlike an import, a failed `require` can be repeated.
+const require = createRequire(import.meta.url)
+let loadedArgon2: typeof Argon2 | undefined
 let loadedBcrypt: typeof Bcrypt | undefined
 
-/** Few brokers have bcrypt hashes, so the library is loaded for the first one. Unlike an import, a failed `require` can be repeated. */
-function bcrypt(): typeof Bcrypt {
-  const require = createRequire(import.meta.url)
-  return (loadedBcrypt ??= require('@node-rs/bcrypt') as typeof Bcrypt)
-}
+const argon2 = (): typeof Argon2 => (loadedArgon2 ??= require('@node-rs/argon2') as typeof Argon2)
+const bcrypt = (): typeof Bcrypt => (loadedBcrypt ??= require('@node-rs/bcrypt') as typeof Bcrypt)
 
-function optionsOf(work: Extract<PasswordWork, { kind: 'argon2id' }>): Options {
+function optionsOf(work: Extract<PasswordWork, { kind: 'argon2id' }>): Argon2.Options {
   return {
     algorithm: argon2id,
     version: version0x13,
     salt: work.salt,
     memoryCost: work.memoryKiB,
     timeCost: work.passes,
-    parallelism: work.lanes,
     outputLen: work.bytes,
+    // One lane is the default. With this option, the library reads the CPU quota from several files, which triples the time of a fast hash.
+    ...(work.lanes !== 1 && { parallelism: work.lanes }),
   }
 }
 
@@ -58,5 +59,6 @@ export const blockingHasher: PasswordHasher = { hash: (work) => new Promise((res
 
 /** For commands with many passwords: argon2id runs on libuv's threads. */
 export const parallelHasher: PasswordHasher = {
-  hash: (work) => (work.kind === 'argon2id' ? hashRaw(work.password, optionsOf(work)) : blockingHasher.hash(work)),
+  hash: (work) =>
+    work.kind === 'argon2id' ? argon2().hashRaw(work.password, optionsOf(work)) : blockingHasher.hash(work),
 }

@@ -42,24 +42,39 @@ export class Chain {
     this.#check = check
   }
 
-  /** Never rejects: an error denies the log-in. */
-  async authenticate(credentials: Credentials): Promise<LogIn> {
-    const { username, password, turn } = credentials
+  /** Answers at once if the authenticators do, so that the client need not be held. Never rejects: an error denies the log-in. */
+  authenticate(credentials: Credentials): LogIn | Promise<LogIn> {
+    const { username } = credentials
     const needsCertificate = username !== undefined && this.#listedUser(username)?.password.text === noPasswordHash
-    for (const authenticator of this.#authenticators) {
+    return this.#askFrom(0, credentials, needsCertificate)
+  }
+
+  #askFrom(first: number, credentials: Credentials, needsCertificate: boolean): LogIn | Promise<LogIn> {
+    for (let at = first; at < this.#authenticators.length; at++) {
+      const authenticator = this.#authenticators[at]!
       const { source } = authenticator
       if (needsCertificate && source !== 'certificate' && source !== 'psk') continue
-      const answer = await answerOf(() => authenticator.authenticate(credentials))
-      if (answer === 'not-mine') continue
-      if ('denied' in answer) return { ...answer, by: source }
-      if (authenticator.lookUp) this.#onListed?.(answer.identity.user)
-      const denied = this.#conflictOf(answer.identity, credentials)
-      return denied === undefined ? answer : { denied, by: source }
+      const answer = answerOf(authenticator, credentials)
+      if (answer instanceof Promise)
+        return answer.then((late) =>
+          late === 'not-mine'
+            ? this.#askFrom(at + 1, credentials, needsCertificate)
+            : this.#logInOf(late, authenticator, credentials),
+        )
+      if (answer !== 'not-mine') return this.#logInOf(answer, authenticator, credentials)
     }
+    const { username, password, turn } = credentials
     if (username === undefined) return { denied: 'no user name or other credentials', by: undefined }
     if (password === undefined) return { denied: 'no password', by: undefined }
     const why = needsCertificate ? onlyCertificate : 'unknown user'
-    return { ...(await this.deny(username, password, turn, why)), by: undefined }
+    return this.deny(username, password, turn, why).then((denial) => ({ ...denial, by: undefined }))
+  }
+
+  #logInOf(answer: Exclude<AuthenticationResult, 'not-mine'>, by: Authenticator, credentials: Credentials): LogIn {
+    if ('denied' in answer) return { ...answer, by: by.source }
+    if (by.lookUp) this.#onListed?.(answer.identity.user)
+    const denied = this.#conflictOf(answer.identity, credentials)
+    return denied === undefined ? answer : { denied, by: by.source }
   }
 
   /** Why an identity from a token, a database or a service is not accepted. It can have another name than the client has sent. */
@@ -97,14 +112,13 @@ export class Chain {
   }
 
   /** Denies a log-in after the work of a password check. Never rejects. */
-  async deny(username: string, password: Uint8Array, turn: PasswordTurn | undefined, why: string): Promise<Denial> {
-    const busy = await answerOf(() => this.#decoy(username, password, turn))
-    return typeof busy === 'object' && 'denied' in busy ? busy : { denied: why }
+  deny(username: string, password: Uint8Array, turn: PasswordTurn | undefined, why: string): Promise<Denial> {
+    return this.#decoy(username, password, turn).then(() => ({ denied: why }), denialOf)
   }
 
   // Takes as long as checking the password of a known user, so that the time does not reveal which users exist. The
   // choice of that user is always the same for a name, and depends on a secret.
-  async #decoy(username: string, password: Uint8Array, turn: PasswordTurn | undefined): Promise<'not-mine'> {
+  async #decoy(username: string, password: Uint8Array, turn: PasswordTurn | undefined): Promise<void> {
     const all = this.#authenticators.flatMap(({ decoys }) => decoys ?? [])
     const count = all.reduce((sum, decoys) => sum + decoys.count, 0)
     let index = numberBelow(count, this.#check.derive('decoy', username))
@@ -114,21 +128,26 @@ export class Chain {
       return false
     })
     await (chosen ?? all[0])?.check(username, password, index, turn)
-    return 'not-mine'
+  }
+}
+
+function answerOf(
+  authenticator: Authenticator,
+  credentials: Credentials,
+): AuthenticationResult | Promise<AuthenticationResult> {
+  try {
+    const answer = authenticator.authenticate(credentials)
+    return answer instanceof Promise ? answer.catch(denialOf) : answer
+  } catch (error) {
+    return denialOf(error)
   }
 }
 
 /** An error denies the log-in, but does not count as a failed attempt. */
-async function answerOf(
-  ask: () => AuthenticationResult | Promise<AuthenticationResult>,
-): Promise<AuthenticationResult> {
-  try {
-    return await ask()
-  } catch (error) {
-    if (error instanceof BusyError) return { denied: error.message, busy: true, isOverload: true }
-    const why = error instanceof Error ? error.message : 'an exception was thrown'
-    return { denied: `it cannot be checked: ${why}`, busy: true }
-  }
+function denialOf(error: unknown): Denial {
+  if (error instanceof BusyError) return { denied: error.message, busy: true, isOverload: true }
+  const why = error instanceof Error ? error.message : 'an exception was thrown'
+  return { denied: `it cannot be checked: ${why}`, busy: true }
 }
 
 function numberBelow(count: number, bytes: Uint8Array): number {

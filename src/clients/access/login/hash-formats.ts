@@ -58,8 +58,9 @@ const argon2id: HashFormat = {
   algorithm: () => 'argon2id',
   isWeak: () => false,
   work(fields, password) {
-    const [salt, bytes] = [fromBase64(fields[4]!), fromBase64(fields[5]!).length]
-    return { kind: 'argon2id', password, salt, ...costOf(fields[3]!), bytes }
+    const { memoryKiB, passes, lanes } = costOf(fields[3]!)
+    const bytes = Buffer.byteLength(fields[5]!, 'base64')
+    return { kind: 'argon2id', password, salt: fromBase64(fields[4]!), memoryKiB, passes, lanes, bytes }
   },
 }
 
@@ -70,9 +71,14 @@ function sorted(costs: string): string {
   return costs.split(',').sort().join()
 }
 
+/** The hashes of a fleet have the same cost, and parsing it takes half as long as a fast hash. */
+let lastCost: (Argon2idCost & { readonly text: string }) | undefined
+
 function costOf(text: string): Argon2idCost {
+  if (lastCost?.text === text) return lastCost
   const [, m, p, t] = costPattern.exec(sorted(text))!
-  return { memoryKiB: Number(m), passes: Number(t), lanes: Number(p) }
+  lastCost = { text, memoryKiB: Number(m), passes: Number(t), lanes: Number(p) }
+  return lastCost
 }
 
 /** A check with this cost occupies a thread for seconds, and each step doubles the time. */

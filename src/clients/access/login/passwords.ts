@@ -42,10 +42,16 @@ export class PasswordCheck {
     return this.#cache.size
   }
 
-  /** Rejects with BusyError when too many checks are waiting. */
-  matches(hash: PasswordHash, password: Bytes, turn?: PasswordTurn): Promise<boolean> {
+  /**
+   * A right password with a fast hash is accepted at once, under the same condition as one in the cache. A wrong password always
+   * waits for its turn. Rejects with BusyError when too many checks are waiting.
+   */
+  matches(hash: PasswordHash, password: Bytes, turn?: PasswordTurn): true | Promise<boolean> {
+    const maySkipQueue = turn?.mayUseCache() ?? true
+    const computed = maySkipQueue ? this.#hasher.hashAtOnce?.(hash.work(password)) : undefined
+    if (computed && this.#digests.same(computed, hash.expected)) return true
     const key = this.#keyOf(hash, password)
-    if (turn === undefined || (turn.mayUseCache() && this.#cache.has(key))) return this.#check(key, hash, password)
+    if (turn === undefined || (maySkipQueue && this.#cache.has(key))) return this.#check(key, hash, password)
     return turn.take(() => this.#check(key, hash, password))
   }
 
@@ -221,15 +227,20 @@ export class PasswordAuthenticator implements Authenticator, Decoys {
     return user ? this.#compare(username, user, password, turn) : 'not-mine'
   }
 
-  async #compare(
+  #compare(
     username: string,
     user: PasswordUser,
     password: Bytes,
     turn?: PasswordTurn,
-  ): Promise<AuthenticationResult> {
+  ): AuthenticationResult | Promise<AuthenticationResult> {
     const rotation = this.#oldPasswords?.validRotation(username, user)
     if (rotation) return this.#compareBoth(username, user, rotation, password, turn)
-    if (!(await this.#passwords.matches(user.password, password, turn))) return wrongPassword
+    const match = this.#passwords.matches(user.password, password, turn)
+    if (match === true) return this.#accept(username, user, password)
+    return match.then((isRight) => (isRight ? this.#accept(username, user, password) : wrongPassword))
+  }
+
+  #accept(username: string, user: PasswordUser, password: Bytes): AuthenticationResult {
     this.#onVerified(username, user.password, password)
     return { identity: userIdentity(username, user, this.source) }
   }

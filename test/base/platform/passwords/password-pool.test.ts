@@ -35,6 +35,16 @@ const sha512 = (text: string): PasswordWork => ({
   salt,
 })
 
+test.for<[string, PasswordWork, boolean]>([
+  ['a digest', sha512('a'), true],
+  ['the argon2id hash of a generated password', { ...argon2id('a'), memoryKiB: 8 } as PasswordWork, true],
+  ['a larger argon2id hash', argon2id('a'), false],
+  ['PBKDF2', pbkdf2('a'), false],
+])('computes only the fastest hashes at once: %s', async ([, work, isAtOnce]) => {
+  const pool = poolOf({ threads: 1 })
+  expect(pool.hashAtOnce(work)).toEqual(isAtOnce ? Buffer.from(await pool.hash(work)) : undefined)
+})
+
 test.each([
   { limitMiB: 108, processors: 16, threads: 1 },
   { limitMiB: 870, processors: 16, threads: 3 },
