@@ -1,5 +1,17 @@
 import type { Message } from '../base/message/message.ts'
 import type { Topic } from '../base/message/topic.ts'
+import {
+  boolean,
+  either,
+  object,
+  objectWith,
+  oneOf,
+  optional,
+  record,
+  string,
+  type TypeOf,
+} from '../coordination/port/wire/shapes.ts'
+import { quantity } from './shapes.ts'
 
 /** Consecutive messages of a stream, as PUBLISH packets of MQTT 5 with QoS 0. */
 export interface PacketRun {
@@ -103,50 +115,56 @@ export interface StartTime {
 /** A place in a stream. */
 export type StreamStart = 'earliest' | 'latest' | { readonly offset: number } | StartTime
 
+const startShape = either(
+  oneOf('earliest', 'latest'),
+  either(object({ offset: quantity }), object<StartTime>({ atMs: quantity, agoMs: optional(quantity) })),
+)
+
 /** What a consumer wants. Other nodes get it as JSON. */
-export interface AttachRequest {
-  readonly address: string
+export type AttachRequest = TypeOf<typeof attachRequestShape>
+export const attachRequestShape = objectWith({
+  address: string,
   /** The session key of the client. */
-  readonly client: string
+  client: string,
   /** Whose quotas a new destination or offset uses. */
-  readonly owner?: string | undefined
+  owner: optional(string),
   /** The node of the client. */
-  readonly node: string
+  node: string,
   /** Most messages that are not settled. */
-  readonly prefetch: number
+  prefetch: quantity,
   /** The consumer asks for exactly so many, unless the destination sets fewer. */
-  readonly fixedPrefetch?: number | undefined
+  fixedPrefetch: optional(quantity),
   /** The consumer gets the facts of each `Ticket`, and only its prefetch limits what its client has not settled. */
-  readonly isAmqp?: boolean | undefined
+  isAmqp: optional(boolean),
   /** An MQTT client shares the messages with others, and has subscribed with QoS 0. See `allowQos0`. */
-  readonly competesWithQos0?: boolean | undefined
+  competesWithQos0: optional(boolean),
   /** The attachment gets a message only for each `Attachment.pull`, and does not count as a consumer. */
-  readonly pulls?: boolean | undefined
+  pulls: optional(boolean),
   /** The destination may have no other consumer. */
-  readonly isExclusive?: boolean | undefined
+  isExclusive: optional(boolean),
   /** The first consumer that asks for it gets all messages, and the others stand by. */
-  readonly isSingleActive?: boolean | undefined
+  isSingleActive: optional(boolean),
   /** Creates the destination with this filter if it does not exist. */
-  readonly create?: string | undefined
+  create: optional(string),
   /** Its connection is closed when the destination no longer exists. */
-  readonly closesOnDelete?: boolean | undefined
+  closesOnDelete: optional(boolean),
   /** The filter in a new subscription, which is compared with that of the destination. */
-  readonly expects?: { readonly filter: string; readonly mustCover: boolean } | undefined
+  expects: optional(objectWith({ filter: string, mustCover: boolean })),
   // For streams.
-  readonly group?: string | undefined
+  group: optional(string),
   /** Where to begin when no offset is stored, or with `resets`. Default: latest. */
-  readonly start?: StreamStart | undefined
+  start: optional<StreamStart>(startShape),
   /** The start `latest` includes the newest message. */
-  readonly includesLast?: boolean | undefined
-  readonly resets?: boolean | undefined
+  includesLast: optional(boolean),
+  resets: optional(boolean),
   /** Where the subscription has ended so far, by the identity of the stream. It comes before `start`. */
-  readonly positions?: Readonly<Record<string, number>> | undefined
+  positions: optional(record(quantity)),
   /** Stores the offset of a reader without a group for this time after it has left. */
-  readonly keepSeconds?: number | undefined
+  keepSeconds: optional(quantity),
   /** With `keepSeconds`, in a cluster: tells the session from others with its client id. */
-  readonly birth?: number | undefined
+  birth: optional(quantity),
   /** The session continues the position of another one, because the two were merged or will be. */
-  readonly inherits?: boolean | undefined
+  inherits: optional(boolean),
   /** Ends after the messages that the stream has now. */
-  readonly isFinite?: boolean | undefined
-}
+  isFinite: optional(boolean),
+})

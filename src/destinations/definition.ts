@@ -1,5 +1,21 @@
 // A destination is a queue or a stream: a named store of messages that consumers read. Definitions are stored as JSON.
 import { decodeTable, emptyTable, type FieldTable } from '../base/message/amqp/field-table.ts'
+import {
+  array,
+  boolean,
+  number,
+  object,
+  objectWith,
+  type ObjectWith,
+  oneOf,
+  optional,
+  record,
+  type Shape,
+  string,
+  tuple,
+  type TypeOf,
+} from '../coordination/port/wire/shapes.ts'
+import { quantity, storedField } from './shapes.ts'
 
 export const strategies = ['least-in-flight', 'round-robin', 'key', 'single-active'] as const
 export type Strategy = (typeof strategies)[number]
@@ -7,135 +23,150 @@ export type Strategy = (typeof strategies)[number]
 export const overflows = ['reject', 'drop-oldest', 'dead-letter'] as const
 
 /** How many messages a consumer holds, and what happens when it does not acknowledge one. */
-export interface Redelivery {
+export type Redelivery = ObjectWith<typeof redelivery>
+const redelivery = {
   /** Most messages that a consumer has not acknowledged. Default: as many as it completes in a second. */
-  readonly prefetch?: number | undefined
-  readonly ackSeconds: number
+  prefetch: optional(quantity),
+  ackSeconds: storedField(quantity),
   /** Then the message becomes a dead letter. */
-  readonly maxDeliveries: number
+  maxDeliveries: storedField(quantity),
   /** Delay before the second delivery. It doubles with each further one, up to `maxRetrySeconds`. */
-  readonly retrySeconds: number
-  readonly maxRetrySeconds: number
+  retrySeconds: storedField(quantity),
+  maxRetrySeconds: storedField(quantity),
 }
 
 /** Takes the messages that match a filter, and have one of the listed values for each user property in `conditions`. */
-export interface Binding {
-  readonly filter: string
-  readonly conditions?: readonly (readonly [name: string, value: string])[] | undefined
-}
+export type Binding = TypeOf<typeof bindingShape>
+const bindingShape = objectWith({
+  filter: string,
+  conditions: optional(array(tuple<[name: string, value: string]>(string, string))),
+})
 
 export const maxPartitions = 256
 
 /** For an `ackSeconds` or `maxDeliveries` that is never reached. JSON cannot store Infinity. */
 export const unlimited = 2 ** 31 - 1
 
-interface CommonDefinition extends Redelivery {
-  /** With a number, also with 1, the node of a publisher applies the filters and selects the partition. */
-  readonly partitions?: number | undefined
-  /** In place of `filter`. Only together with `partitions`. */
-  readonly bindings?: readonly Binding[] | undefined
-  /** Messages that match it are added, besides those that are published to the address. */
-  readonly filter?: string | undefined
-  /** The node that stores the messages. Default: the cluster selects one. */
-  readonly node?: string | undefined
-  /** The key of a message: `topic`, `level:N` (from 1) or `property:NAME`. Without such a part it is the topic. */
-  readonly key: string
-  readonly maxMessages?: number | undefined
-  /** The most bytes of topics, properties and payloads, before compression. */
-  readonly maxBytes?: number | undefined
-  /** MQTT clients may consume the queue, or join a consumer group, with QoS 0. */
-  readonly allowQos0?: boolean | undefined
-  /** Compresses closed segments. */
-  readonly compress: boolean
-  /** Undefined: no AMQP client has declared it. */
-  readonly declared?: Declaration | undefined
-}
-
 /** What an AMQP client has asked for, apart from the effects that other fields of the definition have. */
-export interface Declaration {
-  readonly type: 'classic' | 'quorum' | 'stream'
+export type Declaration = TypeOf<typeof declarationShape>
+const declarationShape = objectWith({
+  type: oneOf('classic', 'quorum', 'stream'),
   /** False: it is deleted when its node starts. */
-  readonly isDurable: boolean
+  isDurable: boolean,
   /** The queue is temporary: it is only in the memory of its connection's node, and ends with that connection. */
-  readonly isExclusive: boolean
+  isExclusive: boolean,
   /** The queue is deleted when its last consumer has left. */
-  readonly isAutoDelete: boolean
+  isAutoDelete: boolean,
   /** The broker has named it. Unless it is durable, it is temporary too. */
-  readonly isServerNamed?: true | undefined
+  isServerNamed: optional(oneOf(true)),
   /** The queue is deleted when nobody has used it for this time. */
-  readonly unusedMs?: number | undefined
+  unusedMs: optional(number),
   /** Its creator may not consume it, so the limits that remove messages wait for a declaration by a user who may. */
-  readonly isProvisional?: true | undefined
+  isProvisional: optional(oneOf(true)),
   /** The result of `encodeTable`, in base64. */
-  readonly arguments: string
+  arguments: string,
   /** In the same form: arguments from the operator, which take precedence and which clients do not repeat. */
-  readonly policy?: string | undefined
+  policy: optional(string),
+})
+
+const commonFields = {
+  ...redelivery,
+  /** With a number, also with 1, the node of a publisher applies the filters and selects the partition. */
+  partitions: optional(number),
+  /** In place of `filter`. Only together with `partitions`. */
+  bindings: optional(array(bindingShape)),
+  /** Messages that match it are added, besides those that are published to the address. */
+  filter: optional(string),
+  /** The node that stores the messages. Default: the cluster selects one. */
+  node: optional(string),
+  /** The key of a message: `topic`, `level:N` (from 1) or `property:NAME`. Without such a part it is the topic. */
+  key: storedField(string),
+  maxMessages: optional(quantity),
+  /** The most bytes of topics, properties and payloads, before compression. */
+  maxBytes: optional(quantity),
+  /** MQTT clients may consume the queue, or join a consumer group, with QoS 0. */
+  allowQos0: optional(boolean),
+  /** Compresses closed segments. */
+  compress: storedField(boolean),
+  /** Undefined: no AMQP client has declared it. */
+  declared: optional(declarationShape),
 }
 
 /** Where a queue publishes the messages that it gives up. */
-export interface DeadLetterExchange {
-  readonly exchange: string
+export type DeadLetterExchange = TypeOf<typeof deadLetterExchangeShape>
+const deadLetterExchangeShape = objectWith({
+  exchange: string,
   /** Default: that of the message. */
-  readonly routingKey?: string | undefined
-}
+  routingKey: optional(string),
+})
 
-export interface QueueDefinition extends CommonDefinition {
-  readonly kind: 'queue'
-  readonly strategy: Strategy
-  readonly overflow: (typeof overflows)[number]
+export type QueueDefinition = TypeOf<typeof queueShape>
+const queueShape = objectWith({
+  ...commonFields,
+  kind: oneOf('queue'),
+  strategy: storedField(oneOf(...strategies)),
+  overflow: storedField(oneOf(...overflows)),
   /** Delivers by the user property `priority`, from 9 down to 0. Not together with `lastValue`. */
-  readonly priorities: boolean
+  priorities: storedField(boolean),
   /** A message replaces the waiting one with the same key. */
-  readonly lastValue: boolean
+  lastValue: storedField(boolean),
   /** With `priorities`: higher ones count as this one. */
-  readonly maxPriority?: number | undefined
+  maxPriority: optional(number),
   /** A message expires when it has been in the queue for this time. */
-  readonly messageTtlMs?: number | undefined
-  readonly deadLetterExchange?: DeadLetterExchange | undefined
-}
-
-export interface StreamDefinition extends CommonDefinition {
-  readonly kind: 'stream'
-  /** The account of the Kafka client that has created it. See `Accounts`. */
-  readonly account?: string | undefined
-  readonly maxAgeSeconds?: number | undefined
-  /** A message removes earlier ones with the same key, once it is `compactAfterSeconds` old. */
-  readonly compact: boolean
-  readonly compactAfterSeconds: number
-  /** At `maxBytes` it refuses messages, because the oldest may be the only ones of their keys. */
-  readonly keepsKeys?: boolean | undefined
-  /** A Kafka client or an operator has asked for the `maxBytes` of a Kafka topic. See `withoutImpliedSize`. */
-  readonly hasRetentionBytes?: true | undefined
-  /** A random number, which tells a topic that a Kafka client has created from earlier ones with its name (KIP-516). */
-  readonly incarnation?: number | undefined
-  /** The settings that a Kafka client has given it, by Kafka's names, and those of their effects that no other field has. */
-  readonly kafka?: (KafkaRules & { readonly settings: Readonly<Record<string, string>> }) | undefined
-}
+  messageTtlMs: optional(number),
+  deadLetterExchange: optional(deadLetterExchangeShape),
+})
 
 /** What only a Kafka client can set. */
-export interface KafkaRules {
+export type KafkaRules = ObjectWith<typeof kafkaRules>
+const kafkaRules = {
   /** How long compaction keeps a tombstone. Default: a day. */
-  readonly tombstoneMs?: number | undefined
+  tombstoneMs: optional(quantity),
   /** The size of a produced batch, as it is sent. */
-  readonly maxBatchBytes?: number | undefined
+  maxBatchBytes: optional(quantity),
   /** The broker's time replaces the timestamp of each produced record. */
-  readonly usesAppendTime?: boolean | undefined
+  usesAppendTime: optional(boolean),
   /** How far the timestamp of a produced record may be from the broker's time. */
-  readonly maxPastMs?: number | undefined
-  readonly maxFutureMs?: number | undefined
+  maxPastMs: optional(quantity),
+  maxFutureMs: optional(quantity),
 }
 
+export type StreamDefinition = TypeOf<typeof streamShape>
+const streamShape = objectWith({
+  ...commonFields,
+  kind: oneOf('stream'),
+  /** The account of the Kafka client that has created it. See `Accounts`. */
+  account: optional(string),
+  maxAgeSeconds: optional(quantity),
+  /** A message removes earlier ones with the same key, once it is `compactAfterSeconds` old. */
+  compact: storedField(boolean),
+  compactAfterSeconds: storedField(quantity),
+  /** At `maxBytes` it refuses messages, because the oldest may be the only ones of their keys. */
+  keepsKeys: optional(boolean),
+  /** A Kafka client or an operator has asked for the `maxBytes` of a Kafka topic. See `withoutImpliedSize`. */
+  hasRetentionBytes: optional(oneOf(true)),
+  /** A random number, which tells a topic that a Kafka client has created from earlier ones with its name (KIP-516). */
+  incarnation: optional(number),
+  /** The settings that a Kafka client has given it, by Kafka's names, and those of their effects that no other field has. */
+  kafka: optional(objectWith({ settings: record(string), ...kafkaRules })),
+})
+
 /** The stream that an output has for itself. */
-export interface OutputBufferDefinition extends Pick<CommonDefinition, 'node' | 'maxBytes' | 'compress'> {
-  readonly kind: 'buffer'
+export type OutputBufferDefinition = TypeOf<typeof bufferShape> & {
   readonly filter?: undefined
   readonly partitions?: undefined
-  /** A message that matches several is added once. */
-  readonly filters: readonly string[]
-  readonly overflow: 'reject' | 'drop-oldest'
-  /** How long after their arrival confirmed messages stay. Undefined: until space is needed. */
-  readonly keepSeconds?: number | undefined
 }
+const bufferShape = objectWith({
+  kind: oneOf('buffer'),
+  node: commonFields.node,
+  maxBytes: commonFields.maxBytes,
+  compress: commonFields.compress,
+  /** A message that matches several is added once. */
+  filters: array(string),
+  overflow: storedField(oneOf('reject', 'drop-oldest')),
+  /** How long after their arrival confirmed messages stay. Undefined: until space is needed. */
+  keepSeconds: optional(quantity),
+})
 
 /** The definition of a destination that clients can use. */
 export type ClientDefinition = QueueDefinition | StreamDefinition
@@ -144,6 +175,14 @@ export type Definition = ClientDefinition | OutputBufferDefinition
 
 /** By address: `$queue/NAME` or `$stream/NAME`. */
 export type Definitions = ReadonlyMap<string, Definition>
+
+export function definitionShape<Kind extends Definition['kind']>(
+  ...kinds: Kind[]
+): Shape<Extract<Definition, { kind: Kind }>> {
+  const shapes = { queue: queueShape, stream: streamShape, buffer: bufferShape }
+  const head = object({ kind: oneOf(...kinds) })
+  return { fault: (value) => head.fault(value) ?? shapes[(value as Definition).kind].fault(value) }
+}
 
 export function bindingsOf({ bindings, filter }: ClientDefinition): readonly Binding[] {
   return bindings ?? (filter === undefined ? [] : [{ filter }])

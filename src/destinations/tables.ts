@@ -1,3 +1,15 @@
+import { remaining, row, varint } from '../coordination/port/wire/fields.ts'
+import {
+  array,
+  boolean,
+  number,
+  objectWith,
+  optional,
+  record,
+  string,
+  tuple,
+  type TypeOf,
+} from '../coordination/port/wire/shapes.ts'
 import { internalQueues } from '../sessions/stored/stored-sessions.ts'
 import type { Store } from '../store/port.ts'
 import { jsonCodec } from '../store/tables/codecs.ts'
@@ -6,7 +18,8 @@ import type { ExchangeBinding } from './bindings/binding.ts'
 import type { Definition } from './definition.ts'
 import type { StoredState } from './life/codec.ts'
 import { type OffsetPage, offsetPageCodec } from './log/offset-set.ts'
-import type { TransactionOffsets } from './stream/pending-offsets.ts'
+import { quantity, storedField } from './shapes.ts'
+import { transactionOffsetsShape } from './stream/pending-offsets.ts'
 
 // What the store has of a queue or stream. The client id of an internal session is `destinationPrefix` and the key.
 //
@@ -58,21 +71,23 @@ export interface ArrivalState extends MoveAttempt {
 }
 
 /** See `FormerFilters`. */
-export interface FormerFilter {
-  readonly filter: string
+export type FormerFilter = TypeOf<typeof formerFilterShape>
+export const formerFilterShape = objectWith({
+  filter: string,
   /** The nodes that have no more messages for it. */
-  readonly done: readonly string[]
-}
+  done: array(string),
+})
 
 /** What a stream has copied from its earlier parts. See `ReturnedParts`. */
-export interface PartCopies {
+export type PartCopies = TypeOf<typeof partCopiesShape>
+export const partCopiesShape = objectWith({
   /** The next offset in each of them, by its identity. */
-  readonly next: Readonly<Record<string, number>>
+  next: record(number),
   /** The copies are before this offset. */
-  readonly end: number
-  readonly messages: number
-  readonly bytes: number
-}
+  end: number,
+  messages: number,
+  bytes: number,
+})
 
 /** Who has defined a destination. */
 export type DestinationOrigin = 'configuration' | 'api' | 'client'
@@ -117,34 +132,37 @@ export interface DestinationState {
 }
 
 /** What a Kafka client has last committed for a group. */
-export interface OffsetCommit {
+export type OffsetCommit = TypeOf<typeof offsetCommitShape>
+const offsetCommitShape = objectWith({
   /** The epoch of the group at its coordinator. Commits with a lower one are refused. */
-  readonly epoch: number
-  readonly metadata: string
+  epoch: quantity,
+  metadata: storedField(string),
   /** The committed offset, if it is negative or the stream had not reached it. */
-  readonly ahead?: number | undefined
-  readonly transactions?: TransactionOffsets | undefined
-}
+  ahead: optional(quantity),
+  transactions: optional(transactionOffsetsShape),
+})
 
-export interface StoredOffset {
-  readonly offset: number
-  readonly commit?: OffsetCommit | undefined
+export type StoredOffset = TypeOf<typeof storedOffsetShape>
+export const storedOffsetShape = objectWith({
+  offset: quantity,
+  commit: optional(offsetCommitShape),
   /** See `StreamReader.copyId`. */
-  readonly copyId?: string | undefined
+  copyId: optional(string),
   /** For a client: how long the offset is kept after it has left. */
-  readonly keepSeconds?: number | undefined
+  keepSeconds: optional(quantity),
   /** See `storedUnusedMs`. */
-  readonly unusedMs?: number | undefined
+  unusedMs: optional(number),
   /** See `StreamReader.creationId`. This key is on disk. */
-  readonly birth?: number | undefined
-  readonly owner?: string | undefined
-}
+  birth: optional(quantity),
+  owner: optional(string),
+})
 
-export interface ProducerRow {
-  readonly owner: string
-  readonly epoch: number
-  readonly batches: readonly (readonly [sequence: number, count: number, offset: number])[]
-}
+export type ProducerRow = TypeOf<typeof producerRowShape>
+export const producerRowShape = objectWith({
+  owner: string,
+  epoch: number,
+  batches: array(tuple<[sequence: number, count: number, offset: number]>(number, number, number)),
+})
 
 /** Names a Kafka transaction. `epoch` and then `number` order those of one producer. */
 export interface TransactionRef {
@@ -155,62 +173,70 @@ export interface TransactionRef {
   readonly number: number
 }
 
-export interface TransactionRow extends TransactionRef {
+export type TransactionRow = TypeOf<typeof transactionRowShape>
+export const transactionRowShape = objectWith({
+  owner: string,
+  producer: string,
+  epoch: number,
+  number,
   /** The transactional id, and the Unix time of the join. Undefined: it has ended. */
-  readonly open?: { readonly id: string; readonly timeoutMs: number; readonly sinceMs: number } | undefined
+  open: optional(objectWith({ id: string, timeoutMs: number, sinceMs: number })),
   /** Its epoch has ended with it. */
-  readonly isFenced?: boolean | undefined
-}
+  isFenced: optional(boolean),
+})
 
 /** The offsets [from, to). */
 export type OffsetRange = readonly [from: number, to: number]
 
 /** A time in which an output has written to one target that stores the position. */
-export interface OutputPeriod {
-  readonly generation: number
+export type OutputPeriod = TypeOf<typeof outputPeriodShape>
+const outputPeriodShape = objectWith({
+  generation: number,
   /** Names the target. */
-  readonly place: string
+  place: string,
   /** The target got the offsets [from, to). `to` is undefined while the period lasts. */
-  readonly from: number
-  readonly to?: number | undefined
+  from: quantity,
+  to: optional(quantity),
   /** What it had lost of earlier periods, and got again first. */
-  readonly refill: readonly OffsetRange[]
-}
+  refill: array(tuple<OffsetRange>(quantity, quantity)),
+})
 
 /** The last restore of the store. Its next offsets may have been used for other messages. */
-export interface OutputRestore {
+export type OutputRestore = TypeOf<typeof outputRestoreShape>
+const outputRestoreShape = objectWith({
   /** The generation in which the lost store has continued. */
-  readonly generation: number
+  generation: number,
   /** Both stores have the same messages before this offset. */
-  readonly end: number
+  end: number,
   /** The restored store writes no position below this generation. It is the time of the restore, so that no other copy uses it. */
-  readonly nextGeneration: number
-}
+  nextGeneration: number,
+})
 
-export interface OutputRow {
+export type OutputRow = TypeOf<typeof outputRowShape>
+export const outputRowShape = objectWith({
   /** All messages before it are done. */
-  readonly offset: number
+  offset: quantity,
   /** Arrival time of the last of them; 0: not known. */
-  readonly atMs: number
+  atMs: storedField(quantity),
   /** The end of the last batch that the target has confirmed. */
-  readonly sent: number
+  sent: storedField(quantity),
   /** Grows with each rewind and each period. */
-  readonly generation: number
+  generation: storedField(number),
   /** The last ones, the oldest first. Rows of earlier releases have none. */
-  readonly periods?: readonly OutputPeriod[] | undefined
+  periods: optional(array(outputPeriodShape)),
   /** The last rewind. Messages before `end` are sent even if another source has given them to the output. */
-  readonly rewind?: { readonly generation: number; readonly from?: number; readonly end: number } | undefined
-  readonly restore?: OutputRestore | undefined
+  rewind: optional(objectWith({ generation: number, from: optional(quantity), end: quantity })),
+  restore: optional(outputRestoreShape),
   /** The target of the last period may have messages from `offset` on. The flag is durable before a batch is sent. */
-  readonly isSending?: boolean | undefined
-  readonly isPaused: boolean
+  isSending: optional(boolean),
+  isPaused: storedField(boolean),
   /** Later messages that have become dead letters. */
-  readonly rejected: readonly number[]
+  rejected: storedField(array(number)),
   /** The messages before `offset` that are still to be sent: the first offset, and their number. */
-  readonly deferred?: { readonly from: number; readonly count: number } | undefined
+  deferred: optional(objectWith({ from: quantity, count: quantity })),
   /** Messages that a limit has removed before they were done. */
-  readonly dropped: number
-}
+  dropped: storedField(number),
+})
 
 /** What is known of a segment without reading it. */
 export interface SegmentSummary {
@@ -251,16 +277,7 @@ export const segmentCodec: Codec<SegmentRow> = {
 
 export type FailureRow = readonly (readonly [offset: number, failures: number])[]
 
-const failureCodec: Codec<FailureRow> = {
-  write(writer, row) {
-    for (const value of row.flat()) writer.varint(value)
-  },
-  read(reader) {
-    const row: [number, number][] = []
-    while (reader.left > 0) row.push([reader.varint(), reader.varint()])
-    return row
-  },
-}
+const failureCodec: Codec<FailureRow> = remaining(row(varint, varint))
 
 export interface DestinationTables {
   readonly states: Table<StoredState>

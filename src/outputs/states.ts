@@ -1,6 +1,15 @@
 import { type Channel, ChannelKind } from '../coordination/port/channel.ts'
 import { encoded, json } from '../coordination/port/wire/fields.ts'
-import { anything, array, boolean, number, object, string, tuple } from '../coordination/port/wire/shapes.ts'
+import {
+  anything,
+  array,
+  boolean,
+  number,
+  objectWith,
+  string,
+  tuple,
+  type TypeOf,
+} from '../coordination/port/wire/shapes.ts'
 import type { BrokerServices } from '../clients/broker-services.ts'
 import { jsonCodec } from '../store/tables/codecs.ts'
 import type { Table } from '../store/tables/table.ts'
@@ -15,36 +24,31 @@ export interface OutputState {
 }
 
 /** Of two copies of a state, the one with the greater `run`, `node` and `change` wins. */
-interface StateVersion {
+type StateVersion = TypeOf<typeof versionShape>
+const versionShape = objectWith({
   /** The id of the cluster in which the state was written; empty without one. */
-  readonly cluster: string
+  cluster: string,
   /** The identity of the buffer or stream from which the output ran. */
-  readonly stream: string
+  stream: string,
   /** Counts the starts of the output in the cluster. */
-  readonly run: number
-  readonly node: string
-  readonly change: number
-}
+  run: number,
+  node: string,
+  change: number,
+})
 
 /** A row without a value is deleted. */
 type StateRow = readonly [key: string, value?: unknown]
 
-interface StateFrame {
-  readonly name: string
-  readonly version: StateVersion
+type StateFrame = TypeOf<typeof frameShape>
+const frameShape = objectWith({
+  name: string,
+  version: versionShape,
   /** False: the rows are the change that has led to this version. */
-  readonly isWhole: boolean
-  readonly rows: readonly StateRow[]
-}
+  isWhole: boolean,
+  rows: array(tuple<StateRow>(string, anything)),
+})
 
-const stateFrame = json(
-  object<StateFrame>({
-    name: string,
-    version: object<StateVersion>({ cluster: string, stream: string, run: number, node: string, change: number }),
-    isWhole: boolean,
-    rows: array(tuple(string, anything)),
-  }),
-)
+const stateFrame = json(frameShape)
 
 /** The version is the row with this key. */
 const versionKey = ''

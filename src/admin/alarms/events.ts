@@ -32,7 +32,7 @@ export interface Findings {
 
 interface NodeReport extends Omit<Findings, 'alarms'> {
   readonly revision: number
-  readonly alarms: ReportedAlarm[]
+  readonly alarms: readonly ReportedAlarm[]
 }
 
 const reportShape = object<NodeReport>({

@@ -1,5 +1,5 @@
 // What one binding of AMQP selects: a topic filter, and a test for what a filter cannot express.
-import { number, object, oneOf, string } from '../../coordination/port/wire/shapes.ts'
+import { number, objectWith, oneOf, string, type TypeOf, when } from '../../coordination/port/wire/shapes.ts'
 import { decodeTable, encodeTable, type FieldTable, type FieldValue } from '../../base/message/amqp/field-table.ts'
 import { encodeName, exchangePrefix, levelOfWord, mqttExchange, topicOfRoute } from '../../base/message/amqp/names.ts'
 import { attempt } from '../../base/util/attempt.ts'
@@ -10,24 +10,16 @@ export const exchangeTypes = ['direct', 'fanout', 'topic', 'headers', hashType] 
 export type ExchangeType = (typeof exchangeTypes)[number]
 
 /** Connects an exchange with a queue, a stream or another exchange of its tenant. */
-export interface ExchangeBinding {
-  readonly exchange: string
-  readonly type: ExchangeType
-  /** The identity of the exchange, which tells it from a later one with its name. */
-  readonly declaredMs: number
-  readonly routingKey: string
-  /** The result of `encodeArguments`. */
-  readonly arguments: string
-  /** Whose share it uses. */
-  readonly owner: string
-}
-
-export const bindingShape = object<ExchangeBinding>({
+export type ExchangeBinding = TypeOf<typeof bindingShape>
+export const bindingShape = objectWith({
   exchange: string,
   type: oneOf(...exchangeTypes),
+  /** The identity of the exchange, which tells it from a later one with its name. */
   declaredMs: number,
   routingKey: string,
-  arguments: { fault: (text) => (typeof text === 'string' && attempt(() => decodeArguments(text)) ? undefined : '') },
+  /** The result of `encodeArguments`. */
+  arguments: when<string>((text) => typeof text === 'string' && attempt(() => decodeArguments(text)) !== undefined),
+  /** Whose share it uses. */
   owner: string,
 })
 

@@ -1,6 +1,15 @@
 import { type Channel, ChannelKind } from '../../coordination/port/channel.ts'
 import { type JsonCall, NodeCalls, servingJson } from '../../coordination/port/node-calls.ts'
-import { boolean, object, oneOf, optional, string, tuple } from '../../coordination/port/wire/shapes.ts'
+import {
+  boolean,
+  object,
+  objectWith,
+  oneOf,
+  optional,
+  string,
+  tuple,
+  type TypeOf,
+} from '../../coordination/port/wire/shapes.ts'
 import type { Message } from '../../base/message/message.ts'
 import { replicaUnreachable, whyFull } from '../../store/port.ts'
 import { unlessOutage } from '../../store/replica-outage.ts'
@@ -19,46 +28,37 @@ import { type ExchangeLink, ExchangeTable } from './exchange-table.ts'
 import { FullTemporaryQueues, keyOfFullQueue } from './full-temporary-queues.ts'
 import { type BindingContext, isRefusable } from './queue-bindings.ts'
 
-export interface BindingChange {
-  readonly address: string
-  readonly binding: ExchangeBinding
-  readonly isRemoval: boolean
+export type BindingChange = TypeOf<typeof changeShape>
+const changeShape = objectWith({
+  address: string,
+  binding: bindingShape,
+  isRemoval: boolean,
   /** The client may not receive all that the binding brings. */
-  readonly hasHiddenTopics: boolean
+  hasHiddenTopics: boolean,
   /** The client is not known to have the permission to publish to the destination. */
-  readonly isOfReader?: boolean | undefined
+  isOfReader: optional(boolean),
   /** The client may not create the binding, so it must exist. */
-  readonly isRepetition?: boolean | undefined
-}
+  isRepetition: optional(boolean),
+})
 
 const outcomes = ['done', 'elsewhere', 'locked', 'revealing', 'foreign', 'absent', 'outage', 'refused'] as const
 
-export interface BindingResult {
+export type BindingResult = TypeOf<typeof resultShape>
+const resultShape = objectWith({
   /**
    * `elsewhere`: this node does not have the queue, is moving it, or has not reached the other nodes yet.
    * `revealing`: the dead-letter exchange of the queue would pass on hidden topics.
    * `foreign`: the stream belongs to somebody else, so the client needs the permission to publish to it.
    * `absent`: the binding of a repetition does not exist.
    */
-  readonly outcome: (typeof outcomes)[number]
-  readonly why?: string | undefined
-}
+  outcome: oneOf(...outcomes),
+  why: optional(string),
+})
 
 /** Without a change, the node answers when the exchanges that it has got are in effect. */
 export const bindingCall: JsonCall<{ readonly change?: BindingChange | undefined }, BindingResult> = {
-  request: object({
-    change: optional(
-      object<BindingChange>({
-        address: string,
-        binding: bindingShape,
-        isRemoval: boolean,
-        hasHiddenTopics: boolean,
-        isOfReader: optional(boolean),
-        isRepetition: optional(boolean),
-      }),
-    ),
-  }),
-  response: object<BindingResult>({ outcome: oneOf(...outcomes), why: optional(string) }),
+  request: object({ change: optional(changeShape) }),
+  response: resultShape,
 }
 
 const outage: BindingResult = { outcome: 'outage', why: replicaUnreachable.message }

@@ -1,27 +1,38 @@
 import type { BrokerServices } from '../../clients/broker-services.ts'
 import { json } from '../../coordination/port/wire/fields.ts'
-import { boolean, number, object, oneOf, optional, string } from '../../coordination/port/wire/shapes.ts'
+import {
+  boolean,
+  both,
+  number,
+  object,
+  objectWith,
+  oneOf,
+  optional,
+  string,
+  type TypeOf,
+} from '../../coordination/port/wire/shapes.ts'
 import { mqttExchange } from '../../base/message/amqp/names.ts'
 import type { ReplicatedTable } from '../../coordination/tables/table.ts'
 import type { Quota } from '../../base/quotas/quotas.ts'
 import { namedHolder } from '../../base/quotas/holder-uses.ts'
 import { bindingKey, bindingShape, type ExchangeBinding, type ExchangeType, exchangeTypes } from './binding.ts'
 
-export interface Exchange {
-  readonly name: string
-  readonly type: ExchangeType
-  readonly isDurable: boolean
+export type Exchange = TypeOf<typeof exchangeShape>
+const exchangeShape = objectWith({
+  name: string,
+  type: oneOf(...exchangeTypes),
+  isDurable: boolean,
   /** The exchange is deleted when its last binding has ended. */
-  readonly isAutoDelete: boolean
+  isAutoDelete: boolean,
   /** Only other exchanges give it messages. */
-  readonly isInternal: boolean
+  isInternal: boolean,
   /** The exchange that gets the messages for which this one has no recipient. */
-  readonly alternate?: string | undefined
+  alternate: optional(string),
   /** The operator has set `alternate`, and clients need not repeat it. */
-  readonly isAlternateByPolicy?: boolean | undefined
+  isAlternateByPolicy: optional(boolean),
   /** It was declared as `x-delayed-message`, and `type` is its `x-delayed-type`. */
-  readonly isDelayed?: boolean | undefined
-}
+  isDelayed: optional(boolean),
+})
 
 export interface TenantExchange {
   readonly prefix: string
@@ -39,37 +50,15 @@ export interface ExchangeLink extends ExchangeBinding {
  * An exchange or a link, which exists while it was declared after its last deletion. Nodes take the later of each time, so
  * simultaneous declarations give one exchange, and the bindings of a deleted exchange stay older than its deletion.
  */
-interface Row {
+type Row = TypeOf<typeof rowShape>
+const rowShape = objectWith({
   /** The prefix of the tenant's topics. */
-  readonly prefix: string
-  readonly owner: string
-  readonly declaredMs: number
-  readonly deletedMs: number
-  readonly exchange?: Exchange | undefined
-  readonly link?: ExchangeLink | undefined
-}
-
-const rowShape = object<Row>({
   prefix: string,
   owner: string,
   declaredMs: number,
   deletedMs: number,
-  exchange: optional(
-    object<Exchange>({
-      name: string,
-      type: oneOf(...exchangeTypes),
-      isDurable: boolean,
-      isAutoDelete: boolean,
-      isInternal: boolean,
-      alternate: optional(string),
-      isAlternateByPolicy: optional(boolean),
-      isDelayed: optional(boolean),
-    }),
-  ),
-  link: optional({
-    fault: (link) =>
-      bindingShape.fault(link) ?? object({ destination: string, destinationDeclaredMs: number }).fault(link),
-  }),
+  exchange: optional(exchangeShape),
+  link: optional<ExchangeLink>(both(bindingShape, object({ destination: string, destinationDeclaredMs: number }))),
 })
 
 const predeclaredTypes: readonly (readonly [string, ExchangeType])[] = [

@@ -1,20 +1,19 @@
-import { boolean, checkedValue, number, object } from '../../coordination/port/wire/shapes.ts'
+import { boolean, checkedValue, number, objectWith, type TypeOf } from '../../coordination/port/wire/shapes.ts'
 import type { ReplicatedTable } from '../../coordination/tables/table.ts'
 import type { ReplicatedTables } from '../../coordination/tables/tables.ts'
 import { jsonCodec } from '../../store/tables/codecs.ts'
 import type { DestinationState } from '../tables.ts'
 
 /** The offsets that the streams with one address may have used. */
-export interface StreamRange {
+export type StreamRange = TypeOf<typeof rangeShape>
+const rangeShape = objectWith({
   /** The generation of the newest stream. It grows by one when the stream is created again. */
-  readonly generation: number
+  generation: number,
   /** No offset from this one on was used. */
-  readonly end: number
+  end: number,
   /** Then `end` is exact. */
-  readonly isDeleted: boolean
-}
-
-const rangeShape = object<StreamRange>({ generation: number, end: number, isDeleted: boolean })
+  isDeleted: boolean,
+})
 
 /** A stream reserves offsets in these steps. At least half a step is left for the time in which its node reaches no other. */
 const reservedOffsets = 1e9

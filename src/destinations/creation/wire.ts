@@ -1,20 +1,19 @@
 // What the nodes exchange about the creation of destinations. See `stream-votes.ts`.
 import { json } from '../../coordination/port/wire/fields.ts'
-import { array, boolean, number, object, string } from '../../coordination/port/wire/shapes.ts'
+import { array, boolean, number, objectWith, string, type TypeOf } from '../../coordination/port/wire/shapes.ts'
 import { voterKey } from '../../coordination/quorum/voters.ts'
 
-export interface VoteRequest {
-  readonly address: string
+export type VoteRequest = TypeOf<typeof requestShape>
+const requestShape = objectWith({
+  address: string,
   /** The announced value of the claim. */
-  readonly claim: number
-  readonly reached: readonly string[]
-  readonly isNamed: boolean
-}
+  claim: number,
+  reached: array(string),
+  isNamed: boolean,
+})
 
 /** The content of the call. The text of its answer is the objection, and a node that agrees sends none. */
-export const voteRequest = json<VoteRequest>(
-  object({ address: string, claim: number, reached: array(string), isNamed: boolean }),
-)
+export const voteRequest = json(requestShape)
 
 /** What a node announces: that it votes, that it wants to create a destination, or a filter of one that waits for a majority. */
 export type CreationFact =

@@ -1,22 +1,25 @@
+import { objectWith, oneOf, optional, type TypeOf } from '../../coordination/port/wire/shapes.ts'
 import { driftMs, isClockSet } from '../../store/store-time.ts'
 import { jsonCodec } from '../../store/tables/codecs.ts'
 import type { Table } from '../../store/tables/table.ts'
+import { quantity } from '../shapes.ts'
 import type { SegmentSummary } from '../tables.ts'
 import type { LogContext, MessageLog } from './message-log.ts'
 
 /** Consecutive messages between which the wall clock was not set. */
-export interface ArrivalPeriod {
+export type ArrivalPeriod = TypeOf<typeof arrivalPeriodShape>
+export const arrivalPeriodShape = objectWith({
   /** The offset of its first message. It ends where the next period begins. */
-  readonly first: number
+  first: quantity,
   /** Their arrival times minus the store's time. */
-  readonly leadMs: number
+  leadMs: quantity,
   /** Turns their arrival times into those of the wall clock as it was set later. */
-  readonly correctionMs: number
+  correctionMs: quantity,
   /** The arrival time of its first message. With `isAssumed`: the wall clock when the messages were found. */
-  readonly sinceMs: number
+  sinceMs: quantity,
   /** An earlier release has stored the messages, and has not recorded when the clock was set. */
-  readonly isAssumed?: true
-}
+  isAssumed: optional(oneOf(true)),
+})
 
 /** A clock that is set again and again must not let the row grow without limit. */
 const maxPeriods = 256

@@ -11,10 +11,10 @@ export class LastSerials {
 
   constructor(self: string, rows: LastSerials['rows'] = []) {
     this.#self = self
-    this.#serials = new Map(rows)
+    this.#serials = new Map(rows.map(([node, serials]) => [node, [...serials]]))
   }
 
-  get rows(): readonly (readonly [node: string, serials: number[]])[] {
+  get rows(): readonly (readonly [node: string, serials: readonly number[]])[] {
     return [...this.#serials]
   }
 

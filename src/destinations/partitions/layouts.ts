@@ -1,44 +1,45 @@
 import type { BrokerServices } from '../../clients/broker-services.ts'
 import { type Channel, ChannelKind } from '../../coordination/port/channel.ts'
-import { checkedValue, number, object, optional, string, tuple } from '../../coordination/port/wire/shapes.ts'
+import {
+  checkedValue,
+  number,
+  objectWith,
+  optional,
+  string,
+  tuple,
+  type TypeOf,
+} from '../../coordination/port/wire/shapes.ts'
 import type { ReplicatedTable } from '../../coordination/tables/table.ts'
 import type { RecordReader } from '../../store/records/codec.ts'
 import { jsonCodec } from '../../store/tables/codecs.ts'
-import type { ClientDefinition } from '../definition.ts'
+import { definitionShape } from '../definition.ts'
 import { recordAnnouncement } from '../remote/announcements.ts'
-import { announcedJson, definitionShape, originShape } from '../shapes.ts'
-import type { DestinationState } from '../tables.ts'
+import { announcedJson, originShape } from '../shapes.ts'
 import { convertTopicSize } from '../older-formats/kafka-topic-sizes.ts'
 
 type LayoutParts = Pick<BrokerServices, 'clock' | 'cluster' | 'replicatedTables' | 'limits' | 'host'>
 
 /** What all nodes know of a partitioned queue or stream. */
-export interface Layout extends Pick<DestinationState, 'origin' | 'owner'> {
-  readonly definition: ClientDefinition
-  /** So many partitions are to exist. */
-  readonly count: number
-  /** Keys are spread over so many partitions. The number follows `count` when the new partitions exist. */
-  readonly active: number
-}
-
-export interface LayoutRow {
-  /** The Unix time of the change in milliseconds, but above that of the row before. */
-  readonly revision: number
-  /** Undefined: it is deleted. */
-  readonly layout?: Layout | undefined
-  /** With a layout: the revision that has deleted an earlier queue or stream with this address. */
-  readonly after?: number | undefined
-}
-
-const layoutShape = object<Layout>({
-  definition: definitionShape('queue', 'stream'),
+export type Layout = TypeOf<typeof layoutShape>
+const layoutShape = objectWith({
   origin: originShape,
   owner: optional(string),
+  definition: definitionShape('queue', 'stream'),
+  /** So many partitions are to exist. */
   count: number,
+  /** Keys are spread over so many partitions. The number follows `count` when the new partitions exist. */
   active: number,
 })
 
-const rowShape = object<LayoutRow>({ revision: number, layout: optional(layoutShape), after: optional(number) })
+export type LayoutRow = TypeOf<typeof rowShape>
+const rowShape = objectWith({
+  /** The Unix time of the change in milliseconds, but above that of the row before. */
+  revision: number,
+  /** Undefined: it is deleted. */
+  layout: optional(layoutShape),
+  /** With a layout: the revision that has deleted an earlier queue or stream with this address. */
+  after: optional(number),
+})
 
 /** The key of an announcement, as JSON. */
 const announcedLayout = tuple<[base: string, row: LayoutRow]>(string, rowShape)

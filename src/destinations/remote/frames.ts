@@ -1,10 +1,8 @@
 import type { MqttError } from '../../base/message/reason.ts'
 import type { Channel } from '../../coordination/port/channel.ts'
-import { type Attachment, type AttachRequest, type Consumer, Outcome, type StartTime } from '../consumer.ts'
+import { type Attachment, type AttachRequest, attachRequestShape, type Consumer, Outcome } from '../consumer.ts'
 import type { RecordReader, RecordWriter } from '../../store/records/codec.ts'
 import { flag, json, struct, text, trailing, u8, varint } from '../../coordination/port/wire/fields.ts'
-import { boolean, either, object, oneOf, optional, record, string } from '../../coordination/port/wire/shapes.ts'
-import { quantity } from '../shapes.ts'
 
 /**
  * Frames between the node of a consumer and the node of its destination: type u8 · number of the attachment varint · fields.
@@ -42,40 +40,9 @@ export const Frame = {
   empty: 24,
 } as const
 
-const start = either(
-  oneOf('earliest', 'latest'),
-  either(object({ offset: quantity }), object<StartTime>({ atMs: quantity, agoMs: optional(quantity) })),
-)
-
-const attachRequest = object<AttachRequest>({
-  address: string,
-  client: string,
-  owner: optional(string),
-  node: string,
-  prefetch: quantity,
-  fixedPrefetch: optional(quantity),
-  isAmqp: optional(boolean),
-  competesWithQos0: optional(boolean),
-  pulls: optional(boolean),
-  isExclusive: optional(boolean),
-  isSingleActive: optional(boolean),
-  create: optional(string),
-  closesOnDelete: optional(boolean),
-  expects: optional(object({ filter: string, mustCover: boolean })),
-  group: optional(string),
-  start: optional(start),
-  includesLast: optional(boolean),
-  resets: optional(boolean),
-  positions: optional(record(quantity)),
-  keepSeconds: optional(quantity),
-  birth: optional(quantity),
-  inherits: optional(boolean),
-  isFinite: optional(boolean),
-})
-
 /** `takenTag` is the tag of the last message that the consumer has taken. */
 export const frameFields = {
-  attach: json(attachRequest),
+  attach: json(attachRequestShape),
   close: struct({ takenTag: varint, hasCrashed: flag }),
   extend: struct({ seconds: varint }),
   prefetch: struct({ prefetch: varint }),

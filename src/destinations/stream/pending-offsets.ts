@@ -1,40 +1,30 @@
-import { array, number, object, type Shape, string, tuple } from '../../coordination/port/wire/shapes.ts'
+import {
+  array,
+  number,
+  objectWith,
+  type ObjectWith,
+  string,
+  tuple,
+  type TypeOf,
+} from '../../coordination/port/wire/shapes.ts'
 
 /** An offset that becomes the position of its group if its transaction commits. */
-export interface PendingOffset {
-  readonly transaction: {
-    readonly owner: string
-    readonly id: string
-    readonly producerId: number
-    readonly epoch: number
-    readonly number: number
-  }
-  readonly offset: number
-  readonly metadata: string
+export type PendingOffset = ObjectWith<typeof pendingOffsetFields>
+export const pendingOffsetFields = {
+  transaction: objectWith({ owner: string, id: string, producerId: number, epoch: number, number }),
+  offset: number,
+  metadata: string,
 }
 
 /** What Kafka's transactions store with the position of a group. A reset, or a commit without a transaction, removes it. */
-export interface TransactionOffsets {
+export type TransactionOffsets = TypeOf<typeof transactionOffsetsShape>
+export const transactionOffsetsShape = objectWith({
   /** The epoch of the group that has sent the last pending offset. */
-  readonly epoch: number
+  epoch: number,
   /** In the order of their arrival. */
-  readonly pending: readonly PendingOffset[]
+  pending: array(objectWith(pendingOffsetFields)),
   /** The last ended transaction of the most recent producers, so that a delayed call does not add its offset again. */
-  readonly ended: readonly (readonly [producerId: number, number: number])[]
-}
-
-export const pendingTransactionShape: Shape<PendingOffset['transaction']> = object({
-  owner: string,
-  id: string,
-  producerId: number,
-  epoch: number,
-  number,
-})
-
-export const transactionOffsetsShape: Shape<TransactionOffsets> = object<TransactionOffsets>({
-  epoch: number,
-  pending: array(object<PendingOffset>({ transaction: pendingTransactionShape, offset: number, metadata: string })),
-  ended: array(tuple<[number, number]>(number, number)),
+  ended: array(tuple<[producerId: number, number: number]>(number, number)),
 })
 
 /** The estimated memory of a pending offset, without its texts. */

@@ -1,7 +1,7 @@
 import type { BrokerServices } from '../../clients/broker-services.ts'
 import type { Channel } from '../../coordination/port/channel.ts'
 import { json, type ValueOf } from '../../coordination/port/wire/fields.ts'
-import { byType, number, object, record, string } from '../../coordination/port/wire/shapes.ts'
+import { both, number, object, objectWith, record, string, unionByType } from '../../coordination/port/wire/shapes.ts'
 import type { Message } from '../../base/message/message.ts'
 import { kafkaCopyOrigin } from '../../base/message/origin.ts'
 import type { RecordReader, RecordWriter } from '../../store/records/codec.ts'
@@ -12,29 +12,19 @@ import type { Destinations } from '../destinations.ts'
 import type { HostedDestination } from '../hosted-destination.ts'
 import { sizeOf } from '../log/message-log.ts'
 import { batchBytes } from '../move/protocol.ts'
-import { both, offsetRanges } from '../shapes.ts'
-import type { OffsetRange } from '../tables.ts'
+import { offsetRanges } from '../shapes.ts'
 import { OwnKeys } from './own-keys.ts'
 import type { MessageStream } from './stream.ts'
 
-type CopyStep =
-  | { readonly type: 'request'; readonly next: Readonly<Record<string, number>> }
-  /** The sender got the stream with this identity by a move, with the messages before `end`, except for those of its gaps. */
-  | { readonly type: 'moved'; readonly id: string; readonly end: number; readonly gaps: readonly OffsetRange[] }
-  /** Followed by messages: offset varint · body as in the store, with the expiry as the time left */
-  | { readonly type: 'batch'; readonly id: string; readonly from: number }
-
 /** The beginning of each frame. */
-const copyFrame = json(
-  both(
-    object({ address: string }),
-    byType<CopyStep>({
-      request: object({ next: record(number) }),
-      moved: object({ id: string, end: number, gaps: offsetRanges }),
-      batch: object({ id: string, from: number }),
-    }),
-  ),
-)
+const copyStep = unionByType('ignored', {
+  request: objectWith({ next: record(number) }),
+  /** The sender got the stream with this identity by a move, with the messages before `end`, except for those of its gaps. */
+  moved: objectWith({ id: string, end: number, gaps: offsetRanges }),
+  /** Followed by messages: offset varint · body as in the store, with the expiry as the time left */
+  batch: objectWith({ id: string, from: number }),
+})
+const copyFrame = json(both(object({ address: string }), copyStep))
 type CopyFrame = ValueOf<typeof copyFrame>
 
 interface Copying {

@@ -79,7 +79,7 @@ export function stateOf(attempts: Iterable<Attempt>): DesiredState {
 
 type Fields = [string, number, DesiredState, DesiredReason, number, number, number, number]
 /** The later time wins. */
-type Row = [atMs: number, attempts: Fields[], isClosed: boolean]
+type Row = [atMs: number, attempts: readonly Readonly<Fields>[], isClosed: boolean]
 
 const [state, reason] = [
   oneOf('in-sync', 'pending', 'stuck'),

@@ -6,10 +6,12 @@ import {
   nullable,
   number,
   object,
+  objectWith,
   optional,
   record,
   type Shape,
   string,
+  type TypeOf,
 } from '../../coordination/port/wire/shapes.ts'
 import type { Control } from '../commands/command.ts'
 import type { StageSettings } from '../commands/stages.ts'
@@ -23,31 +25,31 @@ import type { StageSettings } from '../commands/stages.ts'
 //   p                    the `Pause`
 
 /** The conditions are those of the device filter. */
-export interface Selection {
-  readonly id?: string | undefined
-  readonly user?: string | undefined
-  readonly group?: string | undefined
-  readonly tenant?: string | undefined
-  readonly where?: string | undefined
+export type Selection = TypeOf<typeof selectionShape>
+const selectionShape = objectWith({
+  id: optional(string),
+  user: optional(string),
+  group: optional(string),
+  tenant: optional(string),
+  where: optional(string),
   /** For one device: its client ID was not known, so it is any client of the user. */
-  readonly isAnyClient?: boolean | undefined
+  isAnyClient: optional(boolean),
   /** For one device: a later user with the same name does not inherit the value. */
-  readonly account?: string | undefined
+  account: optional(string),
   /** The device limit of the caller who has made the change. The values apply only while a device is within it. */
-  readonly limit?: SelectionLimit | undefined
-}
-
-type SelectionLimit = Pick<Selection, 'group' | 'tenant' | 'where'>
+  limit: optional(objectWith({ group: optional(string), tenant: optional(string), where: optional(string) })),
+})
 
 /** The latest value of one attribute for one selection. */
-export interface Setting {
-  readonly to: Selection
-  readonly name: string
+export type Setting = TypeOf<typeof settingShape>
+const settingShape = objectWith({
+  to: selectionShape,
+  name: string,
   /** Null: it was removed. */
-  readonly value: string | null
+  value: nullable(string),
   /** The ID of the change. The greater one wins, and of equal ones the removal. */
-  readonly change: string
-}
+  change: string,
+})
 
 /** A change that runs in stages. When it has finished, its values become `Setting`s. */
 export interface Rollout extends StageSettings {
@@ -59,10 +61,8 @@ export interface Rollout extends StageSettings {
   readonly hasEnded: boolean
 }
 
-export interface Pause {
-  readonly revision: number
-  readonly isPaused: boolean
-}
+export type Pause = TypeOf<typeof pauseShape>
+const pauseShape = objectWith({ revision: number, isPaused: boolean })
 
 /**
  * A later state wins.
@@ -82,25 +82,11 @@ export const pauseKey = 'p'
 const timeChars = 9
 const idChars = timeChars + 5
 
-const selectionShape = object<Selection>({
-  id: optional(string),
-  user: optional(string),
-  group: optional(string),
-  tenant: optional(string),
-  where: optional(string),
-  isAnyClient: optional(boolean),
-  account: optional(string),
-  limit: optional(
-    object<SelectionLimit>({ group: optional(string), tenant: optional(string), where: optional(string) }),
-  ),
-})
-const settingsShape = array(
-  object<Setting>({ to: selectionShape, name: string, value: nullable(string), change: string }),
-)
+const settingsShape = array(settingShape)
 const shapes: Readonly<Record<string, Shape<unknown>>> = {
   o: settingsShape,
   s: settingsShape,
-  p: object<Pause>({ revision: number, isPaused: boolean }),
+  p: pauseShape,
   r: object<Rollout>({
     to: selectionShape,
     values: record(string),

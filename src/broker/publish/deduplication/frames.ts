@@ -1,6 +1,6 @@
 import { CorruptRecordError, type RecordReader, type RecordWriter } from '../../../store/records/codec.ts'
 import type { MeshKey } from './bridge-mesh.ts'
-import type { AcceptedOffset, OffsetFrame } from './producer-offsets.ts'
+import { acceptedOffsetShape, type OffsetFrame } from './producer-offsets.ts'
 import { json } from '../../../coordination/port/wire/fields.ts'
 import { array, byType, number, object, oneOf, string, tuple } from '../../../coordination/port/wire/shapes.ts'
 
@@ -25,13 +25,7 @@ const jsonFrame = json(
     meshKeys: object({ keys: array(tuple(string, oneOf('id', 'origin'))) }),
     offset: object({
       key: string,
-      accepted: object<AcceptedOffset>({
-        offset: number,
-        fromMs: number,
-        toMs: number,
-        restores: number,
-        scope: string,
-      }),
+      accepted: acceptedOffsetShape,
     }),
     offsetRequest: object({ key: string, by: string }),
   }),

@@ -1,18 +1,20 @@
+import { number, objectWith, string, type TypeOf } from '../../../coordination/port/wire/shapes.ts'
 import type { Lsn, Store } from '../../../store/port.ts'
 import type { Codec, Table } from '../../../store/tables/table.ts'
 import type { NodeCalls, WriteCall } from '../../../coordination/port/node-calls.ts'
 
 /** How far the messages of one producer were accepted. */
-export interface AcceptedOffset {
-  readonly offset: number
+export type AcceptedOffset = TypeOf<typeof acceptedOffsetShape>
+export const acceptedOffsetShape = objectWith({
+  offset: number,
   /** The range of their times. After a restore from a backup, the producer has messages of other times at the same offsets. */
-  readonly fromMs: number
-  readonly toMs: number
+  fromMs: number,
+  toMs: number,
   /** How often the offset has gone back for that reason. */
-  readonly restores: number
+  restores: number,
   /** Tenant and user. */
-  readonly scope: string
-}
+  scope: string,
+})
 
 interface ProducerPosition {
   readonly offset: number

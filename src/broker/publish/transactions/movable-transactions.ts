@@ -10,26 +10,11 @@ import {
   writeAnnotated,
 } from '../../../coordination/port/transfer/movable.ts'
 import { json, readToEnd, struct, varint } from '../../../coordination/port/wire/fields.ts'
-import { boolean, number, object, oneOf, optional, string } from '../../../coordination/port/wire/shapes.ts'
 import type { LocalTransactions } from './local-transactions.ts'
-import { keyOf, type Transaction, type TransactionState } from './transaction.ts'
+import { keyOf, stateShape, type Transaction } from './transaction.ts'
 import { checkedPublisher } from '../../../clients/access/authorization/stored-publisher.ts'
 
 type MovableTransactionsParts = Pick<BrokerServices, 'store' | 'topics' | 'limits'>
-
-const stateShape = object<TransactionState>({
-  scope: string,
-  id: string,
-  client: string,
-  phase: oneOf('open', 'publishing'),
-  checkTopic: string,
-  checkPublisher: optional(string),
-  checks: number,
-  messages: number,
-  published: number,
-  isRelayed: boolean,
-  needsCount: boolean,
-})
 
 /** `count` is the number of half messages. The readable ones follow, each behind 1 (u8), and then 0 (u8). */
 const transactionHead = struct({ state: json(stateShape), count: varint })

@@ -1,5 +1,14 @@
 import { fingerprint } from '../../../base/platform/fingerprint.ts'
 import type { Message } from '../../../base/message/message.ts'
+import {
+  boolean,
+  number,
+  objectWith,
+  oneOf,
+  optional,
+  string,
+  type TypeOf,
+} from '../../../coordination/port/wire/shapes.ts'
 import type { Timed } from '../../../sessions/wheel.ts'
 import type { Lsn } from '../../../store/port.ts'
 import type { Table } from '../../../store/tables/table.ts'
@@ -8,27 +17,28 @@ import { internalQueues } from '../../../sessions/stored/stored-sessions.ts'
 import { assert } from '../../../base/message/reason.ts'
 
 /** A row of the table `transactions`. */
-export interface TransactionState {
-  readonly scope: string
-  readonly id: string
+export type TransactionState = TypeOf<typeof stateShape>
+export const stateShape = objectWith({
+  scope: string,
+  id: string,
   /** The session key of the producer. */
-  readonly client: string
-  readonly phase: 'open' | 'publishing'
+  client: string,
+  phase: oneOf('open', 'publishing'),
   /** Empty: the producer is not asked. */
-  readonly checkTopic: string
+  checkTopic: string,
   /** On whose behalf the checks are published: a `StoredPublisher` as JSON. */
-  readonly checkPublisher?: string | undefined
+  checkPublisher: optional(string),
   /** Checks since the last message. */
-  readonly checks: number
+  checks: number,
   /** From the commit on: the number of half messages, which are those that were added before the commit. */
-  readonly messages: number
+  messages: number,
   /** Half messages that the commit has published, so that a start knows where to continue. */
-  readonly published: number
+  published: number,
   /** A message came through another node. */
-  readonly isRelayed: boolean
+  isRelayed: boolean,
   /** A QoS 2 message may have been added twice. */
-  readonly needsCount: boolean
-}
+  needsCount: boolean,
+})
 
 export const sessionPrefix = internalQueues.transaction.prefix
 /** How long the outcome of an ended transaction is kept. */

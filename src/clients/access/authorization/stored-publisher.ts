@@ -10,44 +10,57 @@ import {
   array,
   checkedJson,
   number,
-  object,
+  objectWith,
   oneOf,
   optional,
   record,
   type Shape,
   string,
+  type TypeOf,
 } from '../../../coordination/port/wire/shapes.ts'
+
+/** Each fact has the type of its default. The JSON of an older node lacks the newer facts. */
+const factsShape: Shape<PublisherFacts> = {
+  fault(facts) {
+    if (record(anything).fault(facts) !== undefined) return ''
+    const wrong = publisherFactNames.find(
+      (name) => typeof (Reflect.get(facts as object, name) ?? noPublisher[name]) !== typeof noPublisher[name],
+    )
+    return wrong && `.${wrong}`
+  },
+}
 
 /**
  * Who has sent a delayed or half message, stored with the message as JSON. `facts` becomes the origin of the message. The other
  * fields serve to check the permissions when the message is published.
  */
-export interface StoredPublisher {
+export type StoredPublisher = TypeOf<typeof publisherShape>
+const publisherShape = objectWith({
   /** Undefined: the message was stored before format 11. */
-  readonly facts?: PublisherFacts | undefined
+  facts: optional(factsShape),
   /** The session key. */
-  readonly client: string
-  readonly username: string | undefined
+  client: string,
+  username: optional(string),
   /** See `Accounts`. */
-  readonly account?: string | undefined
+  account: optional(string),
   /** Empty for a will, as hooks get it. */
-  readonly remote: string
+  remote: string,
   /** The address of the connection that has left the will. */
-  readonly willRemote?: string | undefined
+  willRemote: optional(string),
   /** Of the certificate of the connection. */
-  readonly fingerprint?: string | undefined
+  fingerprint: optional(string),
   /** See `PastBans.leftMs`. Undefined: the message was stored before format 7. */
-  readonly leftMs?: number | undefined
-  readonly version: 3 | 4 | 5
+  leftMs: optional(number),
+  version: oneOf(3, 4, 5),
   /** `file`: the user is in a users or password file, and must still be there. Undefined: the client counts as anonymous. */
-  readonly verifiedBy?: 'file' | 'other' | undefined
+  verifiedBy: optional(oneOf('file', 'other')),
   /** The name of the log-in settings of its listener, if the listener has its own rules. */
-  readonly authName?: string | undefined
+  authName: optional(string),
   /** The groups of a user who is in no file. */
-  readonly groups?: readonly string[] | undefined
+  groups: optional(array(string)),
   /** The actions that the rules of its token allowed on the topic; undefined: it had no rules of its own. */
-  readonly granted?: number | undefined
-}
+  granted: optional(number),
+})
 
 /** Who has left a will or a stored message. */
 export type LeftBy = Pick<
@@ -80,33 +93,6 @@ export type PublishVerdict = 'allowed' | 'refused' | 'unknown'
 export function parsePublisher(text: string | undefined): StoredPublisher | undefined {
   return text ? (JSON.parse(text) as StoredPublisher) : undefined
 }
-
-/** Each fact has the type of its default. The JSON of an older node lacks the newer facts. */
-const factsShape: Shape<PublisherFacts> = {
-  fault(facts) {
-    if (record(anything).fault(facts) !== undefined) return ''
-    const wrong = publisherFactNames.find(
-      (name) => typeof (Reflect.get(facts as object, name) ?? noPublisher[name]) !== typeof noPublisher[name],
-    )
-    return wrong && `.${wrong}`
-  },
-}
-
-const publisherShape = object<StoredPublisher>({
-  facts: optional(factsShape),
-  client: string,
-  username: optional(string),
-  account: optional(string),
-  remote: string,
-  willRemote: optional(string),
-  fingerprint: optional(string),
-  leftMs: optional(number),
-  version: oneOf(3, 4, 5),
-  verifiedBy: optional(oneOf('file', 'other')),
-  authName: optional(string),
-  groups: optional(array(string)),
-  granted: optional(number),
-})
 
 /** As `parsePublisher`, for a text from another node. Call it before the text is stored. @throws CorruptRecordError */
 export function checkedPublisher(text: string | undefined): StoredPublisher | undefined {

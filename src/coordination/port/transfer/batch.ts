@@ -1,6 +1,17 @@
-import type { RecordReader, RecordWriter } from '../../../store/records/codec.ts'
 import type { Codec } from '../../../store/tables/table.ts'
-import { f64, remainingBytes, struct, text, u8, type ValueOf, variants } from '../wire/fields.ts'
+import {
+  block,
+  converted,
+  f64,
+  list,
+  remainingBytes,
+  struct,
+  text,
+  u8,
+  type ValueOf,
+  variants,
+  varint,
+} from '../wire/fields.ts'
 
 /** Items of one kind on their way to another node. */
 export interface TransferBatch {
@@ -29,22 +40,8 @@ export type BatchCall = Extract<ValueOf<typeof transferCall>, { type: 'offer' | 
 // The numbers are on the wire.
 export const TransferAnswer = { yes: 0, no: 1, draining: 2, storeFull: 3, overLimit: 4, unreadable: 5 } as const
 
-export const batchCodec: Codec<TransferBatch> = {
-  write(writer: RecordWriter, { id, to, kind, count, keys, bytes }: TransferBatch): void {
-    writer.text(id)
-    writer.text(to)
-    writer.u8(kind)
-    writer.varint(count)
-    writer.varint(keys.size)
-    for (const key of keys) writer.text(key)
-    writer.block(bytes, 0, bytes.length)
-  },
-  read: (reader: RecordReader): TransferBatch => ({
-    id: reader.text(),
-    to: reader.text(),
-    kind: reader.u8(),
-    count: reader.varint(),
-    keys: new Set(reader.list(() => reader.text())),
-    bytes: Buffer.from(reader.block()),
-  }),
-}
+export const batchCodec: Codec<TransferBatch> = converted(
+  struct({ id: text, to: text, kind: u8, count: varint, keys: list(text), bytes: block }),
+  (batch) => ({ ...batch, keys: [...batch.keys] }),
+  (row) => ({ ...row, keys: new Set(row.keys), bytes: Buffer.from(row.bytes) }),
+)

@@ -10,7 +10,15 @@ export interface Shape<Value> {
   readonly type?: readonly [Value]
 }
 
-function when<Value>(isRight: (value: unknown) => boolean): Shape<Value> {
+export type TypeOf<Checked> = Checked extends Shape<infer Value> ? Value : never
+
+type Shapes = Readonly<Record<string, Shape<unknown>>>
+type OptionalNames<Table> = { [Name in keyof Table]: undefined extends TypeOf<Table[Name]> ? Name : never }[keyof Table]
+type ValuesOf<Table> = { readonly [Name in keyof Table]: TypeOf<Table[Name]> }
+export type ObjectWith<Table> = Omit<ValuesOf<Table>, OptionalNames<Table>> &
+  Partial<Pick<ValuesOf<Table>, OptionalNames<Table>>>
+
+export function when<Value>(isRight: (value: unknown) => boolean): Shape<Value> {
   return { fault: (value) => (isRight(value) ? undefined : '') }
 }
 
@@ -39,18 +47,23 @@ export function either<First, Second>(first: Shape<First>, second: Shape<Second>
   return { fault: (value) => (first.fault(value) === undefined ? undefined : second.fault(value)) }
 }
 
-export function array<Item>(item: Shape<Item>): Shape<Item[]> {
+/** A value that has both shapes. */
+export function both<First, Second>(first: Shape<First>, second: Shape<Second>): Shape<First & Second> {
+  return { fault: (value) => first.fault(value) ?? second.fault(value) }
+}
+
+export function array<Item>(item: Shape<Item>): Shape<readonly Item[]> {
   return { fault: (value) => (Array.isArray(value) ? firstFault(value.entries(), () => item, value) : '') }
 }
 
 export function tuple<Items extends readonly unknown[]>(
   ...items: { [At in keyof Items]: Shape<Items[At]> }
-): Shape<Items> {
+): Shape<Readonly<Items>> {
   return { fault: (value) => (Array.isArray(value) ? firstFault(items.entries(), (shape) => shape, value) : '') }
 }
 
 /** An object with any keys. */
-export function record<Item>(item: Shape<Item>): Shape<Record<string, Item>> {
+export function record<Item>(item: Shape<Item>): Shape<Readonly<Record<string, Item>>> {
   return { fault: (value) => (isObject(value) ? firstFault(Object.entries(value), () => item, value) : '') }
 }
 
@@ -60,6 +73,11 @@ export function object<Value extends object>(properties: {
 }): Shape<Value> {
   const entries = Object.entries<Shape<unknown>>(properties)
   return { fault: (value) => (isObject(value) ? firstFault(entries, (shape) => shape, value) : '') }
+}
+
+/** Like `object`, but the shape defines the type: `type Row = TypeOf<typeof rowShape>`. */
+export function objectWith<Table extends Shapes>(properties: Table): Shape<ObjectWith<Table>> {
+  return object<Record<string, unknown>>(properties) as Shape<ObjectWith<Table>>
 }
 
 /** Objects that are told apart by their `type`. An unknown type passes, because a newer node may send it; its receiver ignores it. */
@@ -73,6 +91,15 @@ export function byType<Value extends { readonly type: string }>(shapes: {
       return typeof value.type === 'string' ? known.get(value.type)?.fault(value) : '.type'
     },
   }
+}
+
+/** Like `byType`, but the shapes define the type. @param unknownTypes as in `byTag` */
+export function unionByType<Table extends Shapes>(
+  unknownTypes: 'ignored' | 'refused',
+  shapes: Table,
+): Shape<{ [Type in keyof Table]: { readonly type: Type } & TypeOf<Table[Type]> }[keyof Table]> {
+  const known = byType<{ type: string }>(shapes as never)
+  return (unknownTypes === 'refused' ? both(object({ type: oneOf(...Object.keys(shapes)) }), known) : known) as never
 }
 
 /**

@@ -1,3 +1,12 @@
+import {
+  boolean,
+  nullable,
+  number,
+  objectWith,
+  optional,
+  string,
+  type TypeOf,
+} from '../../../coordination/port/wire/shapes.ts'
 import { type StreamDefinition, streamDefaults } from '../../../destinations/definition.ts'
 import { withOperatorLimit } from '../../../destinations/kafka-topic.ts'
 import type { Limits } from '../../../clients/limits/limits.ts'
@@ -12,22 +21,24 @@ export const ConfigSource = { topic: 1, brokerFile: 4, preset: 5 } as const
 export const ConfigOperation = { set: 0, delete: 1, append: 2, subtract: 3 } as const
 
 /** As DescribeConfigs answers it. */
-export interface ConfigEntry {
-  readonly name: string
-  readonly value: string
-  readonly isReadOnly: boolean
-  readonly isDefault: boolean
-  readonly configSource: number
-  readonly valueType?: number
-}
+export type ConfigEntry = TypeOf<typeof configEntryShape>
+export const configEntryShape = objectWith({
+  name: string,
+  value: string,
+  isReadOnly: boolean,
+  isDefault: boolean,
+  configSource: number,
+  valueType: optional(number),
+})
 
-export interface ConfigChange {
-  readonly name: string
+export type ConfigChange = TypeOf<typeof configChangeShape>
+export const configChangeShape = objectWith({
+  name: string,
   /** Null selects the default. */
-  readonly value: string | null
+  value: nullable(string),
   /** Default: `set`. */
-  readonly operation?: number
-}
+  operation: optional(number),
+})
 
 /** By the names of `topicSettings`. */
 type Settings = Map<string, string>

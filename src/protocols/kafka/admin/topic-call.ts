@@ -3,7 +3,6 @@ import {
   array,
   boolean,
   byTag,
-  nullable,
   number,
   object,
   oneOf,
@@ -11,7 +10,7 @@ import {
   string,
 } from '../../../coordination/port/wire/shapes.ts'
 import { errorCodeShape } from '../error-code-shape.ts'
-import type { ConfigChange, ConfigEntry } from './configs.ts'
+import { configChangeShape, configEntryShape } from './configs.ts'
 import type { Outcome, TopicCommand } from './topic-changes.ts'
 import type { ReadinessRequest } from './topic-readiness.ts'
 
@@ -22,15 +21,6 @@ type RequestTo<Action> = Extract<TopicRequest, { action: Action }>
 
 const command = { base: string, owner: string, validatesOnly: optional(boolean) }
 const plainCommand = object<RequestTo<'delete' | 'describe'>>({ ...command, action: oneOf('delete', 'describe') })
-const configChange = object<ConfigChange>({ name: string, value: nullable(string), operation: optional(number) })
-const configEntry = object<ConfigEntry>({
-  name: string,
-  value: string,
-  isReadOnly: boolean,
-  isDefault: boolean,
-  configSource: number,
-  valueType: optional(number),
-})
 
 export const topicCall: JsonCall<TopicRequest, Outcome> = {
   request: byTag<TopicRequest, 'action'>('action', 'refused', {
@@ -38,7 +28,7 @@ export const topicCall: JsonCall<TopicRequest, Outcome> = {
     alter: object<RequestTo<'alter'>>({
       ...command,
       action: oneOf('alter'),
-      configs: array(configChange),
+      configs: array(configChangeShape),
       isIncremental: boolean,
     }),
     delete: plainCommand,
@@ -48,6 +38,6 @@ export const topicCall: JsonCall<TopicRequest, Outcome> = {
   response: object<Outcome>({
     errorCode: errorCodeShape,
     errorMessage: optional(string),
-    configs: optional(array(configEntry)),
+    configs: optional(array(configEntryShape)),
   }),
 }

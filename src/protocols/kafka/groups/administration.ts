@@ -8,8 +8,9 @@ import { type Coordinator, firstError } from './coordinator.ts'
 import type { Group } from './group.ts'
 import { consumerProtocol, metadataOf, noBytes } from './member.ts'
 import { groupsReading } from './named-groups.ts'
+import type { OffsetResult } from './offset-call.ts'
 import { deniedTopics, topicOf, topicsOfOthers } from './permissions.ts'
-import { type OffsetResult, tryAgain } from './stored-offsets.ts'
+import { tryAgain } from './stored-offsets.ts'
 
 const description = struct({
   errorCode: int16,

@@ -11,19 +11,17 @@ import { CopiedStreams } from './copied-streams.ts'
 import { Group, type GroupContext } from './group.ts'
 import type { Answer, Joined, JoinRequest } from './member.ts'
 import { groupOfOwner, isOccupied, joinOneOf } from './named-groups.ts'
-import { offsetCall } from './offset-call.ts'
-import { PendingOffsets } from './pending-offsets.ts'
-import { GroupPlacement } from './placement.ts'
 import {
-  groupKey,
   type GroupPartition,
+  offsetCall,
   type OffsetCall,
   type OffsetResult,
   type PartitionAction,
   type PartitionCall,
-  StoredOffsets,
-  tryAgain,
-} from './stored-offsets.ts'
+} from './offset-call.ts'
+import { PendingOffsets } from './pending-offsets.ts'
+import { GroupPlacement } from './placement.ts'
+import { groupKey, StoredOffsets, tryAgain } from './stored-offsets.ts'
 
 type OffsetAnswer = (result: OffsetResult) => void
 type OffsetAccess = (address: string, action: PartitionAction, then: OffsetAnswer) => void

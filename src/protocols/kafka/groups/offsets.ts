@@ -8,8 +8,9 @@ import { array, boolean, int16, int32, int64, nullableArray, nullableString, str
 import type { Coordinator } from './coordinator.ts'
 import { claimOf } from './membership.ts'
 import { groupsReading } from './named-groups.ts'
+import type { OffsetResult } from './offset-call.ts'
 import { deniedTopics, topicOf } from './permissions.ts'
-import { type OffsetResult, tryAgain } from './stored-offsets.ts'
+import { tryAgain } from './stored-offsets.ts'
 
 const committed = struct({
   index: int32,

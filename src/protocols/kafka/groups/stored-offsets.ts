@@ -3,7 +3,7 @@ import { topicPrefixOf } from '../../../destinations/address.ts'
 import type { Destinations } from '../../../destinations/destinations.ts'
 import type { MessageStream } from '../../../destinations/stream/stream.ts'
 import type { StreamReader } from '../../../destinations/stream/reader.ts'
-import { type PendingOffset, sizeOfPending } from '../../../destinations/stream/pending-offsets.ts'
+import { sizeOfPending } from '../../../destinations/stream/pending-offsets.ts'
 import { MqttError } from '../../../base/message/reason.ts'
 import type { Store } from '../../../store/port.ts'
 import type { Quota } from '../../../base/quotas/quotas.ts'
@@ -12,64 +12,9 @@ import { ErrorCode } from '../wire/errors.ts'
 import type { CopiedStreams } from './copied-streams.ts'
 import { isLongGroupId, shortGroupId } from './group-ids.ts'
 import { applyCommit, committedOffset, hasMqttMembers, pendingOf, servedStream } from './group-positions.ts'
+import type { CallTo, GroupPartition, OffsetCall, OffsetResult, PartitionCall } from './offset-call.ts'
 import { withPending } from './pending-offsets.ts'
 import { unlessOutage } from '../../../store/replica-outage.ts'
-
-interface Commit {
-  readonly type: 'commit'
-  readonly offset: number
-  readonly metadata: string
-}
-
-interface Prepare extends PendingOffset {
-  readonly type: 'prepare'
-  /** See `UnfencedReads`. */
-  readonly isUnfenced?: boolean | undefined
-}
-
-interface Fetch {
-  readonly type: 'fetch'
-  /** Whether a pending offset makes the client wait. Undefined: its version of the request cannot say so. */
-  readonly isStable?: boolean | undefined
-}
-
-export type PartitionAction = Commit | Prepare | Fetch | { readonly type: 'delete' }
-
-export type PartitionCall = PartitionAction & {
-  readonly address: string
-  readonly group: string
-  readonly owner: string
-  /** Undefined: the group has no members. */
-  readonly epoch: number | undefined
-}
-
-interface ListCall {
-  readonly type: 'list'
-  readonly tenant: string | undefined
-  /** Undefined: all. */
-  readonly group: string | undefined
-}
-
-export type OffsetCall =
-  | PartitionCall
-  | ListCall
-  /** The groups with these keys have members, so their offsets must not expire. */
-  | { readonly type: 'keep'; readonly keys: readonly string[] }
-  /** See `Barriers`. */
-  | { readonly type: 'barrier' }
-
-export type GroupPartition = readonly [group: string, address: string]
-
-export interface OffsetResult {
-  readonly error: ErrorCode
-  readonly offset?: number | undefined
-  readonly metadata?: string | undefined
-  /** The other epoch that has caused the error. */
-  readonly fencedBy?: number
-  /** The fetch has not stored its epoch. See `UnfencedReads`. */
-  readonly isUnfenced?: boolean
-  readonly rows?: readonly GroupPartition[]
-}
 
 /** Clients repeat the request after a pause, and stay in their group. */
 export const tryAgain: OffsetResult = { error: ErrorCode.coordinatorLoadInProgress }
@@ -157,7 +102,7 @@ export class StoredOffsets {
   }
 
   /** Lists the offsets in the partitions of an unreachable node. */
-  listCopies(node: string, { tenant, group: name }: ListCall): OffsetResult {
+  listCopies(node: string, { tenant, group: name }: CallTo<'list'>): OffsetResult {
     const { directory } = this.#destinations
     const { copies } = this.#copied
     const hashes = new Map<string, number>()
@@ -202,13 +147,13 @@ export class StoredOffsets {
     return hosted.hasLostOffset(stream.groupKeyOf(group)) || stream.isAllNewFor(group) ? logStartOf(stream) : undefined
   }
 
-  #commit(stream: MessageStream, call: PartitionCall & Commit, epoch: number): OffsetResult {
+  #commit(stream: MessageStream, call: CallTo<'commit'>, epoch: number): OffsetResult {
     const { group, offset, metadata } = call
     const more = 2 * (metadata.length - (stream.group(group)?.commit?.metadata.length ?? 0))
     return this.#change(stream, call, more, (reader) => applyCommit(stream, reader, offset, { epoch, metadata }))
   }
 
-  #prepare(stream: MessageStream, call: PartitionCall & Prepare, epoch: number): OffsetResult {
+  #prepare(stream: MessageStream, call: CallTo<'prepare'>, epoch: number): OffsetResult {
     const { group, transaction, offset, metadata } = call
     const known = stream.group(group)
     const before = known?.commit?.transactions

@@ -2,110 +2,71 @@ import type { JsonCall } from '../../../coordination/port/node-calls.ts'
 import {
   array,
   boolean,
-  byTag,
   number,
-  object,
-  oneOf,
+  objectWith,
+  type ObjectWith,
   optional,
   string,
+  type TypeOf,
+  unionByType,
 } from '../../../coordination/port/wire/shapes.ts'
 import { errorCodeShape } from '../error-code-shape.ts'
-import type { ErrorCode } from '../wire/errors.ts'
 
 /** A transactional id. Each owner has its own, so nobody can fence the producer of another user. */
-export interface OwnedId {
-  readonly owner: string
-  readonly id: string
-}
+export type OwnedId = ObjectWith<typeof ownedId>
+const ownedId = { owner: string, id: string }
 
-export interface Producer {
-  readonly producerId: number
-  readonly epoch: number
-}
+export type Producer = ObjectWith<typeof producer>
+const producer = { producerId: number, epoch: number }
 
-export interface TransactionName extends OwnedId, Producer {
-  /** Grows with each transaction of the id. */
-  readonly number: number
-}
+/** `number` grows with each transaction of the id. */
+export type TransactionName = ObjectWith<typeof transactionName>
+const transactionName = { ...ownedId, ...producer, number }
 
 /** `fence` is an abort that the producer has not asked for. */
 export type Outcome = 'commit' | 'abort' | 'fence'
 
 /** The addresses of the partitions that get records, and of those in which a group gets an offset. */
-export interface Places {
-  readonly partitions: readonly string[]
-  readonly offsetPartitions: readonly string[]
-}
+export type Places = ObjectWith<typeof places>
+const places = { partitions: array(string), offsetPartitions: array(string) }
 
-export type CoordinatorCall =
+export type ParticipantCall = TypeOf<typeof toParticipant> & { readonly type: 'join' | Outcome }
+const toParticipant = objectWith({ ...transactionName, ...places, timeoutMs: number })
+
+export type TransactionCall = TypeOf<typeof request>
+const request = unionByType('refused', {
   /** The producer id is -1, unless a running producer asks for its next epoch. */
-  | (OwnedId & Producer & { readonly type: 'init'; readonly timeoutMs: number })
+  init: objectWith({ ...ownedId, ...producer, timeoutMs: number }),
   /** A call that may begin a transaction has the account of its log-in. */
-  | (OwnedId &
-      Producer &
-      Places & { readonly type: 'add'; readonly mayBegin: boolean; readonly account?: string | undefined })
-  | (OwnedId & Producer & { readonly type: 'end'; readonly commits: boolean })
+  add: objectWith({ ...ownedId, ...producer, ...places, mayBegin: boolean, account: optional(string) }),
+  end: objectWith({ ...ownedId, ...producer, commits: boolean }),
   /** A participant asks whether the coordinator will end the transaction. If not, the error is `invalidTxnState`. */
-  | (TransactionName & { readonly type: 'check'; readonly holdsBackDevices: boolean })
+  check: objectWith({ ...transactionName, holdsBackDevices: boolean }),
+  join: toParticipant,
+  commit: toParticipant,
+  abort: toParticipant,
+  fence: toParticipant,
+})
 
-export interface ParticipantCall extends TransactionName, Places {
-  readonly type: 'join' | Outcome
-  readonly timeoutMs: number
-}
-
-export type TransactionCall = CoordinatorCall | ParticipantCall
+export type CoordinatorCall = Exclude<TransactionCall, ParticipantCall>
 export type CallTo<Type> = Extract<CoordinatorCall, { type: Type }>
 
-export interface CallResult {
-  readonly error: ErrorCode
+export type CallResult = TypeOf<typeof response>
+const response = objectWith({
+  error: errorCodeShape,
   /** The reason for the log, because the responses have no field for it. */
-  readonly why?: string | undefined
+  why: optional(string),
   /** For `init`. */
-  readonly producer?: Producer | undefined
+  producer: optional(objectWith(producer)),
   /** For `add`: the number of the transaction. */
-  readonly number?: number | undefined
+  number: optional(number),
   /** For a `ParticipantCall`: the addresses at which it is durable. */
-  readonly done?: readonly string[] | undefined
-}
+  done: optional(array(string)),
+})
 
 export type Answer = (result: CallResult) => void
 
-const producer = { producerId: number, epoch: number }
-const caller = { owner: string, id: string, ...producer }
-const places = { partitions: array(string), offsetPartitions: array(string) }
-const toParticipant = object<ParticipantCall>({
-  ...caller,
-  ...places,
-  type: oneOf('join', 'commit', 'abort', 'fence'),
-  number,
-  timeoutMs: number,
-})
-
-export const transactionCall: JsonCall<TransactionCall, CallResult> = {
-  request: byTag<TransactionCall, 'type'>('type', 'refused', {
-    init: object<CallTo<'init'>>({ ...caller, type: oneOf('init'), timeoutMs: number }),
-    add: object<CallTo<'add'>>({
-      ...caller,
-      ...places,
-      type: oneOf('add'),
-      mayBegin: boolean,
-      account: optional(string),
-    }),
-    end: object<CallTo<'end'>>({ ...caller, type: oneOf('end'), commits: boolean }),
-    check: object<CallTo<'check'>>({ ...caller, type: oneOf('check'), number, holdsBackDevices: boolean }),
-    join: toParticipant,
-    commit: toParticipant,
-    abort: toParticipant,
-    fence: toParticipant,
-  }),
-  response: object<CallResult>({
-    error: errorCodeShape,
-    why: optional(string),
-    producer: optional(object<Producer>(producer)),
-    number: optional(number),
-    done: optional(array(string)),
-  }),
-}
+export const transactionCall: JsonCall<TransactionCall, CallResult> = { request, response }
 
 export function isForParticipant(call: TransactionCall): call is ParticipantCall {
   return call.type === 'join' || call.type === 'commit' || call.type === 'abort' || call.type === 'fence'
