@@ -1,3 +1,4 @@
+import { setNested } from '../base/util/nested-map.ts'
 import { type Channel, ChannelKind, type OpenChannel } from '../coordination/port/channel.ts'
 import type { BrokerSide, Drainable } from '../coordination/port/cluster-port.ts'
 import { type Holding, type HoldingKind, holdingKinds } from '../coordination/port/holdings.ts'
@@ -150,11 +151,7 @@ export class Inventory {
   }
 
   #set(node: NodeId, key: string, value: number): void {
-    const values = this.#announced.get(node) ?? new Map<string, number>()
-    if (value === 0) values.delete(key)
-    else values.set(key, value)
-    if (values.size === 0) this.#announced.delete(node)
-    else this.#announced.set(node, values)
+    setNested(this.#announced, node, key, value || undefined)
   }
 }
 

@@ -13,15 +13,7 @@ import { asPropertyText } from '../base/message/text.ts'
 import { TenantTopicPrefix } from '../mqtt/tenant-topic-prefix.ts'
 import { timeText } from '../base/platform/host.ts'
 import { type Topic, topicMatches, type TopicTable } from '../base/message/topic.ts'
-import {
-  type FirstArrival,
-  isSearchablePublisher,
-  type Origin,
-  type PublisherFacts,
-  publisherFactsIn,
-  shareUserOf,
-} from '../base/message/origin.ts'
-import { parseLetterNote } from './older-formats/dead-letters.ts'
+import { isSearchablePublisher, type PublisherFacts, publisherFactsIn, shareUserOf } from '../base/message/origin.ts'
 import { clientIdOf } from '../sessions/client-key.ts'
 import { keptLosses, type MessageLoss } from '../sessions/losses.ts'
 import type { Sessions } from '../sessions/sessions.ts'
@@ -34,20 +26,27 @@ import { LetterCounts } from './letter-counts.ts'
 import {
   canBeLetter,
   copyOf,
+  type DeadLetter,
+  type DelayedFacts,
   factsOf,
   isDeadLetter,
   isExpendable,
   isOfOutput,
+  type LetterCause,
+  type LetterDetails,
+  letterDetailsOf,
   type LetterFacts,
   names,
+  ownNames,
   publishedLetter,
+  readLetter,
   sourceOf,
 } from './letter-message.ts'
 import { LetterPool } from './letter-pool.ts'
 import { type StoredContext, StoredMessages } from '../sessions/stored/stored-messages.ts'
 import { internalQueues } from '../sessions/stored/stored-sessions.ts'
-import { boolean, checkedJson, object, optional, string } from '../coordination/port/wire/shapes.ts'
-import { quantity, storedField } from './shapes.ts'
+
+export { letterDetailsOf }
 
 /** Which lost deliveries are kept, and for how long. */
 export interface DeadLetterPolicy {
@@ -56,60 +55,6 @@ export interface DeadLetterPolicy {
   /** `LetterPool` decides which letter a new one replaces. */
   readonly messages: number
   readonly seconds: number
-}
-
-/** What is known about the last attempt to deliver a message. */
-export interface LetterCause {
-  /** The error of a worker, or why the destination of an output has rejected the message. */
-  readonly detail?: string | undefined
-  /** The client id of the consumer of a queue or group. */
-  readonly worker?: string | undefined
-}
-
-/** What the user properties of a dead letter say. */
-export interface DeadLetter extends LetterCause {
-  readonly reason: string
-  readonly client: string
-  /** `client` is the address of a queue, or a consumer group of a stream. */
-  readonly isOfSource: boolean
-  /** When it was lost (ISO 8601). */
-  readonly at: string
-  readonly tenant: string | undefined
-  /** As the client sees it. */
-  readonly topic: string
-  /** How often this delivery has failed. */
-  readonly count: number
-  /** Who has published the message. Undefined: that is not known. */
-  readonly publisher?: PublisherFacts | undefined
-  /** What a replay restores of a message that an output has rejected. Letters of earlier releases do not have it. */
-  readonly birthNote?: string | undefined
-  readonly arrival?: (FirstArrival & { readonly retain: boolean }) | undefined
-  readonly amqpProperties?: Uint8Array | undefined
-  readonly delayed?: DelayedFacts | undefined
-  /** Without the user properties that were added, except `dlq-count`. */
-  readonly message: Message
-}
-
-/** What the replay of a delayed or denied message needs besides its letter. */
-interface DelayedFacts {
-  readonly retain: boolean
-  readonly isOfExchange: boolean
-  /** It begins when the message is published. Undefined: the message does not expire. */
-  readonly lifetimeMs?: number | undefined
-  /** The annotation of the delayed message. */
-  readonly storedPublisher?: string | undefined
-}
-
-/** What is stored with a letter, and not published. */
-export interface LetterDetails {
-  readonly owner: string
-  /** The time from the loss to the expiry. Letters of earlier releases do not have it. */
-  readonly seconds: number | undefined
-  /** The origin of the message, if an output has rejected it. Otherwise only what an AMQP client has sent. */
-  readonly origin: Origin
-  /** For the other letters. In their origin, it would mark them as those of an output. */
-  readonly publisher?: PublisherFacts | undefined
-  readonly delayed?: DelayedFacts | undefined
 }
 
 /** The publisher of a message that was never published. */
@@ -158,9 +103,6 @@ const diskPart = 1 / 4
 const minBytesPerTurn = 2 ** 24
 /** A smaller message that is in memory becomes a letter also in a full turn. */
 const smallBytes = 1024
-
-export const deadLetterProperties: readonly string[] = Object.values(names)
-const ownNames: ReadonlySet<string> = new Set(deadLetterProperties)
 
 const keptReasons: ReadonlySet<string> = new Set(keptLosses)
 
@@ -462,37 +404,7 @@ export class DeadLetters extends StoredMessages {
   /** Reads a dead letter, from the disk if necessary. Undefined: it is gone or damaged. */
   letter(seq: number): DeadLetter | undefined {
     const copy = this.copyOf(seq, true)
-    if (copy === undefined) return undefined
-    const stored = copy.message
-    const { origin, publisher, delayed } = letterDetailsOf(copy)
-    const { sparkplug, firstArrival, wasRetained } = origin
-    const { userProperties = [], ...others } = decodeMessageProperties(stored.properties) ?? {}
-    const valueOf = (name: string): string => userProperties.find(([known]) => known === name)?.[1] ?? ''
-    // A client that gets the message again learns how often it has failed.
-    const rest = userProperties.filter(([name]) => name === names.count || !ownNames.has(name))
-    const properties = encodeMessageProperties(
-      { ...others, ...(rest.length > 0 && { userProperties: rest }) },
-      noPropertyLimits,
-    )
-    const topic = valueOf(names.topic)
-    const { tenantPrefix } = stored.topic
-    return {
-      reason: valueOf(names.reason),
-      client: valueOf(names.client),
-      isOfSource: valueOf(names.source) !== '',
-      at: valueOf(names.time),
-      tenant: tenantPrefix === '' ? undefined : TenantTopicPrefix.tenantOf(tenantPrefix),
-      topic,
-      count: Number(valueOf(names.count)),
-      ...(valueOf(names.detail) !== '' && { detail: valueOf(names.detail) }),
-      ...(valueOf(names.worker) !== '' && { worker: valueOf(names.worker) }),
-      ...(publisher && { publisher: publisherFactsIn(publisher) }),
-      ...(isOfOutput(origin) && { publisher: publisherFactsIn(origin), birthNote: sparkplug?.birth }),
-      amqpProperties: origin.amqp?.properties,
-      ...(firstArrival && { arrival: { ...firstArrival, retain: wasRetained } }),
-      ...(delayed && { delayed }),
-      message: copyOf(stored, this.#context.topics.named(tenantPrefix + topic), properties, stored.expiresAtMs),
-    }
+    return copy && readLetter(copy, this.#context.topics)
   }
 
   /** The time since the loss, which setting the wall clock does not change. Undefined: the letter is gone or damaged. */
@@ -603,30 +515,3 @@ export class DeadLetters extends StoredMessages {
 }
 
 const damagedCharge = { owner: anonymous, holder: '', isExpendable: false }
-
-const letterAnnotation = object<Omit<LetterDetails, 'origin'>>({
-  owner: storedField(string),
-  seconds: storedField(quantity),
-  publisher: optional(object<PublisherFacts>({ client: storedField(string), user: storedField(string) })),
-  delayed: optional(
-    object<DelayedFacts>({
-      retain: boolean,
-      isOfExchange: boolean,
-      lifetimeMs: optional(quantity),
-      storedPublisher: optional(string),
-    }),
-  ),
-})
-
-/** @param copy a result of `DeadLetters.copyOf`, here or on another node */
-export function letterDetailsOf({
-  message,
-  annotation,
-}: {
-  message: Message
-  annotation: string | undefined
-}): LetterDetails {
-  if (annotation?.startsWith('{') !== true) return parseLetterNote(annotation)
-  const { owner, seconds, publisher, delayed } = checkedJson(letterAnnotation, annotation)
-  return { owner, seconds, origin: message.origin, ...(publisher && { publisher }), ...(delayed && { delayed }) }
-}

@@ -1,6 +1,7 @@
 import type { Message } from '../base/message/message.ts'
 import { type Topic, topicMatches } from '../base/message/topic.ts'
 import { noOrigin, type Origin, shareUserOf } from '../base/message/origin.ts'
+import { setNested } from '../base/util/nested-map.ts'
 import { FilterIndex } from '../routing/filter-index.ts'
 import type { HashKey } from '../routing/path.ts'
 import { ownerOf, ownerText } from '../base/quotas/quotas.ts'
@@ -76,11 +77,7 @@ export class FullQueues {
   setFull(node: string, address: string, filter: string, fullness: number): void {
     const key = `${node} ${address} ${filter}`
     const isBuffer = outputOfAddress(address) !== undefined
-    if (!isBuffer) {
-      const known = this.#ownTopics.get(address) ?? new Map<string, number>()
-      setOrDelete(known, key, fullness === Fullness.none ? undefined : fullness)
-      setOrDelete(this.#ownTopics, address, known.size > 0 ? known : undefined)
-    }
+    if (!isBuffer) setNested(this.#ownTopics, address, key, fullness === Fullness.none ? undefined : fullness)
     if (fullness === Fullness.none) this.#queues.delete(key)
     else if (isBuffer || filter !== address) this.#queues.set(key, { address, filter }, [filter])
     this.#updateAny()
@@ -96,13 +93,12 @@ export class FullQueues {
   setShare(node: string, key: string, status: ShareStatus, isValid: boolean): void {
     const id = `${node} ${key}`
     if (status.type === 'left') {
-      setOrDelete(this.#left, id, isValid ? status : undefined)
+      if (isValid) this.#left.set(id, status)
+      else this.#left.delete(id)
       this.smallBytes = Infinity
       for (const { smallBytes } of this.#left.values()) this.smallBytes = Math.min(this.smallBytes, smallBytes)
     } else {
-      const buffers = this.#usedUp.get(status.user) ?? new Map<string, FullFilter>()
-      setOrDelete(buffers, id, isValid ? status : undefined)
-      setOrDelete(this.#usedUp, status.user, buffers.size > 0 ? buffers : undefined)
+      setNested(this.#usedUp, status.user, id, isValid ? status : undefined)
       this.#updateAny()
     }
   }
@@ -175,9 +171,4 @@ function shareText(user: string, buffer: string): string {
 function refuses({ address, filter }: FullFilter, topic: string, origin: Origin): boolean {
   const output = outputOfAddress(address)
   return (output === undefined || output !== origin.output) && topicMatches(filter, topic)
-}
-
-function setOrDelete<T>(map: Map<string, T>, key: string, value: T | undefined): void {
-  if (value === undefined) map.delete(key)
-  else map.set(key, value)
 }

@@ -1,13 +1,37 @@
 // A dead letter is a message: a copy of the lost one, whose user properties say what has happened.
 import { deadLetterLevel } from '../base/message/dead-letter-topic.ts'
 import { Message } from '../base/message/message.ts'
-import { decodeMessageProperties } from '../base/message/message-properties.ts'
-import { noOrigin, type Origin, originAbout, type PublisherFacts, shareUserOf } from '../base/message/origin.ts'
+import {
+  decodeMessageProperties,
+  encodeMessageProperties,
+  noPropertyLimits,
+} from '../base/message/message-properties.ts'
+import {
+  type FirstArrival,
+  noOrigin,
+  type Origin,
+  originAbout,
+  type PublisherFacts,
+  publisherFactsIn,
+  shareUserOf,
+} from '../base/message/origin.ts'
 import { isDeniedSource } from '../base/message/publisher-source.ts'
-import type { Topic } from '../base/message/topic.ts'
+import type { Topic, TopicTable } from '../base/message/topic.ts'
 import { userOfOwner } from '../base/quotas/quotas.ts'
+import {
+  boolean,
+  checkedJson,
+  object,
+  objectWith,
+  optional,
+  string,
+  type TypeOf,
+} from '../coordination/port/wire/shapes.ts'
+import { TenantTopicPrefix } from '../mqtt/tenant-topic-prefix.ts'
 import { baseAddress } from './address.ts'
 import type { PoolCharge } from './letter-pool.ts'
+import { parseLetterNote } from './older-formats/dead-letters.ts'
+import { quantity, storedField } from './shapes.ts'
 
 export const names = {
   reason: 'dlq-reason',
@@ -19,6 +43,64 @@ export const names = {
   detail: 'dlq-detail',
   worker: 'dlq-worker',
 } as const
+
+export const deadLetterProperties: readonly string[] = Object.values(names)
+export const ownNames: ReadonlySet<string> = new Set(deadLetterProperties)
+
+/** What is known about the last attempt to deliver a message. */
+export interface LetterCause {
+  /** The error of a worker, or why the destination of an output has rejected the message. */
+  readonly detail?: string | undefined
+  /** The client id of the consumer of a queue or group. */
+  readonly worker?: string | undefined
+}
+
+/** What the user properties of a dead letter say. */
+export interface DeadLetter extends LetterCause {
+  readonly reason: string
+  readonly client: string
+  /** `client` is the address of a queue, or a consumer group of a stream. */
+  readonly isOfSource: boolean
+  /** When it was lost (ISO 8601). */
+  readonly at: string
+  readonly tenant: string | undefined
+  /** As the client sees it. */
+  readonly topic: string
+  /** How often this delivery has failed. */
+  readonly count: number
+  /** Who has published the message. Undefined: that is not known. */
+  readonly publisher?: PublisherFacts | undefined
+  /** What a replay restores of a message that an output has rejected. Letters of earlier releases do not have it. */
+  readonly birthNote?: string | undefined
+  readonly arrival?: (FirstArrival & { readonly retain: boolean }) | undefined
+  readonly amqpProperties?: Uint8Array | undefined
+  readonly delayed?: DelayedFacts | undefined
+  /** Without the user properties that were added, except `dlq-count`. */
+  readonly message: Message
+}
+
+/** What the replay of a delayed or denied message needs besides its letter. */
+export type DelayedFacts = TypeOf<typeof delayedShape>
+const delayedShape = objectWith({
+  retain: boolean,
+  isOfExchange: boolean,
+  /** It begins when the message is published. Undefined: the message does not expire. */
+  lifetimeMs: optional(quantity),
+  /** The annotation of the delayed message. */
+  storedPublisher: optional(string),
+})
+
+/** What is stored with a letter, and not published. */
+export interface LetterDetails {
+  readonly owner: string
+  /** The time from the loss to the expiry. Letters of earlier releases do not have it. */
+  readonly seconds: number | undefined
+  /** The origin of the message, if an output has rejected it. Otherwise only what an AMQP client has sent. */
+  readonly origin: Origin
+  /** For the other letters. In their origin, it would mark them as those of an output. */
+  readonly publisher?: PublisherFacts | undefined
+  readonly delayed?: DelayedFacts | undefined
+}
 
 /** What the limits and the counts need to know about a letter. */
 export interface LetterFacts extends PoolCharge {
@@ -85,4 +167,53 @@ export function copyOf(
 ): Message {
   const { qos, source, payloadStart, payloadEnd } = message
   return new Message(topic, qos, false, source, payloadStart, payloadEnd, properties, expiresAtMs)
+}
+
+type StoredLetter = { readonly message: Message; readonly annotation: string | undefined }
+
+export function readLetter(copy: StoredLetter, topics: TopicTable): DeadLetter {
+  const stored = copy.message
+  const { origin, publisher, delayed } = letterDetailsOf(copy)
+  const { sparkplug, firstArrival, wasRetained } = origin
+  const { userProperties = [], ...others } = decodeMessageProperties(stored.properties) ?? {}
+  const valueOf = (name: string): string => userProperties.find(([known]) => known === name)?.[1] ?? ''
+  // A client that gets the message again learns how often it has failed.
+  const rest = userProperties.filter(([name]) => name === names.count || !ownNames.has(name))
+  const properties = encodeMessageProperties(
+    { ...others, ...(rest.length > 0 && { userProperties: rest }) },
+    noPropertyLimits,
+  )
+  const topic = valueOf(names.topic)
+  const { tenantPrefix } = stored.topic
+  return {
+    reason: valueOf(names.reason),
+    client: valueOf(names.client),
+    isOfSource: valueOf(names.source) !== '',
+    at: valueOf(names.time),
+    tenant: tenantPrefix === '' ? undefined : TenantTopicPrefix.tenantOf(tenantPrefix),
+    topic,
+    count: Number(valueOf(names.count)),
+    ...(valueOf(names.detail) !== '' && { detail: valueOf(names.detail) }),
+    ...(valueOf(names.worker) !== '' && { worker: valueOf(names.worker) }),
+    ...(publisher && { publisher: publisherFactsIn(publisher) }),
+    ...(isOfOutput(origin) && { publisher: publisherFactsIn(origin), birthNote: sparkplug?.birth }),
+    amqpProperties: origin.amqp?.properties,
+    ...(firstArrival && { arrival: { ...firstArrival, retain: wasRetained } }),
+    ...(delayed && { delayed }),
+    message: copyOf(stored, topics.named(tenantPrefix + topic), properties, stored.expiresAtMs),
+  }
+}
+
+const letterAnnotation = object<Omit<LetterDetails, 'origin'>>({
+  owner: storedField(string),
+  seconds: storedField(quantity),
+  publisher: optional(object<PublisherFacts>({ client: storedField(string), user: storedField(string) })),
+  delayed: optional(delayedShape),
+})
+
+/** @param copy a result of `DeadLetters.copyOf`, here or on another node */
+export function letterDetailsOf({ message, annotation }: StoredLetter): LetterDetails {
+  if (annotation?.startsWith('{') !== true) return parseLetterNote(annotation)
+  const { owner, seconds, publisher, delayed } = checkedJson(letterAnnotation, annotation)
+  return { owner, seconds, origin: message.origin, ...(publisher && { publisher }), ...(delayed && { delayed }) }
 }

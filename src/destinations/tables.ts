@@ -202,7 +202,6 @@ const outputPeriodShape = objectWith({
 })
 
 /** The last restore of the store. Its next offsets may have been used for other messages. */
-export type OutputRestore = TypeOf<typeof outputRestoreShape>
 const outputRestoreShape = objectWith({
   /** The generation in which the lost store has continued. */
   generation: number,

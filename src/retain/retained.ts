@@ -19,25 +19,18 @@ import { minGapNames, SearchGaps, SearchProgress } from './search-gaps.ts'
 import { SetTimes } from './set-times.ts'
 import type { HashKey } from '../routing/path.ts'
 import { noVolume, type RetainedVolume } from './publisher-volumes.ts'
-import { type RetainedDemand, type RetainedShareRefusal, RetainedShares } from './shares.ts'
+import {
+  demandOf,
+  exceeded,
+  growthOf,
+  type RetainedDemand,
+  type RetainedLimits,
+  type RetainedRefusal,
+  type RetainedShareRefusal,
+  RetainedShares,
+} from './shares.ts'
 import { Tombstone, Tombstones } from './tombstones.ts'
 import { ownText } from '../base/message/own-text.ts'
-
-/** A payload of ten bytes in its packed form. It is less than the tenth that a share leaves, even of the smallest message. */
-const shortStateBytes = 12
-
-export interface RetainedLimits {
-  readonly messages: number
-  readonly bytes: number
-  readonly tombstoneBytes?: number
-}
-
-/** The limit that prevents a message from being retained. */
-export interface RetainedRefusal {
-  readonly limit: 'retainedMessages' | 'retainedBytes'
-  /** Whether it is a limit of the tenant. */
-  readonly isQuota: boolean
-}
 
 /** A message stays the same object when it is replaced. */
 export type RetainedEntry = PackedRetained | Tombstone
@@ -585,27 +578,6 @@ export class RetainedStore {
   }
 }
 
-function demandOf(
-  message: PackedRetained,
-  kept: PackedRetained | undefined,
-  owner: string,
-  addedBytes = 0,
-): RetainedDemand {
-  return {
-    owner,
-    publisher: message.publisher,
-    isNew: kept === undefined,
-    moreBytes: growthOf(message, kept, addedBytes),
-  }
-}
-
-/** The bytes that must fit into the limits. A short state needs none, so that "offline" always replaces "online". */
-function growthOf(message: PackedRetained, kept: PackedRetained | undefined, addedBytes = 0): number {
-  const more = addedBytes + (kept === undefined ? message.bytes : message.contentBytes - kept.contentBytes)
-  if (more <= 0 || more > shortStateBytes) return more
-  return message.unstampedLength - (message.publisher?.length ?? 0) <= shortStateBytes ? 0 : more
-}
-
 function tenantPrefixOf(topicName: string): string {
   return topicName.slice(0, hiddenPrefixLength(topicName))
 }
@@ -613,16 +585,4 @@ function tenantPrefixOf(topicName: string): string {
 /** Whether the topic is a `$SYS` topic of the broker. Clients may publish the state of bridges below `$SYS`. */
 function isSysTopic(topicName: string): boolean {
   return topicName[0] === '$' && topicName.startsWith('$SYS/') && !topicName.startsWith('$SYS/broker/connection/')
-}
-
-/** @param more difference in bytes; may be negative */
-function exceeded(
-  messages: number,
-  bytes: number,
-  isNew: boolean,
-  more: number,
-  limits: RetainedLimits,
-): RetainedRefusal['limit'] | undefined {
-  if (isNew && messages >= limits.messages) return 'retainedMessages'
-  return more > 0 && bytes + more > limits.bytes ? 'retainedBytes' : undefined
 }

@@ -1,3 +1,5 @@
+import { partitionPoint } from '../base/util/search.ts'
+
 /** Marks that are kept before those are removed that are not needed. Ten years at an accuracy of 1 % need 2,200. */
 const maxMarks = 4096
 const accuracy = 0.01
@@ -39,13 +41,7 @@ export class SetTimes {
 
   /** When the message with this value of the counter was set; `nowMs` if it was after the last tick. */
   of(counter: number, nowMs: number): number {
-    let low = 0
-    let high = this.#counters.length
-    while (low < high) {
-      const middle = (low + high) >> 1
-      if (this.#counters[middle]! < counter) low = middle + 1
-      else high = middle
-    }
-    return this.#times[low] ?? nowMs
+    const counters = this.#counters
+    return this.#times[partitionPoint(counters.length, (at) => counters[at]! < counter)] ?? nowMs
   }
 }

@@ -4,6 +4,22 @@ import type { HashKey } from '../routing/path.ts'
 import { noVolume, PublisherVolumes, type RetainedVolume } from './publisher-volumes.ts'
 import { RetainedReserve } from './reserve.ts'
 
+/** A payload of ten bytes in its packed form. It is less than the tenth that a share leaves, even of the smallest message. */
+const shortStateBytes = 12
+
+export interface RetainedLimits {
+  readonly messages: number
+  readonly bytes: number
+  readonly tombstoneBytes?: number
+}
+
+/** The limit that prevents a message from being retained. */
+export interface RetainedRefusal {
+  readonly limit: 'retainedMessages' | 'retainedBytes'
+  /** Whether it is a limit of the tenant. */
+  readonly isQuota: boolean
+}
+
 /** A message that is about to be retained. */
 export interface RetainedDemand {
   readonly owner: string
@@ -16,8 +32,7 @@ export interface RetainedDemand {
 }
 
 /** A share that has no space for a `RetainedDemand`. */
-export interface RetainedShareRefusal {
-  readonly limit: 'retainedMessages' | 'retainedBytes'
+export interface RetainedShareRefusal extends Pick<RetainedRefusal, 'limit'> {
   readonly why: string
 }
 
@@ -113,4 +128,37 @@ export class RetainedShares {
   #volumeOf({ owner, publisher }: RetainedDemand): Readonly<RetainedVolume> {
     return publisher === undefined || owner.startsWith('$') ? noVolume : this.#publishers.of(publisher)
   }
+}
+
+export function demandOf(
+  message: PackedRetained,
+  kept: PackedRetained | undefined,
+  owner: string,
+  addedBytes = 0,
+): RetainedDemand {
+  return {
+    owner,
+    publisher: message.publisher,
+    isNew: kept === undefined,
+    moreBytes: growthOf(message, kept, addedBytes),
+  }
+}
+
+/** The bytes that must fit into the limits. A short state needs none, so that "offline" always replaces "online". */
+export function growthOf(message: PackedRetained, kept: PackedRetained | undefined, addedBytes = 0): number {
+  const more = addedBytes + (kept === undefined ? message.bytes : message.contentBytes - kept.contentBytes)
+  if (more <= 0 || more > shortStateBytes) return more
+  return message.unstampedLength - (message.publisher?.length ?? 0) <= shortStateBytes ? 0 : more
+}
+
+/** @param more difference in bytes; may be negative */
+export function exceeded(
+  messages: number,
+  bytes: number,
+  isNew: boolean,
+  more: number,
+  limits: RetainedLimits,
+): RetainedRefusal['limit'] | undefined {
+  if (isNew && messages >= limits.messages) return 'retainedMessages'
+  return more > 0 && bytes + more > limits.bytes ? 'retainedBytes' : undefined
 }

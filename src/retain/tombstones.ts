@@ -111,8 +111,7 @@ class TombstoneGroup implements HeapItem {
 
   #changeGroup(tombstone: Tombstone, sign: 1 | -1): void {
     const key = this.keys[0]!(tombstone)
-    let group = this.#groups.get(key)
-    if (group === undefined) this.#groups.set(key, (group = new TombstoneGroup(this.keys.slice(1))))
+    const group = this.#groups.getOrInsertComputed(key, () => new TombstoneGroup(this.keys.slice(1)))
     group.change(tombstone, sign)
     this.#order.remove(group)
     if (group.bytes > 0) this.#order.add(group, -group.bytes)

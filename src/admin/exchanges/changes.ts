@@ -144,8 +144,7 @@ export class ExchangeChanges {
 
   #model(): QueueModel {
     const { protocols } = this.#broker
-    const model =
-      (protocols.get('amqp') as AmqpServer | undefined) ?? (protocols.get('stomp') as StompServer | undefined)?.model
+    const model = ((protocols.get('amqp') ?? protocols.get('stomp')) as AmqpServer | StompServer | undefined)?.model
     if (model !== undefined) return model
     const why = 'exchanges require an AMQP or STOMP listener: add one such as amqp://127.0.0.1:5672, and restart'
     throw new AdminProblem(409, 'no-amqp-listener', why)

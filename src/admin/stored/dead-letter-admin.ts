@@ -1,3 +1,4 @@
+import type { DeadLetter } from '../../destinations/letter-message.ts'
 import type { ApiCall } from '../api/index.ts'
 import type { Page, PageRequest } from '../api/pages.ts'
 import type {
@@ -8,7 +9,7 @@ import type {
   LetterTotals,
   ReplayedLetters,
 } from '../api/stored-messages.ts'
-import type { DeadLetter, DeadLetters } from '../../destinations/dead-letters.ts'
+import type { DeadLetters } from '../../destinations/dead-letters.ts'
 import { seenValue } from '../../clients/monitoring/topic-values.ts'
 import { AnswerDecoder } from '../topics/decoded.ts'
 import { contentOf } from '../messages/messages.ts'

@@ -1,4 +1,5 @@
 import type { Clock } from '../host.ts'
+import { addCount } from './add-count.ts'
 
 const windowMs = 60_000
 
@@ -51,9 +52,7 @@ export class LogThrottle {
     for (const [key, { atMs, group }] of this.#lines) {
       if (atMs > limitMs) return
       this.#lines.delete(key)
-      const left = (this.#linesByGroup.get(group) ?? 0) - 1
-      if (left > 0) this.#linesByGroup.set(group, left)
-      else this.#linesByGroup.delete(group)
+      addCount(this.#linesByGroup, group, -1)
     }
   }
 }

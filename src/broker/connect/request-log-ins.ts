@@ -1,3 +1,4 @@
+import { serial } from '../../base/util/steps.ts'
 import { addressKey, hostOf } from '../../clients/connections/address.ts'
 import type { Denial, PasswordTurn } from '../../clients/access/identity.ts'
 import type { BrokerServices } from '../../clients/broker-services.ts'
@@ -33,7 +34,7 @@ export class RequestLogIns {
   readonly #passwords: PasswordQueue
   /** The address of each log-in that has no answer yet. */
   readonly #open = new Map<RequestClaim, string>()
-  #lastHash: Promise<unknown> = Promise.resolve()
+  readonly #inTurn = serial()
 
   constructor(parts: Pick<BrokerServices, 'clock' | 'wheel'>, delays: LogInDelays, passwords: PasswordQueue) {
     this.#parts = parts
@@ -90,11 +91,7 @@ export class RequestLogIns {
   #oneAtATime(turn: PasswordTurn): PasswordTurn {
     return {
       mayUseCache: () => turn.mayUseCache(),
-      take: (check) => {
-        const result = this.#lastHash.then(() => turn.take(check))
-        this.#lastHash = result.catch(() => {})
-        return result
-      },
+      take: (check) => this.#inTurn(() => turn.take(check)),
     }
   }
 }

@@ -1,7 +1,8 @@
 import { fitQuotas } from '../../base/quotas/quotas.ts'
-import { type DeadLetters, letterDetailsOf } from '../../destinations/dead-letters.ts'
+import type { DeadLetters } from '../../destinations/dead-letters.ts'
 import type { BrokerServices } from '../../clients/broker-services.ts'
 import { checkedPublisher, ownerOfPublisher } from '../../clients/access/authorization/stored-publisher.ts'
+import { letterDetailsOf } from '../../destinations/letter-message.ts'
 import type { RecordReader } from '../../store/records/codec.ts'
 import type { DelayedMessages } from './delayed/delayed.ts'
 import {

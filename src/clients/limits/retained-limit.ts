@@ -1,4 +1,4 @@
-import type { RetainedRefusal } from '../../retain/retained.ts'
+import type { RetainedRefusal } from '../../retain/shares.ts'
 import type { MemoryGuard } from './memory.ts'
 import type { Tenants } from './tenants.ts'
 

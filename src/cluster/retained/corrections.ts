@@ -262,10 +262,7 @@ export class RetainedCorrections {
       if (this.#corrections.get(correction.topic.name) !== correction) continue
       if (correction.state !== 'atBarrier') this.#send(correction)
       if (correction.state !== 'beforeBarrier') continue
-      const { node } = correction.stamp
-      const ofNode = byNode.get(node) ?? []
-      ofNode.push(correction)
-      byNode.set(node, ofNode)
+      byNode.getOrInsert(correction.stamp.node, []).push(correction)
     }
     for (const [node, ofNode] of byNode) this.#startBarrier(node, ofNode)
   }

@@ -44,9 +44,7 @@ export class RetainedInterests {
 
   /** The subscription has retain handling 2, so it only needs the changes from now on. */
   declined(session: Session, filter: string): void {
-    const declined = this.#declined.get(session) ?? new Map<string, number>()
-    if (!declined.has(filter)) declined.set(filter, this.#clock.wall())
-    this.#declined.set(session, declined)
+    this.#declined.getOrInsertComputed(session, () => new Map()).getOrInsert(filter, this.#clock.wall())
   }
 
   unsubscribed(session: Session, filter: string): void {

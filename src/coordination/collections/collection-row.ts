@@ -27,8 +27,8 @@ export function hasValue(row: string | undefined): row is string {
   return row !== undefined && row[stampDigits] !== deleted
 }
 
-export function valueOfRow(row: string | undefined): object | undefined {
-  return hasValue(row) ? (JSON.parse(row.slice(stampDigits)) as object) : undefined
+export function valueOfRow<T = object>(row: string | undefined): T | undefined {
+  return hasValue(row) ? (JSON.parse(row.slice(stampDigits)) as T) : undefined
 }
 
 export function stampOf(row: string): Stamp {

@@ -142,7 +142,7 @@ export class Collection<T extends object> {
   }
 
   get(key: string): T | undefined {
-    return this.#valueOf(this.rows.get(key))
+    return valueOfRow<T>(this.rows.get(key))
   }
 
   *keys(): Generator<string, void, void> {
@@ -150,7 +150,7 @@ export class Collection<T extends object> {
   }
 
   *entries(): Generator<[string, T], void, void> {
-    for (const [key, row] of this.rows) if (hasValue(row)) yield [key, this.#valueOf(row)!]
+    for (const [key, row] of this.rows) if (hasValue(row)) yield [key, valueOfRow<T>(row)!]
   }
 
   /** Some key, always the same for a number. Undefined: none was found quickly. */
@@ -247,7 +247,7 @@ export class Collection<T extends object> {
   #changed({ key, row, before, cause }: RowChange<string>): void {
     this.version++
     this.#size += Number(hasValue(row)) - Number(hasValue(before))
-    for (const listener of this.#listeners) listener(key, this.#valueOf(row), this.#valueOf(before))
+    for (const listener of this.#listeners) listener(key, valueOfRow<T>(row), valueOfRow<T>(before))
     if (before !== undefined && (cause === 'received' || cause === 'combined')) this.#deleteSuccessors(key)
   }
 
@@ -278,9 +278,5 @@ export class Collection<T extends object> {
       assert(JSON.stringify(value) !== '{}', 'a value of a collection is empty')
     const isCurrent = base === this.rows.get(key)
     this.rows.replace(key, rowOf(stamp, isCurrent ? entry : joinEntries(entry, this.#entry(key), this.#rules)))
-  }
-
-  #valueOf(row: string | undefined): T | undefined {
-    return valueOfRow(row) as T | undefined
   }
 }

@@ -6,6 +6,7 @@ import { exchangePrefix, mqttExchange, routeOfTopic, topicOfRoute } from '../../
 import type { Message } from '../../base/message/message.ts'
 import { amqpFactsOf } from '../../base/message/origin.ts'
 import { type Topic, topicMatches, type TopicTable } from '../../base/message/topic.ts'
+import { setNested } from '../../base/util/nested-map.ts'
 import { FilterIndex } from '../../routing/filter-index.ts'
 import type { HashKey } from '../../routing/path.ts'
 import { attempt } from '../../base/util/attempt.ts'
@@ -100,11 +101,11 @@ export class BindingIndex {
     this.#byFilter.set(key, { known, test: testOf(binding) }, filters)
     if (isHashed) {
       const member = new HashMember(known.address ?? known.binding.destination, Number(binding.routingKey))
-      setIn(this.#hashes, exchangeKey(prefix, binding.exchange), key, { known, member })
+      setNested(this.#hashes, exchangeKey(prefix, binding.exchange), key, { known, member })
     }
     this.#areHashFiltersOld ||= isHashed || known.address === undefined
-    setIn(this.#from, exchangeKey(prefix, binding.exchange), key, known)
-    if (known.address === undefined) setIn(this.#into, exchangeKey(prefix, known.binding.destination), key, known)
+    setNested(this.#from, exchangeKey(prefix, binding.exchange), key, known)
+    if (known.address === undefined) setNested(this.#into, exchangeKey(prefix, known.binding.destination), key, known)
     this.#last = undefined
   }
 
@@ -113,10 +114,11 @@ export class BindingIndex {
     if (known === undefined) return undefined
     this.#byFilter.delete(key)
     const isHashed = known.binding.type === hashType
-    if (isHashed) deleteIn(this.#hashes, exchangeKey(known.prefix, known.binding.exchange), key)
+    if (isHashed) setNested(this.#hashes, exchangeKey(known.prefix, known.binding.exchange), key, undefined)
     this.#areHashFiltersOld ||= isHashed || known.address === undefined
-    deleteIn(this.#from, exchangeKey(known.prefix, known.binding.exchange), key)
-    if (known.address === undefined) deleteIn(this.#into, exchangeKey(known.prefix, known.binding.destination), key)
+    setNested(this.#from, exchangeKey(known.prefix, known.binding.exchange), key, undefined)
+    if (known.address === undefined)
+      setNested(this.#into, exchangeKey(known.prefix, known.binding.destination), key, undefined)
     this.#last = undefined
     return known
   }
@@ -175,10 +177,9 @@ export class BindingIndex {
       index.add(key, known)
       const { address, prefix, binding } = known
       if (address === undefined || binding.type === hashType) continue
-      const own = filters.get(address) ?? []
+      const own = filters.getOrInsert(address, [])
       for (const filter of [filterOf(binding), ...this.filtersBefore(prefix, binding.exchange)])
         own.push(...withFlatFilter(prefix + filter))
-      filters.set(address, own)
     }
     return { index, filters }
   }
@@ -340,14 +341,4 @@ function testedMessage(message: Message): Pick<TestedMessage, 'headers'> & { wor
 function headersOf(message: Message): FieldTable | undefined {
   const { headers } = decodeContentProperties(amqpPropertiesOf(message, 0))
   return headers && decodeTable(headers)
-}
-
-function setIn<T>(maps: Map<string, Map<string, T>>, outer: string, key: string, value: T): void {
-  maps.getOrInsertComputed(outer, () => new Map()).set(key, value)
-}
-
-function deleteIn<T>(maps: Map<string, Map<string, T>>, outer: string, key: string): void {
-  const map = maps.get(outer)!
-  map.delete(key)
-  if (map.size === 0) maps.delete(outer)
 }

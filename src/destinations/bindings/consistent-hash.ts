@@ -1,5 +1,6 @@
 // Weighted rendezvous hashing. The result depends only on the key, the names and the weights, so all nodes agree, and a new member
 // takes keys from the others without moving any between them. A change of these formulas would move keys in an upgrade.
+import { mix } from '../../base/util/hash.ts'
 import { murmur2 } from '../partitions/murmur2.ts'
 
 export class HashMember {
@@ -31,7 +32,5 @@ export class HashMember {
 
 /** Spreads 32 bits evenly between 0 and 1, which are both excluded. The constants are those of MurmurHash3. */
 function fraction(bits: number): number {
-  bits = Math.imul(bits ^ (bits >>> 16), 0x85ebca6b)
-  bits = Math.imul(bits ^ (bits >>> 13), 0xc2b2ae35)
-  return (((bits ^ (bits >>> 16)) >>> 0) + 0.5) / 2 ** 32
+  return (mix(bits) + 0.5) / 2 ** 32
 }

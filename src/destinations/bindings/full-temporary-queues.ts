@@ -1,3 +1,4 @@
+import { setNested } from '../../base/util/nested-map.ts'
 import { object, string } from '../../coordination/port/wire/shapes.ts'
 import { Fullness, type FullQueues } from '../full-queues.ts'
 import { announcedJson } from '../shapes.ts'
@@ -23,11 +24,7 @@ export class FullTemporaryQueues {
   announced(node: string, key: string, fullness: number): void {
     const topic = announcedJson(announcement, key)?.fullTopic
     if (topic === undefined) return
-    const topics = this.#announced.get(node) ?? new Map<string, number>()
-    if (fullness === Fullness.none) topics.delete(topic)
-    else topics.set(topic, fullness)
-    if (topics.size > 0) this.#announced.set(node, topics)
-    else this.#announced.delete(node)
+    setNested(this.#announced, node, topic, fullness === Fullness.none ? undefined : fullness)
     this.#set(node, topic, fullness !== Fullness.none && this.#isLinked(node) ? fullness : Fullness.none)
   }
 

@@ -124,10 +124,7 @@ export class EarlyMessages {
 
   /** @returns the keys of the rows of its messages */
   #await(address: string, node: string): string[] {
-    const nodes = this.#awaited.get(address) ?? new Map<string, string[]>()
-    const keys = nodes.get(node) ?? []
-    this.#awaited.set(address, nodes.set(node, keys))
-    return keys
+    return this.#awaited.getOrInsertComputed(address, () => new Map()).getOrInsert(node, [])
   }
 
   #end(address: string, node: string): void {

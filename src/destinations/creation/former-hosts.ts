@@ -1,4 +1,4 @@
-import { recordAnnouncement } from '../remote/announcements.ts'
+import { setNested } from '../../base/util/nested-map.ts'
 import type { VoteParts } from './stream-votes.ts'
 import { type Channel, ChannelKind } from '../../coordination/port/channel.ts'
 import { numberCodec } from '../../store/tables/codecs.ts'
@@ -32,7 +32,7 @@ export class FormerHosts {
     this.#rows = store.table('former-hosts', numberCodec)
     this.#channel = cluster.channel(ChannelKind.deletions, {
       frame() {},
-      announced: (node, address, value) => recordAnnouncement(this.#others, address, node, value),
+      announced: (node, address, value) => setNested(this.#others, address, node, value || undefined),
     })
   }
 

@@ -1,3 +1,4 @@
+import { setNested } from '../../base/util/nested-map.ts'
 import type { BrokerServices } from '../../clients/broker-services.ts'
 import { type Channel, ChannelKind } from '../../coordination/port/channel.ts'
 import { type CallListener, NodeCalls } from '../../coordination/port/node-calls.ts'
@@ -5,7 +6,6 @@ import { writing } from '../../coordination/port/wire/fields.ts'
 import { whyFull } from '../../store/port.ts'
 import { jsonCodec } from '../../store/tables/codecs.ts'
 import type { Table } from '../../store/tables/table.ts'
-import { recordAnnouncement } from '../remote/announcements.ts'
 import type { Directory } from '../remote/directory.ts'
 import { FormerHosts } from './former-hosts.ts'
 import { StreamRanges } from './stream-ranges.ts'
@@ -223,6 +223,6 @@ export class StreamVotes {
   #announced(node: string, key: string, value: number): void {
     const fact = factOfKey(key)
     if (fact.type === 'pending') this.onPending(node, fact.address, fact.filter, value !== 0)
-    else if (fact.type === 'claim') recordAnnouncement(this.#claims, fact.address, node, value)
+    else if (fact.type === 'claim') setNested(this.#claims, fact.address, node, value || undefined)
   }
 }

@@ -1,6 +1,6 @@
 import { asPropertyText } from '../../base/message/text.ts'
 import { clientIdOf } from '../../sessions/client-key.ts'
-import type { LetterCause } from '../dead-letters.ts'
+import type { LetterCause } from '../letter-message.ts'
 import type { Member } from './member.ts'
 
 /** Why a message is removed without an acknowledgement. */

@@ -1,4 +1,5 @@
 import type { Quota } from '../../base/quotas/quotas.ts'
+import { setNested } from '../../base/util/nested-map.ts'
 import type { Table } from '../../store/tables/table.ts'
 import { addressOfKey, type ProducerRow } from '../tables.ts'
 import type { LogContext } from './message-log.ts'
@@ -135,9 +136,7 @@ export class ProducerSequences {
   }
 
   #forget(owner: string, key: string): void {
-    const keys = this.#used.get(owner)!
-    keys.delete(key)
-    if (keys.size === 0) this.#used.delete(owner)
+    setNested(this.#used, owner, key, undefined)
     this.#inherited.delete(key)
     this.#size--
     this.#context.sessionQuota.release(owner, producerBytes, holder)

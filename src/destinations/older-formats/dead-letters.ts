@@ -1,6 +1,6 @@
-import type { LetterDetails } from '../dead-letters.ts'
 import { anonymous } from '../../base/quotas/quotas.ts'
 import { parseSenderNote } from '../../store/older-formats/sender-note.ts'
+import type { LetterDetails } from '../letter-message.ts'
 
 /**
  * Reads what formats before 10 store with a dead letter: nothing, `OWNER`, or `NUL SECONDS NUL OWNER [NUL SENDER NOTE]`.

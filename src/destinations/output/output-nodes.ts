@@ -1,4 +1,4 @@
-import { recordAnnouncement } from '../remote/announcements.ts'
+import { setNested } from '../../base/util/nested-map.ts'
 import { type Channel, ChannelKind, type OpenChannel } from '../../coordination/port/channel.ts'
 import { outputOfAddress } from '../address.ts'
 import type { Destination } from '../destination.ts'
@@ -70,7 +70,7 @@ export class OutputNodes {
   }
 
   #set(node: string, name: string, claim: number): void {
-    recordAnnouncement(this.#claims, name, node, claim)
+    setNested(this.#claims, name, node, claim || undefined)
     this.changed(this.#claims.size > 0)
   }
 }

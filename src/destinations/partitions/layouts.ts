@@ -1,3 +1,4 @@
+import { setNested } from '../../base/util/nested-map.ts'
 import type { BrokerServices } from '../../clients/broker-services.ts'
 import { type Channel, ChannelKind } from '../../coordination/port/channel.ts'
 import {
@@ -13,7 +14,6 @@ import type { ReplicatedTable } from '../../coordination/tables/table.ts'
 import type { RecordReader } from '../../store/records/codec.ts'
 import { jsonCodec } from '../../store/tables/codecs.ts'
 import { definitionShape } from '../definition.ts'
-import { recordAnnouncement } from '../remote/announcements.ts'
 import { announcedJson, originShape } from '../shapes.ts'
 import { convertTopicSize } from '../older-formats/kafka-topic-sizes.ts'
 
@@ -87,7 +87,7 @@ export class Layouts {
         const [base, row] = announced
         this.onRevision(base)
         if (value === 0 ? this.#elsewhere.get(base)?.get(node) === row.revision : row.layout !== undefined)
-          recordAnnouncement(this.#elsewhere, base, node, value === 0 ? 0 : row.revision)
+          setNested(this.#elsewhere, base, node, value === 0 ? undefined : row.revision)
         // A node without a link sends no rows, but its gossip comes through other nodes.
         if (value !== 0 && this.channel.wireVersion(node) === 0) this.#rows.receive(base, row)
       },

@@ -1,3 +1,4 @@
+import { setNested } from '../../base/util/nested-map.ts'
 import { type Channel, ChannelKind, type OpenChannel } from '../../coordination/port/channel.ts'
 import { outputOfAddress } from '../address.ts'
 import { type ShareStatus, shareStatusShape } from '../buffer/share-status.ts'
@@ -5,7 +6,6 @@ import type { FullQueues } from '../full-queues.ts'
 import { decodeStanding, encodeStanding, type Part, standingOf } from '../life/codec.ts'
 import { compareStandings, isOfMove, type Standing } from '../life/standing.ts'
 import { announcedJson } from '../shapes.ts'
-import { recordAnnouncement } from './announcements.ts'
 import { TemporaryQueues } from './temporary-queues.ts'
 
 // What a node announces to the others:
@@ -155,7 +155,7 @@ export class Directory {
       if (filter.charCodeAt(0) <= 1) return
       return this.#full.setFull(node, address, filter, value)
     }
-    recordAnnouncement(this.#standings, key, node, decodeStanding(value) ?? 0)
+    setNested(this.#standings, key, node, decodeStanding(value))
     if (!this.#standings.has(key)) this.buffers.delete(key)
     else if (outputOfAddress(key) !== undefined) this.buffers.add(key)
     this.version++

@@ -1,5 +1,6 @@
 import type { Message } from '../../base/message/message.ts'
 import { MqttError, orRefusal } from '../../base/message/reason.ts'
+import { addCount } from '../../base/util/add-count.ts'
 import type { Channel } from '../../coordination/port/channel.ts'
 import { type Attachment, type AttachRequest, type Consumer, type Detached, Outcome, type Ticket } from '../consumer.ts'
 import type { RecordReader } from '../../store/records/codec.ts'
@@ -59,9 +60,7 @@ class ConsumersOfClient {
     const wasNodeFull = node.bytes >= nodeBytes
     this.#bytes += bytes
     node.bytes += bytes
-    const owned = (node.bytesByOwner.get(this.owner) ?? 0) + bytes
-    if (owned === 0) node.bytesByOwner.delete(this.owner)
-    else node.bytesByOwner.set(this.owner, owned)
+    addCount(node.bytesByOwner, this.owner, bytes)
     if (wasNodeFull && node.bytes < nodeBytes) for (const client of node.waiting) client.#wake()
     else if (node.waiting.size > 0) this.#wake()
   }

@@ -1,6 +1,6 @@
+import { setNested } from '../../base/util/nested-map.ts'
 import { type Channel, ChannelKind, type OpenChannel } from '../../coordination/port/channel.ts'
 import { type Definition, isExclusive } from '../definition.ts'
-import { recordAnnouncement } from './announcements.ts'
 
 const Value = { shared: 1, exclusive: 2 } as const
 
@@ -43,7 +43,7 @@ export class TemporaryQueues {
   }
 
   #record(node: string, address: string, value: number): void {
-    recordAnnouncement(this.#values, address, node, value)
+    setNested(this.#values, address, node, value || undefined)
     this.#changed(address)
   }
 }

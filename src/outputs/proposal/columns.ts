@@ -62,9 +62,7 @@ function membersOf(values: readonly Value[]): Map<string, Value[]> | undefined {
     for (const key of Object.keys(value).slice(0, maxFields + 1)) {
       // An expression cannot have half of a surrogate pair.
       if (key.length > maxKeyLength || /\p{Cs}/u.test(key)) return undefined
-      const inner = members.get(key) ?? []
-      inner.push(value[key] as Value)
-      members.set(key, inner)
+      members.getOrInsert(key, []).push(value[key] as Value)
     }
   }
   return members.size > 0 ? members : undefined

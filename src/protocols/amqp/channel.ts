@@ -41,8 +41,8 @@ export class AmqpChannel {
     this.number = number
     this.#server = server
     this.#incoming = new IncomingMessage(this, limits, turn.input)
-    this.publisher = new ChannelPublisher(this, server)
-    this.consumers = new ChannelConsumers(this, server)
+    this.publisher = new ChannelPublisher(this, server.model)
+    this.consumers = new ChannelConsumers(this, server.model)
   }
 
   /** Whether the last frame was part of a publish or an acknowledgement. */

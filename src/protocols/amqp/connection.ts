@@ -1,15 +1,11 @@
-import { StreamClient } from '../../broker/stream-client.ts'
 import type { ProtocolListener } from '../../clients/connections/protocol-server.ts'
 import type { ByteStream } from '../../base/host.ts'
 import { AmqpReader } from '../../base/message/amqp/bytes.ts'
-import type { Refusal } from '../../base/message/reason.ts'
-import type { QoS } from '../../base/message/topic.ts'
-import type { MessageProblem } from '../../sessions/ledger.ts'
 import { AmqpChannel } from './channel.ts'
-import { closeReplyOf } from './close-reply.ts'
+import { closeReplyOf } from './model/close-reply.ts'
 import { Handshake, offeredTuning } from './handshake.ts'
 import { Heartbeats } from './model/heartbeats.ts'
-import { Confirms } from './model/confirms.ts'
+import { QueueConnection } from './model/queue-connection.ts'
 import type { AmqpServer } from './server.ts'
 import { AmqpError } from './wire/errors.ts'
 import { AmqpFrames, FrameType, heartbeatFrame, methodFrame } from './wire/frames.ts'
@@ -18,24 +14,19 @@ import { methodAt, methods } from './wire/methods.ts'
 
 /** What a channel counts in `limits.sessionBytes`. */
 const channelBytes = 2048
-/** A client that does not read is served until its answers have this size. */
-const maxUnreadAnswerBytes = 256 * 1024
 
 /** The server's side of one AMQP connection. It passes frames to the handshake, and then to their channels. */
-export class AmqpConnection extends StreamClient {
+export class AmqpConnection extends QueueConnection {
   /** Until the client has chosen its heartbeat, this limits the rest of the handshake. */
   keepAliveSeconds: number = offeredTuning.heartbeat
   frameMax: number = offeredTuning.frameMax
   channelMax: number = offeredTuning.channelMax
-  /** As the client has named it. Only error texts use it, because the log-in decides the tenant. */
-  virtualHost = '/'
   /** The extensions that the client understands. */
   capabilities: ReadonlySet<string> = new Set()
   /** The client's library. */
   product = ''
   /** Includes the channels that wait for `channel.close-ok`. */
   readonly channels = new Map<number, AmqpChannel>()
-  readonly confirms: Confirms
   protected readonly input: AmqpFrames
   readonly #server: AmqpServer
   /** Undefined: the connection is open. */
@@ -44,21 +35,12 @@ export class AmqpConnection extends StreamClient {
   /** The method that has caused the end of the connection. */
   #refusedMethod: Method | undefined
   #isBlocked = false
-  #isInMessageFlow = false
-  #incomingBytes = 0
-  /** Sent since the output has last drained, without the deliveries to consumers. */
-  #answerBytes = 0
 
   constructor(stream: ByteStream, listener: ProtocolListener, server: AmqpServer) {
     super(stream, listener, server.broker)
     this.#server = server
     this.input = new AmqpFrames(server.broker.parts.turn.input)
     this.#handshake = new Handshake(this, server)
-    this.confirms = new Confirms()
-  }
-
-  override get inputBytes(): number {
-    return super.inputBytes + this.#incomingBytes
   }
 
   send<Fields>(channel: number, method: Method<Fields>, fields: NoInfer<Partial<Fields>>): void {
@@ -68,7 +50,7 @@ export class AmqpConnection extends StreamClient {
   /** Sends encoded bytes that the client has asked for. */
   answer(bytes: Uint8Array): void {
     if (this.state === 'closed' || this.ended) return
-    this.#answerBytes += bytes.length
+    this.answerBytes += bytes.length
     this.output.frame(bytes)
   }
 
@@ -78,14 +60,6 @@ export class AmqpConnection extends StreamClient {
     this.#isBlocked = why !== undefined
     if (why === undefined) this.send(0, methods.connectionUnblocked, {})
     else this.send(0, methods.connectionBlocked, { reason: why })
-  }
-
-  receipt(id: number, _qos: QoS, reason: number, why?: string): void {
-    this.confirms.receipt(id, reason, why)
-  }
-
-  refused(refusal: Refusal, problem: MessageProblem): void {
-    this.confirms.refused(refusal, problem)
   }
 
   /** Closes the connection, and names the method at fault. */
@@ -107,37 +81,14 @@ export class AmqpConnection extends StreamClient {
     return [...this.channels.values()].reduce((sum, { consumers }) => sum + consumers.unsettled, 0)
   }
 
-  /** Counts the memory of incomplete messages. */
-  countIncoming(bytes: number): void {
-    this.#incomingBytes += bytes
-    this.broker.parts.turn.input.bytes += bytes
-  }
-
   removeChannel(channel: AmqpChannel): void {
     channel.end()
     if (this.channels.delete(channel.number))
       this.broker.parts.sessions.sessionMemory.release(this.session!.owner, true, channelBytes, this.session!.holder)
   }
 
-  override data(chunk: Uint8Array): void {
-    // Any byte counts as a heartbeat (section 4.2.7).
-    this.activeMs = this.broker.parts.now()
-    super.data(chunk)
-  }
-
-  override drained(): void {
-    this.#answerBytes = 0
-    super.drained()
-    if (this.channels.size > 0) this.broker.consuming.port.feedsOf(this).wake()
-  }
-
-  /** Deliveries can keep the output full for hours, and must not hold back acknowledgements and messages of that client. */
-  protected override get hasUnreadAnswers(): boolean {
-    return this.#answerBytes >= maxUnreadAnswerBytes && super.hasUnreadAnswers
-  }
-
-  protected override get wasShortFrame(): boolean {
-    return this.#isInMessageFlow
+  protected get mayHaveConsumers(): boolean {
+    return this.channels.size > 0
   }
 
   protected nextFrame(): Buffer | undefined {
@@ -156,7 +107,7 @@ export class AmqpConnection extends StreamClient {
     if (channel) channel.receive(type, source, start, end)
     else if (type === FrameType.method) this.#serve(number, new AmqpReader(source, start, end))
     else throw new AmqpError(number === 0 ? 'unexpectedFrame' : 'channelError', `channel ${number} is not open`)
-    this.#isInMessageFlow = channel?.isInMessageFlow === true
+    this.isInMessageFlow = channel?.isInMessageFlow === true
   }
 
   /** The socket is closed at once, without waiting for `connection.close-ok`. */

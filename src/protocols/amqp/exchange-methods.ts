@@ -1,6 +1,7 @@
-import { type AmqpContext, type AmqpService, handler } from './api.ts'
+import { handler, type Handler } from './api.ts'
 import type { AmqpChannel } from './channel.ts'
 import type { BindRequest } from './model/exchanges.ts'
+import type { QueueModel } from './model/model.ts'
 import { queueNameOf } from './queue-methods.ts'
 import type { Answer } from './wire/errors.ts'
 import type { FieldsOf } from './wire/method.ts'
@@ -9,8 +10,8 @@ import { methods } from './wire/methods.ts'
 type OkMethod = typeof methods.exchangeDeclareOk
 
 /** `exchange.*`, `queue.bind` and `queue.unbind`. */
-export function exchangeService({ exchanges }: AmqpContext): AmqpService {
-  const handlers = [
+export function exchangeHandlers({ exchanges }: QueueModel): Handler[] {
+  return [
     handler(methods.exchangeDeclare, (fields, channel) => {
       const { exchange: name, type, durable: isDurable, autoDelete: isAutoDelete, internal: isInternal } = fields
       const declaration = { name, type, isDurable, isAutoDelete, isInternal, arguments: fields.arguments }
@@ -46,7 +47,6 @@ export function exchangeService({ exchanges }: AmqpContext): AmqpService {
       serve(channel, methods.queueUnbindOk, false, (answer) => exchanges.unbindQueue(channel.client, request, answer))
     }),
   ]
-  return { handlers }
 }
 
 function serve(channel: AmqpChannel, ok: OkMethod, noWait: boolean, ask: (answer: Answer<undefined>) => void): void {

@@ -1,5 +1,6 @@
-import { type AmqpContext, type AmqpService, handler } from './api.ts'
+import { handler, type Handler } from './api.ts'
 import type { AmqpChannel } from './channel.ts'
+import type { QueueModel } from './model/model.ts'
 import type { QueueCounts } from './model/queue-call.ts'
 import type { QueueStatus } from './model/queues.ts'
 import { AmqpError } from './wire/errors.ts'
@@ -13,7 +14,7 @@ export function queueNameOf({ lastQueue }: AmqpChannel, name: string): string {
 }
 
 /** `queue.declare`, `queue.purge` and `queue.delete`. */
-export function queueService({ queues, ignored }: AmqpContext): AmqpService {
+export function queueHandlers({ queues, ignored }: QueueModel): Handler[] {
   const declare = handler(methods.queueDeclare, (fields, channel) => {
     const { queue, passive, durable: isDurable, exclusive: isExclusive, autoDelete: isAutoDelete } = fields
     const name = passive ? queueNameOf(channel, queue) : queue
@@ -43,5 +44,5 @@ export function queueService({ queues, ignored }: AmqpContext): AmqpService {
       ({ messages }) => fields.noWait || channel.send(methods.queueDeleteOk, { messageCount: messages }),
     )
   })
-  return { handlers: [declare, purge, remove], closed: (client) => queues.closed(client) }
+  return [declare, purge, remove]
 }

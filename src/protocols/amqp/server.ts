@@ -3,43 +3,34 @@ import { addressOf } from '../../clients/connections/client.ts'
 import type { ProtocolListener, ProtocolServer } from '../../clients/connections/protocol-server.ts'
 import type { ByteStream } from '../../base/host.ts'
 import { LogThrottle } from '../../base/util/log-throttle.ts'
-import type { AmqpContext, AmqpService, Handler } from './api.ts'
+import type { Handler } from './api.ts'
 import type { AmqpChannel } from './channel.ts'
 import { AmqpConnection } from './connection.ts'
+import { consumeHandlers } from './consume/service.ts'
+import { exchangeHandlers } from './exchange-methods.ts'
 import { AdmittedClients } from './model/admitted-clients.ts'
-import type { BlockedPublishers } from './model/blocked-publishers.ts'
-import type { Exchanges } from './model/exchanges.ts'
-import type { IgnoredArguments } from './model/ignored-arguments.ts'
-import { queueModelOf } from './model/model.ts'
-import type { Queues } from './model/queues.ts'
-import { createServices } from './services.ts'
+import { type QueueModel, queueModelOf } from './model/model.ts'
+import { publishHandlers } from './publish/service.ts'
+import { queueHandlers } from './queue-methods.ts'
 import { AmqpError } from './wire/errors.ts'
 import type { Method } from './wire/method.ts'
 import { methods } from './wire/methods.ts'
 
 /** Accepts AMQP clients, and knows the handlers of their methods. Build it before the broker is restored. */
-export class AmqpServer implements ProtocolServer, AmqpContext {
+export class AmqpServer implements ProtocolServer {
   readonly broker: Broker
-  readonly queues: Queues
-  readonly exchanges: Exchanges
-  readonly blocked: BlockedPublishers
-  readonly ignored: IgnoredArguments
+  readonly model: QueueModel
   readonly #connections: AdmittedClients
   readonly #log: LogThrottle
-  readonly #services: readonly AmqpService[]
   readonly #handlers: ReadonlyMap<Method, Handler>
 
   constructor(broker: Broker) {
     this.broker = broker
-    const { queues, exchanges, blocked, ignored } = queueModelOf(broker)
-    this.queues = queues
-    this.exchanges = exchanges
-    this.blocked = blocked
-    this.ignored = ignored
+    const model = (this.model = queueModelOf(broker))
     this.#connections = new AdmittedClients(broker, 'AMQP')
     this.#log = new LogThrottle(broker.parts.clock)
-    this.#services = createServices(this)
-    this.#handlers = new Map(this.#services.flatMap(({ handlers }) => handlers.map((each) => [each.method, each])))
+    const handlers = [...publishHandlers(), ...consumeHandlers(), ...queueHandlers(model), ...exchangeHandlers(model)]
+    this.#handlers = new Map(handlers.map((each) => [each.method, each]))
   }
 
   accept(stream: ByteStream, listener: ProtocolListener): AmqpConnection {
@@ -51,8 +42,8 @@ export class AmqpServer implements ProtocolServer, AmqpContext {
     return new AmqpServer(standIn)
   }
 
-  tick(nowMs: number): void {
-    for (const service of this.#services) service.tick?.(nowMs)
+  tick(): void {
+    this.model.blocked.tick()
   }
 
   /** @throws AmqpError if a client may not send the method on a channel */
@@ -79,6 +70,8 @@ export class AmqpServer implements ProtocolServer, AmqpContext {
   }
 
   closed(client: AmqpConnection): void {
-    if (this.#connections.delete(client)) for (const service of this.#services) service.closed?.(client)
+    if (!this.#connections.delete(client)) return
+    this.model.blocked.closed(client)
+    this.model.queues.closed(client)
   }
 }

@@ -1,15 +1,13 @@
+import { whyClosed } from '../amqp/model/close-reply.ts'
 import { Heartbeats } from '../amqp/model/heartbeats.ts'
+import { QueueConnection } from '../amqp/model/queue-connection.ts'
 import { AmqpError, type Answer } from '../amqp/wire/errors.ts'
 import { shownClientId } from '../../broker/connect/shown-client-id.ts'
-import { StreamClient } from '../../broker/stream-client.ts'
 import { checkClient, holdUntilAnswered } from '../../clients/connections/client.ts'
 import type { ProtocolListener } from '../../clients/connections/protocol-server.ts'
 import type { ByteStream } from '../../base/host.ts'
 import { cutText } from '../../base/message/own-text.ts'
-import { MqttError, Reason, reasonName, type Refusal } from '../../base/message/reason.ts'
-import type { QoS } from '../../base/message/topic.ts'
-import { ClosedByBroker } from '../../mqtt/closed-by-broker.ts'
-import type { MessageProblem } from '../../sessions/ledger.ts'
+import { MqttError, Reason } from '../../base/message/reason.ts'
 import { enterOpenTenant } from '../amqp/model/open-tenant.ts'
 import { credentialsOf, heartbeatsOf, hostRefusal, tenantOfHost, versionOf, versions } from './connect.ts'
 import type { Warn } from './extensions.ts'
@@ -28,21 +26,15 @@ import { Subscriptions } from './subscriptions.ts'
 import { Transactions } from './transactions.ts'
 
 const heartbeat = Buffer.from('\n')
-/** A client that does not read is served until its receipts have this size. */
-const maxUnreadAnswerBytes = 256 * 1024
 const maxErrorChars = 1000
 
 /** The server's side of one STOMP connection. A frame that fails is the last one that is handled. */
-export class StompConnection extends StreamClient {
+export class StompConnection extends QueueConnection {
   keepAliveSeconds = 0
-  /** Only error texts use it, because the log-in decides the tenant. */
-  virtualHost = '/'
   /** The header `client-id` of CONNECT. */
   sentClientId: string | undefined = undefined
   readonly subscriptions: Subscriptions
   readonly transactions: Transactions
-  /** The memory of the open transactions. */
-  transactionBytes = 0
   readonly warn: Warn = (what, effect) => this.#server.warn(this, what, effect)
   protected readonly input: StompFrames
   readonly #server: StompServer
@@ -54,9 +46,6 @@ export class StompConnection extends StreamClient {
   /** Of the latest frame. */
   #receipt: Receipt | undefined = undefined
   #failedReceiptId: string | undefined = undefined
-  #isInMessageFlow = false
-  /** Of the receipts since the output has last drained. */
-  #answerBytes = 0
 
   constructor(stream: ByteStream, listener: ProtocolListener, server: StompServer) {
     super(stream, listener, server.model.broker)
@@ -79,10 +68,6 @@ export class StompConnection extends StreamClient {
 
   get stompVersion(): StompVersion {
     return this.input.version
-  }
-
-  override get inputBytes(): number {
-    return super.inputBytes + this.transactionBytes
   }
 
   send(command: string, headers: Iterable<readonly [string, string]>, body?: Uint8Array): void {
@@ -118,38 +103,8 @@ export class StompConnection extends StreamClient {
     this.settle(receipt, error)
   }
 
-  receipt(id: number, _qos: QoS, reason: number, why?: string): void {
-    this.#sender.confirms.receipt(id, reason, why)
-  }
-
-  refused(refusal: Refusal, problem: MessageProblem): void {
-    this.#sender.confirms.refused(refusal, problem)
-  }
-
-  countIncoming(bytes: number): void {
-    this.transactionBytes += bytes
-    this.broker.parts.turn.input.bytes += bytes
-  }
-
-  override data(chunk: Uint8Array): void {
-    // Any byte counts as a heartbeat.
-    this.activeMs = this.broker.parts.now()
-    super.data(chunk)
-  }
-
-  override drained(): void {
-    this.#answerBytes = 0
-    super.drained()
-    if (this.state === 'connected') this.broker.consuming.port.feedsOf(this).wake()
-  }
-
-  /** Deliveries can keep the output full for hours, and must not hold back acknowledgements and messages of that client. */
-  protected override get hasUnreadAnswers(): boolean {
-    return this.#answerBytes >= maxUnreadAnswerBytes && super.hasUnreadAnswers
-  }
-
-  protected override get wasShortFrame(): boolean {
-    return this.#isInMessageFlow
+  protected get mayHaveConsumers(): boolean {
+    return this.state === 'connected'
   }
 
   protected override get isFull(): boolean {
@@ -170,7 +125,7 @@ export class StompConnection extends StreamClient {
     this.#frame = undefined
     if (this.state !== 'connected') return this.#connect(frame)
     const receipt = (this.#receipt = this.#receipts.add(frame.headers.get('receipt')))
-    this.#isInMessageFlow = frame.command === 'SEND' || frame.command === 'ACK'
+    this.isInMessageFlow = frame.command === 'SEND' || frame.command === 'ACK'
     try {
       this.#serve(frame, receipt)
     } catch (error) {
@@ -280,7 +235,7 @@ export class StompConnection extends StreamClient {
 
   #sendReceipt({ id }: Receipt): void {
     if (id === undefined) return
-    this.#answerBytes += id.length + 'RECEIPT\nreceipt-id:\n\n\0'.length
+    this.answerBytes += id.length + 'RECEIPT\nreceipt-id:\n\n\0'.length
     this.send('RECEIPT', [['receipt-id', id]])
   }
 
@@ -290,10 +245,4 @@ export class StompConnection extends StreamClient {
     this.#sendReceipt(receipt)
     this.finish(undefined)
   }
-}
-
-function whyClosed(error: Error): string {
-  if (error instanceof MqttError) return error.peerMessage
-  if (!(error instanceof ClosedByBroker)) return "internal broker error: see the broker's log"
-  return error.why ?? reasonName(error.reason).replace(/[A-Z]/g, ' $&').toLowerCase()
 }

@@ -1,4 +1,4 @@
-import { Confirms, type ReceiptTaker } from '../amqp/model/confirms.ts'
+import type { ReceiptTaker } from '../amqp/model/confirms.ts'
 import { MessageTemplate } from '../amqp/model/messages.ts'
 import type { QueueModel } from '../amqp/model/model.ts'
 import { PublishTarget } from '../amqp/model/targets.ts'
@@ -38,7 +38,6 @@ const maxKeptBytes = 2048
  *                             └─ blocked: kept until there is space ──┘
  */
 export class Sender implements ReceiptTaker {
-  readonly confirms = new Confirms()
   readonly #client: StompConnection
   readonly #model: QueueModel
   readonly #target: PublishTarget
@@ -174,7 +173,7 @@ export class Sender implements ReceiptTaker {
     const full = isChecked ? target.skipFullQueues(routable) : undefined
     const isRaised = sent.qos !== qos
     const message = isRaised ? target.withinCapacity(routable ?? sent) : (routable ?? sent)
-    const id = this.confirms.publishing(isRaised ? this.#unanswered : taker, message.qos === 1, full)
+    const id = this.#client.confirms.publishing(isRaised ? this.#unanswered : taker, message.qos === 1, full)
     if (routable === undefined && target.lacksQueue) publishing.discard(client, message, id)
     else publishing.publish(client, this.#delayed(message, content.delaySeconds), id)
   }

@@ -92,7 +92,7 @@ export class Transactions {
   /** The rest of the memory for input is for the other clients. */
   #checkMemory(): void {
     const maxBytes = Math.floor(this.#model.broker.parts.turn.input.maxBytes / 2)
-    if (this.#client.transactionBytes > maxBytes)
+    if (this.#client.incomingBytes > maxBytes)
       throw new AmqpError('resourceError', `open transactions must not exceed ${maxBytes} bytes: commit more often`)
   }
 

@@ -135,9 +135,7 @@ export class NodeRows {
   }
 
   #keysIn(tables: Map<string, PackedKeys>, node: string): PackedKeys {
-    let keys = tables.get(node)
-    if (keys === undefined) tables.set(node, (keys = new PackedKeys(this.#hash ?? new KeyedHash(node))))
-    return keys
+    return tables.getOrInsertComputed(node, () => new PackedKeys(this.#hash ?? new KeyedHash(node)))
   }
 
   *#rowsOf(lists: readonly KeyList[]): Generator<string, void, void> {

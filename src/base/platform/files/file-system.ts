@@ -1,4 +1,14 @@
-import { closeSync, fsyncSync, mkdirSync, openSync, readdirSync, renameSync, rmSync, writeFileSync } from 'node:fs'
+import {
+  closeSync,
+  fsyncSync,
+  mkdirSync,
+  type OpenMode,
+  openSync,
+  readdirSync,
+  renameSync,
+  rmSync,
+  writeFileSync,
+} from 'node:fs'
 import { dirname } from 'node:path'
 
 // Blocking operations on files and folders. They throw as `node:fs` does.
@@ -16,6 +26,12 @@ export function ifPresent<T>(read: () => T): T | undefined {
     if (isMissing(error)) return undefined
     throw error
   }
+}
+
+/** Opens a file for a `using` declaration. */
+export function openFile(path: string, flags: OpenMode = 'r'): Disposable & { readonly descriptor: number } {
+  const descriptor = openSync(path, flags)
+  return { descriptor, [Symbol.dispose]: () => closeSync(descriptor) }
 }
 
 /** Creates a folder and its missing parents, durably, for the owner only. */
@@ -44,12 +60,8 @@ export function rename(from: string, to: string): void {
 /** Syncs the entries of a folder. */
 export function sync(path: string): void {
   try {
-    const descriptor = openSync(path, folderSyncFlags())
-    try {
-      fsyncSync(descriptor)
-    } finally {
-      closeSync(descriptor)
-    }
+    using file = openFile(path, folderSyncFlags())
+    fsyncSync(file.descriptor)
   } catch (error) {
     if (!lacksFolderSync(error)) throw error
   }

@@ -2,7 +2,7 @@ import {
   closeSync,
   constants,
   mkdirSync,
-  mkdtempSync,
+  mkdtempDisposableSync,
   openSync,
   readdirSync,
   renameSync,
@@ -13,7 +13,7 @@ import { connect, createServer, type Server } from 'node:net'
 import { join, resolve } from 'node:path'
 import { attempt } from '../../util/attempt.ts'
 import { listening } from '../net/sockets.ts'
-import { isMissing, isWindows, namesIn } from './file-system.ts'
+import { isMissing, isWindows, namesIn, openFile } from './file-system.ts'
 
 /**
  * Locks a folder for one process with a listening Unix socket in it. The kernel closes the socket when the process ends in any
@@ -137,21 +137,13 @@ async function withAddress<T>(folder: string, name: string, use: (address: strin
   const path = join(folder, name)
   if (Buffer.byteLength(path) <= 103) return use(path)
   if (process.platform !== 'linux') return throughLink(folder, name, use)
-  const descriptor = openSync(folder, 'r')
-  try {
-    return await use(`/proc/self/fd/${descriptor}/${name}`)
-  } finally {
-    closeSync(descriptor)
-  }
+  using opened = openFile(folder)
+  return await use(`/proc/self/fd/${opened.descriptor}/${name}`)
 }
 
 /** In /tmp, because the temporary folder of a user on macOS takes half of the permitted length. */
 async function throughLink<T>(folder: string, name: string, use: (address: string) => Promise<T>): Promise<T> {
-  const short = mkdtempSync('/tmp/godwit-')
-  try {
-    symlinkSync(resolve(folder), join(short, 'lock'))
-    return await use(join(short, 'lock', name))
-  } finally {
-    rmSync(short, { recursive: true, force: true })
-  }
+  using short = mkdtempDisposableSync('/tmp/godwit-')
+  symlinkSync(resolve(folder), join(short.path, 'lock'))
+  return await use(join(short.path, 'lock', name))
 }

@@ -21,7 +21,7 @@ import type { Disk, DiskError, DiskFile } from '../../host.ts'
 import { attempt } from '../../util/attempt.ts'
 import { countStoreFile, reserveDescriptor, reservedStoreFiles, withSpareDescriptor } from '../process/descriptors.ts'
 import { maxFiles } from '../process/process.ts'
-import { folderSyncFlags, ifPresent, isWindows, lacksFolderSync, rename } from './file-system.ts'
+import { folderSyncFlags, ifPresent, isWindows, lacksFolderSync, openFile, rename } from './file-system.ts'
 import { isSystemEntry } from './system-entries.ts'
 import { Volume } from './volume.ts'
 
@@ -73,12 +73,8 @@ export class NodeDisk implements Disk {
 
   withSpareFile<T>(name: string, read: (file: DiskFile) => T): T {
     return withSpareDescriptor(() => {
-      const descriptor = openSync(join(this.#root, name), 'r')
-      try {
-        return read(new NodeFile(descriptor, fstatSync(descriptor).size))
-      } finally {
-        closeSync(descriptor)
-      }
+      using file = openFile(join(this.#root, name))
+      return read(new NodeFile(file.descriptor, fstatSync(file.descriptor).size))
     })
   }
 

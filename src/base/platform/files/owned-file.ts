@@ -1,7 +1,7 @@
-import { closeSync, constants, fstatSync, fsyncSync, ftruncateSync, openSync, statSync, writeFileSync } from 'node:fs'
+import { constants, fstatSync, fsyncSync, ftruncateSync, statSync, writeFileSync } from 'node:fs'
 import { access, type FileHandle, open, readFile, realpath, rm, stat } from 'node:fs/promises'
 import { dirname } from 'node:path'
-import { isMissing, isSystemError, rename, sync } from './file-system.ts'
+import { ifPresent, isSystemError, openFile, rename, sync } from './file-system.ts'
 import { chunksOf, decodeText, textPieces } from './read-file.ts'
 import { chmodHint, isReadableByOthers } from './file-access.ts'
 import { directoryInPlaceOfFile } from './remedy.ts'
@@ -22,17 +22,13 @@ export function readOwned(file: string, byAdministrator = false): string {
 
 /** `readOwned` in pieces, as `readPieces` does. */
 export function* readOwnedPieces(file: string, guessed?: () => void, byAdministrator = false): Generator<string, void> {
-  const descriptor = openSync(file, 'r')
-  try {
-    const stats = fstatSync(descriptor)
-    const broker = byAdministrator ? { user: stats.uid, groups: [stats.gid] } : undefined
-    // Reading a directory fails with a better message.
-    if (!stats.isDirectory() && isReadableByOthers(stats, broker))
-      throw new OwnedFileError(`other users of this machine can read ${file}: ${chmodHint(file)}`)
-    yield* textPieces(chunksOf(descriptor), guessed)
-  } finally {
-    closeSync(descriptor)
-  }
+  using opened = openFile(file)
+  const stats = fstatSync(opened.descriptor)
+  const broker = byAdministrator ? { user: stats.uid, groups: [stats.gid] } : undefined
+  // Reading a directory fails with a better message.
+  if (!stats.isDirectory() && isReadableByOthers(stats, broker))
+    throw new OwnedFileError(`other users of this machine can read ${file}: ${chmodHint(file)}`)
+  yield* textPieces(chunksOf(opened.descriptor), guessed)
 }
 
 /** A draft that is older belongs to a process that has ended. */
@@ -97,27 +93,18 @@ function replaceFile(draft: string, file: string): boolean {
 
 /** A single write, so that readers find the old or the new text. Blank lines cover the rest of a longer old text until it is cut. */
 function writeInPlace(file: string, text: string): void {
-  const descriptor = openSync(file, 'r+')
-  try {
-    const bytes = Buffer.from(text)
-    const { size } = fstatSync(descriptor)
-    writeFileSync(descriptor, Buffer.concat([bytes, Buffer.alloc(Math.max(0, size - bytes.length), '\n')]))
-    ftruncateSync(descriptor, bytes.length)
-    fsyncSync(descriptor)
-  } finally {
-    closeSync(descriptor)
-  }
+  using opened = openFile(file, 'r+')
+  const bytes = Buffer.from(text)
+  const { size } = fstatSync(opened.descriptor)
+  writeFileSync(opened.descriptor, Buffer.concat([bytes, Buffer.alloc(Math.max(0, size - bytes.length), '\n')]))
+  ftruncateSync(opened.descriptor, bytes.length)
+  fsyncSync(opened.descriptor)
 }
 
 /** Changes with each write to the file; undefined when it does not exist. */
 function versionOf(file: string): string | undefined {
-  try {
-    const { ino, size, mtimeNs, ctimeNs } = statSync(file, { bigint: true })
-    return [ino, size, mtimeNs, ctimeNs].join(' ')
-  } catch (error) {
-    if (isMissing(error)) return undefined
-    throw error
-  }
+  const stats = ifPresent(() => statSync(file, { bigint: true }))
+  return stats && [stats.ino, stats.size, stats.mtimeNs, stats.ctimeNs].join(' ')
 }
 
 function orMissing(file: string): (error: unknown) => string {

@@ -2,10 +2,11 @@
 // different encodings have appended. Decoding such a file as a whole would change user names, so each line is checked for UTF-8.
 
 import { isUtf8 } from 'node:buffer'
-import { closeSync, fstatSync, openSync, readSync } from 'node:fs'
+import { fstatSync, readSync } from 'node:fs'
 import { getBOMEncoding } from '@exodus/bytes/encoding-lite.js'
 import { attempt } from '../../util/attempt.ts'
 import { MiB } from '../../util/units.ts'
+import { openFile } from './file-system.ts'
 
 /** Text in an unknown encoding. The message says what to do. */
 export class EncodingError extends Error {
@@ -33,19 +34,15 @@ export function readText(path: string): string {
 
 /** As `readText`. @param guessed called when the text is in Windows-1252 */
 export function readGuessedText(path: string, guessed: () => void): string {
-  const descriptor = openSync(path, 'r')
-  try {
-    checkSize(fstatSync(descriptor).size)
-    // A pipe has no size.
-    let bytes = 0
-    const chunks = chunksOf(descriptor).map((chunk) => {
-      checkSize((bytes += chunk.length))
-      return chunk
-    })
-    return [...textPieces(chunks, guessed)].join('')
-  } finally {
-    closeSync(descriptor)
-  }
+  using file = openFile(path)
+  checkSize(fstatSync(file.descriptor).size)
+  // A pipe has no size.
+  let bytes = 0
+  const chunks = chunksOf(file.descriptor).map((chunk) => {
+    checkSize((bytes += chunk.length))
+    return chunk
+  })
+  return [...textPieces(chunks, guessed)].join('')
 }
 
 function checkSize(bytes: number): void {
@@ -56,12 +53,8 @@ function checkSize(bytes: number): void {
 
 /** `readText` in pieces, so that the event loop can run in between. @param guessed called when the text is in Windows-1252 */
 export function* readPieces(path: string, guessed?: () => void): Generator<string, void> {
-  const descriptor = openSync(path, 'r')
-  try {
-    yield* textPieces(chunksOf(descriptor), guessed)
-  } finally {
-    closeSync(descriptor)
-  }
+  using file = openFile(path)
+  yield* textPieces(chunksOf(file.descriptor), guessed)
 }
 
 /** @throws EncodingError */

@@ -55,8 +55,8 @@ export async function makeAuthority(
   { key = newKey(), succession }: { readonly key?: string; readonly succession?: readonly Successor[] } = {},
 ): Promise<CertificatePair> {
   const x509 = await load()
-  const privateKey = await imported(key)
-  const publicKey = await importedPublic(createPrivateKey(key))
+  const privateKey = imported(key)
+  const publicKey = createPublicKey(key).toCryptoKey(curve, true, ['verify'])
   const certificate = await x509.X509CertificateGenerator.createSelfSigned({
     serialNumber: serial(),
     name: `CN=godwit cluster ${clusterId}${nameSuffix}`,
@@ -98,8 +98,8 @@ export async function issue(
     serialNumber: serial(),
     subject: `CN=${node}`,
     issuer: issuer.subjectName,
-    publicKey: await importedPublic(publicKey),
-    signingKey: await imported(authority.key),
+    publicKey: publicKey.toCryptoKey(curve, true, ['verify']),
+    signingKey: imported(authority.key),
     signingAlgorithm: signing,
     notBefore: new Date(nowMs - slackMs),
     notAfter: new Date(notAfterMs),
@@ -120,16 +120,12 @@ export async function issue(
 
 /** In the last third of its validity, or not valid yet. */
 export function needsRenewal(certificate: X509Certificate, nowMs: number): boolean {
-  const [fromMs, toMs] = validityOf(certificate)
+  const [fromMs, toMs] = [certificate.validFromDate.getTime(), certificate.validToDate.getTime()]
   return nowMs < fromMs || nowMs > toMs - (toMs - fromMs) / 3
 }
 
 export function hasExpired(certificate: X509Certificate, nowMs: number): boolean {
-  return nowMs > validityOf(certificate)[1]
-}
-
-function validityOf({ validFrom, validTo }: X509Certificate): [fromMs: number, toMs: number] {
-  return [Date.parse(validFrom), Date.parse(validTo)]
+  return nowMs > certificate.validToDate.getTime()
 }
 
 export interface RevocationList {
@@ -208,15 +204,8 @@ const load = lazyModule(async () => {
   return x509
 })
 
-function imported(key: string): Promise<webcrypto.CryptoKey> {
-  const der = createPrivateKey(key).export({ type: 'pkcs8', format: 'der' })
-  return webcrypto.subtle.importKey('pkcs8', der, curve, false, ['sign'])
-}
-
-/** @param key private or public */
-function importedPublic(key: KeyObject): Promise<webcrypto.CryptoKey> {
-  const der = (key.type === 'private' ? createPublicKey(key) : key).export({ type: 'spki', format: 'der' })
-  return webcrypto.subtle.importKey('spki', der, curve, true, ['verify'])
+function imported(key: string): webcrypto.CryptoKey {
+  return createPrivateKey(key).toCryptoKey(curve, false, ['sign'])
 }
 
 /** A positive random number. */

@@ -1,3 +1,4 @@
+import { serial } from '../../util/steps.ts'
 import { ClusterDirectory } from './cluster-directory.ts'
 import { fetchCertificate, JoinError } from './join-client.ts'
 import type { KeyReport, MemberAddress, WantedKeys } from './join-wire.ts'
@@ -15,7 +16,8 @@ export class NodeKeys {
   readonly #user: KeyUser
   #options: IdentityOptions
   #identity: NodeIdentity
-  #lastChange: Promise<unknown> = Promise.resolve()
+  /** A slow renewal must not overwrite the result of a later change. */
+  readonly #inTurn = serial()
 
   constructor(options: IdentityOptions, identity: NodeIdentity, user: KeyUser) {
     this.#options = options
@@ -101,12 +103,5 @@ export class NodeKeys {
     this.#identity = identity
     this.#options = { ...this.#options, directory }
     this.#user.use(identity, directory)
-  }
-
-  /** A slow renewal must not overwrite the result of a later change. */
-  #inTurn<T>(work: () => Promise<T>): Promise<T> {
-    const result = this.#lastChange.then(work)
-    this.#lastChange = result.catch(() => {})
-    return result
   }
 }

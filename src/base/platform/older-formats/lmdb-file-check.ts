@@ -1,5 +1,6 @@
-import { closeSync, fstatSync, openSync, readSync } from 'node:fs'
+import { fstatSync, readSync } from 'node:fs'
 import { DamagedIndexError } from '../../host.ts'
+import { openFile } from '../files/file-system.ts'
 
 /** LMDB's file in the folder of an index of format 1 to 3. */
 export const lmdbFile = 'data.mdb'
@@ -17,12 +18,8 @@ export interface Tree {
 
 /** Checks the meta pages of an LMDB file. @throws DamagedIndexError, or the system's error */
 export function checkIndexFile(path: string): void {
-  const descriptor = openSync(path, 'r')
-  try {
-    readTree(descriptor)
-  } finally {
-    closeSync(descriptor)
-  }
+  using file = openFile(path)
+  readTree(file.descriptor)
 }
 
 /**

@@ -8,7 +8,7 @@ import { producerOffsetProperty } from '../../../base/message/producer-offset.ts
 import { MqttError } from '../../../base/message/reason.ts'
 import type { Topic } from '../../../base/message/topic.ts'
 import { withoutUserProperties } from '../../../base/message/user-properties.ts'
-import { deadLetterProperties } from '../../../destinations/dead-letters.ts'
+import { deadLetterProperties } from '../../../destinations/letter-message.ts'
 import { withTopic } from '../delayed/delayed.ts'
 import type { LeftBy, StoredPublisher, PublishVerdict } from '../../../clients/access/authorization/stored-publisher.ts'
 import type { Receipts } from '../receipts.ts'

@@ -1,4 +1,5 @@
 import { BucketMap } from '../../../base/util/bucket-map.ts'
+import { struct, varint } from '../../../coordination/port/wire/fields.ts'
 import type { Store } from '../../../store/port.ts'
 import type { Codec, Table } from '../../../store/tables/table.ts'
 
@@ -10,13 +11,7 @@ export interface ScheduleEntry {
   readonly unixSeconds: number
 }
 
-const entryCodec: Codec<ScheduleEntry> = {
-  write(writer, { arrival, unixSeconds }) {
-    writer.varint(arrival)
-    writer.varint(unixSeconds)
-  },
-  read: (reader) => ({ arrival: reader.varint(), unixSeconds: reader.varint() }),
-}
+const entryCodec: Codec<ScheduleEntry> = struct({ arrival: varint, unixSeconds: varint })
 
 /** Entries by the number of their message. A message with a delay needs none until it is moved. */
 export class ScheduleEntries {

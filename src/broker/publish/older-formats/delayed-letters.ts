@@ -1,4 +1,4 @@
-import type { DeadLetter } from '../../../destinations/dead-letters.ts'
+import type { DeadLetter } from '../../../destinations/letter-message.ts'
 
 /** What the replay of a delayed message's dead letter needs. A node of 0.7.0 stored only the message of a letter that it took over. */
 export function delayedFactsOf({ delayed, amqpProperties }: DeadLetter): NonNullable<DeadLetter['delayed']> {

@@ -121,8 +121,6 @@ export class SharedBacklog {
   }
 
   #entriesOf(group: string): GroupEntries {
-    let entries = this.#groups.get(group)
-    if (entries === undefined) this.#groups.set(group, (entries = { next: [], deferred: [] }))
-    return entries
+    return this.#groups.getOrInsertComputed(group, () => ({ next: [], deferred: [] }))
   }
 }

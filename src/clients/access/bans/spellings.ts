@@ -1,3 +1,5 @@
+import { addCount } from '../../../base/util/add-count.ts'
+
 /**
  * The same text for the names that databases commonly compare as equal: those that differ in case, accents or invisible
  * characters, and spellings of one number or UUID. It only selects the names about which the database is asked.
@@ -15,9 +17,7 @@ export class Spellings {
   count(name: string, change: 1 | -1): void {
     const key = folded(name)
     const names = this.#counts.get(key) ?? new Map<string, number>()
-    const count = (names.get(name) ?? 0) + change
-    if (count === 0) names.delete(name)
-    else names.set(name, count)
+    addCount(names, name, change)
     if (names.size === 0) this.#counts.delete(key)
     else this.#counts.set(key, names)
   }

@@ -129,10 +129,8 @@ export class JwtAuthenticator implements Authenticator {
   }
 
   #import(load: Jose['importJWK'], key: JwtKey, alg: string): Promise<Imported> {
-    const byAlgorithm = this.#imported.get(key) ?? new Map<string, Promise<Imported>>()
-    const imported = byAlgorithm.get(alg) ?? load(key.jwk as JWK, alg)
-    this.#imported.set(key, byAlgorithm.set(alg, imported))
-    return imported
+    const byAlgorithm = this.#imported.getOrInsertComputed(key, () => new Map())
+    return byAlgorithm.getOrInsertComputed(alg, () => load(key.jwk as JWK, alg))
   }
 
   #identity(payload: JWTPayload, signedWith: JwtKey): AuthenticationResult {

@@ -1,4 +1,5 @@
 import { BusyError, type Bytes, type Log, type PasswordHasher, type Random } from '../../../base/host.ts'
+import { serial } from '../../../base/util/steps.ts'
 import { hashPassword, parseHash, type PasswordHash } from './password-hash.ts'
 import type { PasswordTable } from './passwords.ts'
 
@@ -32,7 +33,7 @@ export class Rehashing {
   /** Users whose hash is being replaced. */
   readonly #begun = new Set<string>()
   /** One hash is computed at a time: it takes a hundred times as long as the check of a weak one, and log-ins wait behind it. */
-  #hashing: Promise<unknown> = Promise.resolve()
+  readonly #inTurn = serial()
   #ready = new Map<string, NewHash>()
   #saving: Promise<void> | undefined
 
@@ -47,9 +48,7 @@ export class Rehashing {
     if (!hash.weak || this.#begun.has(username) || this.#begun.size >= maxWaiting) return
     this.#begun.add(username)
     try {
-      const hashing = this.#hashing.then(() => hashPassword(this.#host.hasher, this.#host.random, password))
-      this.#hashing = hashing.catch(() => {})
-      const text = await hashing
+      const text = await this.#inTurn(() => hashPassword(this.#host.hasher, this.#host.random, password))
       this.#ready.set(username, { old: hash.text, new: text })
       await (this.#saving ??= this.#saveAll())
     } catch (error) {

@@ -1,4 +1,5 @@
 import { attempt } from '../../../base/util/attempt.ts'
+import { partitionPoint } from '../../../base/util/search.ts'
 import { isName } from '../../../clients/access/identity.ts'
 import { emqxHash } from '../../../clients/access/login/emqx-hashes.ts'
 import { type EmqxScheme, superuserFlagOf, usesSalt } from '../../../clients/access/login/emqx-scheme.ts'
@@ -175,13 +176,7 @@ function itemLines(text: string): number[] {
 /** Not every error of `JSON.parse` has a position, so this searches the first line that no continuation can repair. */
 function brokenLine(text: string): number {
   const lines = text.trimEnd().split('\n')
-  let [low, high] = [1, lines.length]
-  while (low < high) {
-    const middle = (low + high) >> 1
-    if (isJsonPrefix(`${lines.slice(0, middle).join('\n')}\n`)) low = middle + 1
-    else high = middle
-  }
-  return low
+  return 1 + partitionPoint(lines.length - 1, (at) => isJsonPrefix(`${lines.slice(0, at + 1).join('\n')}\n`))
 }
 
 function isJsonPrefix(text: string): boolean {

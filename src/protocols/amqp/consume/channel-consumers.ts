@@ -1,8 +1,8 @@
 import { Outcome } from '../../../destinations/consumer.ts'
 import { unlimited } from '../../../destinations/definition.ts'
 import { directReplyName } from '../../../base/message/amqp/server-names.ts'
-import type { AmqpContext } from '../api.ts'
 import type { AmqpChannel } from '../channel.ts'
+import type { QueueModel } from '../model/model.ts'
 import type { FeedOptions } from '../model/queue-feed.ts'
 import type { FoundQueue, QueueStatus } from '../model/queues.ts'
 import { streamOffsetName, streamStartOf } from '../model/stream-offset.ts'
@@ -26,7 +26,7 @@ export class ChannelConsumers {
   replyQueue: string | undefined = undefined
   readonly #context: SubscriptionContext
   readonly #channel: AmqpChannel
-  readonly #ignored: AmqpContext['ignored']
+  readonly #ignored: QueueModel['ignored']
   readonly #deliveries = new ChannelDeliveries()
   readonly #window: ChannelWindow
   /** By their tags. */
@@ -41,7 +41,7 @@ export class ChannelConsumers {
   #earlierPrefetches: (readonly [AmqpConsumer, number])[] = []
   #replyTag: string | undefined = undefined
 
-  constructor(channel: AmqpChannel, { broker, queues, ignored }: AmqpContext) {
+  constructor(channel: AmqpChannel, { broker, queues, ignored }: QueueModel) {
     this.#ignored = ignored
     this.#channel = channel
     this.#window = new ChannelWindow(broker.parts.clock, this.#consumers)

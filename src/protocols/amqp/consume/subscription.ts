@@ -4,9 +4,9 @@ import type { ConsumerResult } from '../../../destinations/consumers/protocol-fe
 import { decodeContentProperties, encodeContentProperties } from '../../../base/message/amqp/content-properties.ts'
 import { emptyTable, encodeTable, type FieldValue, splitTable } from '../../../base/message/amqp/field-table.ts'
 import type { Message } from '../../../base/message/message.ts'
-import type { AmqpContext } from '../api.ts'
 import type { AmqpChannel } from '../channel.ts'
 import { propertiesOf } from '../model/messages.ts'
+import type { QueueModel } from '../model/model.ts'
 import { QueueFeed } from '../model/queue-feed.ts'
 import type { FoundQueue } from '../model/queues.ts'
 import { streamOffsetName } from '../model/stream-offset.ts'
@@ -14,7 +14,7 @@ import { contentHeadBytes, frameOverheadBytes } from '../wire/frames.ts'
 import type { ChannelDeliveries } from './deliveries.ts'
 
 /** What the subscriptions of one channel share. */
-export interface SubscriptionContext extends Pick<AmqpContext, 'broker' | 'queues'> {
+export interface SubscriptionContext extends Pick<QueueModel, 'broker' | 'queues'> {
   readonly channel: AmqpChannel
   readonly deliveries: ChannelDeliveries
 }

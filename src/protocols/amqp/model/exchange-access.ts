@@ -12,9 +12,7 @@ import {
 } from '../../../destinations/consumers/subscribe-checks.ts'
 import { parseFilter } from '../../../base/message/topic.ts'
 import { AmqpError } from '../wire/errors.ts'
-import { publishDenial } from './queue-access.ts'
-
-type Decided = (denied: AmqpError | undefined) => void
+import { type Decided, publishDenial } from './queue-access.ts'
 
 /** Reports a missing permission, and gives the error for the client. */
 export type Refuse = () => AmqpError

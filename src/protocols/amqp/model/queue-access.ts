@@ -13,7 +13,8 @@ import type { MqttError } from '../../../base/message/reason.ts'
 import { parseFilter } from '../../../base/message/topic.ts'
 import { AmqpError } from '../wire/errors.ts'
 
-type Decided = (denied: AmqpError | undefined) => void
+export type Decided = (denied: AmqpError | undefined) => void
+type Subject = { readonly topic: string; readonly subject: string }
 
 /**
  * @param topic that of the queue, without the prefix of the tenant
@@ -23,7 +24,7 @@ type Decided = (denied: AmqpError | undefined) => void
 export function authorizeQueue(
   parts: BrokerParts,
   client: Client,
-  { topic, subject, need }: { readonly topic: string; readonly subject: string; readonly need: 'use' | 'subscribe' },
+  { topic, subject, need }: Subject & { readonly need: 'use' | 'subscribe' },
   then: (denied: AmqpError | undefined, maySubscribe: boolean) => void,
 ): void {
   const parsed = parseFilter((client.topicPrefix?.text ?? '') + topic)
@@ -47,11 +48,7 @@ export function authorizeQueue(
 export function authorizeCreation(
   parts: BrokerParts,
   client: Client,
-  {
-    topic,
-    subject,
-    maySubscribe,
-  }: { readonly topic: string; readonly subject: string; readonly maySubscribe: boolean },
+  { topic, subject, maySubscribe }: Subject & { readonly maySubscribe: boolean },
   definition: ClientDefinition,
   then: Decided,
 ): void {

@@ -6,6 +6,7 @@ import { mqttExchange, type Route, topicOfRoute } from '../../../base/message/am
 import { Message } from '../../../base/message/message.ts'
 import { withAmqp } from '../../../base/message/origin.ts'
 import type { QoS, Topic } from '../../../base/message/topic.ts'
+import { copyOf } from '../../../destinations/bindings/further-copies.ts'
 import { InternalSubscriber } from '../../../sessions/local-subscriber.ts'
 import { AmqpError } from '../wire/errors.ts'
 import type { Exchange } from './exchanges.ts'
@@ -186,10 +187,7 @@ export class PublishTarget {
   }
 
   #redirected(sent: Message, name: string): Message {
-    const { qos, source, payloadStart: start, payloadEnd: end, properties, expiresAtMs, publisher } = sent
-    const copy = new Message(this.#topicNamed(name), qos, false, source, start, end, properties, expiresAtMs, publisher)
-    copy.origin = withAmqp(sent.origin, { firstExchange: this.#route!.exchange })
-    return copy
+    return copyOf(sent, this.#topicNamed(name), withAmqp(sent.origin, { firstExchange: this.#route!.exchange }))
   }
 
   /** A client that may not publish there does not learn whether the exchange exists. */

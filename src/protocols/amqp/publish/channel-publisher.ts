@@ -2,10 +2,10 @@ import { mqttExchange } from '../../../base/message/amqp/names.ts'
 import { copyBytes } from '../../../base/message/bytes.ts'
 import type { Refusal } from '../../../base/message/reason.ts'
 import type { MessageProblem } from '../../../sessions/ledger.ts'
-import type { AmqpContext } from '../api.ts'
 import type { AmqpChannel } from '../channel.ts'
 import { maxKeptPropertiesBytes, type PublishRoute } from '../incoming-message.ts'
 import { MessageTemplate } from '../model/messages.ts'
+import type { QueueModel } from '../model/model.ts'
 import { PublishTarget } from '../model/targets.ts'
 import { AmqpError, invalid } from '../wire/errors.ts'
 import { methods } from '../wire/methods.ts'
@@ -23,7 +23,7 @@ const noRoute = { replyCode: 312, replyText: 'NO_ROUTE' }
  */
 export class ChannelPublisher implements ReceiptTaker {
   readonly #channel: AmqpChannel
-  readonly #context: AmqpContext
+  readonly #context: QueueModel
   readonly #target: PublishTarget
   #confirms: ChannelConfirms | undefined = undefined
   #transaction: Transaction | undefined = undefined
@@ -37,7 +37,7 @@ export class ChannelPublisher implements ReceiptTaker {
   #properties: Uint8Array | undefined = undefined
   #template: MessageTemplate | undefined = undefined
 
-  constructor(channel: AmqpChannel, context: AmqpContext) {
+  constructor(channel: AmqpChannel, context: QueueModel) {
     this.#channel = channel
     this.#context = context
     this.#target = new PublishTarget(channel.client, context)

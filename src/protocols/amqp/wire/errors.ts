@@ -2,7 +2,6 @@ import { MqttError, Reason } from '../../../base/message/reason.ts'
 
 /** The reply codes of AMQP 0-9-1: whether each one closes the whole connection, and how the broker counts and logs it. */
 const replyCodes = {
-  contentTooLarge: [311, 'channel', Reason.packetTooLarge],
   noRoute: [312, 'channel', Reason.topicNameInvalid],
   connectionForced: [320, 'connection', Reason.administrativeAction],
   accessRefused: [403, 'channel', Reason.notAuthorized],

@@ -1,3 +1,4 @@
+import { addCount } from '../../../base/util/add-count.ts'
 import type { Broker } from '../../../broker/broker.ts'
 import { topicPrefixOf } from '../../../destinations/address.ts'
 import { shareUsedUp } from '../../../base/quotas/quotas.ts'
@@ -50,8 +51,8 @@ export class PartitionLimits {
   #countChanged(): void {
     for (const address of this.#changed) {
       const keys = this.#keysOfAddress(address)
-      for (const key of this.#counted.get(address) ?? []) this.#add(key, -1)
-      for (const key of keys) this.#add(key, 1)
+      for (const key of this.#counted.get(address) ?? []) addCount(this.#counts, key, -1)
+      for (const key of keys) addCount(this.#counts, key, 1)
       if (keys.length > 0) this.#counted.set(address, keys)
       else this.#counted.delete(address)
     }
@@ -65,12 +66,6 @@ export class PartitionLimits {
     if (created?.origin !== 'client') return []
     const node = directory.nodesOf(address)[0] ?? partitions.candidatesFor(address)[0] ?? self
     return keysOf(node, address, created.owner)
-  }
-
-  #add(key: string, change: number): void {
-    const count = (this.#counts.get(key) ?? 0) + change
-    if (count === 0) this.#counts.delete(key)
-    else this.#counts.set(key, count)
   }
 }
 

@@ -1,7 +1,7 @@
+import { setNested } from '../../../base/util/nested-map.ts'
 import type { Broker } from '../../../broker/broker.ts'
 import type { Channel } from '../../../coordination/port/channel.ts'
 import type { Destinations } from '../../../destinations/destinations.ts'
-import { recordAnnouncement } from '../../../destinations/remote/announcements.ts'
 import { hashOfStream } from '../../../destinations/stream/known-readers.ts'
 import type { MessageStream } from '../../../destinations/stream/stream.ts'
 import { applyCommit, committedOffset, hasMqttMembers, pendingOf, servedStream } from './group-positions.ts'
@@ -48,7 +48,7 @@ export class CopiedStreams {
   }
 
   announced(node: string, address: string, streamHash: number): void {
-    recordAnnouncement(this.#announced, address, node, streamHash)
+    setNested(this.#announced, address, node, streamHash || undefined)
   }
 
   /** Undefined: the copies of the node's partition are not complete. */

@@ -45,6 +45,5 @@ export function isOccupied({ state }: Group): boolean {
 }
 
 function hasMember({ members }: Group, test: (request: JoinRequest) => boolean): boolean {
-  for (const { request } of members.values()) if (test(request)) return true
-  return false
+  return members.values().some(({ request }) => test(request))
 }

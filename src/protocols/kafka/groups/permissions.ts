@@ -158,7 +158,7 @@ function topicsIn(requests: readonly JoinRequest[]): Set<string> {
 }
 
 export function isWithin({ topics, users }: Widening, checked: Widening): boolean {
-  const hasNoOtherTopic = users.size === 0 || [...topics].every((topic) => checked.topics.has(topic))
+  const hasNoOtherTopic = users.size === 0 || topics.isSubsetOf(checked.topics)
   return hasNoOtherTopic && [...users.keys()].every((owner) => checked.users.has(owner))
 }
 
