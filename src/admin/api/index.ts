@@ -55,3 +55,14 @@ export async function* pagesOf<Cursor, Page extends { readonly next?: Cursor | u
   yield page
   while (page.next !== undefined) yield (page = await read(page.next))
 }
+
+/** The items of all pages of a list. */
+export async function allOf<Item>(
+  read: (page: {
+    limit: number
+    cursor: string | undefined
+  }) => Promise<{ items: readonly Item[]; next?: string | undefined }>,
+): Promise<Item[]> {
+  const pages = await Array.fromAsync(pagesOf((cursor?: string) => read({ limit: 1000, cursor })))
+  return pages.flatMap(({ items }) => items)
+}

@@ -108,3 +108,10 @@ export function flagName(key: string): string {
 export function sum<T>(items: readonly T[], of: (item: T) => number): number {
   return items.reduce((total, item) => total + of(item), 0)
 }
+
+/** `site=north, floor=2` */
+export function pairsText(values: Readonly<Record<string, string>>, separator = ', '): string {
+  return Object.entries(values)
+    .map((pair) => pair.join('='))
+    .join(separator)
+}

@@ -63,7 +63,7 @@ export function sameUpdates(source: Command, commands: Commands, topic = source.
 /** Includes `source`. A command that the broker no longer keeps still links its continuations. */
 function relatedTo(source: Command, commands: Commands): Set<Command> {
   const neighbors = new Map<string, string[]>()
-  const link = (from: string, to: string): unknown => neighbors.get(from)?.push(to) ?? neighbors.set(from, [to])
+  const link = (from: string, to: string): unknown => neighbors.getOrInsert(from, []).push(to)
   for (const command of commands.latest(commands.size))
     for (const id of Object.values(linksOf(command))) {
       if (id === undefined) continue

@@ -29,7 +29,7 @@ import { selectDevices, selectionText } from '../commands/selection.ts'
 import type { DeviceScans } from '../devices/scans.ts'
 import { ambiguousId, conditionsIn } from '../devices/selection.ts'
 import { refuseStalled, untilStored } from '../full-disk.ts'
-import { AdminProblem, malformed, missing } from '../http/problem.ts'
+import { AdminProblem, malformed, missing, requireRelease } from '../http/problem.ts'
 import { PageSelection } from '../page-selection.ts'
 import { mergePages, showPage } from '../pages.ts'
 import type { AdminServices } from '../services.ts'
@@ -241,13 +241,7 @@ export class DesiredAdmin {
 
   #checkRoom(to: Selection): void {
     const { desired, store, releases, memory } = this.#services
-    const [older] = releases.olderNodes()
-    if (older !== undefined)
-      throw new AdminProblem(
-        409,
-        'older-nodes',
-        `node ${older} is not known to support desired values: upgrade all nodes first`,
-      )
+    requireRelease(releases, 'desired values')
     if (store.full) throw new AdminProblem(409, 'full', whyFull(store))
     if (this.#changesFor(to).length > 0 && desired.values.rules.length < 2 * desiredLimits.selections) return
     if (!isForDevice(to) && desired.values.rules.length >= desiredLimits.selections)

@@ -7,7 +7,7 @@ import type { TenantExchange } from '../../destinations/bindings/exchange-table.
 import type { Destinations } from '../../destinations/destinations.ts'
 import { TenantTopicPrefix } from '../../mqtt/tenant-topic-prefix.ts'
 import type { BindingItem, ExchangeItem } from '../api/exchanges.ts'
-import type { Page, PageRequest } from '../api/pages.ts'
+import type { ListPage, Page, PageRequest } from '../api/pages.ts'
 import { amqpNameOf, shownBinding, shownTable } from '../destinations/amqp.ts'
 import { mergePages, pageSteps, shortKey } from '../pages.ts'
 
@@ -20,14 +20,8 @@ interface BindingQuery extends ExchangeQuery {
   readonly destination?: string | undefined
 }
 
-interface WholePage<Item> {
-  readonly items: Item[]
-  readonly total: number
-  readonly next?: string
-}
-
 /** A list of all tenants has the built-in exchanges only once. */
-export async function listExchanges(broker: Broker, query: ExchangeQuery): Promise<WholePage<ExchangeItem>> {
+export async function listExchanges(broker: Broker, query: ExchangeQuery): Promise<ListPage<ExchangeItem>> {
   const { destinations, parts } = broker
   const order = {
     value: ({ prefix }: TenantExchange) => prefix,
@@ -39,7 +33,7 @@ export async function listExchanges(broker: Broker, query: ExchangeQuery): Promi
   return wholePage(await inSlices(steps, parts.clock), query)
 }
 
-export async function listBindings(broker: Broker, query: BindingQuery): Promise<WholePage<BindingItem>> {
+export async function listBindings(broker: Broker, query: BindingQuery): Promise<ListPage<BindingItem>> {
   return wholePage(await inSlices(bindingPage(broker.destinations, query), broker.parts.clock), query)
 }
 
@@ -118,6 +112,6 @@ function tenantField(prefix: string): { tenant?: string } {
   return prefix === '' ? {} : { tenant: TenantTopicPrefix.tenantOf(prefix) }
 }
 
-function wholePage<Item>(page: Page<Item>, { limit }: PageRequest): WholePage<Item> {
-  return mergePages([page], limit) as WholePage<Item>
+function wholePage<Item>(page: Page<Item>, { limit }: PageRequest): ListPage<Item> {
+  return mergePages([page], limit) as ListPage<Item>
 }

@@ -54,3 +54,14 @@ export function checkedBy<Schema extends z.ZodType>(schema: Schema, value: unkno
 export function knownProblem(error: unknown): AdminProblem | undefined {
   return error instanceof AdminProblem ? error : undefined
 }
+
+/** @throws AdminProblem while a node may run a release without `feature` */
+export function requireRelease(releases: { olderNodes(): readonly string[] }, feature: string): void {
+  const [older] = releases.olderNodes()
+  if (older === undefined) return
+  throw new AdminProblem(
+    409,
+    'older-nodes',
+    `node ${older} is not known to support ${feature}: upgrade all nodes first`,
+  )
+}

@@ -16,6 +16,7 @@ import { definedOnly } from '../../base/util/defined-only.ts'
 import { timeText } from '../../base/platform/host.ts'
 import { whyFull } from '../../store/port.ts'
 import type { ApiCall } from '../api/index.ts'
+import type { ListPage } from '../api/pages.ts'
 import { delayedOfBan } from '../stored/delayed-count.ts'
 import { mergePages, selectPage, pageSteps, shortKey } from '../pages.ts'
 import { AdminProblem, malformed } from '../http/problem.ts'
@@ -43,8 +44,7 @@ export function banRoutes({ bans, parts }: Broker, node: string): readonly Route
           (digits !== '' && ban.fingerprint?.includes(digits) === true))
       const order = { value: (ban: Ban) => ban.createdMs, id: idOf, descending: true, where: isWanted }
       const page = await inSlices(pageSteps(index.byKey.values(), query, order, itemOf), clock)
-      const { items, ...rest } = mergePages([page], query.limit)
-      return { items: items as BanItem[], ...rest }
+      return mergePages([page], query.limit) as ListPage<BanItem>
     },
     add: async ({
       body: { reason, seconds, expiresAt, literal: _, force, dryRun, ...target },

@@ -2,7 +2,7 @@ import { parseFingerprint } from '../../clients/access/bans/bans.ts'
 import type { AccessPreview } from '../api/access.ts'
 import type { GroupSummary, SourceDetails } from '../api/destinations.ts'
 import type { Impact } from '../api/impact.ts'
-import { api, type ApiCall, type InputOf, pagesOf } from '../api/index.ts'
+import { allOf, api, type ApiCall, type InputOf, pagesOf } from '../api/index.ts'
 import { delayedOfBan } from '../stored/delayed-count.ts'
 import type { Purged } from '../api/queue.ts'
 import type { SessionName } from '../api/sessions.ts'
@@ -13,12 +13,6 @@ import { sum } from '../api/units.ts'
 type AttributeEntries = readonly (readonly [name: string, value: unknown])[]
 
 const limit = 1000
-
-export async function everyItem<Item>(
-  read: (cursor?: string) => Promise<{ readonly items: readonly Item[]; readonly next?: string | undefined }>,
-): Promise<Item[]> {
-  return (await Array.fromAsync(pagesOf(read))).flatMap(({ items }) => items)
-}
 
 export function withUnreachable(
   impact: Impact,
@@ -38,7 +32,7 @@ export async function streamGroup(
   { group, ...stream }: InputOf<typeof api.streams.deleteGroup>,
   call: ApiCall,
 ): Promise<GroupSummary | undefined> {
-  const all = await everyItem((cursor) => call(api.streams.groups, { ...stream, cursor, limit }))
+  const all = await allOf((page) => call(api.streams.groups, { ...stream, ...page }))
   return all.find((one) => one.group === group)
 }
 
@@ -119,7 +113,7 @@ export async function importedValues(
 ): Promise<number> {
   let count = 0
   for (const { name, values } of users) {
-    const devices = await everyItem((cursor) => call(api.devices.list, { user: name, cursor, limit }))
+    const devices = await allOf((page) => call(api.devices.list, { user: name, ...page }))
     const changes = Object.entries(values as object)
     count += sum(devices, ({ user, attributes }) => (user === name ? changedValues(attributes, changes) : 0))
   }

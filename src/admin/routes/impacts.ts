@@ -1,5 +1,5 @@
 import type { Impact } from '../api/impact.ts'
-import { api, type ApiCall, type ApiRoute } from '../api/index.ts'
+import { allOf, api, type ApiCall, type ApiRoute } from '../api/index.ts'
 import { sum } from '../api/units.ts'
 import { missing } from '../http/problem.ts'
 import { unlessMissing } from '../http/requests.ts'
@@ -8,7 +8,6 @@ import {
   accessImpact,
   banImpact,
   changedValues,
-  everyItem,
   groupMove,
   importedValues,
   inventoryOf,
@@ -119,7 +118,7 @@ const impacts: readonly Entry[] = [
     return accessImpact({ attributes: await importedValues(input.attributes ?? [], call) }, answer)
   }),
   impact(api.tokens.delete, async ({ name, node }, call) => {
-    const all = await everyItem((cursor) => call(api.tokens.list, { node, cursor, limit: 1000 }))
+    const all = await allOf((page) => call(api.tokens.list, { node, ...page }))
     if (!all.some((token) => token.name === name)) throw missing('token', name)
     return { tokens: 1 }
   }),
@@ -164,7 +163,7 @@ const impacts: readonly Entry[] = [
     bindings: (await call(api.bindings.add, { ...input, ...dryRun })).created ? 0 : 1,
   })),
   impact(api.kafkaTransactions.abort, async ({ id, user, tenant, node }, call) => {
-    const all = await everyItem((cursor) => call(api.kafkaTransactions.list, { user, tenant, node, cursor }))
+    const all = await allOf((page) => call(api.kafkaTransactions.list, { user, tenant, node, ...page }))
     const isMeant = (one: (typeof all)[number]): boolean => one.id === id && one.user === user && one.tenant === tenant
     return { transactions: all.filter((one) => one.state === 'open' && isMeant(one)).length }
   }),

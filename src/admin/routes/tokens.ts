@@ -1,11 +1,12 @@
 import { timeText } from '../../base/platform/host.ts'
 import { whyFull } from '../../store/port.ts'
+import type { ListPage } from '../api/pages.ts'
 import { type NewToken, tokenContract, type TokenItem } from '../api/tokens.ts'
 import type { LogInWays } from '../callers/callers.ts'
 import type { StoredToken, StoredTokens } from '../callers/stored-tokens.ts'
 import { rightsOf } from '../callers/token-rights.ts'
 import { untilStored } from '../full-disk.ts'
-import { AdminProblem, malformed, missing } from '../http/problem.ts'
+import { AdminProblem, malformed, missing, requireRelease } from '../http/problem.ts'
 import { bind, type Route } from '../http/route.ts'
 import { mergePages, selectPage } from '../pages.ts'
 import type { AdminServices } from '../services.ts'
@@ -29,8 +30,7 @@ export function tokenRoutes(services: TokenServices, parts: TokenParts): readonl
       // The cursor must not contain the key.
       const order = { value: ([, { name }]: Entry) => name, id: ([, { createdMs }]: Entry) => String(createdMs) }
       const page = selectPage<Entry, TokenItem>(tokens.all(), query, order, ([, token]) => itemOf(token, tokens))
-      const { items, ...rest } = mergePages([page], query.limit)
-      return { items: items as TokenItem[], ...rest }
+      return mergePages([page], query.limit) as ListPage<TokenItem>
     },
     add: ({ body }) => add(services, parts, body),
     delete: ({ body }) => revoke(services, tokens, body.name),
@@ -45,13 +45,7 @@ async function add(
   const { clock, store, collections, releases } = services
   const [{ tokens }, { name }, createdMs] = [ways, request, clock.wall()]
   const token = { name, rights: rightsOf(request, ways), createdMs, expiresMs: expiryOf(request, createdMs) }
-  const [older] = releases.olderNodes()
-  if (older !== undefined)
-    throw new AdminProblem(
-      409,
-      'older-nodes',
-      `node ${older} is not known to support stored tokens: upgrade all nodes first`,
-    )
+  requireRelease(releases, 'stored tokens')
   if (isTokenFile(name)) throw new AdminProblem(409, 'exists', `a token file is named ${name}: choose another name`)
   if (tokens.keysOf(name).length > 0)
     throw new AdminProblem(409, 'exists', `the token ${name} already exists: choose another name, or remove it first`)

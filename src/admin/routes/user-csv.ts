@@ -4,7 +4,7 @@ import { CsvLimitError, type CsvLimits, csvLimitsWithin } from '../../fleet/devi
 import { EncodingError, textPieces } from '../../base/platform/files/read-file.ts'
 import { lazyModule } from '../../base/platform/process/descriptors.ts'
 import { definedOnly } from '../../base/util/defined-only.ts'
-import { inSlices, linesOf, type SliceClock } from '../../base/util/steps.ts'
+import { inSlices, linesOf, serial, type SliceClock } from '../../base/util/steps.ts'
 import { type CsvImportParts, importCsvRows } from '../access/csv-import.ts'
 import { importDevices } from '../devices/device-import.ts'
 import type { DeviceScans } from '../devices/scans.ts'
@@ -18,16 +18,9 @@ const loadReader = lazyModule(() => import('../../fleet/devices/csv/reader.ts'))
 export function userCsvRoutes(parts: CsvImportParts, services: AdminServices, scans: DeviceScans): readonly Route[] {
   const { clock, memory } = services
   /** The limits are for one file at a time. */
-  let lastRead: Promise<unknown> = Promise.resolve()
+  const inTurn = serial()
   return bind(userCsvContract, {
-    read({ body }) {
-      const answer = lastRead.then(() => read(body.content, csvLimitsWithin(memory.limitBytes), clock)).catch(explained)
-      lastRead = answer.then(
-        () => {},
-        () => {},
-      )
-      return answer
-    },
+    read: ({ body }) => inTurn(() => read(body.content, csvLimitsWithin(memory.limitBytes), clock)).catch(explained),
     async import({ body, call }) {
       if (body.devices === undefined) return importCsvRows(parts, body, call, clock.wall())
       if (body.users.length > 0) throw malformed('devices: specify either users or devices')

@@ -1,6 +1,6 @@
 import type { SourceSummary } from '../api/destinations.ts'
 
-export { bytesText, durationText, plural, sum } from '../api/units.ts'
+export { bytesText, durationText, pairsText, plural, sum } from '../api/units.ts'
 
 const decimal = new Intl.NumberFormat('en', { maximumFractionDigits: 1 })
 

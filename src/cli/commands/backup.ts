@@ -4,10 +4,6 @@ import { dataHelp, commandGroup, integer, type CommonFlags } from '../support/fl
 import { showFlags, type ShowFlags } from '../support/output.ts'
 import type { Io } from '../support/io.ts'
 
-export interface CreateFlags extends CommonFlags {
-  readonly config?: string
-}
-
 export interface RestoreFlags extends CommonFlags {
   readonly configTo?: string
   readonly exact?: true
@@ -38,7 +34,7 @@ function createCommand(io: Io): Command {
     .option('--data <directory>', dataHelp)
     .option('--json', 'print JSON')
     .addHelpText('after', createHelp)
-    .action(async (directory: string, flags: CreateFlags) =>
+    .action(async (directory: string, flags: CommonFlags) =>
       (await import('./backup/create.ts')).create(directory, flags, io),
     )
 }

@@ -11,7 +11,6 @@ import type { Column } from '../support/output.ts'
 import { escapeControls } from '../support/terminal.ts'
 
 interface BindingFlags extends AdminFlags {
-  readonly tenant?: string
   readonly routingKey?: string
   readonly toExchange?: true
   readonly argument?: AmqpFields

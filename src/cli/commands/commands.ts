@@ -5,19 +5,11 @@ import { recipientResults, recipientStates, recipientStatuses } from '../../flee
 import { adminCommand, type AdminFlags, callAdmin } from '../support/admin/client.ts'
 import { type ListFlags, listFlags, showList } from '../support/admin/list.ts'
 import { commandGroup } from '../support/flags.ts'
-import { type Io, note, usageError } from '../support/io.ts'
-import { isForScreen, pairColumns, printJson, rowsText } from '../support/output.ts'
-import { escapeControls } from '../support/terminal.ts'
+import { type Io, note, usageError, warn } from '../support/io.ts'
+import { type FieldRow, isForScreen, printFields, printJson } from '../support/output.ts'
 import { plural } from '../support/text.ts'
 import { sendCommand } from './commands/send.ts'
-import {
-  commandColumns,
-  detailRows,
-  type FieldRow,
-  progressRows,
-  recipientColumns,
-  statusText,
-} from './commands/text.ts'
+import { commandColumns, detailRows, progressRows, recipientColumns, statusText } from './commands/text.ts'
 
 /** `godwit commands`: sends commands to devices, and shows the outcome for each device. */
 export function commandsCommand(io: Io): Command {
@@ -30,7 +22,7 @@ export function commandsCommand(io: Io): Command {
     .addCommand(listCommand(io))
     .addCommand(controlCommand('pause', io))
     .addCommand(controlCommand('resume', io))
-    .addCommand(cancelCommand(io))
+    .addCommand(controlCommand('cancel', io))
 }
 
 const statusHelp = `
@@ -84,7 +76,7 @@ async function show(id: string, flags: ListFlags & RecipientFilter, io: Io): Pro
   const command = await callAdmin(flags, io, api.commands.show, { id, node })
   if (flags.json) return printJson(io, command)
   const rows = [...detailRows(command, isScreen), ...(await reportRows(command, flags, io))]
-  io.stdout.write(rowsText(rows, pairColumns(), { headers: false }, io))
+  printFields(io, rows)
 }
 
 const listedReports = 10
@@ -122,6 +114,11 @@ const controls = {
     help: 'The command keeps its settings and counts. After a stop, it restarts with a small stage, and its failure limit applies to new failures.',
     done: 'was resumed',
   },
+  cancel: {
+    summary: 'permanently stop sending a command to more devices',
+    help: 'A device that already has the command can still acknowledge it and respond.',
+    done: 'was cancelled',
+  },
 } as const
 
 /** `godwit commands pause ID` and `godwit commands resume ID`. */
@@ -134,21 +131,8 @@ function controlCommand(action: keyof typeof controls, io: Io): Command {
     .action(async (id: string, flags: AdminFlags) => {
       const command = await callAdmin(flags, io, api.commands[action], { id })
       if (flags.json) return printJson(io, command)
-      note(io, `command ${command.id} ${done}: ${statusText(command)}`)
-      for (const text of command.warnings ?? []) note(io, `warning: ${escapeControls(text)}`)
-    })
-}
-
-/** `godwit commands cancel ID`. */
-function cancelCommand(io: Io): Command {
-  return adminCommand('cancel', 'permanently stop sending a command to more devices')
-    .argument('<id>', 'ID or name of the command')
-    .option('--json', 'print JSON')
-    .addHelpText('after', '\nA device that already has the command can still acknowledge it and respond.')
-    .action(async (id: string, flags: AdminFlags) => {
-      const command = await callAdmin(flags, io, api.commands.cancel, { id })
-      if (flags.json) return printJson(io, command)
-      const what = command.cancelled === null ? 'had already finished' : 'was cancelled'
+      const what = action === 'cancel' && command.cancelled === null ? 'had already finished' : done
       note(io, `command ${command.id} ${what}: ${statusText(command)}`)
+      for (const text of command.warnings ?? []) warn(io, text)
     })
 }

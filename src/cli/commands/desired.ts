@@ -1,16 +1,17 @@
-import { type Command, Option } from 'commander'
+import type { Command } from 'commander'
 import type { DesiredAcceptance, DesiredChange, DesiredRemoval, DesiredSelection } from '../../admin/api/desired.ts'
 import { api } from '../../admin/api/index.ts'
+import { pairsText } from '../../admin/api/units.ts'
 import { commandLimits } from '../../fleet/commands/states.ts'
-import { AdminClient, adminCommand, type AdminFlags, AdminRefusal, callAdmin } from '../support/admin/client.ts'
+import { AdminClient, adminCommand, type AdminFlags, callAdmin } from '../support/admin/client.ts'
 import { type ListFlags, listFlags, showList } from '../support/admin/list.ts'
 import { canAsk, confirm } from '../support/confirm.ts'
 import { commandGroup, duration, integer } from '../support/flags.ts'
-import { type Io, note, usageError } from '../support/io.ts'
+import { type Io, note, usageError, warner } from '../support/io.ts'
 import { type Column, numbers, printJson } from '../support/output.ts'
 import { escapeControls } from '../support/terminal.ts'
 import { countText, plural } from '../support/text.ts'
-import { descriptionFlags, emptyValueWarnings, type FilterFlags, filterOf, withChoiceFlags } from './devices/filter.ts'
+import { descriptionFlags, emptyValueWarnings, explainChoice, type FilterFlags, filterOf } from './devices/filter.ts'
 
 /** `godwit desired`: keeps the settings of devices at the values that an operator wants. */
 export function desiredCommand(io: Io): Command {
@@ -23,8 +24,6 @@ export function desiredCommand(io: Io): Command {
 
 interface SelectionFlags extends FilterFlags {
   readonly all?: true
-  readonly dryRun?: true
-  readonly yes?: true
 }
 
 function selectionFlags(command: Command): Command {
@@ -59,11 +58,7 @@ function setCommand(io: Io): Command {
       '--stop-after-failures <devices>',
       'failure limit, such as 3 or 5%; it is also the size of the first stage, and each later stage doubles',
     )
-    .addOption(
-      new Option('--max-in-progress <devices>', 'maximum number of devices in one stage').argParser(
-        integer(1, 10_000_000),
-      ),
-    )
+    .option('--max-in-progress <devices>', 'maximum number of devices in one stage', integer(1, 10_000_000))
     .option(
       '--answer-within <time>',
       'in a staged change, a device also fails if it has not reported the values within this time',
@@ -111,31 +106,12 @@ function valuesOf(pairs: readonly string[]): Record<string, string> {
   return Object.fromEntries(values)
 }
 
-function pairsText(values: Readonly<Record<string, string>>): string {
-  return Object.entries(values)
-    .map((pair) => pair.join('='))
-    .join(', ')
-}
-
 function changeText({ values, selection }: Pick<DesiredChange, 'values' | 'selection'>): string {
   return escapeControls(`${pairsText(values)} for ${selection}`)
 }
 
 function effectText(acceptance: DesiredAcceptance): string {
   return `${changeText(acceptance)} (${plural(acceptance.total, 'device')}, ${countText(acceptance.drifted)} to change)`
-}
-
-/** Prints each warning once. */
-function warner(io: Io): (warnings: readonly string[]) => void {
-  const shown = new Set<string>()
-  return (warnings) => {
-    for (const text of warnings) if (shown.size < shown.add(text).size) note(io, `warning: ${escapeControls(text)}`)
-  }
-}
-
-function explainChoice(error: unknown): never {
-  if (error instanceof AdminRefusal) error.message = withChoiceFlags(error)
-  throw error
 }
 
 const columns: readonly Column<DesiredChange>[] = [

@@ -2,15 +2,15 @@ import { type Command, Option } from 'commander'
 import { csvColumns } from '../../admin/api/device-csv.ts'
 import { type DeviceItem, type DeviceOrder, deviceOrders } from '../../admin/api/devices.ts'
 import { api } from '../../admin/api/index.ts'
-import { AdminClient, adminCommand, AdminRefusal, callAdmin, type AdminFlags } from '../support/admin/client.ts'
+import { AdminClient, adminCommand, callAdmin, type AdminFlags } from '../support/admin/client.ts'
 import { type ListFlags, listFlags, showList } from '../support/admin/list.ts'
 import { canAsk, confirm } from '../support/confirm.ts'
 import { commandGroup } from '../support/flags.ts'
-import { note, usageError, type Io } from '../support/io.ts'
-import { isForScreen, pairColumns, printJson, rowsText, type ShowFlags, showFlags } from '../support/output.ts'
+import { type Io, note, usageError, warner } from '../support/io.ts'
+import { isForScreen, printFields, printJson, rowsText, type ShowFlags, showFlags } from '../support/output.ts'
 import { escapeControls } from '../support/terminal.ts'
 import { plural } from '../support/text.ts'
-import { type FilterFlags, filterFlags, filterOf, withChoiceFlags } from './devices/filter.ts'
+import { explainChoice, filterFlags, type FilterFlags, filterOf } from './devices/filter.ts'
 import {
   certificateColumn,
   countColumns,
@@ -114,12 +114,6 @@ function oneDeviceCommand(name: string, description: string): Command {
     .option('--json', 'print JSON')
 }
 
-/** @throws CliError */
-function explainChoice(error: unknown): never {
-  if (error instanceof AdminRefusal) error.message = withChoiceFlags(error)
-  throw error
-}
-
 /** `godwit devices show ID`. */
 function showCommand(io: Io): Command {
   return oneDeviceCommand('show', 'show a device with its last disconnect, last rejection and suggested fix').action(
@@ -127,7 +121,7 @@ function showCommand(io: Io): Command {
       const { user, tenant } = flags
       const device = await callAdmin(flags, io, api.devices.show, { id, user, tenant }).catch(explainChoice)
       if (flags.json) return printJson(io, device)
-      io.stdout.write(rowsText(detailRows(device), pairColumns(), { headers: false }, io))
+      printFields(io, detailRows(device))
     },
   )
 }
@@ -198,7 +192,6 @@ async function remove(id: string, flags: OneDeviceFlags, io: Io): Promise<void> 
 interface RevokeFlags extends OneDeviceFlags {
   readonly reason?: string
   readonly fingerprint?: string
-  readonly dryRun?: true
 }
 
 const revokeHelp = `
@@ -225,8 +218,8 @@ async function revoke(id: string, flags: RevokeFlags, io: Io): Promise<void> {
   const name = escapeControls(id)
   const asks = !flags.yes && !dryRun && canAsk(io)
   const planned = asks ? await client.call(api.devices.revoke, { ...request, dryRun: true }) : undefined
-  const warn = (text: string): void => note(io, `warning: ${escapeControls(text)}`)
-  planned?.warnings.forEach(warn)
+  const warn = warner(io)
+  warn(planned?.warnings ?? [])
   if (planned) await confirm(io, `Revoke certificate ${planned.fingerprint} of ${name}?`)
   const result = await client.call(
     api.devices.revoke,
@@ -237,5 +230,5 @@ async function revoke(id: string, flags: RevokeFlags, io: Io): Promise<void> {
   const where = nodes.length > 1 ? ` on nodes ${nodes.join(', ')}` : ''
   note(io, `certificate ${fingerprint} of ${name} ${dryRun ? 'would be revoked' : `was revoked${where}`}`)
   if (!dryRun) note(io, `to undo this, run: godwit bans rm --fingerprint ${fingerprint}`)
-  warnings.filter((text) => !planned?.warnings.includes(text)).forEach(warn)
+  warn(warnings)
 }

@@ -167,7 +167,7 @@ function show({ payload = '', encoding, properties, ...letter }: FullLetter, io:
 }
 
 async function replay(client: AdminClient, id: number, { node, toClient }: LetterFlags, io: Io): Promise<void> {
-  const { recipient, problem } = await replayOne((route, input) => client.call(route, input), { id, node }, toClient)
+  const { recipient, problem } = await replayOne(client.call, { id, node }, toClient)
   if (problem !== undefined)
     throw new CliError(Exit.refused, escapeControls(`message ${id} was not sent to ${recipient}: ${problem}`))
   note(io, `message ${id} was sent to ${escapeControls(recipient)}`)

@@ -12,11 +12,7 @@ import { type Column, numbers } from '../support/output.ts'
 import { escapeControls } from '../support/terminal.ts'
 import { plural } from '../support/text.ts'
 
-interface ExchangeFlags extends AdminFlags {
-  readonly tenant?: string
-}
-
-interface AddFlags extends ExchangeFlags {
+interface AddFlags extends AdminFlags {
   readonly type: string
   readonly durable: boolean
   readonly autoDelete?: true
@@ -37,9 +33,7 @@ export function exchangesCommand(io: Io): Command {
     .addCommand(
       listFlags(adminCommand('ls', 'list exchanges'))
         .option('--tenant <name>', 'only exchanges of this tenant')
-        .action((flags: ListFlags & ExchangeFlags) =>
-          showList(api.exchanges.list, { tenant: flags.tenant }, columns, flags, io),
-        ),
+        .action((flags: ListFlags) => showList(api.exchanges.list, { tenant: flags.tenant }, columns, flags, io)),
     )
     .addCommand(
       exchangeCommand('add', 'create an exchange')
@@ -53,7 +47,7 @@ export function exchangesCommand(io: Io): Command {
     .addCommand(
       exchangeCommand('rm', 'delete an exchange and its bindings')
         .option('--yes', 'do not ask for confirmation')
-        .action((name: string, flags: ExchangeFlags) => deleteExchange(name, flags, io)),
+        .action((name: string, flags: AdminFlags) => deleteExchange(name, flags, io)),
     )
 }
 
@@ -72,7 +66,7 @@ async function addExchange(name: string, flags: AddFlags, io: Io): Promise<void>
   note(io, `exchange ${escapeControls(name)} ${created ? 'was created' : 'already exists'}`)
 }
 
-async function deleteExchange(name: string, flags: ExchangeFlags, io: Io): Promise<void> {
+async function deleteExchange(name: string, flags: AdminFlags, io: Io): Promise<void> {
   const client = await AdminClient.of(flags, io.env)
   const exchange = { tenant: flags.tenant, name }
   const found = await client.call(api.exchanges.delete, { ...exchange, dryRun: true })

@@ -1,5 +1,6 @@
 import { type Command, Option } from 'commander'
 import { api } from '../../admin/api/index.ts'
+import { pairsText } from '../../admin/api/units.ts'
 import { AdminClient, adminCommand, type AdminFlags } from '../support/admin/client.ts'
 import { type Sample, samplesOf } from '../support/admin/samples.ts'
 import { type Column, numbers, printRows, type ShowFlags, showFlags } from '../support/output.ts'
@@ -35,13 +36,7 @@ function matches(line: string, texts: readonly string[]): boolean {
 
 const columns: readonly Column<Sample>[] = [
   { head: 'METRIC', plain: ({ name }) => name },
-  {
-    head: 'LABELS',
-    plain: ({ labels }) =>
-      Object.entries(labels)
-        .map((pair) => pair.join('='))
-        .join(','),
-  },
+  { head: 'LABELS', plain: ({ labels }) => pairsText(labels, ',') },
   numbers(
     'VALUE',
     ({ value }) => value,

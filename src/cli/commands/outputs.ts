@@ -7,9 +7,9 @@ import { listFlags, type ListFlags, showList } from '../support/admin/list.ts'
 import { confirm } from '../support/confirm.ts'
 import { parsePosition, positionRule } from '../support/destinations/position.ts'
 import { commandGroup } from '../support/flags.ts'
-import { Exit, type Io, note } from '../support/io.ts'
+import { Exit, type Io, note, warn } from '../support/io.ts'
 import { lettersColumn, noteUncounted } from '../support/letters.ts'
-import { type Column, numbers, printJson, rowsText, shortened, pairColumns } from '../support/output.ts'
+import { type Column, numbers, printFields, printJson, shortened } from '../support/output.ts'
 import { outputCommand } from './outputs/command.ts'
 import { newFieldRows } from './outputs/new-fields.ts'
 import { addCommand, changeLimitMs, connectorsCommand, definitionCommand, updateCommand } from './outputs/stored.ts'
@@ -86,9 +86,9 @@ function showCommand(io: Io): Command {
         newFields: undefined,
         listLetters: lettersCommand(output),
       }
-      const rows = Object.entries(shown).filter(([field, value]) => field !== 'schemaVersion' && value !== undefined)
+      const rows = Object.entries(shown).filter(([field]) => field !== 'schemaVersion')
       const newFields = newFieldRows(name, output.isStored === true, output.newFields ?? [])
-      io.stdout.write(rowsText([...rows, ...newFields], pairColumns(), { headers: false }, io))
+      printFields(io, [...rows, ...newFields])
     })
 }
 
@@ -150,7 +150,7 @@ async function removeStored(client: AdminClient, name: string, flags: RemoveFlag
   await confirm(io, `Remove the stored output ${name}?`, flags.yes)
   const { unsent, warning } = await client.call(api.storedOutputs.remove, { name }, changeLimitMs)
   note(io, `output ${name} was removed`)
-  if (warning !== undefined) note(io, `warning: ${escapeControls(warning)}`)
+  if (warning !== undefined) warn(io, warning)
   return unsent
 }
 

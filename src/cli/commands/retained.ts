@@ -13,7 +13,7 @@ import { CliError, Exit, note, usageError, type Io } from '../support/io.ts'
 import { exportMessages } from '../support/messages/export.ts'
 import { importFlags, type ImportFlags, importMessages, type ImportTarget } from '../support/messages/import.ts'
 import { type Column, numbers, printJson, shortened } from '../support/output.ts'
-import { withProgress } from '../support/progress.ts'
+import { Progress } from '../support/progress.ts'
 import { escapeControls, escapeControlsInLines } from '../support/terminal.ts'
 import { bytesText, countText, durationText, plural } from '../support/text.ts'
 
@@ -164,12 +164,12 @@ async function remove(filter: string, flags: SearchFlags, io: Io): Promise<void>
   if (flags.dryRun) return note(io, `${plural(total, 'retained message')} would be deleted`)
   await confirm(io, `Delete ${plural(total, 'retained message')}?`, flags.yes)
   let deleted = 0
-  await withProgress(io, async (progress) => {
-    for await (const page of pagesOf((cursor?: string) => client.call(api.retained.deleteAll, { ...search, cursor }))) {
-      deleted += page.deleted
-      progress.show(() => `deleted: ${countText(deleted)} of ${countText(total)}`)
-    }
-  })
+  using progress = new Progress(io)
+  for await (const page of pagesOf((cursor?: string) => client.call(api.retained.deleteAll, { ...search, cursor }))) {
+    deleted += page.deleted
+    progress.show(() => `deleted: ${countText(deleted)} of ${countText(total)}`)
+  }
+  progress.end()
   note(io, `${plural(deleted, 'retained message')} ${deleted === 1 ? 'was' : 'were'} deleted`)
 }
 

@@ -19,8 +19,8 @@ import { type ListFlags, listFlags, showList } from '../support/admin/list.ts'
 import { confirm } from '../support/confirm.ts'
 import { commandGroup, decimal, duration, flagParser, integer } from '../support/flags.ts'
 import { CliError, Exit, interruptible, note, usageError, type Io } from '../support/io.ts'
-import { numbers, printJson, printRecord, rowsText, shortened, type Column, pairColumns } from '../support/output.ts'
-import { withProgress } from '../support/progress.ts'
+import { type Column, numbers, printFields, printJson, printRecord, shortened } from '../support/output.ts'
+import { Progress } from '../support/progress.ts'
 import { escapeControls } from '../support/terminal.ts'
 import { bytesText, countText, durationText, plural, sum } from '../support/text.ts'
 import { queueCommand } from './queue.ts'
@@ -116,20 +116,18 @@ function showCommand(io: Io): Command {
       // In the body a client id can have any length.
       const session = await callAdmin(flags, io, api.sessions.show, { id, tenant, user })
       if (json) return printJson(io, session)
-      io.stdout.write(rowsText(rowsOf(session), pairColumns(), { headers: false }, io))
+      printSession(session, io)
     })
 }
 
-type FieldRow = readonly [field: string, value: string]
-
-function rowsOf(session: SessionDetails): readonly FieldRow[] {
+function printSession(session: SessionDetails, io: Io): void {
   const { connection, will, limits, expirySeconds, unsentBytes, sessionBytes, omitted } = session
   const { messagesPerSecond, bytesPerSecond } = limits
   const rates = [
     ...(messagesPerSecond === undefined ? [] : [`${countText(messagesPerSecond)} messages/s`]),
     ...(bytesPerSecond === undefined ? [] : [`${bytesText(bytesPerSecond)}/s`]),
   ]
-  const fields: readonly (readonly [string, string | undefined])[] = [
+  printFields(io, [
     ['client', session.client],
     ['state', `${session.state} since ${session.since}`],
     ['node', session.node],
@@ -156,8 +154,7 @@ function rowsOf(session: SessionDetails): readonly FieldRow[] {
         `${countText(omitted.filters)} subscriptions; "godwit subs ls --client ${pastedArgument(session.client) ?? 'ID'}" lists all`,
     ],
     ...session.disconnects.map(({ at, address, reason }) => ['disconnect', `${at} ${address}: ${reason}`] as const),
-  ]
-  return fields.filter((field): field is FieldRow => field[1] !== undefined)
+  ])
 }
 
 export function optionsText(options: Omit<SubscriptionOptions, 'filter'>): string {
@@ -334,14 +331,14 @@ async function drain({ count, rate, node, json, ...flags }: SessionDrainFlags, i
   const client = await AdminClient.of(flags, io.env)
   const size = Math.min(maxClients, Math.max(1, Math.ceil(rate * requestSeconds)))
   let total = 0
-  await withProgress(io, async (progress) => {
-    for (let last = 1; total < count && last > 0; total += last) {
-      const request = { node, count: Math.min(size, count - total), clientsPerSecond: rate }
-      const answer = client.call(api.sessions.drain, request, Infinity)
-      last = (await interruptible(io, answer)).disconnected
-      if (io.stderr.isTTY) progress.show(() => `${countText(total + last)} of ${countText(count)}`)
-    }
-  })
+  using progress = new Progress(io)
+  for (let last = 1; total < count && last > 0; total += last) {
+    const request = { node, count: Math.min(size, count - total), clientsPerSecond: rate }
+    const answer = client.call(api.sessions.drain, request, Infinity)
+    last = (await interruptible(io, answer)).disconnected
+    if (io.stderr.isTTY) progress.show(() => `${countText(total + last)} of ${countText(count)}`)
+  }
+  progress.end()
   if (json) printRecord(io, { disconnected: total })
   else note(io, `${plural(total, 'client')} disconnected`)
 }

@@ -23,7 +23,7 @@ import {
 import { announceNode } from '../../base/platform/process/runtime-directory.ts'
 import { notifyServiceManager } from '../../base/platform/process/service-manager.ts'
 import { configFlags } from '../support/config-flags.ts'
-import { CliError, Exit, type Io, note, type Signal } from '../support/io.ts'
+import { CliError, Exit, type Io, note, type Signal, warn } from '../support/io.ts'
 import { isSameFile, readTextFile, readTextPieces, recordingReaders } from '../support/read-file.ts'
 import { startLine, type StartWith } from './start/command-line.ts'
 import { startFault } from './start/errors.ts'
@@ -106,12 +106,12 @@ async function openNode(
   for (const line of notesOf(config)) io.stdout.write(`${escapeControls(line)}\n`)
   const skipped = config.logTo && skippedImport(config)
   if (skipped) note(io, `warning: ${skipped.message}; ${escapeControls(skipped.advice)}`)
-  if (config.dataWarning) note(io, `warning: ${escapeControls(config.dataWarning)}`)
+  if (config.dataWarning) warn(io, config.dataWarning)
   // The other user may not be allowed to read the program's files.
   if (config.user !== undefined) await loadAdminRoutes()
   continueAs(config.user)
   const asRoot = config.store && rootWarning(config.data)
-  if (asRoot) note(io, `warning: ${escapeControls(asRoot)}`)
+  if (asRoot) warn(io, asRoot)
   const destinations = await openLog(config.logTo ?? ['stderr'], io)
   const log = createLog(config.logLevel, destinations)
   const logLevels = createLogLevels(log, config.logLevel)

@@ -6,7 +6,7 @@ import { adminCommand } from '../support/admin/client.ts'
 import type { ListFlags } from '../support/admin/list.ts'
 import { ConfigOption } from '../support/config-option.ts'
 import { applyHelp, commandGroup, integer, repeated } from '../support/flags.ts'
-import { CliError, Exit, type Io, note, usageError } from '../support/io.ts'
+import { CliError, Exit, type Io, note, usageError, warn } from '../support/io.ts'
 import { type ShowFlags, showFlags } from '../support/output.ts'
 import { escapeControls } from '../support/terminal.ts'
 
@@ -139,7 +139,7 @@ async function addUser(name: string, flags: AddUserFlags, io: Io): Promise<void>
   await (await import('./users/actions.ts')).add(name, flags, io)
   // Only a warning, because scripts may add users before they configure the tenant.
   for (const { message } of (await import('./users/file.ts')).tenantProblems([[name, flags]], flags, io))
-    note(io, `warning: ${escapeControls(message)}`)
+    warn(io, message)
 }
 
 function passwdCommand(io: Io): Command {

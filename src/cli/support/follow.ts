@@ -13,18 +13,13 @@ export async function follow(
   poll: () => Promise<boolean>,
   ended?: Promise<true>,
 ): Promise<void> {
-  const interrupted = interruption(io)
-  let timer: NodeJS.Timeout | undefined
+  using interrupted = interruption(io)
   const closed = Promise.race([whenClosed(io.stdout), ...(ended ? [ended] : [])])
-  const pause = (): Promise<false> => new Promise((resolve) => (timer = setTimeout(() => resolve(false), everyMs)))
-  try {
-    for (;;) {
-      if (await Promise.race([interrupted.signalled, closed, poll()])) return
-      if (await Promise.race([interrupted.signalled, closed, pause()])) return
-    }
-  } finally {
-    clearTimeout(timer)
-    interrupted.stop()
+  for (;;) {
+    if (await Promise.race([interrupted.signalled, closed, poll()])) return
+    const pause = Promise.withResolvers<false>()
+    using _timer = setTimeout(() => pause.resolve(false), everyMs)
+    if (await Promise.race([interrupted.signalled, closed, pause.promise])) return
   }
 }
 

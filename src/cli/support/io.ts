@@ -1,6 +1,6 @@
 import { Writable, type Readable } from 'node:stream'
 import { isJournal, severities, withPriority } from './journal.ts'
-import { escapeControlsInLines } from './terminal.ts'
+import { escapeControls, escapeControlsInLines } from './terminal.ts'
 
 /** The parts of the process that commands use. Tests replace them. */
 export interface Io {
@@ -66,6 +66,19 @@ export function note(io: Io, text: string): void {
   printLines(io, text.startsWith('warning: ') ? severities.warn : severities.info, text)
 }
 
+/** Prints a warning on one line, whatever control characters its text has. */
+export function warn(io: Io, text: string): void {
+  note(io, `warning: ${escapeControls(text)}`)
+}
+
+/** Like `warn` for several texts, but prints each text only once. */
+export function warner(io: Io): (warnings: readonly string[]) => void {
+  const shown = new Set<string>()
+  return (warnings) => {
+    for (const text of warnings) if (shown.size < shown.add(text).size) warn(io, text)
+  }
+}
+
 /** `note` for the error that ends a command. */
 export function noteError(io: Io, text: string): void {
   printLines(io, severities.error, text)
@@ -90,26 +103,25 @@ export function silenced(io: Io): Io {
   return Object.create(io, { stderr: { value: discarding } }) as Io
 }
 
-export interface Interruption {
+export interface Interruption extends Disposable {
   /** Rejects at the first signal. */
   readonly signalled: Promise<never>
-  readonly stop: () => void
 }
 
 /** The result of `work`. @throws CliError at Ctrl-C or SIGTERM; the work itself is not stopped */
-export function interruptible<T>(io: Io, work: Promise<T>): Promise<T> {
-  const { signalled, stop } = interruption(io)
-  return Promise.race([work, signalled]).finally(stop)
+export async function interruptible<T>(io: Io, work: Promise<T>): Promise<T> {
+  using interrupted = interruption(io)
+  return await Promise.race([work, interrupted.signalled])
 }
 
-/** Calls `run` at the first Ctrl-C or SIGTERM. @returns a function that stops listening before that */
-export function onInterrupt(io: Io, run: (error: CliError) => void): () => void {
-  const { signalled, stop } = interruption(io)
-  signalled.finally(stop).catch(run)
-  return stop
+/** Calls `run` at the first Ctrl-C or SIGTERM, unless the result is disposed of before that. */
+export function onInterrupt(io: Io, run: (error: CliError) => void): Disposable {
+  const interrupted = interruption(io)
+  interrupted.signalled.finally(interrupted[Symbol.dispose]).catch(run)
+  return interrupted
 }
 
-/** Listens for Ctrl-C and SIGTERM until `stop`. */
+/** Listens for Ctrl-C and SIGTERM until the result is disposed of. */
 export function interruption(io: Io): Interruption {
   let removers: (() => void)[] = []
   const signalled = new Promise<never>((_resolve, reject) => {
@@ -117,7 +129,7 @@ export function interruption(io: Io): Interruption {
     removers = [io.onSignal('SIGINT', interrupt), io.onSignal('SIGTERM', interrupt)]
   })
   signalled.catch(() => {})
-  return { signalled, stop: () => removers.forEach((off) => off()) }
+  return { signalled, [Symbol.dispose]: () => removers.forEach((off) => off()) }
 }
 
 /** Flags that are well-formed but do not fit together. */

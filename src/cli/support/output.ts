@@ -137,3 +137,11 @@ export function pairColumns(nameHead = '', valueHead = ''): Column<readonly [str
     { head: valueHead, plain, shown: (row) => (row[0] === 'node' ? nodeText(plain(row)) : plain(row)) },
   ]
 }
+
+export type FieldRow = readonly [field: string, value: string | undefined]
+
+/** Prints a line for each field that has a value. */
+export function printFields(io: Io, fields: readonly (readonly [field: string, value: unknown])[]): void {
+  const rows = fields.filter(([, value]) => value !== undefined)
+  io.stdout.write(rowsText(rows, pairColumns(), { headers: false }, io))
+}

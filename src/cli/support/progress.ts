@@ -45,16 +45,14 @@ export class Progress {
     this.#isLineOpen = false
   }
 
+  [Symbol.dispose](): void {
+    this.end()
+  }
+
   #write(text: string): void {
     this.#isLineOpen = this.#stderr.isTTY === true
     // A line that wraps could not be erased.
     const width = (this.#stderr.columns || Infinity) - 1
     this.#stderr.write(this.#isLineOpen ? eraseLine + text.slice(0, width) : `${text}\n`)
   }
-}
-
-/** Ends the display when the work ends. */
-export function withProgress<T>(io: Io, work: (progress: Progress) => Promise<T>): Promise<T> {
-  const progress = new Progress(io)
-  return work(progress).finally(() => progress.end())
 }

@@ -1,4 +1,4 @@
-import { mkdtempSync } from 'node:fs'
+import { mkdtempDisposableSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { CliError, Exit } from './io.ts'
@@ -7,9 +7,9 @@ import { CliError, Exit } from './io.ts'
  * Creates a private folder, which the caller removes.
  * @throws CliError with the remedy, for example in a container whose root is read-only
  */
-export function createTemporaryFolder(prefix: string): string {
+export function createTemporaryFolder(prefix: string): Disposable & { readonly path: string } {
   try {
-    return mkdtempSync(join(tmpdir(), prefix))
+    return mkdtempDisposableSync(join(tmpdir(), prefix))
   } catch (error) {
     const remedy = 'Set TMPDIR to a writable directory; in a container, mount a volume at /tmp'
     throw new CliError(Exit.failure, `cannot create a temporary directory: ${(error as Error).message}. ${remedy}`)

@@ -5,7 +5,7 @@ import { isName } from '../../clients/access/identity.ts'
 import { duration, wholeNumber } from '../../admin/api/fields.ts'
 import { withoutBrackets } from '../../base/util/host-port.ts'
 import { isLoopback } from './listener.ts'
-import { fileName, flag, nonEmptyText, object } from './schema-parts.ts'
+import { fileName, flag, headerMap, nonEmptyText, object, oneOf } from './schema-parts.ts'
 
 /** Log-in methods in their default order. */
 export const authOrder = ['users', 'mosquitto', 'jwt', 'certificate', 'psk', 'sql', 'http'] as const
@@ -17,9 +17,7 @@ export type SameClientId = (typeof sameClientIds)[number]
 
 const claim = z.string('must be a claim name').refine(isName, 'must be a claim name')
 
-const claimKeys = z
-  .array(z.enum(['tenant', 'groups', 'permissions'], 'must be tenant, groups, permissions'), 'must be a list')
-  .optional()
+const claimKeys = z.array(oneOf(['tenant', 'groups', 'permissions']), 'must be a list').optional()
 
 const mosquitto = object(
   {
@@ -83,12 +81,10 @@ const groupRule = 'must be a group name'
 
 const certificate = object(
   {
-    user: z
-      .enum(certificateNames, `must be ${certificateNames.join(', ')}`)
-      .describe(
-        'Certificate field used as the user name: the common name, a subject alternative name of this type, ' +
-          'or the whole subject (RFC 2253).',
-      ),
+    user: oneOf(certificateNames).describe(
+      'Certificate field used as the user name: the common name, a subject alternative name of this type, ' +
+        'or the whole subject (RFC 2253).',
+    ),
     groups: z
       .array(z.string(groupRule).refine(isName, groupRule), 'must be a list of groups, such as [meters]')
       .optional()
@@ -117,14 +113,7 @@ const http = object(
           '`${password}`, `${clientid}`, `${peerhost}`, `${peerport}`, `${cert_subject}` and ' +
           '`${cert_common_name}`. Without `${username}`, the response must contain `user`.',
       ),
-    headers: z
-      .record(
-        z.string(),
-        z.union([z.string(), z.number(), z.boolean()], 'must be a string'),
-        'must be a map of headers by name',
-      )
-      .optional()
-      .describe('Fixed HTTP headers to send with each request.'),
+    headers: headerMap.optional().describe('Fixed HTTP headers to send with each request.'),
     headersFile: fileName
       .optional()
       .describe('File that contains secret headers such as `X-Api-Key: …`, one per line.'),
@@ -168,17 +157,11 @@ const goAuth = object(
 
 const hash = object(
   {
-    algorithm: z
-      .enum(emqxAlgorithms, `must be ${emqxAlgorithms.join(', ')}`)
-      .describe('Hash algorithm, as EMQX names it.'),
-    saltPosition: z
-      .enum(saltPositions, `must be ${saltPositions.join(', ')}`)
+    algorithm: oneOf(emqxAlgorithms).describe('Hash algorithm, as EMQX names it.'),
+    saltPosition: oneOf(saltPositions)
       .optional()
       .describe('Where the salt is added to the password. Required for `md5`, `sha`, `sha256` and `sha512`.'),
-    macFun: z
-      .enum(macFunctions, `must be ${macFunctions.join(', ')}`)
-      .optional()
-      .describe('Digest for `pbkdf2`.'),
+    macFun: oneOf(macFunctions).optional().describe('Digest for `pbkdf2`.'),
     iterations: wholeNumber(1, 10_000_000).optional().describe('Iteration count for `pbkdf2`.'),
   },
   'a map such as { algorithm: sha256, saltPosition: suffix }',
@@ -222,7 +205,7 @@ const sql = object(
 export const authSchema = object(
   {
     order: z
-      .array(z.enum(authOrder, `must be ${authOrder.join(', ')}`), 'must be a list')
+      .array(oneOf(authOrder), 'must be a list')
       .optional()
       .describe(
         `Order in which the configured authentication methods are tried. Default: ${authOrder.map((step) => `\`${step}\``).join(', ')}.`,
@@ -248,8 +231,7 @@ export const authSchema = object(
     }),
     sql: sql.optional().describe('Authentication against a PostgreSQL, MySQL or MariaDB table.'),
     http: http.optional().describe('Authentication by an external HTTP service.'),
-    sameClientId: z
-      .enum(sameClientIds, `must be ${sameClientIds.join(', ')}`)
+    sameClientId: oneOf(sameClientIds)
       .default('refuse')
       .describe(
         "What happens when a user connects with another user's client ID: `refuse` rejects the connection, " +

@@ -16,7 +16,7 @@ import { lazyModule } from '../../base/platform/process/descriptors.ts'
 import { besideFile } from './files.ts'
 import type { ListenAddress } from './listener.ts'
 import { bufferShape, Entry, type EntrySources, sectionSchema } from './outputs/entry.ts'
-import { fileName, flag, nonEmptyText, object } from './schema-parts.ts'
+import { fileName, flag, nonEmptyText, object, oneOf } from './schema-parts.ts'
 
 const bridgeModules = lazyModule(() =>
   Promise.all([
@@ -85,7 +85,7 @@ export const bridgeShape = {
   passwordFile: fileName.optional().describe('File that contains the password for the remote broker.'),
   tls: object(tlsShape, 'a map').optional().describe('TLS settings for `mqtts://` and `wss://`.'),
   protocol: z
-    .preprocess((given) => (given === 5 ? '5' : given), z.enum(['auto', '5', '3.1.1'], 'must be auto, 5, 3.1.1'))
+    .preprocess((given) => (given === 5 ? '5' : given), oneOf(['auto', '5', '3.1.1']))
     .default('auto')
     .describe('MQTT version. `auto` tries 5, then 3.1.1.'),
   bridgeFlag: flag
@@ -115,8 +115,7 @@ export const bridgeShape = {
     .positive('must be greater than 0')
     .optional()
     .describe('Maximum outgoing message rate.'),
-  state: z
-    .enum(['local', 'both', 'off'], 'must be local, both, off')
+  state: oneOf(['local', 'both', 'off'])
     .default('local')
     .describe('Where the connection state is published: on this broker, on both, or nowhere.'),
   stateTopic: mqttText

@@ -12,7 +12,7 @@ import { attempt } from '../../base/util/attempt.ts'
 import type { ParsedFile } from './file.ts'
 import { besideFile, type ReadFile, tryRead } from './files.ts'
 import type { Problem } from './problem.ts'
-import { fileName, nonEmptyText, object } from './schema-parts.ts'
+import { fileName, flag, nonEmptyText, object } from './schema-parts.ts'
 import { wireLibrary } from '../../payloads/formats/protobuf/wire.ts'
 
 const filterRule = 'must be a topic filter like meter/+/data'
@@ -25,8 +25,7 @@ const formatShape = {
   format: z.enum(formatNames, 'must be sparkplug, protobuf or cbor').describe('Payload encoding.'),
   schema: fileName.optional().describe('For `protobuf`: the `.proto` file.'),
   type: nonEmptyText.optional().describe('For `protobuf`: the fully qualified message type, such as `acme.Reading`.'),
-  requestRebirth: z
-    .boolean('must be true or false')
+  requestRebirth: flag
     .optional()
     .describe('For `sparkplug`: sends `Node Control/Rebirth` to an edge node whose data has an unknown alias.'),
 }

@@ -5,14 +5,14 @@ import { parsedText, wholeNumber } from '../../admin/api/fields.ts'
 import { listenerAuthSchema } from './auth-schema.ts'
 import { parseHostPort } from '../../base/util/host-port.ts'
 import { parseAddress } from './listener.ts'
-import { fileName, flag, nonEmptyText, object } from './schema-parts.ts'
+import { fileName, flag, nonEmptyText, object, oneOf } from './schema-parts.ts'
 import { isNetwork, networkShape } from './networks.ts'
 import { isOrigin, originShape } from './origins.ts'
 
 // The strictest first.
 const durabilities: readonly Durability[] = ['replicated', 'fsync', 'os', 'memory']
 
-export const durability = z.enum(durabilities, `must be ${durabilities.join(', ')}`)
+export const durability = oneOf(durabilities)
 const offByDefault = flag.default(false)
 
 export const address = parsedText('must be an address like tcp://127.0.0.1:1883', (text) => {

@@ -8,7 +8,7 @@ import type { ParsedFile } from './file.ts'
 import { isHeader } from './http-headers.ts'
 import { proxyAddresses } from './listener-schema.ts'
 import type { Problem } from './problem.ts'
-import { object } from './schema-parts.ts'
+import { object, oneOf } from './schema-parts.ts'
 
 /** Who may use the admin API and the dashboard without a token. */
 export interface PeopleConfig {
@@ -16,7 +16,7 @@ export interface PeopleConfig {
   readonly proxy?: AdminProxy | undefined
 }
 
-export const scopeSchema = z.enum(tokenScopes, `must be ${tokenScopes.join(', ')}`)
+export const scopeSchema = oneOf(tokenScopes)
 
 const groupScope = scopeSchema.describe('Scope granted to the users in this group.')
 const groupEntry = z.union(

@@ -5,7 +5,7 @@ import type { ReplicaSettings } from '../../store/replica/replicator.ts'
 import type { ParsedFile } from './file.ts'
 import { besideFile, type ReadFile, tryRead } from './files.ts'
 import type { Problem } from './problem.ts'
-import { fileName, flag, object } from './schema-parts.ts'
+import { fileName, flag, object, oneOf } from './schema-parts.ts'
 
 export interface ReplicaConfig extends ReplicaSettings {
   /** `postgres://user@host:port,host:port/database?sslmode=…`, without the password, so it can be shown. */
@@ -41,8 +41,7 @@ const replicaShape = {
     .regex(/^(?!pg_)[a-z_][a-z\d_]{0,62}$/, schemaText)
     .default(defaults.schema)
     .describe('Schema for the tables. Each broker or cluster needs its own.'),
-  whenUnreachable: z
-    .enum(['reject', 'continue'], 'must be reject, continue')
+  whenUnreachable: oneOf(['reject', 'continue'])
     .default(defaults.whenUnreachable)
     .describe(
       'While the database is unreachable, `reject` rejects anything that must be stored, and `continue` ' +

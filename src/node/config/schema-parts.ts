@@ -10,3 +10,13 @@ export const object = <Shape extends z.core.$ZodLooseShape>(
 export const fileName = z.string('must be a file name').min(1, 'must be a file name')
 export const flag = z.boolean('must be true or false')
 export const nonEmptyText = z.string('must be a string').min(1, 'must not be empty')
+
+export const oneOf = <const Values extends readonly string[]>(
+  values: Values,
+): z.ZodEnum<z.core.util.ToEnum<Values[number]>> => z.enum(values, `must be ${values.join(', ')}`)
+
+export const headerMap = z.record(
+  z.string(),
+  z.union([z.string(), z.number(), z.boolean()], 'must be a string'),
+  'must be a map of headers by name',
+)

@@ -12,7 +12,7 @@ import { devicesSchema } from './devices.ts'
 import { parseHostPort } from '../../base/util/host-port.ts'
 import { address, durability, listenerSchema, maxConnections } from './listener-schema.ts'
 import { logToSchema } from './log.ts'
-import { fileName, flag, object } from './schema-parts.ts'
+import { fileName, flag, object, oneOf } from './schema-parts.ts'
 import { peopleKeys, scopeSchema } from './people.ts'
 import { permissionsMode, permissionsSection } from './permissions.ts'
 import { memorySchema } from './memory.ts'
@@ -279,9 +279,7 @@ export const fields = {
   data: directory.describe(
     'Data directory, which holds everything that must survive a restart. With a configuration file, the default lies beside that file.',
   ),
-  logLevel: z
-    .enum(logLevels, `must be ${logLevels.join(', ')}`)
-    .describe('Minimum severity of the messages that are logged.'),
+  logLevel: oneOf(logLevels).describe('Minimum severity of the messages that are logged.'),
   allowPublic: flag.describe(
     'Allows a listener to accept connections from other hosts without requiring authentication.',
   ),
@@ -291,18 +289,14 @@ export const fields = {
       'synced to disk, `os` waits until it is written, and `memory` does not wait. With a `replica`, the ' +
       'default is `replicated`, which also waits for the database.',
   ),
-  overflow: z
-    .enum(overflows, `must be ${overflows.join(', ')}`)
-    .describe(
-      'What happens when a session queue is full: `drop-newest` drops the new message, `drop-oldest` drops ' +
-        "the oldest ones, `reject` rejects the publisher's message, on any node. With `reject`, abandoned " +
-        'sessions are never removed.',
-    ),
-  temporaryRefusals: z
-    .enum(temporaryRefusals, `must be ${temporaryRefusals.join(', ')}`)
-    .describe(
-      'How to reject an MQTT client that can connect later. `code` sends CONNACK with a reason code, after which mqtt.js stops reconnecting. `close` closes the connection without CONNACK. `auto` closes for MQTT 3, and for MQTT 5 if a restart can be the cause.',
-    ),
+  overflow: oneOf(overflows).describe(
+    'What happens when a session queue is full: `drop-newest` drops the new message, `drop-oldest` drops ' +
+      "the oldest ones, `reject` rejects the publisher's message, on any node. With `reject`, abandoned " +
+      'sessions are never removed.',
+  ),
+  temporaryRefusals: oneOf(temporaryRefusals).describe(
+    'How to reject an MQTT client that can connect later. `code` sends CONNACK with a reason code, after which mqtt.js stops reconnecting. `close` closes the connection without CONNACK. `auto` closes for MQTT 3, and for MQTT 5 if a restart can be the cause.',
+  ),
   threads: z
     .union([z.literal('auto'), z.int(threadsRule).min(0, threadsRule).max(64, threadsRule)], threadsRule)
     .describe(
@@ -339,11 +333,9 @@ export const fields = {
       'Address at which clients reach this node. Other nodes send it as the Server Reference when they ' +
         'redirect MQTT 5 clients here.',
     ),
-    absentOwner: z
-      .enum(absentOwners, `must be ${absentOwners.join(', ')}`)
-      .describe(
-        'What happens to a client whose session is on an unreachable node. `wait`: it cannot connect until that node is back. `fresh`: it gets a new session after `freshAfterSeconds`, and the old one is merged into it later. A reload applies changes.',
-      ),
+    absentOwner: oneOf(absentOwners).describe(
+      'What happens to a client whose session is on an unreachable node. `wait`: it cannot connect until that node is back. `fresh`: it gets a new session after `freshAfterSeconds`, and the old one is merged into it later. A reload applies changes.',
+    ),
     ...clusterFields,
   },
   admin: {
@@ -512,8 +504,7 @@ export const fileSchema = object(
     deadLetters: deadLettersSchema
       .optional()
       .describe('Limits of the dead-letter queue, which keeps QoS 1 and 2 messages that were not delivered.'),
-    presence: z
-      .boolean('must be true or false')
+    presence: flag
       .optional()
       .describe('Publishes to `$events/connected/CLIENT` and `$events/disconnected/CLIENT`. Default: false.'),
     devices: devicesSchema

@@ -5,7 +5,7 @@ import { visible } from '../format.ts'
 import { useScope } from '../login.tsx'
 import { refresh } from '../polling.ts'
 import { goTo } from '../router.ts'
-import { type Parent, Problem } from './display.tsx'
+import { Notices, type Parent, Problem } from './display.tsx'
 import { Field, type Values, valuesOf } from './form.tsx'
 import { toast, Toasts } from './toast.tsx'
 
@@ -195,9 +195,7 @@ function Warnings({ sentences }: { sentences: readonly string[] }): VNode {
   return (
     // Other input discards the warnings.
     <div onInput={(event) => event.stopPropagation()}>
-      {sentences.map((sentence) => (
-        <p class="notice warn">{visible(sentence)}</p>
-      ))}
+      <Notices texts={sentences} />
       <Field label="Continue anyway" name="accepted" type="checkbox" value={sentences.join(' ')} />
     </div>
   )

@@ -4,9 +4,8 @@ import { api } from '../../api/index.ts'
 import { number, plural, visible } from '../format.ts'
 import { useAnswer } from '../polling.ts'
 import { linkTo } from '../router.ts'
-import { Card, Empty, Loaded } from './display.tsx'
+import { Card, Empty, Loaded, Notices } from './display.tsx'
 import { patternOf, type Values } from './form.tsx'
-import { Incomplete } from './send-command.tsx'
 import { StateBar } from './state-bar.tsx'
 
 type DeviceState = DeviceItem['state']
@@ -48,7 +47,7 @@ export function DeviceCounts({ title, filter, current, children }: CountsProps):
         <Empty>Device counts are unavailable. {visible(error)}</Empty>
       )}
       {data && children?.(data)}
-      <Incomplete sentences={data?.incomplete ?? []} />
+      <Notices texts={data?.incomplete ?? []} />
     </Card>
   )
 }

@@ -64,6 +64,31 @@ export function Badge({ state, count }: { state: string; count?: number }): VNod
   return <span class={`badge ${tone}`}>{count === undefined ? words(state) : `${number(count)} ${words(state)}`}</span>
 }
 
+/** The states that occur, each with its count. */
+export function Badges<State extends string>({
+  states,
+  counts,
+}: {
+  states: readonly State[]
+  counts: Record<NoInfer<State>, number>
+}): VNode {
+  return (
+    <span class="badges">
+      {states.map((state) => counts[state] > 0 && <Badge key={state} state={state} count={counts[state]} />)}
+    </span>
+  )
+}
+
+export function Notices({ tone = 'warn', texts }: { tone?: 'good' | 'warn'; texts: readonly string[] }): VNode {
+  return (
+    <>
+      {texts.map((text) => (
+        <p class={`notice ${tone}`}>{visible(text)}</p>
+      ))}
+    </>
+  )
+}
+
 export function Code({ text }: { text: string | undefined }): VNode {
   return <code>{shown(text)}</code>
 }

@@ -1,4 +1,5 @@
 import type { VNode } from 'preact'
+import { hexOf } from '../explorer/payload.ts'
 import { Select, TextArea, type Values } from './form.tsx'
 
 interface Content {
@@ -9,10 +10,7 @@ interface Content {
 /** What the fields show of a payload. A text field changes line ends to LF. */
 export function payloadValues({ payload = '', encoding }: Content): { text: string; format: 'text' | 'hex' } {
   if (encoding !== 'base64') return { text: payload.replace(/\r\n?/g, '\n'), format: 'text' }
-  return {
-    text: Array.from(atob(payload), (byte) => byte.charCodeAt(0).toString(16).padStart(2, '0')).join(' '),
-    format: 'hex',
-  }
+  return { text: hexOf(atob(payload)), format: 'hex' }
 }
 
 /** @param text the payload that the fields begin with */

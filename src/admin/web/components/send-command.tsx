@@ -8,7 +8,7 @@ import { number, plural, visible } from '../format.ts'
 import { goTo, linkTo } from '../router.ts'
 import { Action } from './action.tsx'
 import { secondsOf } from './bulk.tsx'
-import { Code } from './display.tsx'
+import { Code, Notices } from './display.tsx'
 import { Field, type Values } from './form.tsx'
 import { contentOf, PayloadFields, payloadValues } from './payload-fields.tsx'
 
@@ -62,7 +62,7 @@ export function SendCommand({ to, whom, earlier, label = 'Send command' }: SendP
           The command goes to <b>{plural(total, 'device')}</b> ({number(connected)} connected). The topic for{' '}
           {visible(example.id, 120)} is <Code text={example.topic} />.
         </p>
-        <Incomplete sentences={[...warnings, ...incomplete]} />
+        <Notices texts={[...warnings, ...incomplete]} />
       </>
     )
   }
@@ -129,19 +129,6 @@ function SelectionFields(): VNode {
       <Field label="Device ID" name="id" placeholder="e.g. meter-* or meter-1, meter-2" />
       <Field label="All devices" name="all" type="checkbox" />
     </div>
-  )
-}
-
-/** Why a selection may lack devices. */
-export function Incomplete({ sentences }: { sentences: readonly string[] }): VNode {
-  return (
-    <>
-      {sentences.map((sentence) => (
-        <p key={sentence} class="notice warn">
-          {visible(sentence)}
-        </p>
-      ))}
-    </>
   )
 }
 

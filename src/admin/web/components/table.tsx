@@ -29,7 +29,7 @@ export interface Order {
 interface TableProps<Row> {
   readonly columns: readonly Column<Row>[] | ((rows: readonly Row[]) => readonly Column<Row>[])
   /** Shown instead of a table without rows. Explains how to get some. */
-  readonly children: ComponentChildren
+  readonly children?: ComponentChildren
   /** Required for rows with buttons: the focus must stay with its row when the list changes. */
   readonly rowKey?: (row: Row) => string
   readonly rowClass?: (row: Row) => string | undefined
@@ -42,7 +42,7 @@ interface TableProps<Row> {
 const mostNarrowColumns = 4
 
 export function Table<Row>(props: TableProps<Row> & { rows: readonly Row[] }): VNode {
-  const { rows, children, rowKey, rowClass, order, onOrder } = props
+  const { rows, children = 'None.', rowKey, rowClass, order, onOrder } = props
   if (rows.length === 0) return <Empty>{children}</Empty>
   const given = typeof props.columns === 'function' ? props.columns(rows) : props.columns
   const columns = given.filter(({ head, cell, isOptional }, at) =>

@@ -86,9 +86,7 @@ function Values({ device, names }: { device: DeviceItem; names: readonly string[
       {desired?.why && (
         <p class={`notice ${desired.state === 'stuck' ? 'bad' : 'warn'}`}>Not in sync: {visible(desired.why)}.</p>
       )}
-      <Table isStacked columns={columns} rows={names} rowKey={(name) => name}>
-        None.
-      </Table>
+      <Table isStacked columns={columns} rows={names} rowKey={(name) => name} />
     </Card>
   )
 }

@@ -1,5 +1,5 @@
 import type { VNode } from 'preact'
-import { Incomplete } from '../components/send-command.tsx'
+import { Notices } from '../components/display.tsx'
 import { visible } from '../format.ts'
 
 /** The result of an action. With warnings, it stays in the dialog. */
@@ -8,7 +8,7 @@ export function outcomeOf(done: string, { warnings }: { readonly warnings: reado
   return (
     <>
       <p>{visible(done)}</p>
-      <Incomplete sentences={warnings} />
+      <Notices texts={warnings} />
     </>
   )
 }

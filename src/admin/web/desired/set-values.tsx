@@ -4,8 +4,8 @@ import { api } from '../../api/index.ts'
 import { call } from '../api.ts'
 import { Action } from '../components/action.tsx'
 import { secondsOf } from '../components/bulk.tsx'
+import { Notices } from '../components/display.tsx'
 import { Field, type Values } from '../components/form.tsx'
-import { Incomplete } from '../components/send-command.tsx'
 import { number, plural, visible } from '../format.ts'
 import { useHasTenants } from '../in-use.ts'
 import { goTo, linkTo } from '../router.ts'
@@ -23,7 +23,7 @@ export function SetValues({ names }: { names: readonly string[] }): VNode {
           This applies to {plural(total, 'device')} ({visible(selection)}), of which {number(drifted)} must change. It
           also applies to devices that match later.
         </p>
-        <Incomplete sentences={warnings} />
+        <Notices texts={warnings} />
       </>
     )
   }

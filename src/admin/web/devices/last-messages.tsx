@@ -6,9 +6,8 @@ import { api, pagesOf } from '../../api/index.ts'
 import { call } from '../api.ts'
 import { Action } from '../components/action.tsx'
 import { createDestination } from '../components/destination-actions.tsx'
-import { Card, Loaded, TopicLink } from '../components/display.tsx'
+import { Card, Loaded, Notices, TopicLink } from '../components/display.tsx'
 import { Field, type Values } from '../components/form.tsx'
-import { Incomplete } from '../components/send-command.tsx'
 import { PayloadText } from '../components/payload-text.tsx'
 import { type Column, Table } from '../components/table.tsx'
 import { bytesText, filtersText, time } from '../format.ts'
@@ -68,7 +67,7 @@ export function LastMessages({ device }: { device: DeviceItem }): VNode {
       <Loaded from={found}>
         {(result) => (
           <>
-            <Incomplete sentences={gapsOf(result)} />
+            <Notices texts={gapsOf(result)} />
             <Table columns={columns} rows={result.messages}>
               {result.hasStreams
                 ? 'No messages from this device were found. A stream holds only messages that arrived after it was created, within its limits.'

@@ -118,7 +118,7 @@ export function hexDump(base64: string): string[] {
   )
 }
 
-function hexOf(bytes: string): string {
+export function hexOf(bytes: string): string {
   return Array.from(bytes, (byte) => byte.charCodeAt(0).toString(16).padStart(2, '0')).join(' ')
 }
 

@@ -46,9 +46,7 @@ export function NewFields({ name, isStored, fields }: NewFieldsProps): VNode {
         rows={fields}
         rowKey={({ field }) => field}
         isStacked={!isStored}
-      >
-        None.
-      </Table>
+      />
     </Card>
   )
 }

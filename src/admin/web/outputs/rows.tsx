@@ -37,9 +37,7 @@ function Rows({ kind, texts }: { kind: string; texts: readonly string[] }): VNod
   }))
   return (
     <div class="result-rows">
-      <Table columns={columns} rows={rows} isStacked={false}>
-        {null}
-      </Table>
+      <Table columns={columns} rows={rows} isStacked={false} />
     </div>
   )
 }

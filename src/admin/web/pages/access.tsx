@@ -2,7 +2,7 @@ import type { VNode } from 'preact'
 import { useEffect, useState } from 'preact/hooks'
 import { type AnswerOf, api } from '../../api/index.ts'
 import { call } from '../api.ts'
-import { Badge, Card } from '../components/display.tsx'
+import { Badge, Card, Notices } from '../components/display.tsx'
 import { Field, Form, Select, type Values } from '../components/form.tsx'
 import { type Column, Table } from '../components/table.tsx'
 import { visible } from '../format.ts'
@@ -64,9 +64,7 @@ async function testRules({ action, topic = '', user, client, retain }: Values): 
       {rewrittenTo && <p class="notice">Rewritten to {visible(rewrittenTo.join(', '))}.</p>}
       {session !== undefined && <p class="notice">Tested with the rules of the client {visible(session)}.</p>}
       {remedy && <p class="notice">What to do: {visible(remedy)}</p>}
-      {unusable.map((text) => (
-        <p class="notice warn">{visible(text)}</p>
-      ))}
+      <Notices texts={unusable} />
       <Table columns={decisionColumns} rows={decisions}>
         No rule was checked.
       </Table>

@@ -7,9 +7,9 @@ import { Stages } from '../commands/stages.tsx'
 import { Action } from '../components/action.tsx'
 import { distinctAlarms } from '../components/alarms.tsx'
 import { Destructive } from '../components/destructive.tsx'
-import { Badge, Card, Code, Facts, Loaded } from '../components/display.tsx'
+import { Badge, Card, Code, Facts, Loaded, Notices } from '../components/display.tsx'
 import { PayloadText } from '../components/payload-text.tsx'
-import { Incomplete, SendCommand } from '../components/send-command.tsx'
+import { SendCommand } from '../components/send-command.tsx'
 import { StateBar } from '../components/state-bar.tsx'
 import { type Column, PagedTable } from '../components/table.tsx'
 import { number, plural, time, visible, words } from '../format.ts'
@@ -186,7 +186,7 @@ function Summary({ command }: { command: CommandItem }): VNode {
       {isOpen && paused && (
         <p class="notice warn">Sending is paused. The command still expires at {time(command.expires)}.</p>
       )}
-      <Incomplete sentences={[...(command.warnings ?? []), ...command.incomplete]} />
+      <Notices texts={[...(command.warnings ?? []), ...command.incomplete]} />
       <Facts of={facts} />
     </Card>
   )

@@ -2,7 +2,7 @@ import type { VNode } from 'preact'
 import type { CommandItem, DeviceCommand, RecipientItem } from '../../api/commands.ts'
 import type { DeviceItem } from '../../api/devices.ts'
 import { api } from '../../api/index.ts'
-import { Badge, Card } from '../components/display.tsx'
+import { Badge, Badges, Card } from '../components/display.tsx'
 import { Field, Form } from '../components/form.tsx'
 import { PayloadText } from '../components/payload-text.tsx'
 import { SendCommand } from '../components/send-command.tsx'
@@ -81,15 +81,7 @@ export function Commands({ query: { search } }: PageProps): VNode {
 }
 
 export function statusCounts({ statuses: counts }: Pick<CommandItem, 'statuses'>): VNode {
-  return (
-    <span class="badges">
-      {statuses
-        .filter((status) => counts[status] > 0)
-        .map((status) => (
-          <Badge key={status} state={status} count={counts[status]} />
-        ))}
-    </span>
-  )
+  return <Badges states={statuses} counts={counts} />
 }
 
 function commandLink({ id, name, topic }: CommandItem): VNode {

@@ -4,7 +4,7 @@ import type { ConfigChange, ReloadReport, Setting } from '../../api/configuratio
 import { api } from '../../api/index.ts'
 import { call } from '../api.ts'
 import { Destructive } from '../components/destructive.tsx'
-import { Card, Code, Loaded } from '../components/display.tsx'
+import { Card, Code, Loaded, Notices } from '../components/display.tsx'
 import { Field, Form } from '../components/form.tsx'
 import { type Column, Table } from '../components/table.tsx'
 import { bytesText, durationText, plural, visible } from '../format.ts'
@@ -116,9 +116,7 @@ async function preview(): Promise<VNode> {
   const rows = [...changes, ...restart.map((change) => ({ ...change, needsRestart: true }))]
   return (
     <>
-      {warnings.map((warning) => (
-        <p class="notice warn">{visible(warning)}</p>
-      ))}
+      <Notices texts={warnings} />
       {deleted && (
         <p class="notice warn">
           A reload removes {plural(deleted.users, 'user')}, with {plural(deleted.sessions, 'session')} on this node:{' '}

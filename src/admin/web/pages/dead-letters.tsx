@@ -1,6 +1,6 @@
 import type { VNode } from 'preact'
 import { useState } from 'preact/hooks'
-import { api, type InputOf } from '../../api/index.ts'
+import { api } from '../../api/index.ts'
 import { letterReasons } from '../../api/letter-reasons.ts'
 import type { DeadLetterItem, LetterTotals } from '../../api/stored-messages.ts'
 import { call } from '../api.ts'
@@ -41,7 +41,7 @@ const letterColumns: Column<DeadLetterItem>[] = [
           label="Remove"
           question="Remove the dead letter? This cannot be undone."
           route={api.deadLetters.delete}
-          input={() => idOf(row)}
+          input={() => ({ id: row.id, node: row.node })}
           done={() => 'The dead letter was removed.'}
         />
       </>
@@ -193,10 +193,6 @@ function ManyLetters({ filterFields }: { filterFields: VNode }): VNode {
       </Destructive>
     </>
   )
-}
-
-function idOf({ id, node }: DeadLetterItem): InputOf<typeof api.deadLetters.show> {
-  return { id, node }
 }
 
 async function replay(item: DeadLetterItem): Promise<string> {

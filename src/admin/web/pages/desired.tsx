@@ -5,12 +5,12 @@ import { api } from '../../api/index.ts'
 import { call } from '../api.ts'
 import { Action } from '../components/action.tsx'
 import { Destructive } from '../components/destructive.tsx'
-import { Badge, Card, Code, Facts, Loaded } from '../components/display.tsx'
+import { Badge, Badges, Card, Code, Facts, Loaded } from '../components/display.tsx'
 import { StateBar } from '../components/state-bar.tsx'
 import { type Column, PagedTable } from '../components/table.tsx'
 import { outcomeOf } from '../desired/outcome.tsx'
 import { SetValues } from '../desired/set-values.tsx'
-import { number, plural, time, visible, words } from '../format.ts'
+import { number, pairsText, plural, time, visible, words } from '../format.ts'
 import { useDesiredSettings } from '../in-use.ts'
 import { useIsLimited } from '../login.tsx'
 import { useAnswer } from '../polling.ts'
@@ -35,7 +35,7 @@ const changeColumns: Column<DesiredChange>[] = [
   { head: 'Selection', cell: (row) => visible(row.selection, 80) },
   { head: 'Created', cell: (row) => time(row.created) },
   { head: 'Stages', cell: ({ stages }) => stages && <Badge state={stages.state} />, isOptional: true },
-  { head: 'Status', cell: countBadges },
+  { head: 'Status', cell: ({ counts }) => <Badges states={states} counts={counts} /> },
   { head: 'Devices', cell: (row) => row.counts.total, right: true, wide: true },
 ]
 
@@ -165,25 +165,7 @@ function deviceColumns(change: string): Column<DeviceItem>[] {
   ]
 }
 
-function countBadges({ counts }: DesiredChange): VNode {
-  return (
-    <span class="badges">
-      {states
-        .filter((state) => counts[state] > 0)
-        .map((state) => (
-          <Badge key={state} state={state} count={counts[state]} />
-        ))}
-    </span>
-  )
-}
-
 /** Rounds down, so that 100% means every device. */
 function convergenceText({ counts }: DesiredChange): string {
   return counts.total === 0 ? '' : `${Math.floor((100 * counts['in-sync']) / counts.total)}% in sync`
-}
-
-function pairsText(values: Readonly<Record<string, string>>): string {
-  return Object.entries(values)
-    .map((pair) => pair.join('='))
-    .join(', ')
 }

@@ -73,16 +73,15 @@ export function DestinationPage({ kind, query: { name = '' } }: PageProps & { ki
           </Card>
           {destination.partitions && (
             <Card title="Partitions">
-              <Table columns={partitionColumns} rows={[...destination.partitions, ...(destination.unavailable ?? [])]}>
-                No partitions.
-              </Table>
+              <Table
+                columns={partitionColumns}
+                rows={[...destination.partitions, ...(destination.unavailable ?? [])]}
+              />
             </Card>
           )}
           {destination.earlierParts && (
             <Card title="Earlier parts, not included above">
-              <Table columns={earlierPartColumns} rows={destination.earlierParts}>
-                No earlier parts.
-              </Table>
+              <Table columns={earlierPartColumns} rows={destination.earlierParts} />
             </Card>
           )}
           {destination.bindings && (

@@ -6,11 +6,12 @@ import { api, type InputOf } from '../../api/index.ts'
 import { call, RequestError } from '../api.ts'
 import { Action } from '../components/action.tsx'
 import { Destructive } from '../components/destructive.tsx'
-import { Badge, Card, Code, Empty, Facts, Loaded } from '../components/display.tsx'
+import { Badge, Card, Code, Empty, Facts, Loaded, Notices } from '../components/display.tsx'
 import { Field, type Values } from '../components/form.tsx'
 import { SendCommand } from '../components/send-command.tsx'
 import { type Column, Table } from '../components/table.tsx'
 import { DesiredValues } from '../desired/device-values.tsx'
+import { outcomeOf } from '../desired/outcome.tsx'
 import { LastMessages } from '../devices/last-messages.tsx'
 import { filtersText, time, visible, words } from '../format.ts'
 import { useIsLimited, useLogin, useScope } from '../login.tsx'
@@ -155,11 +156,7 @@ function State({ device }: OfDevice): VNode {
         </div>
       )}
       <Facts of={facts} />
-      {endings.length > 0 && (
-        <Table isStacked columns={columns} rows={endings}>
-          None.
-        </Table>
-      )}
+      {endings.length > 0 && <Table isStacked columns={columns} rows={endings} />}
     </Card>
   )
 }
@@ -208,8 +205,6 @@ function Revoke({ device: { id, user = '', tenant = '' } }: OfDevice): VNode {
   const request = { id, user, tenant }
   // The device can connect with another certificate between the preview and the confirmation.
   let previewed: string | undefined
-  const noticesOf = (warnings: readonly string[]): VNode[] =>
-    warnings.map((text) => <p class="notice warn">{visible(text)}</p>)
   const preview = async (values: Values): Promise<VNode> => {
     const chosen = values['fingerprint'] || undefined
     const { fingerprint, warnings } = await call(api.devices.revoke, {
@@ -225,20 +220,13 @@ function Revoke({ device: { id, user = '', tenant = '' } }: OfDevice): VNode {
     return (
       <>
         <Facts of={{ Certificate: fingerprint }} />
-        {noticesOf(warnings)}
+        <Notices texts={warnings} />
       </>
     )
   }
   const run = async (values: Values): Promise<string | VNode> => {
     const { warnings } = await call(api.devices.revoke, { ...request, fingerprint: values['fingerprint'] || previewed })
-    const done = `Revoked the certificate of ${id}.`
-    if (warnings.length === 0) return done
-    return (
-      <>
-        <p>{visible(done)}</p>
-        {noticesOf(warnings)}
-      </>
-    )
+    return outcomeOf(`Revoked the certificate of ${id}.`, { warnings })
   }
   const question = `Revoke the certificate of ${id}? The device is disconnected, and all nodes reject the certificate until you remove its ban.`
   return (

@@ -69,9 +69,7 @@ export function Output({ query: { name = '', follow } }: PageProps): VNode {
           )}
           {output.missingFields && (
             <Card title="Missing fields">
-              <Table columns={fieldColumns} rows={output.missingFields}>
-                None.
-              </Table>
+              <Table columns={fieldColumns} rows={output.missingFields} />
             </Card>
           )}
           <SourceCharts kind="output" name={name} />

@@ -36,19 +36,14 @@ export async function storedEntriesOf(config: Config, env: Io['env']): Promise<S
   const hasRules = permissions !== undefined || [auth, ...(listenerAuth?.values() ?? [])].some((one) => one?.acl)
   if (file === undefined || !hasRules) return unread
   try {
-    const call = await callsTo(file.name, data, env)
+    // The data directory is named, so that no context leads to another broker.
+    const call = (await AdminClient.of({ ...defaultsFrom(file.name, {}, env), data }, env)).within(limitMs)
     const [users, rules] = await Promise.all([usersIn(call, true), rulesIn(call, true)])
     return { users: users.items, rules: rules.items.map(ruleOf), isComplete: users.isComplete }
   } catch {
     // The broker does not run, or its token is not readable.
     return { ...unread, isComplete: cluster === undefined && attempt(() => new ImportFolder(data).hasStore) === false }
   }
-}
-
-async function callsTo(configFile: string, data: string, env: Io['env']): Promise<ApiCall> {
-  // The data directory is named, so that no context leads to another broker.
-  const client = await AdminClient.of({ ...defaultsFrom(configFile, {}, env), data }, env)
-  return (route, input) => client.call(route, input, limitMs)
 }
 
 /** Reads the users and stored rules once. @returns the context for any rules that the configuration file could have */

@@ -11,7 +11,6 @@ import { dataDirectory, type CommonFlags } from '../../support/flags.ts'
 import { CliError, Exit, note, usageError, type Io } from '../../support/io.ts'
 import { jsonLines } from '../../support/output.ts'
 import { escapeControls } from '../../support/terminal.ts'
-import type { CreateFlags } from '../backup.ts'
 import { type FileCopier, timeName, withCopier } from './files.ts'
 import {
   type BackupFile,
@@ -27,7 +26,7 @@ import { inspectStore, type StoreContent } from './verify.ts'
 const maxCopies = 4
 
 /** `godwit backup create`. */
-export function create(directory: string, flags: CreateFlags, io: Io): Promise<void> {
+export function create(directory: string, flags: CommonFlags, io: Io): Promise<void> {
   const source = resolve(dataDirectory(flags.data, io.env))
   if ((resolve(directory) + sep).startsWith(source + sep))
     throw usageError(`${directory} is inside the data directory: choose a directory outside it`)

@@ -6,7 +6,7 @@ import { setImmediate } from 'node:timers/promises'
 import { filesBelow, type SnapshotFile, stateEntries } from '../../../base/platform/files/data-snapshot.ts'
 import { createFolder, sync } from '../../../base/platform/files/file-system.ts'
 import { CliError, Exit, interruption, type Io } from '../../support/io.ts'
-import { withProgress } from '../../support/progress.ts'
+import { Progress } from '../../support/progress.ts'
 import { bytesText } from '../../support/text.ts'
 import type { BackupFile, Manifest } from './manifest.ts'
 
@@ -47,15 +47,11 @@ export class FileCopier {
   }
 
   async #checkFile(data: string, file: BackupFile, target: string | undefined): Promise<string | undefined> {
-    const handle = await open(join(data, file.name), 'r')
-    try {
-      const { size } = await handle.stat()
-      if (size !== file.bytes) return `${size} bytes instead of ${file.bytes}`
-      const { sha256 } = await this.read({ ...file, descriptor: handle.fd }, target)
-      return sha256 === file.sha256 ? undefined : 'wrong checksum'
-    } finally {
-      await handle.close()
-    }
+    await using handle = await open(join(data, file.name), 'r')
+    const { size } = await handle.stat()
+    if (size !== file.bytes) return `${size} bytes instead of ${file.bytes}`
+    const { sha256 } = await this.read({ ...file, descriptor: handle.fd }, target)
+    return sha256 === file.sha256 ? undefined : 'wrong checksum'
   }
 
   async #transfer({ name, descriptor, bytes }: SnapshotFile, copy: FileHandle | undefined): Promise<BackupFile> {
@@ -79,14 +75,13 @@ export class FileCopier {
 }
 
 /** Runs `work` with a copier that shows its progress and stops at a signal. */
-export function withCopier<T>(io: Io, work: (copier: FileCopier) => Promise<T>): Promise<T> {
+export async function withCopier<T>(io: Io, work: (copier: FileCopier) => Promise<T>): Promise<T> {
   const copier = new FileCopier()
-  const { signalled, stop } = interruption(io)
-  signalled.catch(() => (copier.interrupted = true))
-  return withProgress(io, (progress) => {
-    progress.poll(() => `${bytesText(copier.bytesRead)} read`)
-    return work(copier)
-  }).finally(stop)
+  using interrupted = interruption(io)
+  interrupted.signalled.catch(() => (copier.interrupted = true))
+  using progress = new Progress(io)
+  progress.poll(() => `${bytesText(copier.bytesRead)} read`)
+  return await work(copier)
 }
 
 /** A time for names of files: `20260131T120000.000Z`. */

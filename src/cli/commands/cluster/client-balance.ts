@@ -44,7 +44,9 @@ export async function balanceClients(cluster: BalancedCluster, maxBatch: number)
   let after = before
   while (!isBalanced(after)) {
     const mean = totalOf(after) / after.size
-    const [fullest] = [...after].filter(([node, count]) => count > mean && !obstacles.has(node)).sort(byMostClients)
+    const [fullest] = [...after]
+      .filter(([node, count]) => count > mean && !obstacles.has(node))
+      .sort(([, a], [, b]) => b - a)
     if (fullest === undefined) break
     const [node, clients] = fullest
     const last = history.get(node) ?? { batch: probeClients, returnedInARow: 0 }
@@ -72,8 +74,4 @@ export async function balanceClients(cluster: BalancedCluster, maxBatch: number)
 
 function totalOf(clients: Distribution): number {
   return [...clients.values()].reduce((sum, count) => sum + count, 0)
-}
-
-function byMostClients([, one]: readonly [string, number], [, other]: readonly [string, number]): number {
-  return other - one
 }

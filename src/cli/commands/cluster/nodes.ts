@@ -194,15 +194,15 @@ async function drain(flags: DrainFlags, io: Io): Promise<void> {
   note(io, rejoinNote)
 }
 
-function withDrainProgress<Answer>(
+async function withDrainProgress<Answer>(
   io: Io,
   client: AdminClient,
   request: Promise<Answer>,
   node?: string,
 ): Promise<Answer> {
-  const progress = new Progress(io)
+  using progress = new Progress(io)
   progress.poll(() => statusText(client, node))
-  return interruptible(io, request).finally(() => progress.end())
+  return await interruptible(io, request)
 }
 
 /** Ignores errors: the node may stop at any moment, and the drain request returns the result. */

@@ -7,38 +7,28 @@ import { AdminClient, adminCommand, AdminRefusal } from '../../support/admin/cli
 import { type PayloadFlags, payloadFlags, wholePayload } from '../../support/client/payload.ts'
 import { canAsk, confirm } from '../../support/confirm.ts'
 import { duration, integer } from '../../support/flags.ts'
-import { CliError, Exit, interruptible, type Io, note, usageError } from '../../support/io.ts'
+import { CliError, Exit, interruptible, type Io, note, usageError, warner } from '../../support/io.ts'
 import { printJson } from '../../support/output.ts'
-import { withProgress } from '../../support/progress.ts'
+import { Progress } from '../../support/progress.ts'
 import { escapeControls, escapeControlsInLines } from '../../support/terminal.ts'
 import { bytesText, countText, plural } from '../../support/text.ts'
 import { emptyValueWarnings, type FilterFlags, filterFlags, filterOf, withChoiceFlags } from '../devices/filter.ts'
 import { progressText, reasonLines, statusText } from './text.ts'
 
-interface SendFlags extends FilterFlags, PayloadFlags {
-  readonly name?: string
-  readonly all?: true
-  readonly failedIn?: string
-  readonly remainingIn?: string
-  readonly topic: string
-  readonly expires?: number
-  readonly answer?: true
-  readonly answerTopic?: string
-  readonly anyAnswer?: true
-  readonly answerIf?: string
-  readonly succeedsIf?: string
-  readonly failsIf?: string
-  readonly maxInProgress?: number
-  readonly answerWithin?: number
-  readonly stopAfterFailures?: string
+type SendRequest = InputOf<typeof api.commands.send>
+
+/** The fields of a request that have a flag of the same name. */
+type Settings = Omit<
+  SendRequest,
+  'node' | 'to' | 'payload' | 'encoding' | 'wait' | 'devicesPerMinute' | 'idempotencyKey'
+>
+
+interface SendFlags
+  extends FilterFlags, PayloadFlags, Settings, Pick<SendRequest['to'], 'all' | 'failedIn' | 'remainingIn'> {
   readonly rate?: number
   readonly key?: string
   readonly wait?: true
-  readonly dryRun?: true
-  readonly yes?: true
 }
-
-type SendRequest = InputOf<typeof api.commands.send>
 
 const help = `
 The command targets the devices that currently match all conditions. It waits until each device is connected and has
@@ -104,11 +94,10 @@ export function sendCommand(io: Io): Command {
       '--stop-after-failures <devices>',
       'failure limit, such as 3 or 5%; requires an expected response; it is also the size of the first rollout stage, and each later stage doubles',
     )
-    .addOption(
-      new Option(
-        '--max-in-progress <devices>',
-        'maximum number of devices in one stage; requires an expected response',
-      ).argParser(integer(1, 10_000_000)),
+    .option(
+      '--max-in-progress <devices>',
+      'maximum number of devices in one stage; requires an expected response',
+      integer(1, 10_000_000),
     )
     .addOption(new Option('--rate <devices>', 'rate limit, in devices per minute').argParser(integer(1, 10_000_000)))
     .option('--key <text>', 'idempotency key: repeating the call with this key does not send the command again')
@@ -127,10 +116,11 @@ async function send(ids: readonly string[], flags: SendFlags, io: Io): Promise<v
   const request = await requestOf(ids, flags, io)
   const client = await AdminClient.of(flags, io.env)
   for (const text of emptyValueWarnings(flags)) note(io, `warning: ${text}`)
+  // Both the preview and the command have the warnings.
   const warn = warner(io)
   if (flags.dryRun || asks) {
     const preview = await client.call(api.commands.preview, request, Infinity).catch(explainRefusal)
-    warn(preview)
+    warn([...preview.warnings, ...preview.incomplete])
     const { total, repeats } = preview
     if (total === 0) throw new CliError(Exit.refused, 'no device matches')
     if (flags.dryRun && flags.json) return printJson(io, preview)
@@ -145,22 +135,11 @@ async function send(ids: readonly string[], flags: SendFlags, io: Io): Promise<v
   note(io, `command ${id} ${what} for ${plural(total, 'device')}`)
   if (flags.answer && flags.answerTopic === undefined)
     note(io, 'only MQTT 5 devices can respond; MQTT 3.1.1 devices need --answer-topic')
-  warn(sent)
+  warn([...sent.warnings, ...sent.incomplete])
   if (flags.wait)
     return report(client, { ...sent, ...(await untilFinished(client, sent, io)), warnings: sent.warnings }, flags, io)
   if (flags.json) printJson(io, sent)
   else io.stdout.write(`${id}\n`)
-}
-
-/** Prints each warning once, although both the preview and the command have it. */
-function warner(io: Io): (response: Pick<SentCommand, 'warnings' | 'incomplete'>) => void {
-  const shown = new Set<string>()
-  return ({ warnings, incomplete }) => {
-    for (const text of [...warnings, ...incomplete]) {
-      if (!shown.has(text)) note(io, `warning: ${escapeControls(text)}`)
-      shown.add(text)
-    }
-  }
 }
 
 /** `500 devices (480 connected), such as pump-1 on devices/pump-1/set`. */
@@ -240,29 +219,28 @@ function explainRefusal(error: unknown): never {
 const pollMs = { first: 20, last: 500 }
 
 /** Asks repeatedly, because a command may take days. @throws CliError, also at Ctrl-C */
-function untilFinished(client: AdminClient, sent: CommandItem, io: Io): Promise<CommandItem> {
+async function untilFinished(client: AdminClient, sent: CommandItem, io: Io): Promise<CommandItem> {
   const { id } = sent
   const stop = new AbortController()
-  return withProgress(io, async (progress) => {
-    const poll = async (): Promise<CommandItem> => {
-      let command = sent
-      for (let ms = pollMs.first; !command.finished; ms = Math.min(2 * ms, pollMs.last)) {
-        if (io.stderr.isTTY && !stop.signal.aborted) progress.show(() => progressText(command))
-        await sleep(ms, undefined, { signal: stop.signal })
-        command = await client.call(api.commands.show, { id })
-      }
-      return command
+  using progress = new Progress(io)
+  const poll = async (): Promise<CommandItem> => {
+    let command = sent
+    for (let ms = pollMs.first; !command.finished; ms = Math.min(2 * ms, pollMs.last)) {
+      if (io.stderr.isTTY && !stop.signal.aborted) progress.show(() => progressText(command))
+      await sleep(ms, undefined, { signal: stop.signal })
+      command = await client.call(api.commands.show, { id })
     }
-    try {
-      return await interruptible(io, poll())
-    } catch (error) {
-      progress.end()
-      note(io, `stopped waiting, but the command continues: see ${io.invocation} commands show ${id}`)
-      throw error
-    } finally {
-      stop.abort()
-    }
-  })
+    return command
+  }
+  try {
+    return await interruptible(io, poll())
+  } catch (error) {
+    progress.end()
+    note(io, `stopped waiting, but the command continues: see ${io.invocation} commands show ${id}`)
+    throw error
+  } finally {
+    stop.abort()
+  }
 }
 
 /** Prints the outcome of a finished command. @throws CliError unless it has succeeded for all devices */

@@ -6,7 +6,7 @@ import {
   recipientResults,
   recipientStates,
 } from '../../../fleet/commands/states.ts'
-import { type Column, identifiers, numbers, shortened } from '../../support/output.ts'
+import { type Column, type FieldRow, identifiers, numbers, shortened } from '../../support/output.ts'
 import { countText, plural } from '../../support/text.ts'
 
 // How `godwit commands` shows commands and their recipients.
@@ -79,14 +79,12 @@ function excerptOf(text: string): string {
   return text.length > shownPayloadChars ? `${text.slice(0, shownPayloadChars)}… (--json shows all of it)` : text
 }
 
-export type FieldRow = readonly [field: string, value: string]
-
 /** Scripts also get a row for each state. */
 export function detailRows(command: CommandItem, isForScreen: boolean): readonly FieldRow[] {
   const { answerTopic, devicesPerMinute, states } = command
   const countedStates = isForScreen ? [] : recipientStates.filter((state) => states[state] > 0)
   const payload = payloadText(command)
-  const fields: readonly (readonly [string, string | undefined])[] = [
+  return [
     ['command', command.id],
     ['name', command.name],
     ['state', stateOf(command)],
@@ -114,7 +112,6 @@ export function detailRows(command: CommandItem, isForScreen: boolean): readonly
     ...(command.warnings ?? []).map((text) => ['warning', text] as const),
     ...stageRows(command),
   ]
-  return fields.filter((field): field is FieldRow => field[1] !== undefined)
 }
 
 /** A row for each stage that has begun, and one for the devices of all later stages. */

@@ -19,7 +19,7 @@ import { readToken } from '../../../base/platform/files/admin-files.ts'
 import { ClusterDirectory } from '../../../base/platform/identity/cluster-directory.ts'
 import { TlsContexts } from '../../../base/platform/tls/contexts.ts'
 import type { CommonFlags } from '../../support/flags.ts'
-import { Exit, CliError, type Io, note } from '../../support/io.ts'
+import { CliError, Exit, type Io, note, warn } from '../../support/io.ts'
 import { printRecord } from '../../support/output.ts'
 import { readTextFile, readWith } from '../../support/read-file.ts'
 import { escapeControls } from '../../support/terminal.ts'
@@ -59,7 +59,7 @@ export async function check(flags: Flags & { readonly json?: true }, io: Io): Pr
     if (problems.length > 0) throw new CliError(Exit.config, '')
     return
   }
-  for (const line of firstProblems(warnings, maxWarnings)) note(io, `warning: ${escapeControls(line)}`)
+  for (const line of firstProblems(warnings, maxWarnings)) warn(io, line)
   if (problems.length > 0) throw new ConfigError(problems)
   if (name === undefined) note(io, 'warning: no configuration file was read; specify one with godwit config check FILE')
   note(io, `${name ?? 'the configuration from flags and variables'} is valid`)
@@ -178,7 +178,7 @@ function recordOf({ source, line, option, result, note }: ConfLine): object {
 
 function report(lines: readonly ConfLine[], warnings: readonly string[], io: Io): void {
   for (const line of lines) note(io, escapeControls(`${line.place}: ${line.option}: ${line.result}: ${line.note}`))
-  for (const warning of warnings) note(io, `warning: ${escapeControls(warning)}`)
+  for (const warning of warnings) warn(io, warning)
   note(io, results.map((name) => `${lines.filter(({ result }) => result === name).length} ${name}`).join(', '))
 }
 

@@ -10,7 +10,7 @@ import {
 } from '../../../node/config/settings.ts'
 import { AdminClient, AdminRefusal, callAdmin, type AdminFlags } from '../../support/admin/client.ts'
 import { canAsk, confirm } from '../../support/confirm.ts'
-import { CliError, Exit, note, type Io } from '../../support/io.ts'
+import { CliError, Exit, type Io, note, warn } from '../../support/io.ts'
 import { printJson, printRows, rowsText, type Column, type ShowFlags } from '../../support/output.ts'
 import { escapeControls } from '../../support/terminal.ts'
 import { plural } from '../../support/text.ts'
@@ -120,17 +120,11 @@ export async function reload(flags: AdminFlags & ShowFlags, io: Io): Promise<voi
   note(io, `${plural(subscriptions, 'subscription')} ${dryRun ? 'would no longer be' : `${are} no longer`} allowed`)
   if (!dryRun && restart.length > 0) {
     note(io, 'these changes are not in effect yet, because they require a node restart:')
-    note(
-      io,
-      someOf(
-        restart.map(({ key }) => key),
-        restart.length,
-      ),
-    )
+    note(io, someOf(restart.map(({ key }) => key)))
   }
-  for (const warning of report.warnings ?? []) note(io, `warning: ${escapeControls(warning)}`)
+  for (const warning of report.warnings ?? []) warn(io, warning)
 }
 
-function someOf(names: readonly string[], total: number): string {
+function someOf(names: readonly string[], total = names.length): string {
   return `  ${names.map(escapeControls).join(', ')}${names.length < total ? ' and others' : ''}`
 }

@@ -120,14 +120,12 @@ export class CheckClient {
 
   /** Also ends when the connection is closed or the time is over. */
   async #until(isDone: () => boolean, limitMs: number): Promise<void> {
-    let timer: NodeJS.Timeout | undefined
-    await new Promise<void>((resolve) => {
-      timer = setTimeout(resolve, limitMs)
-      this.#wake = () => {
-        if (this.#isClosed || isDone()) resolve()
-      }
-      this.#wake()
-    })
-    clearTimeout(timer)
+    const { promise, resolve } = Promise.withResolvers<void>()
+    using _timer = setTimeout(resolve, limitMs)
+    this.#wake = () => {
+      if (this.#isClosed || isDone()) resolve()
+    }
+    this.#wake()
+    await promise
   }
 }

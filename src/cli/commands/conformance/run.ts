@@ -36,7 +36,7 @@ export async function conformance(settings: ClientSettings, flags: ConformanceFl
   const rows: CheckRow[] = []
   const stop = new AbortController()
   // The running check still cleans up, unless a second signal ends the process.
-  const stopListening = onInterrupt(io, (error) => stop.abort(error))
+  using _interrupts = onInterrupt(io, (error) => stop.abort(error))
   const progress = new Progress(io)
   progress.poll(() => `${rows.length} of ${plan.length} checks`)
   for (const { version, clause, check } of plan) {
@@ -45,7 +45,6 @@ export async function conformance(settings: ClientSettings, flags: ConformanceFl
     rows.push({ mqtt: version === 5 ? '5.0' : '3.1.1', clause, check: check.title, ...outcome })
   }
   progress.end()
-  stopListening()
   printRows(rows, columns, flags, io)
   const count = (wanted: CheckOutcome['result']): number => rows.filter(({ result }) => result === wanted).length
   note(io, `${count('pass')} passed, ${count('fail')} failed, ${count('skip')} skipped`)

@@ -9,9 +9,9 @@ import { withFileFaults } from '../../support/errors.ts'
 import { type Column, printRows, type ShowFlags } from '../../support/output.ts'
 import { confirm, confirmOnTerminal } from '../../support/confirm.ts'
 import type { DefsFlags } from '../defs.ts'
-import { CliError, Exit, note, usageError, type Io } from '../../support/io.ts'
+import { CliError, Exit, type Io, note, usageError, warn } from '../../support/io.ts'
 import { plural } from '../../support/text.ts'
-import { escapeControls, escapeControlsInLines } from '../../support/terminal.ts'
+import { escapeControlsInLines } from '../../support/terminal.ts'
 import { checkNoneMissing } from '../users/missing.ts'
 import { changeUsers } from '../users/file.ts'
 import { proofsOfBroker, proofsOfConfig, warnOfProofs } from '../users/proofs.ts'
@@ -41,7 +41,7 @@ export async function exportDefinitions(file: string, flags: DefsFlags, io: Io):
 /** `godwit defs diff`. */
 export async function diffDefinitions(file: string, flags: DefsFlags, io: Io): Promise<void> {
   const { ofFiles, ofStore, warnings = [] } = await compare(file, flags, io)
-  showWarnings(warnings, io)
+  for (const warning of warnings) warn(io, warning)
   const changes = ofFiles.concat(ofStore)
   if (changes.length === 0) return note(io, 'no differences')
   print(changes, flags, io)
@@ -56,7 +56,7 @@ export async function importDefinitions(file: string, flags: DefsFlags, io: Io):
   const changes = ofFiles.concat(ofStore)
   if (changes.length === 0) {
     if (!flags.dryRun) await createUsersFile(files, io)
-    showWarnings(warnings, io)
+    for (const warning of warnings) warn(io, warning)
     return note(io, 'nothing to change')
   }
   const write = ofFiles.length > 0 ? prepareChanges(files!, ofFiles) : undefined
@@ -69,7 +69,7 @@ export async function importDefinitions(file: string, flags: DefsFlags, io: Io):
   if (call) await changeExchanges(call, ofStore, true, io)
   const isFelt = preview !== undefined && affectsClients(preview)
   print(changes, flags, io)
-  showWarnings(warnings, io)
+  for (const warning of warnings) warn(io, warning)
   await warnOfUsers(changes, files, call, io)
   if (isFelt) showPreview(preview, io)
   if (flags.dryRun) return note(io, `would make ${plural(changes.length, 'change')}`)
@@ -129,10 +129,6 @@ async function createUsersFile(files: Installation | undefined, io: Io): Promise
   if (file === undefined || existsSync(file)) return
   await withFileFaults(`write ${file}`, () => changeUsers(file, () => {}))
   note(io, `wrote ${file}, without users`)
-}
-
-function showWarnings(warnings: readonly string[], io: Io): void {
-  for (const warning of warnings) note(io, `warning: ${escapeControls(warning)}`)
 }
 
 type ChangeRow = Pick<DefinitionChange, 'action' | 'section' | 'name'> & { readonly detail: string }

@@ -1,6 +1,5 @@
 import type { DeclaredQueue } from '../../../admin/api/declared-queues.ts'
-import { api, type ApiCall } from '../../../admin/api/index.ts'
-import { allOf } from '../../support/admin/all-items.ts'
+import { allOf, api, type ApiCall } from '../../../admin/api/index.ts'
 
 /** The durable queues and streams of AMQP clients. Nobody can declare one that the broker has named. */
 export async function readDeclaredQueues(call: ApiCall): Promise<DeclaredQueue[]> {

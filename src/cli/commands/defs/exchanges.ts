@@ -6,12 +6,11 @@ import {
   type ExchangeDefinition,
   exchangeDefinition,
 } from '../../../admin/api/exchanges.ts'
-import { api, type ApiCall } from '../../../admin/api/index.ts'
+import { allOf, api, type ApiCall } from '../../../admin/api/index.ts'
 import { definedOnly } from '../../../base/util/defined-only.ts'
-import { allOf } from '../../support/admin/all-items.ts'
 import { fieldsText } from '../../support/amqp-fields.ts'
 import { CliError, Exit, type Io, note } from '../../support/io.ts'
-import { withProgress } from '../../support/progress.ts'
+import { Progress } from '../../support/progress.ts'
 import { escapeControls } from '../../support/terminal.ts'
 import { countText } from '../../support/text.ts'
 import { readDeclaredQueues } from './declared-queues.ts'
@@ -86,18 +85,18 @@ export async function changeExchanges(
   const removals = dryRun ? [] : own.filter(({ action }) => action === 'remove').reverse()
   const ordered = [...own.filter(({ action }) => action !== 'remove'), ...removals]
   const warnings: string[] = []
-  await withProgress(io, async (progress) => {
-    for (const [at, change] of ordered.entries()) {
-      progress.show(() => `exchanges, queues and bindings: ${countText(at)} of ${countText(ordered.length)}`)
-      await apply(call, change, dryRun).catch((error: unknown) => {
-        if (!(error instanceof CliError)) throw error
-        const why = `${change.section}: ${escapeControls(change.name!)}: ${error.message}`
-        if (dryRun || !isNotFound(error)) throw new CliError(error.exit, why)
-        // An auto-delete exchange has ended with its last binding.
-        if (change.action !== 'remove') warnings.push(why)
-      })
-    }
-  })
+  using progress = new Progress(io)
+  for (const [at, change] of ordered.entries()) {
+    progress.show(() => `exchanges, queues and bindings: ${countText(at)} of ${countText(ordered.length)}`)
+    await apply(call, change, dryRun).catch((error: unknown) => {
+      if (!(error instanceof CliError)) throw error
+      const why = `${change.section}: ${escapeControls(change.name!)}: ${error.message}`
+      if (dryRun || !isNotFound(error)) throw new CliError(error.exit, why)
+      // An auto-delete exchange has ended with its last binding.
+      if (change.action !== 'remove') warnings.push(why)
+    })
+  }
+  progress.end()
   for (const why of warnings) note(io, `warning: ${why}; create it, and import the file again`)
   return warnings.length
 }

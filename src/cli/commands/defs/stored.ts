@@ -8,14 +8,13 @@ import type { AccessPreview } from '../../../admin/api/access.ts'
 import { banContract } from '../../../admin/api/bans.ts'
 import { queueDeclaration } from '../../../admin/api/declared-queues.ts'
 import { bindingDefinition, exchangeDefinition } from '../../../admin/api/exchanges.ts'
-import { api, type ApiCall, type InputOf } from '../../../admin/api/index.ts'
+import { allOf, api, type ApiCall, type InputOf } from '../../../admin/api/index.ts'
 import { storedDefinition } from '../../../admin/api/stored-definition.ts'
 import { permissionsSchema } from '../../../node/config/permissions.ts'
 import type { Problem } from '../../../node/config/problem.ts'
 import { definedOnly } from '../../../base/util/defined-only.ts'
-import { allOf } from '../../support/admin/all-items.ts'
 import { CliError, Exit, type Io } from '../../support/io.ts'
-import { withProgress } from '../../support/progress.ts'
+import { Progress } from '../../support/progress.ts'
 import { escapeControls } from '../../support/terminal.ts'
 import { countText } from '../../support/text.ts'
 import type { DefinitionChange, DefinitionsFile } from './definitions.ts'
@@ -124,13 +123,13 @@ export async function changeStored(
   rules.sort((a, b) => rank(a.rule) - rank(b.rule))
   const count = Math.max(users.length, rules.length)
   let preview = sumOfPreviews([])
-  await withProgress(io, async (progress) => {
-    for (let at = 0; at < count; at += batchLength) {
-      const batch = { users: users.slice(at, at + batchLength), rules: rules.slice(at, at + batchLength), dryRun }
-      preview = sumOfPreviews([preview, (await call(api.access.apply, batch)).preview])
-      progress.show(() => `${dryRun ? 'check' : 'import'}: ${countText(at)} of ${countText(count)}`)
-    }
-  })
+  using progress = new Progress(io)
+  for (let at = 0; at < count; at += batchLength) {
+    const batch = { users: users.slice(at, at + batchLength), rules: rules.slice(at, at + batchLength), dryRun }
+    preview = sumOfPreviews([preview, (await call(api.access.apply, batch)).preview])
+    progress.show(() => `${dryRun ? 'check' : 'import'}: ${countText(at)} of ${countText(count)}`)
+  }
+  progress.end()
   for (const { before, after } of dryRun ? [] : of('bans'))
     if (after) await call(api.bans.add, { reason: '', ...(after as ExportedBan), force: true })
     else await call(api.bans.delete, { ...targetOf(before as ExportedBan), exact: true })

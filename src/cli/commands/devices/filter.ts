@@ -7,7 +7,7 @@ import {
   type DeviceState,
   deviceStates,
 } from '../../../fleet/devices/states.ts'
-import type { AdminFlags, AdminRefusal } from '../../support/admin/client.ts'
+import { type AdminFlags, AdminRefusal } from '../../support/admin/client.ts'
 import { duration, onlyOnce, repeatedly } from '../../support/flags.ts'
 
 /** Flags that select devices. */
@@ -133,4 +133,10 @@ export function withChoiceFlags({ message, body }: AdminRefusal): string {
   const { chooseBy = [] } = body as { chooseBy?: readonly string[] }
   const flags = ['user', 'tenant'].filter((field) => chooseBy.includes(field)).map((field) => `--${field}`)
   return flags.length === 0 ? message : `${message}; use ${flags.join(' and ')}`
+}
+
+/** @throws CliError */
+export function explainChoice(error: unknown): never {
+  if (error instanceof AdminRefusal) error.message = withChoiceFlags(error)
+  throw error
 }

@@ -3,7 +3,7 @@ import type { DeviceItem, DeviceSummary } from '../../../admin/api/devices.ts'
 import { whyOf } from '../../../admin/api/device-csv.ts'
 import { desiredStates } from '../../../fleet/devices/desired-status.ts'
 import { type DeviceState, deviceStates } from '../../../fleet/devices/states.ts'
-import { type Column, identifiers, numbers, shortened } from '../../support/output.ts'
+import { type Column, type FieldRow, identifiers, numbers, shortened } from '../../support/output.ts'
 import { countText, durationText, plural } from '../../support/text.ts'
 
 // How `godwit devices` shows devices and their counts.
@@ -61,14 +61,12 @@ function valuesText({ desired }: DeviceItem, side: 'desired' | 'reported'): stri
   return values.map(([name, value]) => `${name}=${value[side] ?? ''}`).join(', ') || '-'
 }
 
-type FieldRow = readonly [field: string, value: string]
-
 export function detailRows(device: DeviceItem): readonly FieldRow[] {
   const { lastDisconnect, lastRefusal, oldPasswordUntil, certificateExpires, desired } = device
   const timeText = (time: string | null): string => (time === null ? 'never' : `${time} (${agoText(time)})`)
   const endingText = (ending: DeviceItem['lastDisconnect']): string | undefined =>
     ending ? `${timeText(ending.at)} ${ending.address}: ${ending.reason}` : undefined
-  const fields: readonly (readonly [string, string | undefined])[] = [
+  return [
     ['device', device.id],
     ['id', device.nameless && 'generated, so it is listed only while it is connected'],
     ['state', device.state],
@@ -105,7 +103,6 @@ export function detailRows(device: DeviceItem): readonly FieldRow[] {
       ] as const,
     ]),
   ]
-  return fields.filter((field): field is FieldRow => field[1] !== undefined)
 }
 
 const verbs: Record<DeviceState, readonly [one: string, more: string]> = {

@@ -13,7 +13,7 @@ import { join } from 'node:path'
 import { isUnreachable } from '../../../admin/cluster/control.ts'
 import { alarmsOf } from '../../../admin/api/alarm-kinds.ts'
 import type { ClusterStatus } from '../../../admin/api/cluster.ts'
-import { api } from '../../../admin/api/index.ts'
+import { allOf, api } from '../../../admin/api/index.ts'
 import type { BrokerStatus } from '../../../admin/api/status.ts'
 import type { Config } from '../../../node/config/config.ts'
 import { firstProblems, type Problem } from '../../../node/config/problem.ts'
@@ -268,13 +268,8 @@ export async function nodeFindings(client: AdminClient): Promise<readonly Findin
 
 /** An application that declares a quorum queue expects it to survive the loss of a node. */
 async function quorumQueues(client: AdminClient): Promise<readonly Finding[]> {
-  let count = 0
-  let cursor: string | undefined
-  do {
-    const page = await client.call(api.queues.list, { limit: 1000, cursor })
-    count += page.items.filter(({ hasOneCopy }) => hasOneCopy).length
-    cursor = page.next
-  } while (cursor !== undefined)
+  const queues = await allOf((page) => client.call(api.queues.list, page))
+  const count = queues.filter(({ hasOneCopy }) => hasOneCopy).length
   if (count === 0) return []
   const message = `there is only one copy of ${plural(count, 'quorum queue')}, which is lost with the disk of its node`
   return [warning('queues', message, 'configure a replica on each node; godwit queues ls shows the queues')]

@@ -5,7 +5,7 @@ import { withColumns } from '../../../admin/api/new-fields.ts'
 import type { StoredOutput } from '../../../admin/api/stored-outputs.ts'
 import { AdminClient, adminCommand, type AdminFlags, callAdmin } from '../../support/admin/client.ts'
 import { confirm } from '../../support/confirm.ts'
-import { CliError, Exit, type Io, note, usageError } from '../../support/io.ts'
+import { CliError, Exit, type Io, note, usageError, warn } from '../../support/io.ts'
 import { printJson, printRows, showFlags, type ShowFlags } from '../../support/output.ts'
 import { escapeControls } from '../../support/terminal.ts'
 import { outputCommand } from './command.ts'
@@ -16,7 +16,6 @@ export const changeLimitMs = 60_000
 const sampleSeconds = 5
 
 interface SaveFlags extends AdminFlags {
-  readonly dryRun?: true
   readonly resume?: true
   readonly createTable?: true
   readonly addColumn?: readonly string[]
@@ -87,7 +86,7 @@ async function saveFile(verb: 'add' | 'update', name: string, file: string, flag
     await setUpTable(client, draft, flags, io, (statement) => note(io, `running: ${statement}`))
   }
   const { warnings = [] } = await save(flags.dryRun === true)
-  for (const warning of warnings) note(io, `warning: ${escapeControls(warning)}`)
+  for (const warning of warnings) warn(io, warning)
   note(io, `output ${name} ${flags.dryRun ? 'would be' : 'was'} ${verb === 'add' ? 'created' : 'changed'}`)
 }
 

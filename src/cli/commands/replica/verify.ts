@@ -26,8 +26,8 @@ const maxAttempts = 10
 export function verify(flags: CommonFlags, io: Io): Promise<void> {
   return withCopy(flags, io, (open) =>
     withFileFaults(`verify the replica in ${tmpdir()}`, async () => {
-      const folder = createTemporaryFolder('godwit-replica-')
-      await interruptible(io, verifyIn(folder, open, flags, io)).finally(() => removeFolder(folder))
+      using folder = createTemporaryFolder('godwit-replica-')
+      await interruptible(io, verifyIn(folder.path, open, flags, io))
     }),
   )
 }

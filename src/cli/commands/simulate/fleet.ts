@@ -17,19 +17,16 @@ export async function simulate(settings: ClientSettings, flags: SimulateFlags, i
   const users = flags.faults && (await SimulatedUsers.open(flags, io))
   const fleet = new SimulatedFleet({ settings, flags, counts, io, users })
   // A second signal ends the process without waiting for the clean-up.
-  const stopListening = onInterrupt(io, (error) => fleet.stop(error))
+  using _interrupts = onInterrupt(io, (error) => fleet.stop(error))
   const late = new CliError(
     Exit.timeout,
     'the devices fell behind: use fewer devices, or a longer --interval or --timeout',
   )
-  const timer = setTimeout(() => fleet.stop(late), (flags.seconds + flags.timeout) * 1000)
-  const progress = new Progress(io)
+  using _timer = setTimeout(() => fleet.stop(late), (flags.seconds + flags.timeout) * 1000)
+  using progress = new Progress(io)
   progress.poll(() => `${counts.readings} readings, ${counts.drops} drops, ${counts.failures} failures`)
-  await fleet.run().finally(() => {
-    clearTimeout(timer)
-    progress.end()
-    stopListening()
-  })
+  await fleet.run()
+  progress.end()
   const columns = Object.keys(counts).map((key) => numbers(key.toUpperCase(), () => counts[key as keyof FleetCounts]))
   printRows([counts], columns, flags, io)
   if (fleet.stopReason) throw fleet.stopReason

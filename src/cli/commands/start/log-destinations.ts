@@ -11,7 +11,7 @@ import { fileIdOf, isRotated } from '../../../base/platform/files/rotation.ts'
 import { attempt } from '../../../base/util/attempt.ts'
 import { faultText } from '../../../node/config/files.ts'
 import type { LogDestination } from '../../../node/config/log.ts'
-import { CliError, Exit, type Io, note, type OutputStream } from '../../support/io.ts'
+import { CliError, Exit, type Io, type OutputStream, warn } from '../../support/io.ts'
 import { isJournal, severityOf, withPriority } from '../../support/journal.ts'
 import { logStream, type LogSink } from '../../support/logger.ts'
 import { escapeControls } from '../../support/terminal.ts'
@@ -23,7 +23,7 @@ interface OpenLog extends LogSink {
 
 /** Opens the destinations of `logTo`. They stay open until the process ends. @throws CliError */
 export async function openLog(destinations: readonly LogDestination[], io: Io): Promise<OpenLog> {
-  const report = (text: string): void => note(io, `warning: ${escapeControls(text)}`)
+  const report = (text: string): void => warn(io, text)
   const sinks: (LogSink & Partial<OpenLog>)[] = []
   for (const to of new Set(destinations))
     if (to === 'syslog') sinks.push(await openSyslog(io.env, report))

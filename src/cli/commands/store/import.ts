@@ -12,7 +12,7 @@ import { openDiskStore } from '../../../store/disk-store.ts'
 import { dataFault } from '../../support/errors.ts'
 import { CliError, Exit, type Io, note } from '../../support/io.ts'
 import { printRecord } from '../../support/output.ts'
-import { type Progress, withProgress } from '../../support/progress.ts'
+import { Progress } from '../../support/progress.ts'
 import { escapeControls } from '../../support/terminal.ts'
 import { countText, plural } from '../../support/text.ts'
 import { loadAsStart } from '../config/load.ts'
@@ -33,7 +33,7 @@ export async function importStore({ aedes, config: file, data, json }: StoreImpo
   const config = loadAsStart(definedOnly({ config: file, data }), io.env)
   const obstacle = obstacleIn(config)
   if (obstacle !== undefined) throw new CliError(Exit.config, `nothing was imported: ${obstacle}`)
-  const report = await withProgress(io, (progress) => importInto(config, aedes, progress)).catch((error: unknown) => {
+  const report = await importInto(config, aedes, io).catch((error: unknown) => {
     if (error instanceof ImportRefusal)
       throw new CliError(Exit.failure, `nothing was imported from ${aedes}: ${error.message}`)
     throw dataFault(config.data, error) ?? error
@@ -61,7 +61,8 @@ interface ImportReport {
   readonly warnings: readonly string[]
 }
 
-async function importInto(config: Config, file: string, progress: Progress): Promise<ImportReport> {
+async function importInto(config: Config, file: string, io: Io): Promise<ImportReport> {
+  using progress = new Progress(io)
   const draft = new ImportFolder(config.data)
   const requireNoStore = (): void => {
     if (!draft.hasStore) return

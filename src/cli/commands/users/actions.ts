@@ -18,9 +18,9 @@ import { confirm, confirmOnTerminal } from '../../support/confirm.ts'
 import { CliError, Exit, note, usageError, type Io } from '../../support/io.ts'
 import { type Column, printRecord, rowsText } from '../../support/output.ts'
 import { escapeControls } from '../../support/terminal.ts'
-import { plural } from '../../support/text.ts'
+import { firstNames, plural } from '../../support/text.ts'
 import type { AddUserFlags, FileFlags, ImportUsersFlags, ListUsersFlags, PasswdFlags } from '../users.ts'
-import { changeUsers, checkName, fileOf, owningConfig, readUsers, userMissing } from './file.ts'
+import { changeUser, changeUsers, checkName, fileOf, owningConfig, readUser, readUsers } from './file.ts'
 import { checkNotStored } from './hidden.ts'
 import { type ImportedFile, importQuestion, reportLines } from './import.ts'
 import { checkNoneMissing, deleteRemoved, noteDelayedOf } from './missing.ts'
@@ -93,8 +93,7 @@ export async function add(name: string, flags: AddUserFlags, io: Io): Promise<vo
 /** `godwit users passwd NAME`. */
 export async function passwd(name: string, flags: PasswdFlags, io: Io): Promise<void> {
   const file = fileOf(flags, io)
-  const user = readUsers(file).get(name)
-  if (!user) throw userMissing(name, file)
+  const user = readUser(file, name)
   const generated = flags.generate && generatePassword(random)
   const password = generated ?? (await newPassword(flags, io))
   if (flags.keepOld !== undefined) {
@@ -110,9 +109,7 @@ export async function passwd(name: string, flags: PasswdFlags, io: Io): Promise<
   const secrets = await secretsOf(password, scram, flags.generate)
   const until = untilOf(flags)
   if (until !== undefined) showBeforeRotation(generated, io)
-  await changeUsers(file, (users) => {
-    const current = users.users.get(name)
-    if (!current) throw userMissing(name, file)
+  await changeUser(file, name, (users, current) => {
     if (until !== undefined) checkSameRotation(name, user, current)
     users.set(name, { scram: null, ...secrets, ...noOldPassword, ...keptPassword(current, until) })
   })
@@ -126,11 +123,10 @@ export async function passwd(name: string, flags: PasswdFlags, io: Io): Promise<
 /** `godwit users passwd NAME --certificate`. */
 export async function dropPassword(name: string, flags: FileFlags, io: Io): Promise<void> {
   const file = fileOf(flags, io)
-  if (!readUsers(file).has(name)) throw userMissing(name, file)
-  await changeUsers(file, (users) => {
-    if (!users.users.has(name)) throw userMissing(name, file)
-    users.set(name, { certificate: true, password: null, scram: null, ...noOldPassword })
-  })
+  readUser(file, name)
+  await changeUser(file, name, (users) =>
+    users.set(name, { certificate: true, password: null, scram: null, ...noOldPassword }),
+  )
   note(io, `${escapeControls(name)} now authenticates only with a certificate`)
   checkCertificates(flags, io)
   await applyChanges([usersChange(file, [name])], flags, io)
@@ -149,13 +145,9 @@ function checkSameRotation(name: string, before: FileUser | undefined, now: File
 /** `godwit users passwd NAME --end-old`. */
 export async function endOld(name: string, flags: FileFlags, io: Io): Promise<void> {
   const file = fileOf(flags, io)
-  const user = readUsers(file).get(name)
-  if (!user) throw userMissing(name, file)
+  const user = readUser(file, name)
   if (!user.oldPassword) return note(io, `${escapeControls(name)} has no old password`)
-  await changeUsers(file, (users) => {
-    if (!users.users.has(name)) throw userMissing(name, file)
-    users.set(name, noOldPassword)
-  })
+  await changeUser(file, name, (users) => users.set(name, noOldPassword))
   note(io, `the old password of ${escapeControls(name)} was revoked`)
   await applyChanges([usersChange(file, [name])], flags, io)
 }
@@ -163,17 +155,14 @@ export async function endOld(name: string, flags: FileFlags, io: Io): Promise<vo
 /** `godwit users rm NAME`. */
 export async function remove(name: string, flags: FileFlags, io: Io): Promise<void> {
   const file = fileOf(flags, io)
-  if (!readUsers(file).has(name)) throw userMissing(name, file)
+  readUser(file, name)
   await noteDelayedOf(name, file, flags, io)
   const proofs = await proofsOfFile(flags, io)
   warnOfProofs(proofs, 'removed', [name], io)
   if (proofs.includes('certificate')) await noteFingerprintsOfFile(name, flags, io)
   if (flags.dryRun) return note(io, `would remove ${escapeControls(name)} from ${file}`)
   await confirm(io, `Remove ${escapeControls(name)} from ${file}?`, flags.yes)
-  await changeUsers(file, (users) => {
-    if (!users.users.has(name)) throw userMissing(name, file)
-    users.remove(name)
-  })
+  await changeUser(file, name, (users) => users.remove(name))
   note(io, `${escapeControls(name)} was removed`)
   await deleteRemoved(name, await applyChanges([usersChange(file, [name])], flags, io), io)
 }
@@ -207,10 +196,9 @@ export async function importUsers(from: ImportedFile, flags: ImportUsersFlags, i
     )
     const duplicates = changed.filter((name) => existing.has(name))
     if (duplicates.length === 0 || flags.replace) return changed
-    const names = duplicates.slice(0, 5).map(escapeControls).join(', ')
     throw new CliError(
       Exit.refused,
-      `${plural(duplicates.length, 'user')} from ${from.path} already in ${file}: ${names}${duplicates.length > 5 ? ' …' : ''}; --replace replaces their passwords`,
+      `${plural(duplicates.length, 'user')} from ${from.path} already in ${file}: ${firstNames(duplicates)}; --replace replaces their passwords`,
     )
   }
   const before = readUsers(file, true)

@@ -9,7 +9,7 @@ import { type Io, note, usageError } from '../../support/io.ts'
 import { escapeControls } from '../../support/terminal.ts'
 import { plural } from '../../support/text.ts'
 import type { EditUserFlags, FileFlags } from '../users.ts'
-import { changeUsers, checkName, fileOf, readUsers, tenantProblems, userMissing } from './file.ts'
+import { changeUser, changeUsers, checkName, fileOf, readUser, tenantProblems, userMissing } from './file.ts'
 import { inUsersFile, placeOf } from './place.ts'
 import { update } from './stored.ts'
 
@@ -23,8 +23,7 @@ export async function edit(name: string, { tenant: newTenant, group, ...given }:
   const { isStored, flags } = await placeOf([name], given, io)
   if (isStored) return void (await update({ name, tenant, groups }, name, flags, io))
   const file = fileOf(flags, io)
-  const user = readUsers(file).get(name)
-  if (!user) throw userMissing(name, file)
+  readUser(file, name)
   groups?.forEach((one) => checkName(one, 'group'))
   if (tenant && !isTenantName(tenant))
     throw usageError(`"${escapeControls(tenant)}" is not a valid tenant name: ${tenantNameRule}`)
@@ -33,10 +32,9 @@ export async function edit(name: string, { tenant: newTenant, group, ...given }:
   if (flags.dryRun) return note(io, `would change ${escapeControls(name)} in ${file}`)
   // A file has no preview of the clients that this affects.
   await confirm(io, `Change ${escapeControls(name)} in ${file}?`, flags.yes)
-  await changeUsers(file, (users) => {
-    if (!users.users.has(name)) throw userMissing(name, file)
-    users.set(name, definedOnly({ tenant, groups: groups?.length === 0 ? null : groups }))
-  })
+  await changeUser(file, name, (users) =>
+    users.set(name, definedOnly({ tenant, groups: groups?.length === 0 ? null : groups })),
+  )
   note(io, `${escapeControls(name)} was changed`)
   await applyChanges([usersChange(file, [name])], flags, io)
 }

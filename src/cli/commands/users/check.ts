@@ -11,7 +11,7 @@ import { type Config, loadConfig } from '../../../node/config/config.ts'
 import { tenantFault } from '../../../clients/limits/tenants.ts'
 import { nodeHost } from '../../../base/platform/host.ts'
 import { connectSql } from '../../../base/platform/sql/drivers.ts'
-import { CliError, Exit, type Io, note, usageError } from '../../support/io.ts'
+import { CliError, Exit, type Io, usageError, warn } from '../../support/io.ts'
 import { readTextFile } from '../../support/read-file.ts'
 import { escapeControls } from '../../support/terminal.ts'
 
@@ -45,7 +45,7 @@ export async function check(name: string, flags: CheckFlags, io: Io): Promise<vo
 async function show(name: string, clientId: string, database: SqlDatabase, config: Config, io: Io): Promise<void> {
   const print = (label: string, text: string): void =>
     void io.stdout.write(`${label.padEnd(8)}${escapeControls(text)}\n`)
-  const warn = (text: string): void => note(io, `warning: ${escapeControls(text)}`)
+
   const result = await database.userRows(name, clientId)
   const { hash } = database.settings
   const user = userOf(result, name, hash)
@@ -69,12 +69,12 @@ async function show(name: string, clientId: string, database: SqlDatabase, confi
   if (rules?.length === 0) print('rules', '(none)')
 
   const ignored = ignoredColumns(result.columns, hash)
-  if (ignored.length > 0) warn(`these columns are ignored: ${ignored.join(', ')}`)
+  if (ignored.length > 0) warn(io, `these columns are ignored: ${ignored.join(', ')}`)
   const subject = { user: name, groups: user.groups ?? [], clientId }
-  for (const mistake of await mistakesIn(rules ?? [], subject, config, io)) warn(mistake)
+  for (const mistake of await mistakesIn(rules ?? [], subject, config, io)) warn(io, mistake)
   const { auth, tenants } = config
   if (auth?.users?.users.has(name) || auth?.mosquitto?.has(name))
-    warn('a file also defines this user; the first method in auth.order decides')
+    warn(io, 'a file also defines this user; the first method in auth.order decides')
   const refusal = user.tenant === undefined ? undefined : tenantFault(tenants, user.tenant)
   if (refusal !== undefined) throw failure(refusal)
 }

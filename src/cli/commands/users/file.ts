@@ -93,6 +93,26 @@ export async function changeUsers(file: string, change: (users: UsersText) => vo
 }
 
 /** @throws ConfigError when there are any */
+/** @throws CliError when the file has no such user */
+export function readUser(file: string, name: string): FileUser {
+  const user = readUsers(file).get(name)
+  if (!user) throw userMissing(name, file)
+  return user
+}
+
+/** Like `changeUsers`. @throws CliError when another process has removed the user since it was read */
+export function changeUser(
+  file: string,
+  name: string,
+  change: (users: UsersText, current: FileUser) => void,
+): Promise<void> {
+  return changeUsers(file, (users) => {
+    const current = users.users.get(name)
+    if (!current) throw userMissing(name, file)
+    change(users, current)
+  })
+}
+
 function throwIfFaults(source: string, faults: readonly LineError[]): void {
   if (faults.length > 0) throw new ConfigError(faults.map((error) => ({ source, ...error })))
 }

@@ -1,13 +1,11 @@
 import { existsSync } from 'node:fs'
 import { join } from 'node:path'
-import { api } from '../../../admin/api/index.ts'
+import { allOf, api, type ApiCall } from '../../../admin/api/index.ts'
 import { attempt } from '../../../base/util/attempt.ts'
-import { allOf } from '../../support/admin/all-items.ts'
 import { nodeOf } from '../../support/admin/apply.ts'
 import { AdminClient } from '../../support/admin/client.ts'
 import { CliError, Exit, type Io, note } from '../../support/io.ts'
-import { escapeControls } from '../../support/terminal.ts'
-import { plural } from '../../support/text.ts'
+import { firstNames, plural } from '../../support/text.ts'
 import type { FileFlags } from '../users.ts'
 import { fileOf, owningConfig } from './file.ts'
 import { brokerOf } from './broker.ts'
@@ -21,7 +19,7 @@ export async function checkNotStored(names: readonly string[], flags: FileFlags,
   const node = attempt(() => nodeOf(flags, io.env))
   if (names.length === 0 || !node) return
   const hidden = await AdminClient.of(node, io.env)
-    .then((client) => storedAmong(names, client))
+    .then((client) => storedAmong(names, client.call))
     .catch(() => undefined)
   if (!hidden) {
     // A broker that has never started has no stored users.
@@ -34,8 +32,7 @@ export async function checkNotStored(names: readonly string[], flags: FileFlags,
   }
   if (hidden.length === 0) return
   const file = fileOf(flags, io)
-  const listed = hidden.slice(0, 5).map(escapeControls).join(', ') + (hidden.length > 5 ? ' …' : '')
-  const effect = `would override ${plural(hidden.length, 'stored user')} (${listed})`
+  const effect = `would override ${plural(hidden.length, 'stored user')} (${firstNames(hidden)})`
   const usesFile = owningConfig(flags, io) ?? (await brokerOf(file, flags, io).catch(() => undefined))
   if (!usesFile) return note(io, `warning: if the broker uses ${file}, this ${effect}`)
   throw new CliError(
@@ -44,9 +41,9 @@ export async function checkNotStored(names: readonly string[], flags: FileFlags,
   )
 }
 
-async function storedAmong(names: readonly string[], client: AdminClient): Promise<string[]> {
+async function storedAmong(names: readonly string[], call: ApiCall): Promise<string[]> {
   const search = names.length === 1 ? names[0] : undefined
-  const stored = await allOf((page) => client.call(api.access.users, { ...page, search, stored: true }))
+  const stored = await allOf((page) => call(api.access.users, { ...page, search, stored: true }))
   const wanted = new Set(names)
   return stored.filter(({ name, readOnly }) => !readOnly && wanted.has(name)).map(({ name }) => name)
 }

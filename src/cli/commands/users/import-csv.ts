@@ -20,10 +20,10 @@ import { type CsvUser, type CsvUsers, parseCsvUsers } from '../../../fleet/devic
 import { random } from '../../../base/platform/host.ts'
 import { digests } from '../../../base/platform/passwords/digests.ts'
 import { blockingHasher, parallelHasher } from '../../../base/platform/passwords/password-work.ts'
-import { CliError, Exit, type Io, note } from '../../support/io.ts'
+import { CliError, Exit, type Io, note, warn } from '../../support/io.ts'
 import { Progress } from '../../support/progress.ts'
 import { escapeControls } from '../../support/terminal.ts'
-import { countText, plural } from '../../support/text.ts'
+import { countText, firstNames, plural } from '../../support/text.ts'
 import type { ImportUsersFlags } from '../users.ts'
 import { type ImportedFile, reportLines } from './import.ts'
 import { type AttributeImport, type AttributeTarget, importAttributes } from './import-attributes.ts'
@@ -188,11 +188,8 @@ async function warnOfUnused(
     if (!works) unused.push(name)
   }
   if (unused.length === 0) return
-  const names = escapeControls(`${unused.slice(0, 5).join(', ')}${unused.length > 5 ? ' …' : ''}`)
-  note(
-    io,
-    `warning: this import does not set the passwords of ${plural(unused.length, 'user')} in ${file.path}: ${names}`,
-  )
+  const names = firstNames(unused)
+  warn(io, `this import does not set the passwords of ${plural(unused.length, 'user')} in ${file.path}: ${names}`)
 }
 
 function attributesText(names: readonly string[], { changed, obstacle }: AttributeImport, dryRun = false): string {
@@ -205,8 +202,7 @@ function attributesText(names: readonly string[], { changed, obstacle }: Attribu
 function refuseExisting(planned: readonly PlannedUser[], path: string, target: UsersTarget): void {
   const existing = planned.filter(({ old }) => old).map(({ row }) => `${row.name} (line ${row.line})`)
   if (existing.length === 0) return
-  const names = `${existing.slice(0, 5).join(', ')}${existing.length > 5 ? ' …' : ''}`
-  const message = `${plural(existing.length, 'user')} from ${path} already in ${target.name}: ${names}`
+  const message = `${plural(existing.length, 'user')} from ${path} already in ${target.name}: ${firstNames(existing)}`
   const advice = '--replace sets the passwords, tenants and groups that are given, and keeps those of empty cells'
   throw new CliError(Exit.refused, `${message}; ${advice}`)
 }

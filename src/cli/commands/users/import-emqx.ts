@@ -3,7 +3,7 @@ import { type EmqxScheme, schemeFault, superusersGroup } from '../../../clients/
 import type { LineError } from '../../../clients/access/login/mosquitto-passwords.ts'
 import { type Io, note, usageError } from '../../support/io.ts'
 import { escapeControls } from '../../support/terminal.ts'
-import { plural } from '../../support/text.ts'
+import { firstNames, plural } from '../../support/text.ts'
 import type { ImportUsersFlags } from '../users.ts'
 import { type ImportedFile, reportLines } from './import.ts'
 import { importUsers, type UsersTarget } from './import-csv.ts'
@@ -48,7 +48,6 @@ function groupsOf({ isSuperuser }: EmqxUser, old: readonly string[] = []): reado
 }
 
 function superusersText(names: readonly string[]): string {
-  const listed = `${names.slice(0, 5).join(', ')}${names.length > 5 ? ' …' : ''}`
   const rule = `godwit acl set allow publish,retain,will,subscribe,receive,shared '#' --group ${superusersGroup}`
-  return `warning: is_superuser becomes the group ${superusersGroup} for ${plural(names.length, 'user')} (${listed}). ACL rules still apply to them; to allow all topics except those that a deny rule names, run: ${rule}`
+  return `warning: is_superuser becomes the group ${superusersGroup} for ${plural(names.length, 'user')} (${firstNames(names)}). ACL rules still apply to them; to allow all topics except those that a deny rule names, run: ${rule}`
 }

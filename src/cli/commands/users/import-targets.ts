@@ -4,7 +4,7 @@ import { affectsClients } from '../../../admin/api/access-changes.ts'
 import { verifierText } from '../../../clients/access/login/scram.ts'
 import type { StoredUser } from '../../../clients/access/stored-access.ts'
 import type { FileUser } from '../../../clients/access/login/users-file.ts'
-import { api, type ApiCall } from '../../../admin/api/index.ts'
+import { allOf, api, type ApiCall } from '../../../admin/api/index.ts'
 import { ConfigError } from '../../../node/config/problem.ts'
 import { readAdminUrl } from '../../../base/platform/files/admin-files.ts'
 import { definedOnly } from '../../../base/util/defined-only.ts'
@@ -12,7 +12,6 @@ import { showPreview, storeCalls } from '../../support/access/store.ts'
 import { applyChanges, nodeOf, usersChange } from '../../support/admin/apply.ts'
 import { AdminClient } from '../../support/admin/client.ts'
 import { confirm, confirmOnTerminal } from '../../support/confirm.ts'
-import { allOf } from '../../support/admin/all-items.ts'
 import { changeStored } from '../defs/stored.ts'
 import { CliError, Exit, type Io, usageError } from '../../support/io.ts'
 import { plural } from '../../support/text.ts'
@@ -74,8 +73,7 @@ async function brokerOfFile(flags: ImportUsersFlags, io: Io): Promise<ApiCall> {
         Exit.failure,
         `they are kept by the broker, not in the users file, and no broker with the REST API enabled is running on ${node.data}. Start it, and import the file again`,
       )
-    const client = await AdminClient.of(node, io.env)
-    return (route, input) => client.call(route, input)
+    return (await AdminClient.of(node, io.env)).call
   } catch (error) {
     const isExpected = error instanceof ConfigError || 'code' in Object(error)
     throw isExpected ? new CliError(Exit.failure, (error as Error).message) : error

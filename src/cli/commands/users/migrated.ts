@@ -1,15 +1,13 @@
-import { api, type ApiCall } from '../../../admin/api/index.ts'
+import { allOf, api, type ApiCall } from '../../../admin/api/index.ts'
 import { type UserSummary, userSummary } from '../../../clients/access/login/user-summary.ts'
 import { definedOnly } from '../../../base/util/defined-only.ts'
 import { namesStore } from '../../support/access/flags.ts'
 import { isLocal } from '../../support/access/running.ts'
 import { showPreview, storeCalls } from '../../support/access/store.ts'
-import { allOf } from '../../support/admin/all-items.ts'
 import { applyChanges, nodeOf, usersChange } from '../../support/admin/apply.ts'
 import { confirm } from '../../support/confirm.ts'
 import { CliError, Exit, type Io, note } from '../../support/io.ts'
-import { escapeControls } from '../../support/terminal.ts'
-import { plural } from '../../support/text.ts'
+import { firstNames, plural } from '../../support/text.ts'
 import { changeStored } from '../defs/stored.ts'
 import type { FileFlags } from '../users.ts'
 import { brokerOf, limitMs } from './broker.ts'
@@ -90,13 +88,8 @@ async function plan(target: Target): Promise<Plan> {
     )
   const byMethod = { certificate, password, unknown, other }
   const methods = new Map(Object.entries(byMethod).flatMap(([method, names]) => names.map((name) => [name, method])))
-  const kept = new Map<string, User[]>()
-  for (const user of users) {
-    const method = methods.get(user.name) ?? 'none'
-    kept.getOrInsert(method, []).push(user)
-  }
-  const elsewhere = new Set(certificate)
-  for (const { name } of all) elsewhere.delete(name)
+  const kept = Map.groupBy(users, ({ name }) => methods.get(name) ?? 'none')
+  const elsewhere = new Set(certificate).difference(new Set(all.map(({ name }) => name)))
   return { migrated: kept.get('certificate') ?? [], kept, elsewhere }
 }
 
@@ -127,8 +120,7 @@ async function noteElsewhere(names: ReadonlySet<string>, call: ApiCall, io: Io):
 }
 
 function examples(users: readonly Pick<User, 'name'>[]): string {
-  const names = users.slice(0, 5).map(({ name }) => escapeControls(name))
-  return names.join(', ') + (users.length > names.length ? ' …' : '')
+  return firstNames(users.map(({ name }) => name))
 }
 
 async function fileTarget(flags: FileFlags, io: Io): Promise<Target> {
@@ -137,7 +129,7 @@ async function fileTarget(flags: FileFlags, io: Io): Promise<Target> {
   let users: User[] | undefined
   return {
     name: file,
-    call: (route, input) => client.call(route, input, limitMs),
+    call: client.within(limitMs),
     read: () => Promise.resolve((users ??= [...readUsers(file)].map((entry) => userSummary(entry)))),
     async dropPasswords(migrated) {
       let names: string[] = []

@@ -7,7 +7,7 @@ import { type AdminClient, AdminRefusal } from '../../support/admin/client.ts'
 import { confirm, confirmOnTerminal } from '../../support/confirm.ts'
 import { CliError, Exit, type Io, note } from '../../support/io.ts'
 import { escapeControls } from '../../support/terminal.ts'
-import { plural } from '../../support/text.ts'
+import { firstNames, plural } from '../../support/text.ts'
 import type { FileFlags } from '../users.ts'
 import { brokerOf, limitMs } from './broker.ts'
 import { askOwner } from './place.ts'
@@ -59,7 +59,7 @@ async function noteDelayed(
   { users, names }: Pick<RemovedUsers, 'users' | 'names'>,
   io: Io,
 ): Promise<void> {
-  const call: ApiCall = (route, input) => client.call(route, input, limitMs)
+  const call = client.within(limitMs)
   const silent = new Set<string>()
   let [count, lost] = [0, 0]
   for (const name of names) {
@@ -105,9 +105,8 @@ async function confirmAndDelete(
   io: Io,
 ): Promise<void> {
   await noteDelayed(client, found, io)
-  const call: ApiCall = (route, input) => client.call(route, input)
-  const proofs = await proofsOfBroker(call)
-  const revokes = name !== undefined && (await call(api.access.users, { limit: 1 })).methods.includes('users')
+  const proofs = await proofsOfBroker(client.call)
+  const revokes = name !== undefined && (await client.call(api.access.users, { limit: 1 })).methods.includes('users')
   warnOfProofs(proofs, revokes ? 'removed' : 'missing', found.users === 1 ? found.names : found.users, io)
   if (flags.dryRun) return note(io, `would delete ${summaryText(found)}`)
   await confirm(io, `Delete ${summaryText(found)}?`, flags.yes)
@@ -124,6 +123,5 @@ function unlessEmbedded(error: unknown): undefined {
 }
 
 function summaryText({ users, names, sessions, messages }: RemovedUsers): string {
-  const listed = names.slice(0, 5).map(escapeControls).join(', ') + (users > 5 ? ' …' : '')
-  return `${plural(users, 'missing user')} (${listed}), with ${plural(sessions, 'session')}${messages ? ` and ${plural(messages, 'queued message')}` : ''} on this node`
+  return `${plural(users, 'missing user')} (${firstNames(names, users)}), with ${plural(sessions, 'session')}${messages ? ` and ${plural(messages, 'queued message')}` : ''} on this node`
 }

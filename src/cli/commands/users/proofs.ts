@@ -1,6 +1,6 @@
 import { api, type ApiCall } from '../../../admin/api/index.ts'
 import { type NameProof, nameProofsOf, proofWarning, type UserChangeKind } from '../../../admin/api/name-proofs.ts'
-import { type Io, note } from '../../support/io.ts'
+import { type Io, note, warn } from '../../support/io.ts'
 import { escapeControls } from '../../support/terminal.ts'
 import type { ConfigFile } from '../config/load.ts'
 import type { FileFlags } from '../users.ts'
@@ -20,7 +20,7 @@ export async function proofsOfFile(flags: FileFlags, io: Io): Promise<readonly N
   const config = owningConfig(flags, io)
   if (config) return proofsOfConfig(config)
   return brokerOf(fileOf(flags, io), flags, io)
-    .then((client) => proofsOfBroker((route, input) => client.call(route, input)))
+    .then((client) => proofsOfBroker(client.call))
     .catch(() => [])
 }
 
@@ -32,7 +32,7 @@ export function warnOfProofs(
   io: Io,
 ): void {
   const warning = proofWarning(proofs, kind, users)
-  if (warning !== undefined) note(io, `warning: ${escapeControls(warning)}`)
+  if (warning !== undefined) warn(io, warning)
 }
 
 /** Says how to undo the revocations that the removal of a user causes. */
@@ -46,5 +46,5 @@ export async function noteFingerprints(call: ApiCall, name: string, io: Io): Pro
 /** As `noteFingerprints`, if a running broker uses the users file. */
 export async function noteFingerprintsOfFile(name: string, flags: FileFlags, io: Io): Promise<void> {
   const client = await brokerOf(fileOf(flags, io), flags, io).catch(() => undefined)
-  if (client) await noteFingerprints((route, input) => client.call(route, input), name, io)
+  if (client) await noteFingerprints(client.call, name, io)
 }

@@ -1,5 +1,5 @@
 import { affectsClients, importPasswordFile } from '../../../admin/api/access-changes.ts'
-import { api, type ApiCall, type InputOf } from '../../../admin/api/index.ts'
+import { allOf, api, type InputOf } from '../../../admin/api/index.ts'
 import { random } from '../../../base/platform/host.ts'
 import { generatePassword } from '../../../clients/access/login/generated-password.ts'
 import { located, previewed, showPreview, storeCalls } from '../../support/access/store.ts'
@@ -12,7 +12,6 @@ import { Progress } from '../../support/progress.ts'
 import { escapeControls } from '../../support/terminal.ts'
 import { plural } from '../../support/text.ts'
 import type { AddUserFlags, FileFlags, ImportUsersFlags, ListUsersFlags, PasswdFlags } from '../users.ts'
-import { allOf } from '../../support/admin/all-items.ts'
 import { columns, passwordFileUsers } from './actions.ts'
 import type { ImportedFile } from './import.ts'
 import { noteKept, untilOf } from './old-passwords.ts'
@@ -72,13 +71,9 @@ async function secretOf(flags: PasswdFlags, io: Io) {
 export async function dropPassword(name: string, flags: FileFlags, io: Io): Promise<void> {
   const call = await storeCalls(flags, io)
   const change = (dryRun: boolean) => call(api.access.updateUser, { name, certificate: true, password: null, dryRun })
-  await checkCertificates(call, io)
+  if (!(await proofsOfBroker(call)).includes('certificate')) warnOfNoCertificates(io)
   if (await previewed(change, { question: `Remove the password of ${name}?`, asks: 'if-affected' }, flags, io))
     note(io, `${escapeControls(name)} now authenticates only with a certificate`)
-}
-
-async function checkCertificates(call: ApiCall, io: Io): Promise<void> {
-  if (!(await proofsOfBroker(call)).includes('certificate')) warnOfNoCertificates(io)
 }
 
 export async function endOld(name: string, flags: FileFlags, io: Io): Promise<void> {

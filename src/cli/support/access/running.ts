@@ -25,7 +25,7 @@ export async function askRunning<Answer>(
   if (node.admin === undefined && url === undefined) return undefined
   try {
     const client = await AdminClient.of(node, env)
-    return await ask((route, input) => client.call(route, input, 600_000), node)
+    return await ask(client.within(600_000), node)
   } catch (error) {
     // Without a data directory, only a response shows that the broker runs.
     if (url === undefined && error instanceof CliError && !(error instanceof AdminRefusal)) return undefined

@@ -39,7 +39,7 @@ const limitMs = 600_000
 
 export async function storeCalls(flags: StoreFlags, io: Io): Promise<ApiCall> {
   const client = await AdminClient.of(await located(flags, io.env), io.env)
-  return (route, input) => client.call(route, input, limitMs)
+  return client.within(limitMs)
 }
 
 export function showPreview(preview: AccessPreview, io: Io): void {

@@ -1,6 +1,6 @@
 import { type IncomingMessage, request } from 'node:http'
 import { Command } from 'commander'
-import { type ApiRoute, httpRequestOf } from '../../../admin/api/index.ts'
+import { type ApiCall, type ApiRoute, httpRequestOf } from '../../../admin/api/index.ts'
 import { withoutBrackets } from '../../../base/util/host-port.ts'
 import { parseJson } from '../../../base/util/attempt.ts'
 import { readAdminUrl, readToken, tokenFileOf } from '../../../base/platform/files/admin-files.ts'
@@ -94,13 +94,18 @@ export class AdminClient {
   }
 
   /** @param limitMs time limit; Infinity for none @throws AdminRefusal */
-  async call<Input extends object, Answer>(
+  readonly call = async <Input extends object, Answer>(
     route: ApiRoute<Input, Answer>,
     input: NoInfer<Input>,
     limitMs = timeoutMs,
-  ): Promise<Answer> {
+  ): Promise<Answer> => {
     const { status, text } = await this.#send(route, input, limitMs)
     return this.#parse(status, text)
+  }
+
+  /** `call` with another time limit. */
+  within(limitMs: number): ApiCall {
+    return (route, input) => this.call(route, input, limitMs)
   }
 
   /** Gets an answer that is not JSON. */

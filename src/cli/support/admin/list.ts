@@ -62,7 +62,7 @@ export async function showList<Input extends object, Row extends object>(
   const printsAtEnd = isTable || flags.reversed !== undefined
   const tableRows: Row[] = []
   const searches: SearchReport[] = []
-  const progress = new Progress(io)
+  using progress = new Progress(io)
   const limit = flags.reversed ?? flags.limit ?? (isTable ? shownOnTerminal : Infinity)
   const closed = whenClosed(io.stdout)
   const missing = new Set<string>()
@@ -76,10 +76,7 @@ export async function showList<Input extends object, Row extends object>(
     if (remaining)
       progress.show(() => `searching: ${countText(shown)} found, about ${countText(remaining)} left to read`)
     const pageQuery = { ...query, node: flags.node, limit: Math.min(limit - shown, pageItems), cursor }
-    const page = await client.call(route, pageQuery).catch((error: unknown) => {
-      progress.end()
-      throw error
-    })
+    const page = await client.call(route, pageQuery)
     if (!printsAtEnd && page.items.length > 0) progress.end()
     if (flags.node !== undefined && page.unreachable?.includes(flags.node)) throw noAnswer(flags.node)
     const headers = flags.headers && shown === 0 && (page.items.length > 0 || page.next === undefined)

@@ -56,7 +56,7 @@ export async function withConnection(
     forceClose = false
   } finally {
     clearTimeout(timer)
-    interrupted.stop()
+    interrupted[Symbol.dispose]()
     ended.abort()
     error = await link.close(forceClose)
   }

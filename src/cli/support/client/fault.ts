@@ -4,6 +4,9 @@ import { CliError, Exit } from '../io.ts'
 import { escapeControls } from '../terminal.ts'
 import { endpointUrl, type Endpoint } from './endpoint.ts'
 
+const unknownAuthority =
+  'its certificate is signed by an unknown certificate authority (CA): trust the CA with --cafile'
+
 // Messages for error codes of the system, TLS and mqtt.js.
 const causes = new Map([
   ['ECONNREFUSED', 'connection refused'],
@@ -19,18 +22,9 @@ const causes = new Map([
   ['EADDRNOTAVAIL', 'the address given with -A does not belong to this machine'],
   ['EPROTO', 'the TLS handshake failed: does this port speak TLS?'],
   ['DEPTH_ZERO_SELF_SIGNED_CERT', 'its certificate is self-signed: trust it with --cafile'],
-  [
-    'SELF_SIGNED_CERT_IN_CHAIN',
-    'its certificate is signed by an unknown certificate authority (CA): trust the CA with --cafile',
-  ],
-  [
-    'UNABLE_TO_VERIFY_LEAF_SIGNATURE',
-    'its certificate is signed by an unknown certificate authority (CA): trust the CA with --cafile',
-  ],
-  [
-    'UNABLE_TO_GET_ISSUER_CERT_LOCALLY',
-    'its certificate is signed by an unknown certificate authority (CA): trust the CA with --cafile',
-  ],
+  ['SELF_SIGNED_CERT_IN_CHAIN', unknownAuthority],
+  ['UNABLE_TO_VERIFY_LEAF_SIGNATURE', unknownAuthority],
+  ['UNABLE_TO_GET_ISSUER_CERT_LOCALLY', unknownAuthority],
   ['CERT_HAS_EXPIRED', 'its certificate has expired'],
   ['ERR_TLS_CERT_ALTNAME_INVALID', 'its certificate does not match the host name'],
   ['ERR_SSL_TLSV13_ALERT_CERTIFICATE_REQUIRED', 'it requires a client certificate: --cert FILE --key FILE'],

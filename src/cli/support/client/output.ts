@@ -21,11 +21,7 @@ export function outputFlags(command: Command): Command {
   return command
     .optionsGroup('Output:')
     .option('-v, --verbose', 'print the topic before the payload')
-    .addOption(
-      new Option('-F, --format <format>', 'output format, such as "%t %p"; see below; overrides -v').argParser(
-        flagParser(parseFormat),
-      ),
-    )
+    .option('-F, --format <format>', 'output format, such as "%t %p"; see below; overrides -v', flagParser(parseFormat))
     .addOption(new Option('--json', 'print each message as a line of JSON').conflicts(['format', 'verbose']))
     .option('--pretty', 'indent the JSON of --json and of the formats %j and %J')
     .option('-N, --no-newline', 'do not print a newline after each message')

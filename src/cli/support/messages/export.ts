@@ -27,7 +27,7 @@ export async function exportMessages<Cursor>(
   io: Io,
   read: (cursor: Cursor | undefined) => Promise<ExportPage<Cursor>>,
 ): Promise<void> {
-  const progress = new Progress(io)
+  using progress = new Progress(io)
   let count = 0
   let total: number | undefined
   const write = async (out: Writable): Promise<void> => {
@@ -43,9 +43,8 @@ export async function exportMessages<Cursor>(
   } catch (error) {
     // A reader such as `head` has closed the pipe, which is no error.
     if ((error as NodeJS.ErrnoException).code !== 'EPIPE') throw error
-  } finally {
-    progress.end()
   }
+  progress.end()
   if (to !== undefined || io.stderr.isTTY) note(io, `${plural(count, 'message')} exported`)
 }
 

@@ -6,7 +6,7 @@ import type { CommonFlags } from '../flags.ts'
 import { CliError, Exit, type Io, note } from '../io.ts'
 import { countText, plural } from '../text.ts'
 import { escapeControls } from '../terminal.ts'
-import { type Progress, withProgress } from '../progress.ts'
+import { Progress } from '../progress.ts'
 import { parseRecord } from './record.ts'
 import { type LineFile, withLines } from './source.ts'
 
@@ -51,18 +51,17 @@ export function importMessages(from: string, target: ImportTarget, flags: Import
 
 /** As `importMessages`, for an open file. */
 export async function importLines(file: LineFile, target: ImportTarget, flags: ImportFlags, io: Io): Promise<void> {
-  await withProgress(io, async (progress) => {
-    if (!flags.skipInvalid || flags.dryRun) {
-      const checked = await send(file, target, { dryRun: true, skipInvalid: true }, progress)
-      if (checked.faults.length > 0 && !flags.skipInvalid) throw invalid(file, checked.faults, checked.faultCount)
-      if (flags.dryRun) return report(file, checked, 'would be imported', progress, io)
-    }
-    const sent = await send(file, target, { dryRun: false, skipInvalid: true }, progress)
-    report(file, sent, sent.accepted === 1 ? 'was imported' : 'were imported', progress, io)
-    const { stopped } = sent
-    if (stopped)
-      throw new CliError(Exit.refused, `stopped before ${file.place(stopped.line)}: ${escapeControls(stopped.message)}`)
-  })
+  using progress = new Progress(io)
+  if (!flags.skipInvalid || flags.dryRun) {
+    const checked = await send(file, target, { dryRun: true, skipInvalid: true }, progress)
+    if (checked.faults.length > 0 && !flags.skipInvalid) throw invalid(file, checked.faults, checked.faultCount)
+    if (flags.dryRun) return report(file, checked, 'would be imported', progress, io)
+  }
+  const sent = await send(file, target, { dryRun: false, skipInvalid: true }, progress)
+  report(file, sent, sent.accepted === 1 ? 'was imported' : 'were imported', progress, io)
+  const { stopped } = sent
+  if (stopped)
+    throw new CliError(Exit.refused, `stopped before ${file.place(stopped.line)}: ${escapeControls(stopped.message)}`)
 }
 
 interface ImportTotals {

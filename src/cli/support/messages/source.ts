@@ -1,4 +1,4 @@
-import { createReadStream, createWriteStream, rmSync, statSync } from 'node:fs'
+import { createReadStream, createWriteStream, statSync } from 'node:fs'
 import { join } from 'node:path'
 import type { Readable } from 'node:stream'
 import { pipeline } from 'node:stream/promises'
@@ -86,13 +86,9 @@ export async function withTemporaryFile<T>(
   io: Io,
   work: (file: LineFile, path: string) => Promise<T>,
 ): Promise<T> {
-  const folder = createTemporaryFolder('godwit-')
-  const path = join(folder, 'messages')
-  try {
-    return await interruptible(io, work(new LineFile(name, path, io), path))
-  } finally {
-    rmSync(folder, { recursive: true, force: true })
-  }
+  using folder = createTemporaryFolder('godwit-')
+  const path = join(folder.path, 'messages')
+  return await interruptible(io, work(new LineFile(name, path, io), path))
 }
 
 function isFile(path: string): boolean {

@@ -12,6 +12,7 @@ import { compileExpression, expressionZone } from '../../../payloads/expressions
 import type { ParsedFile } from '../file.ts'
 import { besideFile, type ReadFile, tryRead } from '../files.ts'
 import type { Problem } from '../problem.ts'
+import { oneOf } from '../schema-parts.ts'
 import type { EntryContext } from './kind.ts'
 
 // What the entries of `outputs` and `bridges` have in common.
@@ -30,8 +31,7 @@ export const bufferShape = {
     .optional()
     .describe('Tenant whose topics and streams are used. Default: those that belong to no tenant.'),
   maxBytes: storedSize.prefault('1G').describe('Maximum total size of buffered messages, such as `500M` or `2G`.'),
-  overflow: z
-    .enum(['reject', 'drop-oldest'], 'must be reject, drop-oldest')
+  overflow: oneOf(['reject', 'drop-oldest'])
     .default('reject')
     .describe(
       'When the buffer reaches `maxBytes`, `reject` rejects new messages and `drop-oldest` removes the oldest ones.',

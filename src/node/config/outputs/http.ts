@@ -3,21 +3,14 @@ import { duration } from '../../../admin/api/fields.ts'
 import type { HttpTarget } from '../../../outputs/http/http-sink.ts'
 import { version } from '../../../base/version.ts'
 import { isHeader, parseHeaders } from '../http-headers.ts'
-import { fileName } from '../schema-parts.ts'
+import { fileName, flag, headerMap } from '../schema-parts.ts'
 import { isPlainHeader, minSecretLength } from '../secrets.ts'
 import type { EntryContext } from './kind.ts'
 
 // What the kinds that use HTTP have in common.
 
 export const httpShape = {
-  headers: z
-    .record(
-      z.string(),
-      z.union([z.string(), z.number(), z.boolean()], 'must be a string'),
-      'must be a map of headers by name',
-    )
-    .optional()
-    .describe('HTTP headers to send with each request.'),
+  headers: headerMap.optional().describe('HTTP headers to send with each request.'),
   headersFile: fileName.optional().describe('File that contains secret headers such as `X-Api-Key: …`, one per line.'),
   tokenFile: fileName.optional().describe('File that contains a token for the `Authorization` header.'),
   username: z
@@ -30,8 +23,7 @@ export const httpShape = {
   timeoutMs: duration(100, 600_000, 'milliseconds')
     .default(30_000)
     .describe('Response timeout. When it expires, the request is retried.'),
-  strictOrder: z
-    .boolean('must be true or false')
+  strictOrder: flag
     .optional()
     .describe(
       'Holds back later messages while one is failing, instead of sending them to find out whether that ' +

@@ -4,7 +4,7 @@ import type { Expression } from '../../../payloads/expressions/expression.ts'
 import { nameOf } from '../../../outputs/http/line-protocol.ts'
 import { linesOf } from '../../../outputs/http/lines.ts'
 import { expression } from '../expression.ts'
-import { nonEmptyText } from '../schema-parts.ts'
+import { nonEmptyText, oneOf } from '../schema-parts.ts'
 import { lazyModule } from '../../../base/platform/process/descriptors.ts'
 import { targetOf, httpShape, urlOf } from './http.ts'
 import { type EntryContext, outputKind } from './kind.ts'
@@ -49,10 +49,7 @@ export const influxdbKind = outputKind({
       .describe(
         'Expression that returns line protocol, such as `text`. It replaces `measurement`, `fields` and `timestamp`.',
       ),
-    precision: z
-      .enum(['ns', 'us', 'ms', 's'], 'must be ns, us, ms, s')
-      .optional()
-      .describe('Unit of the timestamps in `lines`. Default: `ns`.'),
+    precision: oneOf(['ns', 'us', 'ms', 's']).optional().describe('Unit of the timestamps in `lines`. Default: `ns`.'),
     timestamp: expression.optional().describe("Expression for the point's timestamp. Default: the arrival time."),
     ...httpShape,
   },

@@ -1,8 +1,8 @@
-import { z } from 'zod'
 import type { ConnectionSettings } from '../../../outputs/kafka/connection.ts'
 import type { DialTls } from '../../../base/platform/net/dial.ts'
 import { lazyModule } from '../../../base/platform/process/descriptors.ts'
 import { expression } from '../expression.ts'
+import { flag, nonEmptyText, oneOf } from '../schema-parts.ts'
 import { authoritiesOf, httpShape, urlOf } from './http.ts'
 import { outputKind } from './kind.ts'
 
@@ -20,19 +20,12 @@ export const kafkaKind = outputKind({
   shape: {
     key: expression.optional().describe('Expression for the key, which selects the partition. Default: the topic.'),
     value: expression.optional().describe('Expression for the value. Default: the payload.'),
-    compression: z
-      .enum(compressions, `must be ${compressions.join(', ')}`)
-      .default('none')
-      .describe('Compression codec for batches.'),
-    idempotent: z
-      .boolean('must be true or false')
+    compression: oneOf(compressions).default('none').describe('Compression codec for batches.'),
+    idempotent: flag
       .optional()
       .describe('Set to `false` for a server that does not support idempotent writes. Default: `true`.'),
-    sasl: z
-      .enum(mechanisms, `must be ${mechanisms.join(', ')}`)
-      .optional()
-      .describe('SASL mechanism for `username`. Default: `PLAIN`.'),
-    username: z.string('must be a string').min(1, 'must not be empty').optional().describe('User name for SASL.'),
+    sasl: oneOf(mechanisms).optional().describe('SASL mechanism for `username`. Default: `PLAIN`.'),
+    username: nonEmptyText.optional().describe('User name for SASL.'),
     passwordFile: httpShape.passwordFile,
     ca: httpShape.ca,
     timeoutMs: httpShape.timeoutMs,

@@ -4,7 +4,7 @@ import { proposeTypes } from '../../../outputs/proposal/types.ts'
 import { inSlices } from '../../../base/util/steps.ts'
 import { expression } from '../expression.ts'
 import { splitPassword } from '../replica.ts'
-import { fileName } from '../schema-parts.ts'
+import { fileName, oneOf } from '../schema-parts.ts'
 import { lazyModule } from '../../../base/platform/process/descriptors.ts'
 import { outputKind, type OutputTarget } from './kind.ts'
 
@@ -41,8 +41,7 @@ export const postgresKind = outputKind({
       .refine((columns) => Object.keys(columns).length > 0, 'must define at least one column')
       .optional()
       .describe('Expression for each column. Default: a table with time, topic and payload columns is created.'),
-    onConflict: z
-      .enum(['reject', 'skip', 'update'], 'must be reject, skip, update')
+    onConflict: oneOf(['reject', 'skip', 'update'])
       .default('reject')
       .describe(
         'For a row that violates a unique constraint, `reject` creates a dead letter, `skip` skips the row, ' +

@@ -5,9 +5,10 @@ import { importDeviceRows, noInventory, readInventory } from '../../../api/devic
 import { api } from '../../../api/index.ts'
 import type { CsvDeviceRow, CsvUserOutcome, CsvUserRow, LineProblem } from '../../../api/user-csv.ts'
 import { call } from '../../api.ts'
+import { Notices } from '../../components/display.tsx'
 import type { Values } from '../../components/form.tsx'
 import { download } from '../../download.ts'
-import { plural, visible } from '../../format.ts'
+import { plural } from '../../format.ts'
 import { proofNotice } from './shared.tsx'
 
 //   file ─▶ rows, read by the broker ─▶ dry run ─▶ preview ─▶ file of passwords ─▶ import of the changed rows
@@ -40,10 +41,7 @@ export async function preview({ file, replace, generate, rotate, keepOld }: Valu
   refuse(read.faults)
   const guessed = 'The file is not in UTF-8 and was read as Windows-1252; save it as UTF-8 if that is wrong.'
   const warnings = (more: readonly LineProblem[] = []): VNode => (
-    <Notices
-      kind="warn"
-      texts={[...(read.guessedEncoding ? [guessed] : []), ...linesText([...read.warnings, ...more])]}
-    />
+    <Notices texts={[...(read.guessedEncoding ? [guessed] : []), ...linesText([...read.warnings, ...more])]} />
   )
   if (read.devices) {
     const tried = await importDeviceRows(call, read.devices, true)
@@ -55,7 +53,7 @@ export async function preview({ file, replace, generate, rotate, keepOld }: Valu
     return (
       <>
         {warnings(tried.warnings)}
-        <Notices kind="good" texts={['The file is a device registry export, so no user is changed.', text]} />
+        <Notices tone="good" texts={['The file is a device registry export, so no user is changed.', text]} />
       </>
     )
   }
@@ -97,14 +95,14 @@ export async function preview({ file, replace, generate, rotate, keepOld }: Valu
     <>
       {warnings(inventory.warnings)}
       {inventory.devices.length > 0 && <p class="notice good">{ofDevices}</p>}
-      <Notices kind="good" texts={changeTexts(rows, skipped, read.attributes)} />
+      <Notices tone="good" texts={changeTexts(rows, skipped, read.attributes)} />
       {generated > 0 && (
         <p class="notice good">The import saves {plural(generated, 'generated password')} as a file.</p>
       )}
       {lockedOut > 0 && <p class="notice warn">{lockOutLine(lockedOut)}.</p>}
       {(affectsClients(effects) || lockedOut === 0) && (
         <Notices
-          kind={affectsClients(effects) ? 'warn' : 'good'}
+          tone={affectsClients(effects) ? 'warn' : 'good'}
           texts={previewLines(effects).map((line) => `${line}.`)}
         />
       )}
@@ -177,16 +175,6 @@ function changeTexts(rows: readonly CheckedRow[], skipped: number, attributes: r
     ...(skipped > 0 ? [`Skips ${plural(skipped, 'unchanged user')}.`] : []),
     ...(attributes.length > 0 ? [`Attributes in the file: ${attributes.join(', ')}.`] : []),
   ]
-}
-
-function Notices({ kind, texts }: { kind: 'good' | 'warn'; texts: readonly string[] }): VNode {
-  return (
-    <>
-      {texts.map((text) => (
-        <p class={`notice ${kind}`}>{visible(text)}</p>
-      ))}
-    </>
-  )
 }
 
 /** Lines whose problems differ only in a quoted name share one text. */

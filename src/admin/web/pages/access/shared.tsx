@@ -6,7 +6,7 @@ import { proofWarning, type UserChangeKind } from '../../../api/name-proofs.ts'
 import { call } from '../../api.ts'
 import { Action } from '../../components/action.tsx'
 import { Destructive } from '../../components/destructive.tsx'
-import type { Parent } from '../../components/display.tsx'
+import { Notices, type Parent } from '../../components/display.tsx'
 import type { Values } from '../../components/form.tsx'
 import { visible } from '../../format.ts'
 import { useLogin } from '../../login.tsx'
@@ -66,9 +66,7 @@ function useEffects<Answer extends Previewed>({
     const isHarmless = effects.disconnected + effects.subscriptions === 0 && !effects.unreachable
     return (
       <>
-        {previewLines(effects).map((line) => (
-          <p class={`notice ${isHarmless ? 'good' : 'warn'}`}>{visible(line)}.</p>
-        ))}
+        <Notices tone={isHarmless ? 'good' : 'warn'} texts={previewLines(effects).map((line) => `${line}.`)} />
         {await notice?.(values, answer)}
       </>
     )

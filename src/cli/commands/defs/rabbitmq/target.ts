@@ -1,11 +1,10 @@
 import type { SourceSummary } from '../../../../admin/api/destinations.ts'
 import type { BindingItem, ExchangeItem } from '../../../../admin/api/exchanges.ts'
-import { api, type ApiCall } from '../../../../admin/api/index.ts'
+import { allOf, api, type ApiCall } from '../../../../admin/api/index.ts'
 import { permissionsOf } from '../../../../node/config/permissions.ts'
 import type { Action, Rule, Who } from '../../../../clients/access/rules/rules.ts'
 import { CliError, Exit } from '../../../support/io.ts'
 import type { Installation } from '../files.ts'
-import { allOf } from '../../../support/admin/all-items.ts'
 
 /** What the broker has before an import. */
 export interface Target {
