@@ -205,6 +205,8 @@ export class Devices {
   /** @param stoppedMs the monotonic time of the last record in the store */
   restore(stoppedMs: number | undefined): void {
     this.#context.runs.restore(stoppedMs)
+    // Restoring a large fleet's sessions uses up the wait for the first scan, which would then cut the faster preparation short.
+    this.#rounds.scan.postpone()
   }
 
   /** Whether the broker has been running for more than `durationMs` of the last `pastMs`. */

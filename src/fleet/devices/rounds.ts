@@ -58,6 +58,11 @@ export class Rounds {
     this.#work.run()
   }
 
+  /** The time until the next round counts from now. */
+  postpone(): void {
+    this.#begunMs = this.#clock.now()
+  }
+
   stop(): void {
     this.#work.stop()
   }

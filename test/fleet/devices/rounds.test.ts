@@ -1,5 +1,6 @@
 import { expect, test } from 'vitest'
 import { Rounds } from '../../../src/fleet/devices/rounds.ts'
+import { InProcessBroker } from '../../support/in-process-broker.ts'
 
 /** A round without an end, whose steps take `stepMs`. Each function returns the steps that it has caused. */
 function roundOf(stepMs: number, steps: number, sliceMs = 3) {
@@ -53,4 +54,16 @@ test('a stopped round takes no steps in later turns', () => {
   tick()
   stop()
   expect(laterTurns()).toEqual([])
+})
+
+test.each([0, 10_000, 60_000])('the first scan of the devices waits 15 s after a restore of %i ms', (restoreMs) => {
+  const node = new InProcessBroker()
+  let scans = 0
+  node.broker.devices.observe({ visited() {}, counted() {}, scanEnded: () => void scans++ })
+  node.nowMs += restoreMs
+  node.broker.restore({ sessions: [], retained: [] })
+  node.advance(14_900)
+  expect(scans).toBe(0)
+  node.advance(1000)
+  expect(scans).toBe(1)
 })
