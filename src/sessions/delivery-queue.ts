@@ -27,7 +27,7 @@ const { stateBits, gone, waiting, sent, released, qos2, shared: sharedBit, bytes
  *      │ connection          │ on an earlier one  │
  *   ───┴─────────────────────┴────────────────────┴───     packet id = 1 + seq % 65535
  *
- * This class restores, imports, limits, expires and drops the messages. Its subclass `Outbox` sends them.
+ * This class restores, imports, limits, expires and drops the messages. Its subclasses `InFlightQueue` and `Outbox` send them.
  */
 export abstract class DeliveryQueue extends Ring {
   /** Entries in the state `waiting`. */
