@@ -7,6 +7,8 @@ import { WindowProbe } from './window-probe.ts'
 
 /** The window of a client whose pace is not known, or is slow. Most clients are tested with this default of Mosquitto. */
 export const startWindow = 20
+/** For a quick client that `isOutpaced`. The smallest known buffer, that of MQTT-C, has room for 45 PUBACKs. */
+const outpacedWindow = 40
 /** More than the initial window of TCP. */
 const startBytes = 16_384
 /** The largest window that a client can reach by acknowledging quickly. */
@@ -27,10 +29,10 @@ export function backlogWindow(backlog: Outbox): number {
  * Fits the window of a connection to its acknowledgements, because SUBACK and PINGRESP wait behind all that is in flight. A session
  * has one from the time that a message waits for the window, until the client is idle.
  *
- * The window keeps its starting size until `WindowDemand` shows that the client needs more, and `WindowProbe` that it can use more.
- * Then it is four times the acknowledgements of this period or the previous one, up to the normal window. A client that has
- * acknowledged more than the normal window gets twice that number. A period begins with an acknowledgement, so the pauses between
- * batches do not count.
+ * The window keeps its starting size, or twice that for a quick client, until `WindowDemand` shows that the client needs more, and
+ * `WindowProbe` that it can use more. Then it is four times the acknowledgements of this period or the previous one, up to the normal
+ * window. A client that has acknowledged more than the normal window gets twice that number. A period begins with an acknowledgement,
+ * so the pauses between batches do not count.
  *
  *   acknowledgement ──▶ period of 500 ms ──▶ silence of 10 s ──┬── the window is full ──▶ it doubles, up to the normal window
  *                                                              ├── no packet id is left ──▶ old ones are freed
@@ -47,6 +49,7 @@ export class AdaptiveWindow implements Timed {
   /** Undefined once the window may grow, and for a client that has chosen its window. */
   #probe: WindowProbe | undefined
   #isInPeriod = false
+  #hasQos2 = false
   // With QoS 2, a client does its work before either PUBREC or PUBCOMP, and the other packet comes in bursts. So the fewer count.
   #receipts = 0
   #completions = 0
@@ -72,9 +75,10 @@ export class AdaptiveWindow implements Timed {
   count(receipts: 0 | 1, completions: 0 | 1): void {
     this.#receipts += receipts
     this.#completions += completions
+    if (receipts !== completions) this.#hasQos2 = true
     this.#demand?.count(completions, !this.#isInPeriod, this.#context.now())
     if (!this.#isInPeriod) this.#beginPeriod()
-    if (completions > 0 && this.#probe?.count() === true) this.#probe.nextRound(this.#isNeeded, this.#context.now())
+    if (completions > 0 && this.#probe?.count() === true) this.#endRound(this.#probe)
     const { unacked, window } = this.#outbox
     // Resizing asks the shares, which is too slow for each acknowledgement of a fast client.
     const mayGrow = completions > 0 && this.#completions % acksPerResize === 0 && unacked * 2 >= window
@@ -93,6 +97,12 @@ export class AdaptiveWindow implements Timed {
     else if (this.#isInPeriod) this.#endPeriod()
     else this.#endSilence()
     this.#session.pumpAll()
+  }
+
+  #endRound(probe: WindowProbe): void {
+    const nowMs = this.#context.now()
+    this.#demand?.endRound(probe.window, nowMs)
+    probe.nextRound(this.#isNeeded, nowMs)
   }
 
   #beginPeriod(): void {
@@ -127,6 +137,13 @@ export class AdaptiveWindow implements Timed {
     return this.#session.wasOverrun && this.#probe !== undefined ? demand.outweighsOverrun : demand.isShown
   }
 
+  /** The window while growth is not needed. With QoS 2, a device buffers two acknowledgements for each message. */
+  get #smallWindow(): number {
+    const { window, leastWindow, wasOverrun } = this.#session
+    const isDoubled = this.#demand?.isOutpaced === true && !this.#hasQos2 && !wasOverrun
+    return isDoubled ? Math.max(leastWindow, Math.min(outpacedWindow, window)) : leastWindow
+  }
+
   /**
    * Starts from the pace that the probe has measured. The probe has taken two round trips, and further steps would outlast the
    * pause of the publishers, who then fill the queue.
@@ -139,7 +156,7 @@ export class AdaptiveWindow implements Timed {
 
   #resize(): void {
     const { window, leastWindow, windowLimit } = this.#session
-    if (!this.#isNeeded) return this.#outbox.setWindow(window, leastWindow)
+    if (!this.#isNeeded) return this.#outbox.setWindow(window, this.#smallWindow)
     if (this.#probe?.hasPassed === false && this.#demand?.acksInBatches === false)
       return this.#outbox.setWindow(window, Math.min(this.#probe.window, window))
     if (this.#probe?.hasPassed === true) this.#assumePace(periodMs / this.#probe.workMs)

@@ -8,6 +8,8 @@ import type { Outbox } from './outbox.ts'
 const burstMessages = 1020
 /** Large messages fill a queue before there are that many. */
 const burstBytes = MiB
+/** A client that acknowledges a starting window in less time handles 4,000 messages a second, and is on the same network. */
+const quickRoundMs = 5
 /** Longer than the round trip of a slow modem, and than a loop of firmware that sleeps for one or two seconds. */
 const batchPauseMs = 2500
 /** A single pause can be a lost TCP segment, or a device that is starting. */
@@ -36,6 +38,9 @@ export class WindowDemand {
   #periodCompletions = 0
   /** Periods in which the client was behind, and new messages came at half its rate or more. */
   #busyPeriods = 0
+  #roundStartMs = -Infinity
+  #roundNext = 0
+  #isOutpaced = false
 
   constructor(outbox: Outbox, nowMs: number) {
     this.#outbox = outbox
@@ -53,6 +58,11 @@ export class WindowDemand {
       outbox.bytes - outbox.storedBytes > burstBytes ||
       outbox.full
     )
+  }
+
+  /** Whether new messages arrive faster than the starting window passes them on, although the client is quick. */
+  get isOutpaced(): boolean {
+    return this.#isOutpaced
   }
 
   get acksInBatches(): boolean {
@@ -78,6 +88,15 @@ export class WindowDemand {
     this.#lastAckMs = nowMs
   }
 
+  /** The client has acknowledged another `acks` messages, which is a whole starting window. */
+  endRound(acks: number, nowMs: number): void {
+    const { next } = this.#outbox
+    const isQuick = nowMs - this.#roundStartMs < quickRoundMs
+    this.#isOutpaced = isQuick && (this.#isOutpaced || next - this.#roundNext > acks)
+    this.#roundStartMs = nowMs
+    this.#roundNext = next
+  }
+
   /** Separate bursts do not add up, because the starting window is enough for a client that catches up between them. */
   endPeriod(): void {
     const { unacked, window, hasUnsent, waiting, next, full } = this.#outbox
@@ -86,6 +105,7 @@ export class WindowDemand {
     this.#periodCompletions = 0
     if (unacked >= window || hasUnsent) return
     this.#completions = this.#pauses = this.#busyPeriods = 0
+    this.#isOutpaced = false
     this.#newFrom = next - unacked
     this.#behindSinceMs = this.#lastAckMs
   }

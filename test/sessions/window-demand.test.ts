@@ -107,6 +107,40 @@ describe.each<Setup>([
   })
 })
 
+test.each<[Setup, perRound: number, mostInFlight: number]>([
+  [{ everyMs: 1 }, 32, 40],
+  [{ everyMs: 4 }, 100, 40],
+  [{ everyMs: 1, limits: { inflightMessages: 25 } }, 32, 25],
+  [{ everyMs: 1, limits: { inflightMessages: 20 } }, 32, 20],
+  [{ everyMs: 5 }, 32, 20],
+  [{ everyMs: 100 }, 32, 20],
+  [{ everyMs: 1, packets: 1 }, 32, 20],
+  [{ everyMs: 1, qos: 2 }, 32, 20],
+])('a client with %j that gets 800 messages, %i in each round, has %i in flight', (setup, perRound, mostInFlight) => {
+  const { seen, publish, round, drain } = subscriber(setup)
+  for (let sent = 0; sent < 800; sent += perRound) {
+    publish(perRound)
+    round()
+  }
+  drain()
+  expect(seen).toEqual({ completed: 800, mostInFlight })
+})
+
+test('a quick client catches up with 32 messages in each round, and starts the next burst with 20', () => {
+  const { server, publish, read, round } = subscriber({ everyMs: 1 })
+  const session = server.broker.parts.sessions.get('subscriber')!
+  const waiting = Array.from({ length: 8 }, () => {
+    publish(32)
+    round()
+    return session.waiting
+  })
+  expect(waiting).toEqual([0, 0, 0, 0, 0, 0, 0, 0])
+  round()
+  server.advance(600)
+  publish(500)
+  expect(read()).toBe(20)
+})
+
 test.each([1, 2] as const)(
   'with QoS %i, a device that sends DISCONNECT when it is overrun gets over 1,000 on each connection',
   (qos) => {
