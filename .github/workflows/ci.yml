@@ -21,7 +21,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        part: [static, core, disk, node-engine, plugins, replica, net, long, peers, ui, prove]
+        part: [static, core, disk, threads, node-engine, plugins, replica, net, long, peers, ui, prove]
     # The tests install packages of Debian 12, and create namespaces and mounts.
     container:
       image: node:26-bookworm

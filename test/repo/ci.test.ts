@@ -24,7 +24,7 @@ function ci(parts: readonly string[], behaviour = ''): Program {
   for (const path of ['.ci/run', 'scripts/counts.mjs']) cpSync(join(root, path), join(cwd, path))
   for (const status of ['passed', 'failed']) writeFileSync(join(cwd, status), reportWith(status))
   const fake = `#!/bin/sh
-    echo "call $0 $* suite=$TEST_SUITE store=$TEST_STORE"
+    echo "call $0 $* threads=$GODWIT_THREADS suite=$TEST_SUITE store=$TEST_STORE"
     report=$TEST_REPORT
     for word; do case $word in --outputFile.json=*) report=\${word#*=} ;; esac; done
     [ -z "$report" ] || cp passed "$report"
@@ -38,15 +38,16 @@ function ci(parts: readonly string[], behaviour = ''): Program {
 
 const stepsIn = (out: string): string[] => [...out.matchAll(/^── (\S+): passed/gm)].map(([, name]) => name!)
 
-test('runs each suite except platforms, the static checks before the core tests, and the standard on disk', async () => {
+test('runs each suite except platforms, the static checks before the core tests, and the standard on disk and with threads', async () => {
   const { code, out } = await ci([]).ended()
-  expect([code, out.split('\n').at(-2)]).toEqual([0, '30 passed, 0 failed'])
+  expect([code, out.split('\n').at(-2)]).toEqual([0, '34 passed, 0 failed'])
   const called = [...out.matchAll(/call .*npm (?:run )?test(?::(\w+))? .*suite=(\S*)/g)]
   const gated = called.flatMap(([, script = 'core', listed]) => (listed ? listed.split(',') : script))
   expect(gated.sort()).toEqual(suiteNames.filter((name) => name !== 'platforms').sort())
   expect(out).toMatch(/── static: passed[^]*── core: nice/)
   expect(out.match(/^.*store=disk$/gm)).toEqual([expect.stringContaining('vitest run test/conformance/ ')])
-  expect(out.match(/\d+(?= s {2}\[)/g)?.join('')).toBe('44444443333333222222')
+  expect(out).toMatch(/vitest run test\/conformance\/ .* threads=2 /)
+  expect(out.match(/\d+(?= s {2}\[)/g)?.join('')).toBe('44444444333333332222')
 })
 
 test.each([
