@@ -1,4 +1,4 @@
-import { RepeatedCopy, viewOf } from '../base/message/bytes.ts'
+import { copyInto, RepeatedCopy } from '../base/message/bytes.ts'
 
 /** So many adjacent packets are copied one by one, because the packets of most clients go to different subscribers. */
 const singleCopies = 2
@@ -44,6 +44,6 @@ export class PacketCopy {
     this.#copiedEnd = end
     if (this.#packets <= singleCopies) return this.#single.into(page, at, chunk, start, end)
     const bytes = Math.min((end - start) * this.#packets * aheadFactor, chunk.length - start, page.length - at)
-    page.set(viewOf(chunk, start, (this.#copiedEnd = start + bytes)), at)
+    copyInto(page, at, chunk, start, (this.#copiedEnd = start + bytes))
   }
 }

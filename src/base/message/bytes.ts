@@ -30,9 +30,18 @@ export function sameBytes(own: Uint8Array, bytes: Uint8Array, start: number, end
   return true
 }
 
-/** Copies `from[start, end)` to `to` at `at`. For short ranges, a loop is faster than creating a view. */
+/** Unlike `set`, this needs no view, and is ten times as fast with shared memory, which V8 copies byte by byte unless it is aligned. */
+// oxlint-disable-next-line typescript/unbound-method
+const { copy } = Buffer.prototype as Buffer
+
+function copyLong(to: Uint8Array, at: number, from: Uint8Array, start: number, end: number): void {
+  if (copy.call(from, to, at, start, end) !== end - start) throw new RangeError('a copy exceeds its source or target')
+}
+
+/** Copies `from[start, end)` to `to` at `at`. */
 export function copyInto(to: Uint8Array, at: number, from: Uint8Array, start: number, end: number): void {
-  if (end - start > 128) return to.set(viewOf(from, start, end), at)
+  // A shorter range may be in an array that Node.js would first move out of V8's heap.
+  if (end - start > maxHeapBytes) return copyLong(to, at, from, start, end)
   // V8 checks both arrays again in each round, so eight bytes for each round take half the time.
   for (; end - start >= 8; start += 8, at += 8) {
     to[at] = from[start]!

@@ -11,6 +11,16 @@ test('copyInto copies a range of any length out of a view, and changes no other 
   }
 })
 
+test('copyInto copies into and out of shared memory, and throws if a long range does not fit', () => {
+  const from = Uint8Array.from({ length: 200 }, (_, at) => at)
+  const [shared, to] = [new Uint8Array(new SharedArrayBuffer(210), 1), new Uint8Array(200)]
+  copyInto(shared, 2, from, 0, 200)
+  copyInto(to, 0, shared, 2, 202)
+  expect(to).toEqual(from)
+  expect(() => copyInto(to, 1, from, 0, 200)).toThrow(RangeError)
+  expect(() => copyInto(to, 0, from, 1, 201)).toThrow(RangeError)
+})
+
 test('RepeatedCopy copies any length, also when the source or the target changes', () => {
   const sources = [1, 3].map((step) => Buffer.from(Array.from({ length: 250 }, (_, at) => at * step)).subarray(5))
   const targets = [1, 2].map((offset) => Buffer.alloc(230).subarray(offset))
