@@ -15,6 +15,7 @@ const folders = {
   'base/quotas': ['fields', 'calls'],
   'base/util': ['calls'],
   broker: ['fields', 'calls'],
+  cluster: ['fields', 'calls'],
   destinations: ['fields'],
   'fleet/devices/gateways': ['fields', 'calls'],
   mqtt: ['fields', 'calls'],

@@ -244,7 +244,7 @@ export class SendBuffer {
       }
     }
     if (isPayloadDirect || isSplit) this.#append(message.source, message.payloadStart, message.payloadEnd)
-    else copyInto(page, at, message.source, message.payloadStart, message.payloadEnd)
+    else this.#turn.pages.copy.into(page, at, message.source, message.payloadStart, message.payloadEnd)
   }
 
   /** Sends PUBACK, PUBREC, PUBREL or PUBCOMP with reason code 0, or PINGRESP with packet id 0. */

@@ -232,6 +232,8 @@ export class SubscriptionTree<S extends Subscriber, D = Delivery<S>> {
 
   #refresh(topic: Topic): CachedMatch<S, D> {
     const route = this.#routeOf(topic)
+    // In a cluster, every message comes here for the tree of the other nodes, whose match is not the first on the topic.
+    if (route.version === this.#changes.version) return route
     if (this.#isFlattened(topic)) return this.#refreshDotted(route, topic)
     if (route.version === outdated && this.#beginsLikeLast(topic.bytes) && this.#copyLast(route)) return route
     if (this.#isValid(route, topic)) return route

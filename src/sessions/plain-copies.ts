@@ -23,6 +23,8 @@ export class PlainCopies {
   #publishers: (Publisher | undefined)[]
   #pages: (Uint8Array | undefined)[]
   #fields: (number | undefined)[]
+  /** Only the messages of a cluster have them. */
+  #serials: Float64Array | undefined = undefined
 
   constructor(slots: number) {
     this.#topics = emptySlots(slots)
@@ -31,7 +33,7 @@ export class PlainCopies {
     this.#fields = emptySlots(slots)
   }
 
-  /** @param message has QoS 1 or 2, and `isPlain` */
+  /** @param message `isPlain` */
   set(at: number, message: Message, slab: Slab): void {
     const start = slab.append(message)
     const flags =
@@ -42,6 +44,8 @@ export class PlainCopies {
     this.#publishers[at] = message.publisher
     this.#pages[at] = slab.page
     this.#fields[at] = start | (message.payloadLength << Field.lengthShift) | (flags << Field.flagsShift)
+    if (message.serial !== 0) this.#serials ??= new Float64Array(this.#fields.length)
+    if (this.#serials !== undefined) this.#serials[at] = message.serial
   }
 
   /** Builds the message again. */
@@ -57,6 +61,7 @@ export class PlainCopies {
     const retain = (flags & Field.retain) !== 0
     const message = new Message(topic, qos, retain, page, start, end, undefined, Infinity, this.#publishers[at])
     message.persistent = (flags & Field.persistent) !== 0
+    message.serial = this.#serials?.[at] ?? 0
     message.markKept()
     return message
   }
@@ -71,5 +76,10 @@ export class PlainCopies {
     this.#publishers = unrolled(this.#publishers, from, slots)
     this.#pages = unrolled(this.#pages, from, slots)
     this.#fields = unrolled(this.#fields, from, slots)
+    const serials = this.#serials
+    if (serials === undefined) return
+    this.#serials = new Float64Array(slots)
+    this.#serials.set(serials.subarray(from))
+    this.#serials.set(serials.subarray(0, from), serials.length - from)
   }
 }

@@ -1,5 +1,6 @@
 import { expect, test } from 'vitest'
 import { Message, Slab } from '../../src/base/message/message.ts'
+import { noOrigin } from '../../src/base/message/origin.ts'
 import { Topic } from '../../src/base/message/topic.ts'
 import { PlainCopies } from '../../src/sessions/plain-copies.ts'
 
@@ -16,6 +17,7 @@ test('messages are built again after their chunk has changed and the ring has gr
       clientId: `c${at}`,
     })
     message.persistent = at % 3 === 0
+    message.serial = at % 3 === 1 ? 2 ** 52 + at : 0
     expect(message.isPlain).toBe(true)
     copies.set((at + 3) % 8, message, slab)
     const fields = fieldsOf(message)
@@ -31,18 +33,26 @@ test('messages are built again after their chunk has changed and the ring has gr
 test.each([
   ['properties', new Message(topic, 1, false, Buffer.alloc(1), 0, 1, Uint8Array.of(1, 1))],
   ['an expiry', new Message(topic, 1, false, Buffer.alloc(1), 0, 1, undefined, 1000)],
-  ['a serial', Object.assign(new Message(topic, 1, false, Buffer.alloc(1)), { serial: 1 })],
+  ['QoS 0', new Message(topic, 0, false, Buffer.alloc(1))],
+  ['another first node', messageWith({ firstNode: 'b' })],
+  ['a stamp', messageWith({ stamp: { ms: 1, count: 0, node: 'a' } })],
+  ['an origin', messageWith({ origin: { ...noOrigin, isBacklog: true } })],
   ['a large payload', new Message(topic, 1, false, Buffer.alloc(4097))],
 ])('a message with %s is not plain', (_, message) => expect(message.isPlain).toBe(false))
 
+function messageWith(fields: Partial<Message>): Message {
+  return Object.assign(new Message(topic, 1, false, Buffer.alloc(1)), fields)
+}
+
 function fieldsOf(message: Message): object {
-  const { qos, retain, persistent, publisher, bytes } = message
+  const { qos, retain, persistent, publisher, serial, bytes } = message
   return {
     topic: message.topic.name,
     qos,
     retain,
     persistent,
     publisher,
+    serial,
     bytes,
     payload: Buffer.from(message.payload()).toString('hex'),
   }

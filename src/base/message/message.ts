@@ -140,10 +140,16 @@ export class Message {
     return this.topic.wire.length + this.payloadLength + (this.properties?.length ?? 0)
   }
 
-  /** Whether it has only a topic, a QoS, a retain flag, a publisher, and a payload that fits into a `Slab` and has not been copied yet. */
+  /**
+   * Whether it has only a topic, QoS 1 or 2, a retain flag, a publisher, a serial, and a payload that fits into a `Slab` and has not
+   * been copied yet.
+   */
   get isPlain(): boolean {
-    const hasMore = this.properties !== undefined || this.expiresAtMs !== Infinity || this.#rare !== undefined
-    return !hasMore && !this.#isOwnCopy && this.payloadLength <= maxSlabPayloadBytes
+    const rare = this.#rare
+    if (rare !== undefined && (rare.stamp !== undefined || rare.firstNode !== undefined || rare.origin !== noOrigin))
+      return false
+    const hasMore = this.properties !== undefined || this.expiresAtMs !== Infinity
+    return !hasMore && this.qos > 0 && !this.#isOwnCopy && this.payloadLength <= maxSlabPayloadBytes
   }
 
   /** The payload as a view, which must not be changed. */

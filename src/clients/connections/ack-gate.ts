@@ -246,6 +246,8 @@ class AckQueue implements RemoteAckListener {
       }
       this.#head = held.next
       if (held.next === undefined) this.#tail = undefined
+      // Otherwise one that has reached V8's old generation would keep all later ones alive until the next major collection.
+      held.next = undefined
       this.length--
       client.heldAcks--
       if (client.state !== 'closed') answer(client, held.packetId, held.reason)

@@ -99,6 +99,7 @@ export class NodeQueue implements StreamLink {
   /** The message of the publisher that `#catchUp` has paused last. */
   #excess: Message | undefined = undefined
   readonly #barriers: PendingBarrier[] = []
+  readonly #now = (): number => this.#context.now()
 
   /** @param recovered streams of earlier starts */
   constructor(node: NodeId, context: NodeQueueContext, recovered: readonly RecoveredSession[] = []) {
@@ -448,7 +449,7 @@ export class NodeQueue implements StreamLink {
     const { peers } = this.#context
     const writer = peers.begin(this.node, FrameType.publish)
     if (writer === undefined || this.#frames === undefined) return
-    this.#frames.write(writer, message, qos, dup, position, recipients, this.#context.now())
+    this.#frames.write(writer, message, qos, dup, position, recipients, this.#now)
     peers.end()
   }
 

@@ -101,6 +101,7 @@ export class PublishWriter {
     this.#self = self
   }
 
+  /** @param now called only for a message that expires */
   write(
     writer: RecordWriter,
     message: Message,
@@ -108,7 +109,7 @@ export class PublishWriter {
     dup: boolean,
     position: StreamPosition | undefined,
     recipients: PublishRecipients,
-    nowMs: number,
+    now: () => number,
   ): void {
     const { properties, expiresAtMs, stamp, serial } = message
     const firstNode = this.#isEntry ? undefined : message.firstNode
@@ -138,7 +139,7 @@ export class PublishWriter {
     }
     writer.varint(firstNode === undefined ? serial : 0)
     this.#topic(writer, message.topic)
-    if (expires) writer.varint(Math.max(0, Math.ceil(expiresAtMs - nowMs)))
+    if (expires) writer.varint(Math.max(0, Math.ceil(expiresAtMs - now())))
     if (properties) writer.block(properties, 0, properties.length)
     if (stamp) writeStamp(writer, stamp)
     if (publisher !== undefined) writer.text(publisher)
@@ -198,7 +199,7 @@ export class PublishReader implements PublishRecipients {
   }
 
   /** @throws WireError, CorruptRecordError */
-  read(reader: RecordReader, nowMs: number): void {
+  read(reader: RecordReader, now: () => number): void {
     const flags = reader.u8()
     const more = reader.u8()
     const qos = flags & Flags.qos
@@ -216,15 +217,15 @@ export class PublishReader implements PublishRecipients {
     }
     const serial = reader.varint()
     const topic = this.#topic(reader)
-    const expiresAtMs = flags & Flags.expires ? nowMs + reader.varint() : Infinity
+    const expiresAtMs = flags & Flags.expires ? now() + reader.varint() : Infinity
     const properties = flags & Flags.properties ? reader.block() : undefined
     const stamp = more & More.stamp ? readStamp(reader) : undefined
     const publisher =
       more & More.publisher ? { clientId: reader.text(), connection: this.source.connection } : this.source
-    this.groups = more & More.groups ? reader.list(() => reader.text()) : noGroups
+    this.groups = more & More.groups ? readGroups(reader) : noGroups
     const payloadStart = skipBlock(reader)
     const payloadEnd = reader.at
-    this.message = new Message(
+    const message = new Message(
       topic,
       this.isSplit ? 0 : (qos as QoS),
       (flags & Flags.retain) !== 0,
@@ -236,10 +237,11 @@ export class PublishReader implements PublishRecipients {
       publisher,
     )
     const isOfSender = reader.left === 0
-    this.message.firstNode = isOfSender ? this.from : reader.text()
-    this.message.serial = isOfSender ? serial : reader.varint()
-    if (reader.left > 0) this.message.origin = readOrigin(reader, readNoteAndOwner)
-    this.message.stamp = stamp
+    message.firstNode = isOfSender ? this.from : reader.text()
+    message.serial = isOfSender ? serial : reader.varint()
+    if (reader.left > 0) message.origin = readOrigin(reader, readNoteAndOwner)
+    message.stamp = stamp
+    this.message = message
   }
 
   #topic(reader: RecordReader): Topic {
@@ -271,6 +273,11 @@ function skipBlock(reader: RecordReader): number {
 }
 
 const noGroups: readonly string[] = []
+
+/** A closure in `read` would cost each message a context. */
+function readGroups(reader: RecordReader): string[] {
+  return reader.list(() => reader.text())
+}
 
 /** An entry that a store of format 8 or older holds has a sender note in place of the origin. @throws CorruptRecordError */
 function readNoteAndOwner(note: string, reader: RecordReader): Origin {

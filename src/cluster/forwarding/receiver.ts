@@ -103,7 +103,7 @@ class IncomingStream {
   /** @param lsn of the message in the store here; 0: nothing was stored */
   add(seq: number, lsn: Lsn, durability: Durability): void {
     this.received = seq
-    const last = this.#pending[this.#pending.length - 1]
+    const last = this.#pending.at(-1)
     if (lsn === 0 && last !== undefined) last.seq = seq
     else if (lsn === 0) this.durable = seq
     else this.#pending.push({ seq, lsn, durability })
@@ -129,6 +129,8 @@ const noGroups: readonly string[] = []
  * Receives the messages of one other node.
  *
  *   publish ─▶ received before? ─▶ broker.deliverForwarded ─▶ store ─▶ durable ─▶ `unserved`, `acknowledged`, once a turn
+ *
+ * As in `MessageRouter`, the methods that each message runs have no closures.
  */
 export class ForwardReceiver {
   readonly node: NodeId
@@ -141,6 +143,7 @@ export class ForwardReceiver {
   #reader: PublishReader | undefined = undefined
   #holds = 0
   #isScheduled = false
+  readonly #now = (): number => this.#context.now()
   /** Stands for the publisher's connection. While a session holds it, nothing is acknowledged: this slows the real publishers down. */
   readonly connection = {
     hold: () => {
@@ -195,7 +198,7 @@ export class ForwardReceiver {
   publish(frame: RecordReader): void {
     const { broker } = this.#context
     const reader = this.#reader!
-    reader.read(frame, this.#context.now())
+    reader.read(frame, this.#now)
     const { message, durabilityCode, plain, groups, qos } = reader
     const durability = decodeDurability(durabilityCode, this.#context.store)
     const awaited = reader.isSplit ? qos > 0 : undefined
@@ -206,9 +209,7 @@ export class ForwardReceiver {
     if (stream === undefined) throw new WireError('a message of an unknown stream')
     stream.forgetBefore(reader.resendFrom)
     if (seq <= stream.received || seq <= stream.recorded) this.#repeated(stream, reader, durability)
-    else if (reader.stored || message.qos === 2)
-      // Rows that say that the message was received, also those of duplicate filters, must not be stored without it.
-      this.#context.store.atomically(() => this.#deliver(stream, reader, forwarded))
+    else if (reader.stored || message.qos === 2) this.#deliverAtomically(stream, reader, forwarded)
     else this.#deliver(stream, reader, forwarded)
     this.#acknowledgeSoon()
   }
@@ -229,19 +230,30 @@ export class ForwardReceiver {
     if (qos > 0) this.#listed[stream]!.record(seq)
   }
 
-  #route(forwarded: ForwardedMessage, unserved: (group: string) => void): Lsn {
+  /** A shared subscription of the current message has no member here. */
+  readonly #unserved = (group: string): void => {
+    const { stream, seq } = this.#reader!
+    this.#listed[stream]!.addUnserved(seq, group)
+  }
+
+  #route(forwarded: ForwardedMessage): Lsn {
     const { message, durability, plain, groups } = forwarded
     const name = plain ? undefined : groups[0]
     if (name === movedSessions) return this.#context.deliverToMoved(message, durability)
-    if (!name?.startsWith(returnedSession)) return this.#context.broker.deliverForwarded(forwarded, unserved)
+    if (!name?.startsWith(returnedSession)) return this.#context.broker.deliverForwarded(forwarded, this.#unserved)
     const lsn = this.#context.deliverToReturned(name.slice(returnedSession.length), message, durability)
-    if (lsn === undefined) unserved(name)
+    if (lsn === undefined) this.#unserved(name)
     return lsn ?? 0
+  }
+
+  /** Rows that say that the message was received, also those of duplicate filters, must not be stored without it. */
+  #deliverAtomically(stream: IncomingStream, reader: PublishReader, forwarded: ForwardedMessage): void {
+    this.#context.store.atomically(() => this.#deliver(stream, reader, forwarded))
   }
 
   #deliver(stream: IncomingStream, reader: PublishReader, forwarded: ForwardedMessage): void {
     const { seq, stored, message } = reader
-    const lsn = this.#route(forwarded, (group) => stream.addUnserved(seq, group))
+    const lsn = this.#route(forwarded)
     if (stored) stream.record(seq)
     // Another member gets a returned message, so this node must not deliver it when it is sent again after a crash [MQTT-4.3.3].
     const awaitsRows = stored && message.qos === 2 && stream.unanswered.has(seq)
@@ -287,10 +299,12 @@ export class ForwardReceiver {
   #acknowledgeSoon(): void {
     if (this.#isScheduled) return
     this.#isScheduled = true
-    this.#context.soon(() => {
-      this.#isScheduled = false
-      this.#acknowledge()
-    })
+    this.#context.soon(this.#endTurn)
+  }
+
+  readonly #endTurn = (): void => {
+    this.#isScheduled = false
+    this.#acknowledge()
   }
 
   #acknowledge(): void {

@@ -47,7 +47,7 @@ export class EntryWriter {
       // A frame with QoS 0 has no position.
       isSplit: message.qos === 0,
     }
-    this.#publish.write(writer, message, message.qos || 1, false, position, recipients, nowMs)
+    this.#publish.write(writer, message, message.qos || 1, false, position, recipients, () => nowMs)
     const { command } = message.origin
     if (command === undefined) return
     writer.text(message.firstNode ?? this.#self)
@@ -76,7 +76,7 @@ export function readEntry(reader: RecordReader, self: NodeId, topics: TopicTable
   const origin = reader.text()
   const ids = bits & withIds ? reader.list(() => reader.varint()) : undefined
   const publish = new PublishReader(origin, noPublisher, topics, true)
-  publish.read(reader, nowMs)
+  publish.read(reader, () => nowMs)
   const { message, seq, groups } = publish
   if (origin === self) message.firstNode = undefined
   return { seq, entry: bits & 0x1f, message, options: { subscriptionIds: ids, shared: groups[0] }, origin }

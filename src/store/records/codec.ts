@@ -7,6 +7,10 @@ export class CorruptRecordError extends Error {
   override readonly name = 'CorruptRecordError'
 }
 
+/** A varint is handled in two parts that are small integers, because floating-point arithmetic for each byte is several times slower. */
+const lowBits = 28
+const lowScale = 2 ** lowBits
+
 const copy = new RepeatedCopy()
 
 /** Writes fields to a buffer that grows. Does not check whether numbers fit their field. */
@@ -74,15 +78,15 @@ export class RecordWriter {
   varint(value: number): void {
     this.need(8)
     const { buffer } = this
-    while (value > 0x7fff_ffff) {
-      buffer[this.at++] = (value & 0x7f) | 0x80
-      value = Math.floor(value / 128)
+    let { at } = this
+    let rest = value & (lowScale - 1)
+    if (value >= lowScale) {
+      for (let shift = 0; shift < lowBits; shift += 7) buffer[at++] = (rest >> shift) | 0x80
+      rest = (value / lowScale) | 0
     }
-    while (value > 0x7f) {
-      buffer[this.at++] = (value & 0x7f) | 0x80
-      value >>>= 7
-    }
-    buffer[this.at++] = value
+    for (; rest > 0x7f; rest >>= 7) buffer[at++] = rest | 0x80
+    buffer[at] = rest
+    this.at = at + 1
   }
 
   f64(value: number): void {
@@ -189,13 +193,21 @@ export class RecordReader {
     return first < 0x80 ? first : this.#longVarint(first & 0x7f)
   }
 
-  #longVarint(value: number): number {
-    for (let scale = 128; scale < 2 ** 53; scale *= 128) {
+  #longVarint(low: number): number {
+    for (let shift = 7; shift < lowBits; shift += 7) {
       const byte = this.u8()
-      value += (byte & 0x7f) * scale
-      if (byte >= 0x80) continue
-      if (value > Number.MAX_SAFE_INTEGER) break
-      return value
+      low |= (byte & 0x7f) << shift
+      if (byte < 0x80) return low
+    }
+    return this.#highVarint() * lowScale + low
+  }
+
+  #highVarint(): number {
+    let high = 0
+    for (let shift = 0; shift < lowBits; shift += 7) {
+      const byte = this.u8()
+      high |= (byte & 0x7f) << shift
+      if (byte < 0x80 && high >> (53 - lowBits) === 0) return high
     }
     throw new CorruptRecordError('a number in a record has more than 53 bits')
   }

@@ -64,9 +64,9 @@ const recipients = { durabilityCode: DurabilityCode.highest, plain: true, groups
 test('a publish frame keeps the origin', () => {
   for (const origin of origins) {
     const message = messageWith(origin)
-    const frame = written((to) => new PublishWriter('a').write(to, message, 0, false, undefined, recipients, 0))
+    const frame = written((to) => new PublishWriter('a').write(to, message, 0, false, undefined, recipients, () => 0))
     const reader = new PublishReader('a', { connection: undefined }, topics)
-    reader.read(frame, 0)
+    reader.read(frame, () => 0)
     expect([reader.message.origin, reader.message.firstNode]).toEqual([origin, 'a'])
     expect(frame.buffer.includes(0xff)).toBe(origin !== noOrigin)
   }
@@ -83,13 +83,13 @@ test.each(notes)('the sender note of %j', (facts, note) => {
   // A stored entry for another node has the note in place of the origin, which is its last field.
   const originBytes = written((writer) => writeOrigin(writer, owned)).left
   const entry = written((writer) => {
-    new PublishWriter('a').write(writer, messageWith(owned), 0, false, undefined, recipients, 0)
+    new PublishWriter('a').write(writer, messageWith(owned), 0, false, undefined, recipients, () => 0)
     writer.at -= originBytes
     writer.text(note)
     writer.text('eve')
   })
   const reader = new PublishReader('a', { connection: undefined }, topics)
-  reader.read(entry, 0)
+  reader.read(entry, () => 0)
   expect(reader.message.origin).toEqual(owned)
 })
 
