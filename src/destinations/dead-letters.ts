@@ -46,8 +46,6 @@ import { LetterPool } from './letter-pool.ts'
 import { type StoredContext, StoredMessages } from '../sessions/stored/stored-messages.ts'
 import { internalQueues } from '../sessions/stored/stored-sessions.ts'
 
-export { letterDetailsOf }
-
 /** Which lost deliveries are kept, and for how long. */
 export interface DeadLetterPolicy {
   /** Topic filters; the topic of the message must match one. Queues and outputs keep their failures without a match. */

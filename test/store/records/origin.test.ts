@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest'
 import { DurabilityCode, PublishReader, PublishWriter } from '../../../src/cluster/forwarding/publish-frame.ts'
-import { letterDetailsOf } from '../../../src/destinations/dead-letters.ts'
+import { letterDetailsOf } from '../../../src/destinations/letter-message.ts'
 import { Message } from '../../../src/base/message/message.ts'
 import { noOrigin, type Origin, transactionMarkerOrigin, withAmqp } from '../../../src/base/message/origin.ts'
 import { TopicTable } from '../../../src/base/message/topic.ts'
