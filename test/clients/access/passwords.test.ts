@@ -142,7 +142,7 @@ describe('caches correct passwords', () => {
   test('hashes a hundred concurrent attempts with the same password once', async () => {
     const hasher = new CountingHasher()
     const check = checkOf(hasher)
-    await Promise.all(Array.from({ length: 100 }, () => check.matches(hash, Buffer.from('secret'))))
+    await Promise.all(Array.from({ length: 100 }, async () => check.matches(hash, Buffer.from('secret'))))
     expect(hasher.take().length).toBe(1)
   })
 
@@ -307,7 +307,7 @@ describe('abuse 16: an unknown user costs as much as a known one', () => {
     const check = checkOf(hasher)
     const chain = new Chain([new PasswordAuthenticator('mosquitto', mosquitto('pbkdf2'), check)], check)
     const many = async (name: string): Promise<number> => {
-      await Promise.all(Array.from({ length: 10 }, () => chain.authenticate(credentialsOf(name, 'wrong'))))
+      await Promise.all(Array.from({ length: 10 }, async () => chain.authenticate(credentialsOf(name, 'wrong'))))
       return hasher.take().length
     }
     expect(await many('nobody')).toBe(await many('u1'))

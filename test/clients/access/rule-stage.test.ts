@@ -61,20 +61,23 @@ function matches(statement: Statement, search: 'covering' | 'overlapping', topic
   return found.length > 0 && isNamed(statement.who, client) && statement.condition?.(client) !== false
 }
 
-test.for(['covering', 'overlapping'] as const)('finds the same %s rules in the same order as a scan', (search) => {
-  const requests = fc.array(fc.tuple(subject, filterOf('ab')), { minLength: 10 })
-  fc.assert(
-    fc.property(fc.array(rule, { maxLength: 40, size: 'max' }), requests, (rules, all) => {
-      const stage = compileRules(rules).stages[0]!
-      const indexes = (found: readonly Statement[]) => found.map((one) => stage.statements.indexOf(one))
-      for (const [client, filter] of all) {
-        const topic = new RequestedTopic(filter)
-        const scanned = stage.statements.filter((one) => matches(one, search, topic, client))
-        expect(indexes(stage.inOrder(stage[search](topic, client)))).toEqual(indexes(scanned))
-      }
-    }),
-  )
-})
+test.for(['covering', 'overlapping'] as const)(
+  'finds the same %s rules in the same order as a scan',
+  async (search) => {
+    const requests = fc.array(fc.tuple(subject, filterOf('ab')), { minLength: 10 })
+    await fc.assert(
+      fc.property(fc.array(rule, { maxLength: 40, size: 'max' }), requests, (rules, all) => {
+        const stage = compileRules(rules).stages[0]!
+        const indexes = (found: readonly Statement[]) => found.map((one) => stage.statements.indexOf(one))
+        for (const [client, filter] of all) {
+          const topic = new RequestedTopic(filter)
+          const scanned = stage.statements.filter((one) => matches(one, search, topic, client))
+          expect(indexes(stage.inOrder(stage[search](topic, client)))).toEqual(indexes(scanned))
+        }
+      }),
+    )
+  },
+)
 
 test.for<Who>([{}, { groups: ['sites'] }])('rules for %j with different patterns need one search', (who) => {
   const rules = Array.from({ length: 50 }, (_, site): Rule => {

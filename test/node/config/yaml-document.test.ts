@@ -29,8 +29,8 @@ function summaryOf({ contents, errors, warnings }: Document) {
   return { contents, faults: [...errors, ...warnings].map(({ code, pos }) => [code, pos]) }
 }
 
-test('gives the same document, errors and lines as the library', () => {
-  fc.assert(
+test('gives the same document, errors and lines as the library', async () => {
+  await fc.assert(
     fc.property(fc.array(fc.constantFrom(...pieces), { maxLength: 20 }), (chosen) => {
       const text = chosen.join('')
       const [lines, lineCounter] = [new LineCounter(), new LineCounter()]
