@@ -72,9 +72,7 @@ test.each<[what: string, Omit<Identity, 'user'>, before: Rule[], after: Rule[], 
 ])('after a crash, the will of a user with %s', (_, identity, before, after, isPublished) => {
   let rules = before
   const chain = {
-    authenticate: ({ username: user }: { username: string }) => ({
-      then: (answer: (logIn: LogIn) => void) => answer({ identity: { ...identity, user } }),
-    }),
+    authenticate: ({ username: user }: { username: string }): LogIn => ({ identity: { ...identity, user } }),
   } as unknown as Chain
   const withBroker: TestClusterOptions['withBroker'] = (broker) => {
     broker.parts.access.logIns = { chain, scram: undefined, separate: false }

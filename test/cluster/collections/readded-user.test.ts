@@ -7,9 +7,7 @@ const ann = { clean: false, expirySeconds: 10_000, username: 'ann' }
 
 /** Accepts each name as a user of a file. */
 const chain = {
-  authenticate: ({ username: user = '' }: Credentials) => ({
-    then: (answer: (logIn: LogIn) => void) => answer({ identity: { user, source: 'users' } }),
-  }),
+  authenticate: ({ username: user = '' }: Credentials): LogIn => ({ identity: { user, source: 'users' } }),
 } as unknown as Chain
 
 const withBroker: TestClusterOptions['withBroker'] = ({ parts }) => {

@@ -7,8 +7,8 @@ const ann = { clean: false, expirySeconds: 10_000, username: 'ann' }
 
 /** Accepts each name as a stored user. */
 const chain = {
-  authenticate: ({ username: user = '' }: Credentials) => ({
-    then: (answer: (logIn: LogIn) => void) => answer({ identity: { user, source: 'users', storedSecret: '' } }),
+  authenticate: ({ username: user = '' }: Credentials): LogIn => ({
+    identity: { user, source: 'users', storedSecret: '' },
   }),
 } as unknown as Chain
 

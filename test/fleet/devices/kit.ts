@@ -65,11 +65,7 @@ export class Site extends InProcessBroker {
       known.has(user) && Buffer.from(password).toString() === 'right'
         ? { identity: { user, source: 'users', ...known.get(user) } }
         : { denied: 'wrong password', by: 'users' }
-    const chain = {
-      authenticate: (credentials: Credentials) => ({
-        then: (answer: (result: LogIn) => void) => answer(logIn(credentials)),
-      }),
-    } as unknown as Chain
+    const chain = { authenticate: logIn } as unknown as Chain
     const store = new MemoryStore()
     const written = { rows: 0 }
     const table = store.table('devices', { write() {}, read: () => '' })

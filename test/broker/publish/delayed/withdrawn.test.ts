@@ -14,11 +14,8 @@ import { Deployment } from '../../../sim/replica/deployment.ts'
 
 /** Accepts each name as a stored user. That of `ann@north` has the tenant `north`. */
 const chain = {
-  authenticate: ({ username: user = '' }: Credentials) => ({
-    then: (answer: (logIn: LogIn) => void) =>
-      answer({
-        identity: { user, ...(user.endsWith('@north') && { tenant: 'north' }), source: 'users', storedSecret: '' },
-      }),
+  authenticate: ({ username: user = '' }: Credentials): LogIn => ({
+    identity: { user, ...(user.endsWith('@north') && { tenant: 'north' }), source: 'users', storedSecret: '' },
   }),
 } as unknown as Chain
 
