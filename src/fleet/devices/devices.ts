@@ -94,6 +94,8 @@ export class Devices {
   #warnAtMs = 0
   /** Until then it counts that the share of a user had no room for a new name. */
   #crowdedUntilMs = -Infinity
+  /** The `SettledRows.revision` at which `count` last checked all clients. */
+  #checkedRevision = -1
   #takesRefusals = true
   #isStopped = false
 
@@ -333,12 +335,15 @@ export class Devices {
   /**
    * Counts all devices, without reading those whose rows are settled.
    * @param ofNameless gets the devices and gaps of nameless clients in place of `visitor`
-   * @param checksAll as `refresh`. Otherwise, it checks only the connected clients whose devices are visited
+   * @param mustCheckAll as `refresh`. Otherwise, it checks only the clients of visited devices, unless others may lack their rows
    * @returns undefined: the devices cannot be read in order
    */
-  *count(visitor: CountingVisitor, ofNameless: ListVisitor, checksAll: boolean): Steps<DevicesById | undefined> {
+  *count(visitor: CountingVisitor, ofNameless: ListVisitor, mustCheckAll: boolean): Steps<DevicesById | undefined> {
     const [view, { settled }, { table }] = [this.#view, this.#scan, this.#context]
+    const { revision } = settled
+    const checksAll = mustCheckAll || revision !== this.#checkedRevision
     yield* checksAll ? this.refresh() : this.#refreshKeys(table.index.allNameless(), 'values')
+    this.#checkedRevision = revision
     if (!this.#isStopped) yield* inGroups(this.#changes.writeAll())
     settled.begin()
     const read = yield* view.walkUnsettled(visitor, itemsPerStep, settled.summaries(), ofNameless)

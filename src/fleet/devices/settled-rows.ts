@@ -6,6 +6,7 @@ import { dueEventOf } from './events.ts'
 import { kindOf, nameOf } from './keys.ts'
 import { LazyRow } from './lazy-row.ts'
 import { expiryOf } from './retention.ts'
+import { isTombstone } from './row.ts'
 import { standingEndOf, Standings } from './standing.ts'
 import type { DeviceView } from './view.ts'
 
@@ -25,6 +26,8 @@ const unlisted: Settlement = { standing: undefined, user: -1, untilMs: Infinity 
  *              ▲───────── change, deadline, `reset` ────┘
  */
 export class SettledRows {
+  /** Grows with each `reset` and each removal of a device. After these, a connected client may lack its row. */
+  revision = 0
   readonly #context: DeviceContext
   readonly #view: DeviceView
   /** Each has the same number of buckets. */
@@ -36,7 +39,10 @@ export class SettledRows {
   constructor(context: DeviceContext, view: DeviceView) {
     this.#context = context
     this.#view = view
-    context.table.rows.onChange(({ key, before }) => this.#changed(key, before))
+    context.table.rows.onChange(({ key, before, row }) => {
+      if (isRemoval(key, before, row)) this.revision++
+      this.#changed(key, before)
+    })
     context.runs.onChange = () => this.reset()
     context.accounts.onEnd(() => this.reset())
   }
@@ -44,6 +50,7 @@ export class SettledRows {
   /** Something has changed on which all rows depend, such as the settings or the users. */
   reset(): void {
     this.#isOutdated = true
+    this.revision++
   }
 
   /** Brings each summary up to date, and then yields it. Undefined ends a step. Call `begin` first. Several may run at a time. */
@@ -154,4 +161,9 @@ export class SettledRows {
     const standing = untilMs > nowMs ? this.#standings.of(device, nowMs) : undefined
     return standing && { standing, user: device.naming === 'topic' ? -1 : user, untilMs }
   }
+}
+
+/** A tombstone is shorter than the row that it replaces, so most changes need not be decoded. */
+function isRemoval(key: string, before = '', row = before): boolean {
+  return row.length < before.length && kindOf(key) === 'device' && isTombstone(new LazyRow(row))
 }

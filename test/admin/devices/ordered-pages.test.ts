@@ -33,13 +33,13 @@ function clockOf({ broker }: Site, betweenSteps = (): void => {}): Clock {
   return { now: () => (ms += 10), wall: () => broker.parts.clock.wall(), every: () => () => {}, endOfTurn }
 }
 
-async function devicePages(site: Site, query: Query, Scans = DeviceScans, clock = clockOf(site)) {
+function pageReader(site: Site, query: Query, Scans = DeviceScans, clock = clockOf(site)) {
   const { devices } = site.broker
   const admin = new DeviceAdmin({ devices, clock, store: site.store }, new Scans(devices, clock))
-  const read = (cursor?: string) =>
-    admin.list({ sort: 'id', descending: false, ...pageQuery.parse({ cursor }), ...query })
-  return Array.fromAsync(pagesOf(read))
+  return (cursor?: string) => admin.list({ sort: 'id', descending: false, ...pageQuery.parse({ cursor }), ...query })
 }
+
+const devicePages = (...options: Parameters<typeof pageReader>) => Array.fromAsync(pagesOf(pageReader(...options)))
 
 const hourMs = 3_600_000
 const users = {
@@ -106,6 +106,26 @@ test.for([1, 2, 3, 4])('pages of devices are those of full scans with seed %i', 
     const query = { ...pick(filters), limit: pick([3, 100]), natural: random.once(2), descending: random.once(3) }
     const pages = await devicePages(site, query)
     expect(pages, `step ${step}`).toEqual(await devicePages(site, query, OnlyScans))
+    // A dashboard that shows a later page asks for it again and again.
+    for (let left = random.below(3); left > 0; left--) act()
+    const cursor = pages[0]!.next
+    const later = await pageReader(site, query)(cursor)
+    expect(later, `later page of step ${step}`).toEqual(await pageReader(site, query, OnlyScans)(cursor))
+  }
+})
+
+test.for<[string, (site: Site) => void]>([
+  ['is removed', ({ broker }) => broker.devices.remove({ id: 'ann-3', user: 'ann', tenant: undefined })],
+  ['is identified by its user', ({ broker }) => broker.devices.configure({ ...defaultDeviceSettings, ...variants[2] })],
+])('a later page is that of a full scan after a connected device %s', async ([, change]) => {
+  const site = new Site(users)
+  for (const id of ['ann-1', 'ann-3']) site.logIn(id, 'ann', { keepalive: 0 }).subscribe('t')
+  const query = { limit: 1, descending: true }
+  const { next } = await pageReader(site, query)()
+  change(site)
+  for (const limit of [1, 100]) {
+    const later = await pageReader(site, { ...query, limit })(next)
+    expect(later).toEqual(await pageReader(site, { ...query, limit }, OnlyScans)(next))
   }
 })
 
