@@ -1,3 +1,4 @@
+import { z } from 'zod'
 import { Slices } from '../../base/util/steps.ts'
 import { type Accepted, type AcceptOptions, publication, type Published, type RefusedMessage } from '../api/messages.ts'
 import type { Message } from '../../base/message/message.ts'
@@ -14,6 +15,9 @@ export type PublishServices = Pick<
   AdminServices,
   'clock' | 'limits' | 'topics' | 'store' | 'retained' | 'admission' | 'publishing'
 >
+
+/** A request can have 1,000 messages, and the generated parser allocates far less for each. */
+const compiledPublication = z.compile(publication)
 
 /** Publishes in order, without the permissions and rates of clients. Resolves when they are on disk. */
 export async function publishAll(
@@ -71,7 +75,7 @@ export function clearRetained(services: Pick<AdminServices, 'store' | 'topics' |
 }
 
 function readMessage(services: PublishServices, value: unknown): Message | undefined {
-  const sent = checkedBy(publication, value)
+  const sent = checkedBy(compiledPublication, value)
   return passingMessage(services, requestTopic(services, sent.topic, sent.tenant, 'admin'), sent.retain, sent)
 }
 
