@@ -48,13 +48,24 @@ const plainBufferList = {
   },
 }
 
+const ofMqtt = /node_modules[\\/]mqtt[\\/]build[\\/]/
+
+/** What `nodeOnlyMqtt` replaces, with the files that import it. Another file could need more than the replacement offers. */
+const replacedInMqtt = {
+  'readable-stream': ['lib/client.js', 'lib/store.js'],
+  'worker-timers': ['lib/get-timer.js'],
+  './lib/connect': ['mqtt.js'],
+}
+
 /** Parts of mqtt.js for browsers, and its `connect`, because the commands open their own sockets. They are most of its code. */
 const nodeOnlyMqtt = {
   name: 'node-only-mqtt',
   resolveId: {
-    filter: { id: /^(readable-stream|worker-timers|\.\/lib\/connect)$/ },
+    filter: { id: /^(readable-stream|worker-timers|\.[./]*(lib\/)?connect\b.*)$/ },
     handler(id, importer) {
-      if (!/node_modules[\\/]mqtt[\\/]build[\\/]/.test(importer)) return null
+      if (!ofMqtt.test(importer)) return null
+      const file = importer.split(ofMqtt)[1].replaceAll(sep, '/')
+      if (!replacedInMqtt[id]?.includes(file)) this.error(`${file} of mqtt.js now imports ${id}: review nodeOnlyMqtt`)
       return id === 'readable-stream' ? { id: 'node:stream', external: true } : '\0unused.cjs'
     },
   },
@@ -125,24 +136,40 @@ function chunkFileNames({ facadeModuleId: id }) {
 }
 
 /** Node opens all imports of a module at once. With a file for each small shared module, a start would need over 128 descriptors. */
-const base = { name: 'base', test: (id) => /^base\/(message|util)\//.test(compiledPath(id)) }
+const base = { name: 'base', test: (id) => isBase(compiledPath(id)) }
+const isBase = (path) => /^base\/(message|util)\//.test(path)
 
-/** The static imports of these modules and of their imports. */
-function importsOf(paths, context) {
-  const ids = new Set(paths.map((path) => resolve('src', path)))
-  for (const id of ids) for (const imported of context.getModuleInfo(id)?.importedIds ?? []) ids.add(imported)
-  return ids
+/**
+ * One file for some of the modules that others need at once.
+ * @param paths these modules and their static imports are the candidates
+ * @param test gets the path of a candidate below `src`
+ */
+function fileFor(name, paths, test) {
+  let ids
+  const importsOf = (context) => {
+    const found = new Set(paths.map((path) => resolve('src', path)))
+    for (const id of found) for (const imported of context.getModuleInfo(id)?.importedIds ?? []) found.add(imported)
+    return found
+  }
+  return {
+    debugName: name,
+    name: (id, context) => ((ids ??= importsOf(context)).has(id) ? name : null),
+    test: (id) => test(compiledPath(id)),
+  }
 }
 
-/** The part of `base` that `godwit pub` and `godwit status` need. Reading the rest would take a tenth of their time. */
-const shortCommands = ['cli/program.ts', 'cli/commands/pub.ts', 'cli/commands/status.ts', 'cli/support/client/link.ts']
-let ofShortCommands
-const commonBase = {
-  debugName: 'common',
-  name: (id, context) => ((ofShortCommands ??= importsOf(shortCommands, context)).has(id) ? 'common' : null),
-  test: base.test,
-  priority: 1,
-}
+const everyCommand = ['cli/process.ts', 'cli/program.ts']
+const pub = ['cli/commands/pub.ts', 'cli/support/client/link.ts']
+
+/** `godwit pub` and `godwit status` spend much of their time on finding and reading files. The first group that has a module gets it. */
+const groups = [
+  fileFor('common', [...everyCommand, ...pub, 'cli/commands/status.ts'], isBase),
+  base,
+  // The library needs these too, but not the command line.
+  fileFor('shared', everyCommand, (path) => !/^(cli|\.\.)\//.test(path)),
+  fileFor('cli', everyCommand, (path) => path.startsWith('cli/')),
+  fileFor('files', ['cli/support/read-file.ts'], (path) => !path.startsWith('cli/')),
+]
 
 export default {
   // Each replaces its single module, and is listed under `files` in package.json. build.mjs bundles `godwit/client` separately,
@@ -166,6 +193,6 @@ export default {
     entryFileNames,
     chunkFileNames,
     comments: false,
-    codeSplitting: { groups: [commonBase, base] },
+    codeSplitting: { groups },
   },
 }

@@ -23,22 +23,23 @@ test.each([
   [{ id: 'godwit-1' }, undefined],
   [{ id: '', protocolVersion: 4 }, undefined],
   [{ idPrefix: 'pump-' }, undefined],
-])('a client with the flags %j declares %j', (given, declaration) => {
-  const { options } = negotiatingSettings({ ...flags, ...given } as never, {}, kind)
+])('a client with the flags %j declares %j', async (given, declaration) => {
+  const { options } = await negotiatingSettings({ ...flags, ...given } as never, {}, kind)
   expect(declarationOf(options)).toBe(declaration)
   expect(options.clientId!.length).toBeLessThanOrEqual(23)
   expect(options.properties?.userProperties?.['a']).toEqual('property' in given ? ['b'] : undefined)
 })
 
-test('the clients of a simulation declare nothing', () => {
-  expect(declarationOf(login({ protocolVersion: 5 }).options)).toBeUndefined()
+test('the clients of a simulation declare nothing', async () => {
+  expect(declarationOf((await login({ protocolVersion: 5 })).options)).toBeUndefined()
 })
 
-test('the clients of bench and conformance declare themselves', () => {
+test('the clients of bench and conformance declare themselves', async () => {
   const hasProperty = (id: string) => connectFrame(id, { version: 5 }, 60, false).includes(toolProperty)
   expect([hasProperty(toolClientId('bench', 'p0')), hasProperty('mine-p0')]).toEqual([true, false])
+  const settings = await login()
   const of = (version: 4 | 5) =>
-    new CheckScope(login(), version, { prefix: 'c', timeout: 1 } as never, version === 4).connectPacket({
+    new CheckScope(settings, version, { prefix: 'c', timeout: 1 } as never, version === 4).connectPacket({
       properties: {},
     })
   expect([declarationOf(of(4)), declarationOf(of(5))]).toEqual(['by id', 'conformance'])

@@ -27,6 +27,6 @@ export function conformanceCommand(io: Io): Command {
   return loginFlags(showFlags(command))
     .addHelpText('after', help)
     .action(async (url: string, flags: ConformanceFlags) =>
-      (await import('./conformance/run.ts')).conformance(loginSettings(url, flags, io), flags, io),
+      (await import('./conformance/run.ts')).conformance(await loginSettings(url, flags, io), flags, io),
     )
 }

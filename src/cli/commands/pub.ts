@@ -49,7 +49,7 @@ The exit code is 0 when every message was sent (QoS 0) or acknowledged (QoS 1 an
 A broker reports a denied topic only with MQTT 5 and QoS 1 or 2.`
 
 async function publish(flags: PubFlags, io: Io): Promise<void> {
-  const settings = negotiatingSettings(flags, io.env, {
+  const settings = await negotiatingSettings(flags, io.env, {
     name: 'pub',
     properties: ['connect', 'publish', 'will', 'disconnect'],
   })

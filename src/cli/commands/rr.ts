@@ -48,7 +48,7 @@ Example: godwit rr -t lamp/get -e lamp/answer -m state -W 5
 ${formatHelp}`
 
 async function request(flags: RrFlags, io: Io): Promise<void> {
-  const settings = negotiatingSettings(flags, io.env, {
+  const settings = await negotiatingSettings(flags, io.env, {
     name: 'rr',
     properties: ['connect', 'publish', 'subscribe', 'will', 'disconnect'],
   })

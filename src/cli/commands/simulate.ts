@@ -65,6 +65,6 @@ export function simulateCommand(io: Io): Command {
   return loginFlags(showFlags(command))
     .addHelpText('after', help)
     .action(async (url: string, flags: SimulateFlags) =>
-      (await import('./simulate/fleet.ts')).simulate(loginSettings(url, flags, io), flags, io),
+      (await import('./simulate/fleet.ts')).simulate(await loginSettings(url, flags, io), flags, io),
     )
 }

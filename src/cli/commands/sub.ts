@@ -91,7 +91,7 @@ export function subCommand(io: Io): Command {
 }
 
 async function subscribe(flags: SubFlags, io: Io): Promise<void> {
-  const settings = negotiatingSettings(flags, io.env, {
+  const settings = await negotiatingSettings(flags, io.env, {
     name: 'sub',
     properties: ['connect', 'subscribe', 'unsubscribe', 'will', 'disconnect'],
     receiveMaximum: flags.maxInflight,

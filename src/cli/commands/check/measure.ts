@@ -24,7 +24,7 @@ export async function connection(url: string, flags: ConnectFlags, io: Io): Prom
     import('../../support/client/settings.ts'),
   ])
   const given = { ...flags, url: parseEndpoint(url), tls: true, keepalive: 60 } as const
-  const settings = clientSettings(given, io.env, { name: 'check', properties: [] })
+  const settings = await clientSettings(given, io.env, { name: 'check', properties: [] })
   const startMs = performance.now()
   let tookMs = 0
   try {

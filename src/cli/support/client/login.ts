@@ -18,7 +18,7 @@ export function loginFlags(command: Command): Command {
 }
 
 /** @throws CliError */
-export function loginSettings(url: string, flags: LoginFlags, { env }: Io): ClientSettings {
+export async function loginSettings(url: string, flags: LoginFlags, { env }: Io): Promise<ClientSettings> {
   const endpoint = checkUsage('the URL is not valid. ', () => parseEndpoint(url))
   // With an id, the settings declare no tool, which the clients of a simulation are not.
   const given = { ...flags, id: '', url: endpoint, keepalive: 60, qos: 0, nodelay: true } as const

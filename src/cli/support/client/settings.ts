@@ -1,4 +1,3 @@
-import { randomBytes } from 'node:crypto'
 import type { IClientOptions } from 'mqtt'
 import { toolClientId, toolProperty } from '../../../mqtt/tool-declaration.ts'
 import { withoutBrackets } from '../../../base/util/host-port.ts'
@@ -10,7 +9,7 @@ import { clientPorts, webSocketPath, type Endpoint } from './endpoint.ts'
 import { forever, type ClientFlags } from './flags.ts'
 import { parseProperties, type Properties, type PropertyCommand, type PropertySets } from './properties.ts'
 import type { ConnectionRoute } from './stream.ts'
-import { tlsFlagOf, tlsOptions, wantsTls } from './tls.ts'
+import { tlsFlagOf, wantsTls } from './tls.ts'
 
 /** Connection settings of `pub`, `sub` and `rr`. */
 export interface ClientSettings {
@@ -39,8 +38,12 @@ export interface ClientKind {
  * As `clientSettings`, but without -V it tries MQTT 5 first, because only that version tells why a message is refused.
  * @throws CliError
  */
-export function negotiatingSettings(flags: ClientFlags, env: Io['env'], kind: ClientKind): ClientSettings {
-  const settings = clientSettings(flags, env, kind)
+export async function negotiatingSettings(
+  flags: ClientFlags,
+  env: Io['env'],
+  kind: ClientKind,
+): Promise<ClientSettings> {
+  const settings = await clientSettings(flags, env, kind)
   if (flags.protocolVersion !== undefined || settings.version === 5) return settings
   // A broker without MQTT 5 is not godwit, so the fallback needs no declaration.
   const fallback = { ...settings, options: { ...settings.options, clientId: clientIdOf(flags, kind, 5) } }
@@ -52,12 +55,12 @@ export function negotiatingSettings(flags: ClientFlags, env: Io['env'], kind: Cl
  * Converts the flags to settings. Without -V the version is 3.1.1, unless a flag needs MQTT 5.
  * @throws CliError when they do not fit together, or a file cannot be read
  */
-export function clientSettings(flags: ClientFlags, env: Io['env'], kind: ClientKind): ClientSettings {
+export async function clientSettings(flags: ClientFlags, env: Io['env'], kind: ClientKind): Promise<ClientSettings> {
   const properties = checkUsage('-D: ', () => parseProperties(flags.property ?? [], kind.properties))
   const needsVersion5 =
     (flags.property && '-D') ?? (flags.sessionExpiryInterval === undefined ? kind.needsVersion5 : '-x')
   if (flags.disableCleanSession && !flags.id) throw usageError('-c needs -i: a session is identified by its client ID')
-  const route = routeOf(flags, env)
+  const route = await routeOf(flags, env)
   const username = flags.username ?? route.endpoint.username
   const password = flags.pw ?? (flags.pwFile === undefined ? route.endpoint.password : firstLine(flags.pwFile))
   const hasOnlyPassword = password !== undefined && username === undefined
@@ -88,7 +91,10 @@ function givenId({ id, idPrefix }: ClientFlags): string | undefined {
 
 /** A default id has at most 23 characters, because 3.1 brokers may refuse longer ones. */
 function clientIdOf(flags: ClientFlags, { name }: ClientKind, version: ClientSettings['version']): string {
-  const random = randomBytes(4).toString('hex')
+  // The ID is no secret, so it needs no node:crypto.
+  const random = Math.floor(Math.random() * 2 ** 32)
+    .toString(16)
+    .padStart(8, '0')
   return givenId(flags) ?? (version === 5 ? `godwit-${name}-${random}` : toolClientId(name, random))
 }
 
@@ -114,7 +120,7 @@ export async function quietly(flags: ClientFlags, io: Io, run: (io: Io) => Promi
   }
 }
 
-function routeOf(flags: ClientFlags, env: Io['env']): ConnectionRoute {
+async function routeOf(flags: ClientFlags, env: Io['env']): Promise<ConnectionRoute> {
   const endpoint = endpointOf(flags)
   const secure = endpoint.protocol === 'mqtts' || endpoint.protocol === 'wss'
   const tlsFlag = tlsFlagOf(flags)
@@ -125,7 +131,8 @@ function routeOf(flags: ClientFlags, env: Io['env']): ConnectionRoute {
   }
   return {
     endpoint,
-    tls: secure ? tlsOptions(flags, env) : undefined,
+    // Loading node:tls and node:crypto would slow down a command that does not need them.
+    tls: secure ? (await import('./tls-options.ts')).tlsOptions(flags, env) : undefined,
     keylog: flags.tlsKeylog,
     proxy: flags.proxy,
     localAddress: flags.bindAddress,

@@ -1,7 +1,7 @@
 import { appendFileSync } from 'node:fs'
 import { connect, isIP, type Socket } from 'node:net'
 import type { Duplex } from 'node:stream'
-import { connect as connectTls, type ConnectionOptions } from 'node:tls'
+import type { ConnectionOptions } from 'node:tls'
 import type * as Ws from 'ws'
 import { loadPackage } from '../../../base/platform/load-package.ts'
 import { endpointUrl, type Endpoint, type Proxy } from './endpoint.ts'
@@ -40,7 +40,8 @@ function openSocket({ endpoint, tls, keylog, proxy, localAddress, noDelay }: Con
   const target = socketPath === undefined ? { host, port, ...(localAddress && { localAddress }) } : { path: socketPath }
   const proxied = proxy && new ProxiedSocket({ host, port }, proxy, { localAddress, noDelay })
   if (!tls) return proxied ?? connect({ ...target, noDelay })
-  const socket = connectTls({
+  // Only a connection with TLS loads the module.
+  const socket = process.getBuiltinModule('node:tls').connect({
     ...tls,
     ...target,
     ...(proxied && { socket: proxied }),
