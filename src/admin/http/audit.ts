@@ -81,6 +81,8 @@ export class RequestAudit {
     try {
       const answer = await handle()
       if (this.#isChange && this.#hasLog()) this.#done(Object(answer) as Fields)
+      // Otherwise, the parsed body would stay in memory until the answer is written.
+      this.#unread = undefined
       return answer
     } catch (error) {
       this.failed(error)

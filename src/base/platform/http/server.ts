@@ -215,7 +215,12 @@ function serve(request: IncomingMessage, response: ServerResponse, opened: OpenH
     if (state === 'overloaded') send(options.overloaded())
     if (state !== 'reading') return
     state = 'answering'
-    void opened.answer(body.subarray(0, bytes)).then(send)
+    void opened.answer(body.subarray(0, bytes)).then((answer) => {
+      // A stream begins at once, so that it misses no event.
+      if (answer.events) return send(answer)
+      // Writing the answers of a turn together takes less CPU time than writing each between two requests.
+      setImmediate(send, answer)
+    })
   })
   request.on('close', () => state === 'answering' || count(0))
 }
