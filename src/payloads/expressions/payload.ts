@@ -16,10 +16,10 @@ const jsonStart = /^[ \t\r\n]*(?:[[{"\d]|-\d|true|false|null)/
 const meantAsJson = /^\s*(?:\{\s*(?:[^{\0-\x20]|$)|\[\s*(?:[[{"']|$|(?:[-+\d.e]+|true|false|null|nan)\s*(?:,|$)))/i
 /** Binary data can begin with a bracket too. */
 const meantAsJsonInBytes = /^[\s[]*\{\s*"[^\0-\x1f"]+"\s*:/
-/** `JSON.parse` may round a number with so many digits. */
-const longDigits = 16
-/** What needs a check for `jsonb`, besides long numbers. */
-const needsCheck = /\\u|\de[+-]?\d{4}/i
+/** What `JSON.parse` would round. */
+const longNumber = /\d{16}/
+/** What needs a check for `jsonb`. */
+const needsCheck = /\d{16}|\\u|\de[+-]?\d{4}/i
 
 /** A sensor without a reading sends this as its whole payload. It stays a text for expressions, which may compare it. */
 export const isNanText = (value: unknown): boolean =>
@@ -42,6 +42,7 @@ export class Payload {
   /** Undefined: it does not begin like JSON. */
   readonly #content: string | undefined
   readonly #isAsPublished: boolean
+  #isExact: boolean | undefined = undefined
   #quick: { readonly value: Value } | false | undefined = undefined
   #value: { readonly value: Value } | Error | undefined = undefined
   #checked: { [Goal in 'json' | 'jsonb']?: CheckedJson | Error } | undefined = undefined
@@ -64,7 +65,7 @@ export class Payload {
     const content = this.#content
     if (content === undefined) return undefined
     if (this.bytes.length > maxJsonBytes) throw new RecordError(`JSON of more than 4 MiB ${notParsed}`)
-    const quick = this.#parseQuickly(content)
+    const quick = (this.#isExact ??= isShortWithout(content, longNumber)) && this.#parseQuickly(content)
     if (quick) return quick.value
     return this.#resultOf((this.#value ??= outcomeOf(() => ({ value: exactValue(content, maxJsonDepth) }))))?.value
   }
@@ -73,7 +74,7 @@ export class Payload {
   json(goal: 'json' | 'jsonb'): PayloadJson | undefined {
     const content = this.#content
     if (content === undefined) return undefined
-    if (this.#parseQuickly(content) && !needsCheck.test(content))
+    if (isShortWithout(content, needsCheck) && this.#parseQuickly(content))
       return { json: content, isRepaired: !this.#isAsPublished, fits: true }
     const found = this.#resultOf(((this.#checked ??= {})[goal] ??= outcomeOf(() => checkedJson(content, goal))))
     if (found === undefined) return undefined
@@ -84,8 +85,8 @@ export class Payload {
   /** Usual payloads need no scan, which takes longer than parsing them. */
   #parseQuickly(content: string): { readonly value: Value } | false {
     if (this.#quick !== undefined) return this.#quick
-    const isUsual = content.length < largeSize && !hasLongNumber(content) && !mayBeDeep(content)
-    const value = isUsual ? (parseJson(content) as Value | undefined) : undefined
+    const mayBeDeep = content.length > 2 * maxJsonDepth && (content.match(/[[{]/g)?.length ?? 0) > maxJsonDepth
+    const value = mayBeDeep ? undefined : (parseJson(content) as Value | undefined)
     return (this.#quick = value !== undefined && { value })
   }
 
@@ -98,25 +99,7 @@ export class Payload {
   }
 }
 
-/** Reads each possible run of digits from its end, and so skips most characters. A pattern is slow for a list of numbers. */
-function hasLongNumber(text: string): boolean {
-  for (let start = 0, at = longDigits - 1; at < text.length;) {
-    const code = text.charCodeAt(at)
-    if (code < 0x30 || code > 0x39) {
-      start = at + 1
-      at += longDigits
-    } else if (at-- === start) return true
-  }
-  return false
-}
-
-function mayBeDeep(text: string): boolean {
-  if (text.length <= 2 * maxJsonDepth) return false
-  let brackets = 0
-  for (const bracket of ['[', '{'])
-    for (let at = text.indexOf(bracket); at >= 0; at = text.indexOf(bracket, at + 1)) brackets++
-  return brackets > maxJsonDepth
-}
+const isShortWithout = (text: string, pattern: RegExp): boolean => text.length < largeSize && !pattern.test(text)
 
 function outcomeOf<T>(parse: () => T): T | Error {
   try {
