@@ -4,7 +4,7 @@ import { processorNs } from '../../support/processes.mjs'
 
 const measuredSeconds = 1.1
 /** V8 compiles the code of a new server during the first warm-up. */
-const warmUpSeconds = { first: 1.2, later: 0.4 }
+const warmUpSeconds = { first: 4, later: 0.6 }
 /** A process that uses less of a core is idle. */
 const idleShare = 0.15
 
