@@ -33,32 +33,16 @@ Statuses:
   succeeded     the device acknowledged it, or responded if the command expects a response
   failed        the device responded with an error, timed out, or cannot receive the command
   unconfirmed   the command has ended, and the broker cannot tell whether the device has succeeded
-  not-sent      the command stopped, expired, or was cancelled or superseded before reaching the device
-
-JSON, CSV and pipes also include the state and the result, from which the status is derived.
-
-States:
-  waiting       the command has not been sent to the device yet
-  sent          it was sent, but is not acknowledged; a QoS 0 subscriber cannot acknowledge it
-  acknowledged  the device has confirmed receipt of the command
-  answered      the device has responded
-  expired       the command expired first
-  cancelled     the command was cancelled first
-  refused       it cannot be delivered to this device
-
-Results:
-  open          the status waiting, sent or delivered
-  succeeded     the status succeeded
-  unconfirmed   the status unconfirmed
-  failed        the status failed or not-sent`
+  not-sent      the command stopped, expired, or was cancelled or superseded before reaching the device`
 
 /** `godwit commands show ID`. */
 function showCommand(io: Io): Command {
   const command = adminCommand('show', "show a command's device counts by status and reason, or list its devices")
     .argument('<id>', 'ID or name of the command')
     .addOption(new Option('--status <status>', 'list the devices with this status').choices(recipientStatuses))
-    .addOption(new Option('--state <state>', 'list the devices in this state').choices(recipientStates))
-    .addOption(new Option('--result <result>', 'list the devices with this result').choices(recipientResults))
+    // The status replaces these two, which remain for existing scripts.
+    .addOption(new Option('--state <state>').choices(recipientStates).hideHelp())
+    .addOption(new Option('--result <result>').choices(recipientResults).hideHelp())
     .option('--without-remaining', 'omit devices that the command did not reach before it ended')
   return listFlags(command)
     .addHelpText('after', statusHelp)
