@@ -45,8 +45,8 @@ test('each link leads to an existing file and heading', () => {
   expect(all.flatMap(({ links }) => links).length).toBeGreaterThan(20)
 })
 
-test('each page is within three links of the README', () => {
-  const reached = new Set(['README.md'])
+test('each page is within three links of the README, or is linked for contributors', () => {
+  const reached = new Set(['README.md', ...matches(textOf('CONTRIBUTING.md'), /\]\((docs\/[^)]+)\)/g)])
   for (let clicks = 0; clicks < 3; clicks++) {
     const links = all.filter(({ name }) => reached.has(name)).flatMap((page) => page.links)
     for (const link of links) reached.add(link.replace(/#.*/, ''))
@@ -54,12 +54,12 @@ test('each page is within three links of the README', () => {
   expect(manual.map(({ name }) => name).filter((name) => !reached.has(name))).toEqual([])
 })
 
-test('the index begins with a path of at most ten pages and 12,000 words', () => {
+test('the index begins with three pages of under 3,500 words, which have one configuration file', () => {
   const path = matches(textOf('docs/README.md'), /^\d+\. \[[^\]]+\]\(([^)]+)\)/gm)
-  const words = path.flatMap((name) => textOf(`docs/${name}`).split(/\s+/))
-  expect(path.length).toBeGreaterThan(4)
-  expect(path.length).toBeLessThanOrEqual(10)
-  expect(words.length).toBeLessThanOrEqual(12_000)
+  const text = path.map((name) => textOf(`docs/${name}`)).join('\n')
+  expect(path).toHaveLength(3)
+  expect(text.split(/\s+/).length).toBeLessThan(3500)
+  expect(matches(text, /^```yaml\n(.*)/gm)).toEqual(['# /etc/godwit/godwit.yaml'])
 })
 
 test('each guide is named in the code of a test that runs it', () => {

@@ -13,7 +13,7 @@ function start() {
 }
 
 describe('the table of unsupported features', () => {
-  const section = readFileSync('docs/guides/stomp.md', 'utf8').split('## Unsupported features')[1]!
+  const section = readFileSync('docs/reference/stomp.md', 'utf8').split('## Unsupported features')[1]!
   const cases = section.split('\n').flatMap((line) => {
     const [, frames = '', examples = '', answer = ''] = line.split('|').map((cell) => cell.trim())
     return [...examples.matchAll(/`(.+?)`/g)].flatMap(([, example]) =>

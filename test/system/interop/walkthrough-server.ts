@@ -1,7 +1,6 @@
 import { mkdirSync, readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { expect } from 'vitest'
-import { parse, stringify } from 'yaml'
 import { main, Program, readListeners, root, run } from '../../support/program.ts'
 import { psql, ServiceGuide } from '../../support/service-guide.ts'
 
@@ -10,15 +9,6 @@ const config = 'etc/godwit/godwit.yaml'
 /** The code blocks of a text, as pairs of language and code. */
 export function blocksOf(text: string): [string, string][] {
   return [...text.matchAll(/```(\w+)\n([^]*?)\n```/g)].map(([, language, code]) => [language!, code!])
-}
-
-/** Merges a block into the configuration as a reader does: sections are joined, and lists grow. */
-function merge(old: unknown, added: unknown): unknown {
-  if (Array.isArray(old) && Array.isArray(added)) return (old as unknown[]).concat(added)
-  if (typeof old !== 'object' || typeof added !== 'object') return added
-  const merged: Record<string, unknown> = { ...old }
-  for (const [key, value] of Object.entries(added ?? {})) merged[key] = merge(merged[key], value)
-  return merged
 }
 
 /**
@@ -87,9 +77,8 @@ export class WalkthroughServer extends ServiceGuide {
   async #configure(block: string): Promise<void> {
     const file = join(this.folder, config)
     const text = await this.onFreePorts(block.replaceAll('/var/lib/', '../../var/lib/'))
-    if (block.startsWith(`# /${config}\n`)) return writeFileSync(file, `${text}\n`)
-    expect(block.split('\n')[0]).toBe(`# Add to /${config}`)
-    writeFileSync(file, stringify(merge(parse(readFileSync(file, 'utf8')), parse(text))))
+    expect(block.split('\n')[0]).toBe(`# /${config}`)
+    writeFileSync(file, `${text}\n`)
   }
 
   #configureNginx(server: string): void {
