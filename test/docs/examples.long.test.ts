@@ -3,12 +3,31 @@ import { join } from 'node:path'
 import { expect, test } from 'vitest'
 import { commandsOf, runCommands } from '../support/examples.ts'
 import { pages } from '../support/markdown.ts'
+import { OperatorGuide } from '../support/operator-guide.ts'
 import { godwit, root, run, temporary } from '../support/program.ts'
 
 // docs.test.ts has the checks that need no running broker.
 const all = pages()
 
 test('the commands of the README run', () => runCommands(commandsOf(all.find(({ name }) => name === 'README.md')!)))
+
+test('the client in the README sets a desired value, which a sleeping meter receives', async () => {
+  const { examples } = all.find(({ name }) => name === 'README.md')!
+  const guide = new OperatorGuide()
+  const save = async (file: string, language: string, end = ''): Promise<void> => {
+    const { text } = examples.find((one) => one.language === language)!
+    writeFileSync(join(guide.folder, file), await guide.onFreePorts(`${text}\n${end}`))
+  }
+  await save('godwit.yaml', 'yaml', 'admin: { listen: 127.0.0.1:18083 }\n')
+  await save('backend.mts', 'ts')
+  mkdirSync(join(guide.folder, 'node_modules'))
+  symlinkSync(root, join(guide.folder, 'node_modules/godwit'))
+  await guide.type('godwit start')
+  await guide.type(`godwit pub -i meter-1 -q 1 -t devices/meter-1/status -m '{"interval":900}'`)
+  await guide.type('GODWIT_TOKEN=$(godwit tokens add backend --scope command)')
+  await guide.type('node backend.mts # prints "meter-1 pending"')
+  await guide.type('godwit sub -i meter-1 -q 1 -t devices/meter-1/config -C 1 # prints "{"interval":300}"')
+})
 
 test('the help begins with three commands that deliver a message, starting in an empty folder', async () => {
   const { out } = await godwit(['--help']).ended()
@@ -18,7 +37,7 @@ test('the help begins with three commands that deliver a message, starting in an
   await runCommands(commands)
 })
 
-test('the programs compile, and those of the README run', async () => {
+test('the programs compile, and the embedded broker of the README runs', async () => {
   const folder = temporary()
   const modules = join(folder, 'node_modules')
   mkdirSync(join(modules, '@types'), { recursive: true })
@@ -53,7 +72,7 @@ test('the programs compile, and those of the README run', async () => {
     cwd: folder,
   })
   expect(compiled).toEqual({ code: 0, out: '', err: '' })
-  for (const { text } of programs.filter(({ name }) => name === 'README.md')) {
+  for (const { text } of programs.filter(({ name, text }) => name === 'README.md' && text.includes('createBroker'))) {
     writeFileSync(join(folder, 'example.mjs'), text)
     const { code, err } = await run(process.execPath, ['example.mjs'], { cwd: folder })
     expect([code, err]).toEqual([0, ''])
