@@ -56,7 +56,9 @@ sed -i '1s|.*|#!/usr/lib/godwit/node|' "$lib/dist/main.js"
 install -d "$tree/usr/bin" "$tree/DEBIAN" "$doc"
 ln -s ../lib/godwit/dist/main.js "$tree/usr/bin/godwit"
 install -D -m 644 deploy/systemd/godwit.service "$tree/lib/systemd/system/godwit.service"
-cp -r docs CHANGELOG.md "$doc"
+# The manual links to the files in deploy. The pages for contributors link to the source, so they are left out.
+cp -r docs deploy CHANGELOG.md SECURITY.md "$doc"
+rm "$doc/docs/architecture.md" "$doc/docs/contributing.md" "$doc/docs/design-decisions.md"
 cp LICENSE "$doc/copyright"
 cp "$license" "$doc/copyright.node"
 

@@ -3,6 +3,7 @@ import { readdirSync, readFileSync } from 'node:fs'
 import { isBuiltin } from 'node:module'
 import { join } from 'node:path'
 import { expect, test } from 'vitest'
+import { page } from '../support/markdown.ts'
 
 // Compares the libraries in the built package with those that npm installs beside it.
 
@@ -63,3 +64,16 @@ test.each(['command', 'dashboard'])(
     }
   },
 )
+
+test('each link in the installed manual leads to a file of the package', { tags: ['slow'] }, () => {
+  // Without --ignore-scripts, npm would rebuild `dist` while other tests use it.
+  const packed = execFileSync('npm', ['pack', '--dry-run', '--ignore-scripts', '--json'], { encoding: 'utf8' })
+  const [{ files }] = JSON.parse(packed) as [{ files: { path: string }[] }]
+  const paths = files.map(({ path }) => path)
+  const manual = paths.filter((path) => path.endsWith('.md')).map(page)
+  const broken = manual.flatMap(({ name, links }) =>
+    links.filter((link) => !paths.includes(link.replace(/#.*/, ''))).map((link) => `${name}: ${link}`),
+  )
+  expect(manual.length).toBeGreaterThan(50)
+  expect(broken).toEqual([])
+})

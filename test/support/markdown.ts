@@ -26,23 +26,24 @@ export function pages(): readonly Page[] {
   const docs = readdirSync(join(root, 'docs'), { recursive: true, encoding: 'utf8' }).filter((name) =>
     name.endsWith('.md'),
   )
-  return ['README.md', ...docs.map((name) => `docs/${name}`)].map(read)
+  return ['README.md', ...docs.map((name) => `docs/${name}`)].map(page)
 }
 
 /** The READMEs in src/, which describe the design of their folders. */
 export function sourcePages(): readonly Page[] {
   return readdirSync(join(root, 'src'), { recursive: true, encoding: 'utf8' })
     .filter((name) => name.endsWith('.md'))
-    .map((name) => read(`src/${name}`))
+    .map((name) => page(`src/${name}`))
 }
 
 /** The pages in test/, scripts/ and bench/, which describe the tests and the build, and report measurements. */
 export function testPages(): readonly Page[] {
   const reports = readdirSync(join(root, 'bench/reports')).map((name) => `bench/reports/${name}`)
-  return ['test/README.md', 'scripts/README.md', 'bench/README.md', ...reports].map(read)
+  return ['test/README.md', 'scripts/README.md', 'bench/README.md', ...reports].map(page)
 }
 
-function read(name: string): Page {
+/** One Markdown file, by its path from the repository root. */
+export function page(name: string): Page {
   const tree = parsers.markdown.parse(readFileSync(join(root, name), 'utf8'), {} as never) as Node
   const nodes = [...within(tree)]
   const urls = nodes.flatMap(({ url }) => (url === undefined || /^[a-z]+:/.test(url) ? [] : [url]))
