@@ -101,12 +101,12 @@ describe('the pages on the design', () => {
     expect(names.length).toBeGreaterThan(100)
     const declaring = new Map<string, string[]>()
     for (const source of sources)
-      for (const name of matches(source, /(?:class|interface|const) ([A-Z]\w+)/g))
+      for (const name of matches(source, /(?:class|interface|type|const) ([A-Z]\w+)/g))
         declaring.set(name, [...(declaring.get(name) ?? []), source])
     const missing = names.filter(([, owner, member]) => {
       // A member is declared at the first level of indentation, before the closing brace in the first column.
-      const declared = member === undefined ? '' : `(?:(?!\\n})[^])*\\n  (?:\\w+ )*${member}\\b`
-      const pattern = new RegExp(`(class|interface|const) ${owner}\\b${declared}`)
+      const declared = member === undefined ? '' : `(?:(?!\\n})[^])*\\n  (?:\\w+ )*\\*?${member}\\b`
+      const pattern = new RegExp(`(class|interface|type|const) ${owner}\\b${declared}`)
       return !declaring.get(owner!)?.some((source) => pattern.test(source))
     })
     expect(missing.map(([name]) => name)).toEqual([])
