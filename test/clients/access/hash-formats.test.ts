@@ -28,7 +28,7 @@ function matches(text: string, password: string): true | Promise<boolean> {
 
 describe.each(rows)('a hash of %s (%s) for %j', (_, algorithm, password, text) => {
   test('matches only its password', async () => {
-    const results = await Promise.all([password, `x${password}`].map((one) => matches(text, one)))
+    const results = await Promise.all([password, `x${password}`].map(async (one) => matches(text, one)))
     expect(results).toEqual([true, false])
     expect(userSummary(['ann', { password: checkedHash(text) }]).password).toBe(algorithm)
   })
