@@ -71,10 +71,9 @@ export function skipPasswords({ access: { access } }: NodeAssembly, acceptsAll: 
       }
       return undefined
     }
-    chain.authenticate = ({ username }: Credentials) => {
+    chain.authenticate = ({ username }: Credentials): LogIn => {
       const identity = username === undefined ? undefined : (acceptsAll ? identityOf : find)(username)
-      const logIn: LogIn = identity ? { identity } : { denied: 'nobody', by: undefined }
-      return { then: (answer: (logIn: LogIn) => void) => answer(logIn) } as unknown as Promise<LogIn>
+      return identity ? { identity } : { denied: 'nobody', by: undefined }
     }
   }
 }
