@@ -46,7 +46,7 @@ test('runs each suite except platforms, the static checks before the core tests,
   expect(gated.sort()).toEqual(suiteNames.filter((name) => name !== 'platforms').sort())
   expect(out).toMatch(/── static: passed[^]*── core: nice/)
   expect(out.match(/^.*store=disk$/gm)).toEqual([expect.stringContaining('vitest run test/conformance/ ')])
-  expect(out).toMatch(/vitest run test\/conformance\/ .* threads=2 /)
+  expect(out).toMatch(/vitest run test\/conformance\/ .* threads=1 /)
   expect(out.match(/\d+(?= s {2}\[)/g)?.join('')).toBe('44444444333333332222')
 })
 
