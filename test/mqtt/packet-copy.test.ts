@@ -1,4 +1,4 @@
-import { expect, test, vi } from 'vitest'
+import { expect, test } from 'vitest'
 import { SendPages } from '../../src/mqtt/send-pages.ts'
 import { SeededRandom } from '../support/random.ts'
 
@@ -33,9 +33,10 @@ test('a run of packets takes few copies, and ends when its page is used again', 
   const pages = new SendPages()
   const chunk = Buffer.alloc(8000, 1)
   const page = pages.take(8000)
-  const copies = vi.spyOn(page, 'set')
-  for (let at = 0; at < 4000; at += 200) pages.copy.into(page, at, chunk, at, at + 200)
-  expect(copies).toHaveBeenCalledTimes(3)
+  // The chunk changes before each packet, so each copy leaves its own value in the page.
+  for (let at = 0; at < 4000; at += 200) pages.copy.into(page, at, chunk.fill(at / 200), at, at + 200)
+  expect(new Set(page.subarray(0, 4000)).size).toBe(3)
+  chunk.fill(1)
   pages.release(page)
   expect(pages.take(8000).fill(2)).toBe(page)
   pages.copy.into(page, 4000, chunk, 4000, 4200)
