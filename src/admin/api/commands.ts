@@ -161,7 +161,7 @@ const completeness = {
 const command = z.object({
   id: z.string(),
   name: z.string().optional(),
-  sender: z.string().optional().describe('Such as `the user ann`. Absent if the command was accepted by 0.6.0.'),
+  sender: z.string().optional().describe('Such as `the user ann`. Absent if the sender is not recorded.'),
   selection: z.string().describe('Describes how the recipients were selected.'),
   ...completeness,
   topic: z.string(),

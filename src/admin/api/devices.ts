@@ -142,7 +142,7 @@ const device = z.object({
     .optional()
     .describe(
       'The method that accepted its last connection. `other`: a JWT, an HTTP service, a hook, or anonymous access. ' +
-        'Absent: it has never connected, is behind a gateway, or last connected to godwit 0.8.0 or older.',
+        'Absent: it has never connected, is behind a gateway, or the method is not recorded.',
     ),
   certificateFingerprint: z
     .string()

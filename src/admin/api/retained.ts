@@ -22,7 +22,7 @@ const item = z.object({
   tenant: z.string().exactOptional(),
   qos: z.literal([0, 1, 2]),
   bytes: int.describe('Payload size.'),
-  ageSeconds: int.describe('Time since it was set. A message stored by 0.7.0 without a cluster may be older.'),
+  ageSeconds: int.describe('Time since it was set. If that time is not recorded, the message may be older.'),
   expiresAt: z.iso.datetime().exactOptional(),
   client: z.string().exactOptional().describe("The publisher's client ID, if known."),
   ...shownContent,

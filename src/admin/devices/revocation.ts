@@ -108,8 +108,7 @@ function otherCertificatesOf(others: ReadonlyMap<string, string>): string[] {
 function whyUnknown(device: Device): string {
   if (device.naming === 'topic') return 'reports through a gateway, and has no certificate of its own'
   if (device.lastConnectMs === undefined) return `has no recorded connection. ${banByFile}`
-  if (device.authentication === undefined)
-    return `last connected to godwit 0.8.0 or older, which did not record fingerprints. ${banByFile}`
+  if (device.authentication === undefined) return `has no recorded authentication method or fingerprint. ${banByFile}`
   if (device.authentication === 'certificate')
     return 'connects through a proxy that terminates TLS, so only the proxy sees its certificate. Revoke it at the proxy'
   return 'has not presented a verified certificate to the broker'

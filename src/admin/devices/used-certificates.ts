@@ -38,7 +38,7 @@ export async function usedCertificatesOf(device: Device, scans: DeviceScans, cal
   const { firstConnectMs = Infinity, certificateFromMs = 0 } = device
   if (known.size === 1 && firstConnectMs < certificateFromMs)
     doubts.add(
-      'The device first connected before this certificate became valid. Its earlier one has expired, or is not recorded because godwit 0.8.0 or older accepted it.',
+      'The device first connected before this certificate became valid. Its earlier one has expired, or is not recorded.',
     )
   // Only the name of a user can stand for several clients.
   if (id !== user || device.naming === 'topic') return { known, doubts: [...doubts] }
