@@ -93,20 +93,8 @@ const linksOfKinds: Readonly<Record<AlarmKind, LinksOf>> = {
   'device-certificates': () => [
     { text: 'Devices with expiring certificates', page: 'devices', query: { certificateExpiring: 'true' } },
   ],
-  'command-stopped': ({ names }) => [
-    names?.command === undefined
-      ? { text: 'All commands', page: 'commands' }
-      : {
-          text: 'Failed devices',
-          page: 'command',
-          query: { id: names.command, status: 'failed' },
-        },
-  ],
-  'command-stalled': ({ names }) => [
-    names?.command === undefined
-      ? { text: 'All commands', page: 'commands' }
-      : { text: 'The command', page: 'command', query: { id: names.command } },
-  ],
+  'command-stopped': (alarm) => [command(alarm, 'Failed devices', { status: 'failed' })],
+  'command-stalled': (alarm) => [command(alarm, 'The command')],
   'desired-paused': () => [desired],
   'desired-stopped': ({ names }) => [
     names?.change === undefined ? desired : { text: 'The change', page: 'change', query: { id: names.change } },
@@ -143,6 +131,11 @@ function node(name: string | undefined, button?: string): AlarmLink {
 
 function client({ names: { client: id, tenant } = {} }: NodeAlarm, button?: string): AlarmLink | undefined {
   return id ? { text: label('client', id, button), page: 'client', query: { id, tenant } } : undefined
+}
+
+function command({ names }: NodeAlarm, text: string, query?: AlarmLink['query']): AlarmLink {
+  if (names?.command === undefined) return { text: 'All commands', page: 'commands' }
+  return { text, page: 'command', query: { id: names.command, ...query } }
 }
 
 type SourceKind = 'queue' | 'stream' | 'output'

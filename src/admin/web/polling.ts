@@ -7,6 +7,14 @@ export interface Polled<Data> {
   readonly error?: string
 }
 
+/** The outcome of a request, as `Loaded` shows it. Never rejects. */
+export function settled<Data>(request: Promise<Data>): Promise<Polled<Data>> {
+  return request.then(
+    (data) => ({ data }),
+    ({ message }: Error) => ({ error: message }),
+  )
+}
+
 /** The shortest and the longest pause between two requests. */
 const pausesMs = {
   /** A trace ends after 30 seconds without a reader. */
@@ -41,10 +49,7 @@ export function usePolling<Data>(key: string, load: () => Promise<Data>, pace: P
       clearTimeout(timer)
       if (document.hidden) return
       const [turn, startMs] = [++latest, performance.now()]
-      const result = await load().then(
-        (data) => ({ data }),
-        ({ message }: Error) => ({ error: message }),
-      )
+      const result = await settled(load())
       if (turn !== latest || listening.signal.aborted) return
       setState(result)
       const [leastMs, mostMs] = pausesMs[pace]
@@ -83,11 +88,7 @@ export function useDebounced<Input extends object, Answer>(
   useEffect(() => {
     if (input === undefined) return setState({})
     let isCurrent = true
-    const ask = (): void =>
-      void call(route, input).then(
-        (data) => isCurrent && setState({ key, data }),
-        ({ message }: Error) => isCurrent && setState({ key, error: message }),
-      )
+    const ask = (): void => void settled(call(route, input)).then((result) => isCurrent && setState({ key, ...result }))
     const timer = setTimeout(ask, typingPauseMs)
     return () => {
       isCurrent = false

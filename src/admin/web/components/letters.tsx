@@ -6,7 +6,7 @@ import { call } from '../api.ts'
 import { type Payload, readable } from '../explorer/payload.ts'
 import { bytesText, plural, visible } from '../format.ts'
 import { useScope } from '../login.tsx'
-import type { Polled } from '../polling.ts'
+import { type Polled, settled } from '../polling.ts'
 import { linkTo } from '../router.ts'
 import { PayloadText } from './payload-text.tsx'
 import '../styles/letters.css'
@@ -38,11 +38,7 @@ export function StoredPayload({ route, of: { id, node, bytes: size } }: StoredPa
   const isAllowed = useScope('inspect')
   const isWanted = isAllowed && size !== undefined && size > 0 && (isRequested || size <= loadedBytes)
   useEffect(() => {
-    if (!isWanted) return
-    call(route, { id, node }).then(
-      (data) => setAnswer({ data }),
-      ({ message }: Error) => setAnswer({ error: message }),
-    )
+    if (isWanted) void settled(call(route, { id, node })).then(setAnswer)
   }, [isWanted, id, node])
   if (size === undefined) return <>–</>
   if (size === 0) return <span class="muted">empty</span>

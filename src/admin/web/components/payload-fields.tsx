@@ -1,14 +1,9 @@
 import type { VNode } from 'preact'
-import { hexOf } from '../explorer/payload.ts'
+import { hexOf, type Payload } from '../explorer/payload.ts'
 import { Select, TextArea, type Values } from './form.tsx'
 
-interface Content {
-  readonly payload?: string | undefined
-  readonly encoding?: 'utf8' | 'base64' | undefined
-}
-
 /** What the fields show of a payload. A text field changes line ends to LF. */
-export function payloadValues({ payload = '', encoding }: Content): { text: string; format: 'text' | 'hex' } {
+export function payloadValues({ payload = '', encoding }: Payload): { text: string; format: 'text' | 'hex' } {
   if (encoding !== 'base64') return { text: payload.replace(/\r\n?/g, '\n'), format: 'text' }
   return { text: hexOf(atob(payload)), format: 'hex' }
 }

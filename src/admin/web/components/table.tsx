@@ -2,10 +2,10 @@ import type { ComponentChildren, VNode } from 'preact'
 import { useEffect } from 'preact/hooks'
 import type { ApiRoute } from '../../api/index.ts'
 import type { SearchReport } from '../../api/pages.ts'
-import { number, plural, visible } from '../format.ts'
+import { number, plural } from '../format.ts'
 import { useKept } from '../kept.ts'
 import { type Pace, useAnswer } from '../polling.ts'
-import { Empty, isOnlyNode, Loaded, shown } from './display.tsx'
+import { Empty, isOnlyNode, Loaded, Notices, shown } from './display.tsx'
 
 export interface Column<Row> {
   readonly head: string
@@ -170,16 +170,9 @@ export function PagedTable<Input extends object, Row>(props: ListProps<Input, Ro
 
 /** Says which messages may be missing from the result of a search. */
 function Untested({ unknownPublisher, unreadable, problem = '' }: SearchReport): VNode {
-  return (
-    <>
-      {unknownPublisher > 0 && (
-        <p class="notice warn">Omitted: {plural(unknownPublisher, 'message')} with an unknown publisher.</p>
-      )}
-      {unreadable > 0 && (
-        <p class="notice warn">
-          Omitted: {plural(unreadable, 'message')} that could not be evaluated: {visible(problem)}
-        </p>
-      )}
-    </>
-  )
+  const omitted = [
+    ...(unknownPublisher > 0 ? [`${plural(unknownPublisher, 'message')} with an unknown publisher.`] : []),
+    ...(unreadable > 0 ? [`${plural(unreadable, 'message')} that could not be evaluated: ${problem}`] : []),
+  ]
+  return <Notices texts={omitted.map((text) => `Omitted: ${text}`)} />
 }

@@ -1,7 +1,7 @@
 import { csvLine, withByteOrderMark } from '../../api/csv-text.ts'
 import { csvColumns } from '../../api/device-csv.ts'
 import type { DeviceItem } from '../../api/devices.ts'
-import { api, type InputOf } from '../../api/index.ts'
+import { api, type InputOf, pagesOf } from '../../api/index.ts'
 import { call } from '../api.ts'
 import { download } from '../download.ts'
 
@@ -15,15 +15,13 @@ export async function exportDevices(
 ): Promise<{ count: number; incomplete: string[] }> {
   const devices: DeviceItem[] = []
   const incomplete = new Set<string>()
-  let cursor: string | undefined
-  do {
-    // Sorted by ID: in an order by time, a device that reports meanwhile would move to another page.
-    const page = await call(api.devices.list, { ...search, sort: 'id', natural: true, limit, cursor })
+  // Sorted by ID: in an order by time, a device that reports meanwhile would move to another page.
+  const query = { ...search, sort: 'id', natural: true, limit } as const
+  for await (const page of pagesOf((cursor?: string) => call(api.devices.list, { ...query, cursor }))) {
     devices.push(...page.items)
     for (const sentence of page.incomplete ?? []) incomplete.add(sentence)
     onProgress(devices.length)
-    cursor = page.next
-  } while (cursor !== undefined)
+  }
   const columns = csvColumns(devices)
   const records = [
     columns.map(({ head }) => head),

@@ -12,7 +12,7 @@ import { PayloadText } from '../components/payload-text.tsx'
 import { type Column, Table } from '../components/table.tsx'
 import { bytesText, filtersText, time } from '../format.ts'
 import { useScope } from '../login.tsx'
-import type { Polled } from '../polling.ts'
+import { type Polled, settled } from '../polling.ts'
 import { linkTo } from '../router.ts'
 import { continueSearch, type FoundMessage, type MessageSearch, newSearch } from './message-search.ts'
 
@@ -32,10 +32,7 @@ export function LastMessages({ device }: { device: DeviceItem }): VNode {
   const { data, isBusy } = found
   const search = (earlier?: Result): void => {
     setFound({ data, isBusy: true })
-    searchRound(device, payload, earlier).then(
-      (data) => setFound({ data }),
-      ({ message }: Error) => setFound({ error: message }),
-    )
+    void settled(searchRound(device, payload, earlier)).then(setFound)
   }
   useEffect(() => search(), [])
   const columns: Column<FoundMessage>[] = [
