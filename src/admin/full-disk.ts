@@ -14,6 +14,11 @@ export function refuseStalled(store: Store): void {
   if (store.stalled) throw new AdminProblem(409, 'full', whyFull(store))
 }
 
+/** For changes that add data. @throws AdminProblem when only the reserve of the disk is left, or the replica refuses */
+export function refuseFull(store: Store): void {
+  if (store.full) throw new AdminProblem(409, 'full', whyFull(store))
+}
+
 /** Waits until `wait` calls back. @throws AdminProblem when the disk or the replica cannot store the change that was made */
 export function untilStored(
   { store, clock }: { store: Store; clock: Clock },

@@ -1,6 +1,5 @@
-import type { BanItem, LoopItem } from './api/bans.ts'
 import type { Check, RecentMessageRecord } from './api/diagnostics.ts'
-import { api, type InputOf } from './api/index.ts'
+import { api } from './api/index.ts'
 import type { MessageContent, ShownContent } from './api/messages.ts'
 import type { ListPage } from './api/pages.ts'
 import type { Purged, PurgeOptions, QueueItem, QueueSearch } from './api/queue.ts'
@@ -87,16 +86,17 @@ export interface Explanation extends Verdict {
   readonly recent: readonly RecentMessageRecord[]
 }
 
-export interface BanMethods {
+const bans = {
   /** The newest first. */
-  list(options?: InputOf<typeof api.bans.list>): Promise<ListPage<BanItem>>
+  list: ['list', 'options?'],
   /** Disconnects and refuses the clients that match all given fields, on all nodes. */
-  add(ban: InputOf<typeof api.bans.add>): Promise<BanItem>
+  add: ['add', 'options'],
   /** Removes the bans that have the given fields. */
-  delete(target: InputOf<typeof api.bans.delete>): Promise<{ readonly removed: number }>
+  delete: ['delete', 'options'],
   /** Clients that have reconnected in a loop in the last ten minutes. */
-  loops(options?: InputOf<typeof api.bans.loops>): Promise<ListPage<LoopItem>>
-}
+  loops: ['loops', 'options?'],
+} as const
+export type BanMethods = RouteMethods<typeof api.bans, typeof bans>
 
 const deadLetters = {
   /** The latest first. With filters, follow `next` also after a short or empty page. */
@@ -210,12 +210,7 @@ export function adminMethods(server: Api): AdminMethods {
     streams: streamMethods(call),
     outputs: outputMethods(call),
     storedOutputs: storedOutputMethods(call),
-    bans: routeMethods(call, api.bans, {
-      list: ['list', 'options?'],
-      add: ['add', 'options'],
-      delete: ['delete', 'options'],
-      loops: ['loops', 'options?'],
-    }),
+    bans: routeMethods(call, api.bans, bans),
     deadLetters: routeMethods(call, api.deadLetters, deadLetters),
     delayed: routeMethods(call, api.delayed, delayed),
     async why(client, topic, options = {}) {

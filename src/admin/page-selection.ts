@@ -91,6 +91,15 @@ export class PageSelection<Item> {
     return this.#entries.length >= 2 * this.range.limit
   }
 
+  /** Runs steps that offer items, and trims between them. */
+  *during<Result>(steps: Steps<Result>): Steps<Result> {
+    for (let step = steps.next(); ; step = steps.next()) {
+      if (step.done) return step.value
+      if (this.isOverfull) yield* this.trim()
+      yield
+    }
+  }
+
   /** @returns the page among the items so far */
   *trim(): Steps<readonly PageEntry<Item>[]> {
     const { limit } = this.range

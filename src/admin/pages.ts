@@ -3,6 +3,7 @@ import { finish, type Steps } from '../base/util/steps.ts'
 import {
   cursorOf,
   keySchema,
+  type ListPage,
   type Page,
   type PageRequest,
   searchReport,
@@ -142,6 +143,11 @@ export function mergePages(
   const partial = pages.some(({ isPartial }) => isPartial) && ({ isPartial: true } as const)
   const search = pages.some((page) => page.search) && { search: sumOfSearches(pages) }
   return { items: shown.map(({ item }) => item), total, ...partial, ...search, ...(last && { next: cursorOf(last) }) }
+}
+
+/** The answer for a list that each node has completely. */
+export function wholePage<Item>(page: Page<Item>, limit: number, natural?: boolean): ListPage<Item> {
+  return mergePages([page], limit, natural) as ListPage<Item>
 }
 
 export function sumOfSearches(pages: readonly { readonly search?: SearchReport | undefined }[]): SearchReport {

@@ -18,7 +18,7 @@ import { keepOldSeconds } from '../api/keep-old.ts'
 import type { Clock, PasswordHasher, Random } from '../../base/host.ts'
 import { definedOnly } from '../../base/util/defined-only.ts'
 import { isPasswordOf } from '../../fleet/devices/csv/plan.ts'
-import { AdminProblem, malformed, missing } from '../http/problem.ts'
+import { AdminProblem, malformed, missing, notPossible } from '../http/problem.ts'
 import type { RouteHandling } from '../http/route.ts'
 import type { AccessInUse } from '../routes/access.ts'
 import { messagesOfMissing } from './missing-users.ts'
@@ -253,7 +253,7 @@ export class AccessAdmin {
   #check(changes: AccessChanges): void {
     for (const kind of ['users', 'rules'] as const) {
       const why = changes[kind]?.some(([, value]) => value !== undefined) ? this.#stored.unused(kind) : undefined
-      if (why !== undefined) throw new AdminProblem(409, 'not-possible', why)
+      if (why !== undefined) throw notPossible(why)
     }
     for (const [name, user] of changes.users ?? []) {
       if (!user) continue
@@ -355,9 +355,10 @@ function exists(name: string, more = ''): AdminProblem {
   return new AdminProblem(409, 'exists', `the user ${JSON.stringify(name)} already exists${more}`)
 }
 
-function refusal(error: Error): never {
+/** Throws the problem for an error of the password hasher or the built-in database. */
+export function refusal(error: Error): never {
   if (error.name === 'BusyError')
     throw new AdminProblem(503, 'busy', 'too many passwords are being hashed; try again later')
   if (!(error instanceof AccessChangeError)) throw error
-  throw error.kind === 'invalid' ? malformed(error.message) : new AdminProblem(409, 'not-possible', error.message)
+  throw error.kind === 'invalid' ? malformed(error.message) : notPossible(error.message)
 }

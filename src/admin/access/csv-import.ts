@@ -15,9 +15,10 @@ import {
   planUser,
   replacesPassword,
 } from '../../fleet/devices/csv/plan.ts'
-import { BusyError, type PasswordHasher, type Random } from '../../base/host.ts'
-import { AdminProblem, malformed } from '../http/problem.ts'
+import type { PasswordHasher, Random } from '../../base/host.ts'
+import { malformed, notPossible } from '../http/problem.ts'
 import type { AccessInUse } from '../routes/access.ts'
+import { refusal } from './changes.ts'
 
 //   rows ─▶ compared with the stored users ─▶ hashed ─▶ stored ─▶ attributes
 
@@ -49,7 +50,7 @@ export async function importCsvRows(
 ): Promise<ImportAnswer> {
   const { dryRun, keepOld } = body
   const until = keepOld === undefined ? undefined : untilAfter(keepOldSeconds(keepOld), wallMs)
-  const { changes, faults } = await planned(parts, body).catch(whenBusy)
+  const { changes, faults } = await planned(parts, body).catch(refusal)
   if (faults[0] && !dryRun) throw malformed(`line ${faults[0].line}: ${faults[0].message}`)
   if (faults[0]) return { users: [], faults }
   // Before anything is stored, because attributes can be refused too.
@@ -60,12 +61,12 @@ export async function importCsvRows(
 
   const users = []
   for (const change of changes) {
-    const [name, user] = entryOf(change, await secretsOf(parts, change, dryRun).catch(whenBusy), until)
+    const [name, user] = entryOf(change, await secretsOf(parts, change, dryRun).catch(refusal), until)
     users.push({ name, user })
   }
   for (const { row, old } of changes)
     if (JSON.stringify(old) !== JSON.stringify(fromStored(parts.access().stored.users.get(row.name))))
-      throw new AdminProblem(409, 'not-possible', `the user ${JSON.stringify(row.name)} was changed during the import`)
+      throw notPossible(`the user ${JSON.stringify(row.name)} was changed during the import`)
   const { preview } = users.length > 0 ? await call(api.access.apply, { users, dryRun }) : { preview: undefined }
   if (!dryRun && attributes.length > 0) await call(api.access.importUsers, { attributes })
 
@@ -119,8 +120,8 @@ function faultOf(
     return `"${name}" already exists with a different password, tenant or groups: remove the row, or choose to replace existing users`
   if (plan.old && !plan.keepsPassword && body.keepOld !== undefined) {
     const isRotating = access.stored.oldPasswords.validRotation(name, plan.old) !== undefined
-    const refusal = keepOldFault(name, isRotating ? plan.old : withoutOldPassword(plan.old))
-    if (refusal !== undefined) return refusal
+    const fault = keepOldFault(name, isRotating ? plan.old : withoutOldPassword(plan.old))
+    if (fault !== undefined) return fault
   }
   const [, entry] = entryOf(plan, givenHash(plan) ?? placeholder)
   const fault = access.stored.userFault(name, toStored(entry))
@@ -142,10 +143,4 @@ function outcomeOf(change: RowChange, keepsOld: boolean): CsvUserOutcome {
   const locksOut = !keepsOld && replacesPassword(change)
   const isNew = row.password === undefined && !keepsPassword
   return { name: row.name, change: old ? 'changed' : 'new', ...(isNew && { password }), ...(locksOut && { locksOut }) }
-}
-
-function whenBusy(error: unknown): never {
-  if (error instanceof BusyError)
-    throw new AdminProblem(503, 'busy', 'too many passwords are being hashed; try again later')
-  throw error
 }

@@ -1,23 +1,10 @@
 import { json } from '../../coordination/port/wire/fields.ts'
-import { number, object, optional, record, string } from '../../coordination/port/wire/shapes.ts'
+import { number, objectWith, optional, record, string, type TypeOf } from '../../coordination/port/wire/shapes.ts'
 import type { ReplicatedTable } from '../../coordination/tables/table.ts'
 import type { ReplicatedTables } from '../../coordination/tables/tables.ts'
 
-/** What an event says about an alarm. A node of a later release can report other kinds. */
-export interface ReportedAlarm {
+export const reportedAlarmShape = objectWith({
   /** The same on all nodes for an alarm about the whole cluster. */
-  readonly id: string
-  readonly alarm: string
-  readonly severity: string
-  readonly reason?: string | undefined
-  readonly names: Readonly<Record<string, string>>
-  readonly text: string
-  readonly remedy: string
-  readonly since: string
-  readonly node: string
-}
-
-export const reportedAlarmShape = object<ReportedAlarm>({
   id: string,
   alarm: string,
   severity: string,
@@ -29,24 +16,20 @@ export const reportedAlarmShape = object<ReportedAlarm>({
   node: string,
 })
 
-/** The last event of an alarm. Times are Unix times. */
-interface Announcement {
-  readonly kind: string
-  /** Undefined: the alarm has cleared. */
-  readonly raised?: ReportedAlarm | undefined
-  readonly raisedMs: number
-  readonly atMs: number
-  /** The alarm clears when it has been absent for this long. */
-  readonly quietMs: number
-}
+/** What an event says about an alarm. A node of a later release can report other kinds. */
+export type ReportedAlarm = TypeOf<typeof reportedAlarmShape>
 
-const announcementShape = object<Announcement>({
+/** The last event of an alarm. Times are Unix times. */
+const announcementShape = objectWith({
   kind: string,
+  /** Undefined: the alarm has cleared. */
   raised: optional(reportedAlarmShape),
   raisedMs: number,
   atMs: number,
+  /** The alarm clears when it has been absent for this long. */
   quietMs: number,
 })
+type Announcement = TypeOf<typeof announcementShape>
 
 export type AlarmState = 'raised' | 'cleared'
 

@@ -5,7 +5,15 @@ import { timeText } from '../../base/platform/host.ts'
 import { definedOnly } from '../../base/util/defined-only.ts'
 import type { ChannelMember } from '../../coordination/port/channel.ts'
 import { json } from '../../coordination/port/wire/fields.ts'
-import { array, boolean, number, object, optional, string } from '../../coordination/port/wire/shapes.ts'
+import {
+  array,
+  boolean,
+  number,
+  objectWith,
+  optional,
+  string,
+  type TypeOf,
+} from '../../coordination/port/wire/shapes.ts'
 import type { ReplicatedTable } from '../../coordination/tables/table.ts'
 import { outputOfAddress } from '../../destinations/address.ts'
 import type { Alarm } from '../api/status.ts'
@@ -30,17 +38,13 @@ export interface Findings {
   readonly dashboard: string | undefined
 }
 
-interface NodeReport extends Omit<Findings, 'alarms'> {
-  readonly revision: number
-  readonly alarms: readonly ReportedAlarm[]
-}
-
-const reportShape = object<NodeReport>({
+const reportShape = objectWith({
   revision: number,
   alarms: array(reportedAlarmShape),
   isComplete: boolean,
   dashboard: optional(string),
 })
+type NodeReport = TypeOf<typeof reportShape>
 
 /**
  * Publishes `$events/alarm/KIND`. Only some nodes may see a problem of the cluster, so each reports its alarms to all others.

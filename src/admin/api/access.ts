@@ -3,7 +3,7 @@ import { parseAddress } from '../../clients/access/rules/conditions.ts'
 import { isName } from '../../clients/access/identity.ts'
 import { actions, checkTopic, expandedActions } from '../../clients/access/rules/rules.ts'
 import { attributeValues } from './devices.ts'
-import { int, pageLimit, parsedText } from './fields.ts'
+import { cursorRule, int, pageLimit, parsedText } from './fields.ts'
 import { keepOldRule, keepOldSeconds } from './keep-old.ts'
 import { nameProofs } from './name-proofs.ts'
 import { pageSchema } from './pages.ts'
@@ -31,7 +31,7 @@ const page = z.object({
   limit: pageLimit.describe('Maximum number of items to return.'),
   cursor: z
     .string()
-    .regex(/^\d{1,15}(:|$)/, 'must be the `next` value from an earlier response')
+    .regex(/^\d{1,15}(:|$)/, cursorRule)
     .default('0')
     .describe('The `next` value from the previous page.'),
 })

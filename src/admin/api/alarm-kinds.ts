@@ -1,5 +1,7 @@
 // The dashboard uses this file too, so it imports nothing that needs Node.js.
 
+import type { Alarm } from './status.ts'
+
 type Severity = 'warning' | 'critical'
 
 /** `deploy/prometheus/alerts.yaml` has a rule for each kind, and `npm run docs` lists them. */
@@ -74,22 +76,8 @@ export type AlarmKind = keyof typeof alarmKinds
 /** The most urgent first. */
 export const kindNames = Object.keys(alarmKinds) as [AlarmKind, ...AlarmKind[]]
 
-type ReportedNames = {
-  readonly [
-    Name in 'client' | 'command' | 'change' | 'tenant' | 'group' | 'source' | 'node' | 'output' | 'attribute' | 'value'
-  ]?: string | undefined
-}
-
 /** Nodes of newer releases can have other kinds. */
-interface Reported {
-  readonly alarm: string
-  readonly text: string
-  readonly severity?: Severity | undefined
-  readonly reason?: string | undefined
-  readonly names?: ReportedNames | undefined
-  readonly remedy?: string | undefined
-  readonly since?: string | undefined
-}
+type Reported = Readonly<Omit<Alarm, 'alarm'> & { alarm: string }>
 
 /** An alarm, and the node that has it. */
 export interface NodeAlarm extends Reported {

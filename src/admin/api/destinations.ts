@@ -1,7 +1,7 @@
 import { z } from 'zod'
 import { isDestinationName, destinationNameRule } from '../../destinations/address.ts'
 import { parseStart, startRule } from '../../destinations/stream/start.ts'
-import { int, partitionQuery, payloadFlag, plainFilter } from './fields.ts'
+import { int, partitionQuery, payloadFlag, plainFilter, textCursor } from './fields.ts'
 import { amqpPropertiesField, bodyBytes, messageContent, shownContent } from './messages.ts'
 import { listOf, naturalQuery, pageQuery, pageSchema } from './pages.ts'
 import { paths } from './paths.ts'
@@ -158,11 +158,7 @@ export function isSearch(query: PeekFilters): boolean {
 
 export const peekQuery = partitionQuery.extend({
   limit: pageQuery.shape.limit,
-  cursor: z
-    .string()
-    .regex(/^(?!$)(\d-\d{1,15})?(\.(\d-\d{1,15})?)*$/, 'must be the `next` value from an earlier response')
-    .optional()
-    .describe('The `next` value from the previous page.'),
+  cursor: textCursor(/^(?!$)(\d-\d{1,15})?(\.(\d-\d{1,15})?)*$/),
   payload: payloadFlag.describe('Include payloads and properties.'),
   newest: z.stringbool().optional().describe('Newest first, within each priority.'),
   ...peekFilters,

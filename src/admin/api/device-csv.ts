@@ -16,6 +16,8 @@ export function csvColumns(devices: readonly DeviceItem[]): CsvColumn[] {
     head,
     plain: (device) => value(device) ?? '',
   })
+  const optional = (head: string, value: (device: DeviceItem) => string | undefined): CsvColumn[] =>
+    devices.some((device) => value(device) !== undefined) ? [column(head, value)] : []
   return [
     column('DEVICE', ({ id }) => id),
     column('STATE', ({ state }) => state),
@@ -30,15 +32,9 @@ export function csvColumns(devices: readonly DeviceItem[]): CsvColumn[] {
     column('LAST CONNECT', ({ lastConnect }) => lastConnect),
     column('LAST DISCONNECT', ({ lastDisconnect }) => lastDisconnect?.at),
     column('LAST REFUSAL', ({ lastRefusal }) => lastRefusal?.at),
-    ...(devices.some(({ unknownUntil }) => unknownUntil !== undefined)
-      ? [column('UNKNOWN UNTIL', ({ unknownUntil }) => unknownUntil)]
-      : []),
-    ...(devices.some(({ oldPasswordUntil }) => oldPasswordUntil !== undefined)
-      ? [column('OLD PASSWORD UNTIL', ({ oldPasswordUntil }) => oldPasswordUntil)]
-      : []),
-    ...(devices.some(({ certificateExpires }) => certificateExpires !== undefined)
-      ? [column('CERTIFICATE EXPIRES', ({ certificateExpires }) => certificateExpires)]
-      : []),
+    ...optional('UNKNOWN UNTIL', ({ unknownUntil }) => unknownUntil),
+    ...optional('OLD PASSWORD UNTIL', ({ oldPasswordUntil }) => oldPasswordUntil),
+    ...optional('CERTIFICATE EXPIRES', ({ certificateExpires }) => certificateExpires),
     ...[...names]
       .sort()
       .map((name) =>

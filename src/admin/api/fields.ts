@@ -82,6 +82,13 @@ export const requestedTime = z
 /** `limit` in the query of a list. */
 export const pageLimit = z.coerce.number().int().min(1).max(1000).default(100)
 
+export const cursorRule = 'must be the `next` value from an earlier response'
+
+/** `cursor` in the query of a list whose cursors are plain texts. */
+export function textCursor(pattern: RegExp) {
+  return z.string().regex(pattern, cursorRule).optional().describe('The `next` value from the previous page.')
+}
+
 /** `payload` in a query; see `payloadScope` of a route. */
 export const payloadFlag = z.stringbool().default(false)
 

@@ -1,6 +1,6 @@
 import { z } from 'zod'
 import { parseJson } from '../../base/util/attempt.ts'
-import { int, pageLimit } from './fields.ts'
+import { cursorRule, int, pageLimit } from './fields.ts'
 import type { Scope } from './scopes.ts'
 
 /** Position in a sorted list: the value that it is sorted by, and an id for items with the same value. */
@@ -16,7 +16,7 @@ export const pageQuery = z.object({
       if (text === undefined) return undefined
       const key: SortKey | undefined = keySchema.safeParse(parseJson(Buffer.from(text, 'base64url').toString())).data
       if (key) return key
-      context.addIssue('must be the `next` value from an earlier response')
+      context.addIssue(cursorRule)
       return z.NEVER
     })
     .describe('The `next` value from the previous page.'),

@@ -1,6 +1,6 @@
 import { z } from 'zod'
 import { destinationNameRule, isDestinationName } from '../../destinations/address.ts'
-import { int, pageLimit, payloadFlag, partitionQuery } from './fields.ts'
+import { int, pageLimit, partitionQuery, payloadFlag, textCursor } from './fields.ts'
 import { shownContent } from './messages.ts'
 import { paths } from './paths.ts'
 import { contractOf } from './route.ts'
@@ -10,11 +10,7 @@ export const previewBytes = 256
 const topicQuery = z.object({
   parent: z.string().optional().describe('The topic whose next level is listed. Default: the first level.'),
   limit: pageLimit.describe('Maximum number of items to return.'),
-  cursor: z
-    .string()
-    .regex(/^\/[^/]*$/, 'must be the `next` value from an earlier response')
-    .optional()
-    .describe('The `next` value from the previous page.'),
+  cursor: textCursor(/^\/[^/]*$/),
   payload: payloadFlag.describe(`Include the first ${previewBytes} bytes of payloads.`),
   sort: z
     .enum(['code', 'natural'])
@@ -29,11 +25,7 @@ const topicSearch = topicQuery.pick({ limit: true, payload: true }).extend({
     .min(1)
     .max(1000)
     .describe('With `+` or `#`: a topic filter. Otherwise a case-insensitive substring of the name.'),
-  cursor: z
-    .string()
-    .regex(/^\//, 'must be the `next` value from an earlier response')
-    .optional()
-    .describe('The `next` value from the previous page.'),
+  cursor: textCursor(/^\//),
 })
 export type TopicSearch = z.output<typeof topicSearch>
 

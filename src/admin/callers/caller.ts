@@ -1,31 +1,48 @@
+import type { Clock, Random } from '../../base/host.ts'
+import {
+  array,
+  boolean,
+  number,
+  objectWith,
+  optional,
+  string,
+  type TypeOf,
+} from '../../coordination/port/wire/shapes.ts'
 import type { DeviceLimit } from '../api/device-limit.ts'
 import type { ErrorCode } from '../api/error-codes.ts'
 import type { Scope } from '../api/scopes.ts'
 import { AdminProblem } from '../http/problem.ts'
 import type { TokenBounds } from './bounds.ts'
 
-/** What is kept of a token in place of its secret. */
-export interface TokenMark {
-  readonly name?: string | undefined
-  readonly fingerprint: string
-  /** It is one of `StoredTokens`, and not in a file. */
-  readonly isStored?: boolean | undefined
-  /** Unix time. */
-  readonly expiresMs?: number | undefined
+/** What tokens and log-ins need of the host: the time, and secrets. */
+export interface CallerHost {
+  readonly clock: Pick<Clock, 'wall'>
+  readonly random: Pick<Random, 'bytes'>
 }
 
-/** A user at the time of its log-in. */
-export interface Person {
-  readonly user: string
+/** What is kept of a token in place of its secret. */
+export const tokenMarkShape = objectWith({
+  name: optional(string),
+  fingerprint: string,
+  /** It is one of `StoredTokens`, and not in a file. */
+  isStored: optional(boolean),
+  /** Unix time. */
+  expiresMs: optional(number),
+})
+
+export const personShape = objectWith({
+  user: string,
   /** The authenticator that has accepted the password, or `proxy`. */
-  readonly source: string
+  source: string,
   /** Sorted. */
-  readonly groups: readonly string[]
+  groups: array(string),
   /** Fingerprints of the hashes that its password has had. Empty: the source cannot look a user up. */
-  readonly hashes: readonly string[]
+  hashes: array(string),
   /** The Unix time at which the source ends the log-in. */
-  readonly untilMs?: number | undefined
-}
+  untilMs: optional(number),
+})
+/** A user at the time of its log-in. */
+export type Person = TypeOf<typeof personShape>
 
 /** A scope, and the token or person that it was given to. */
 export interface Grant {
@@ -34,7 +51,7 @@ export interface Grant {
   readonly limit?: DeviceLimit | undefined
   /** Present for the scopes `enrol` and `publish`. */
   readonly bounds?: TokenBounds | undefined
-  readonly token?: TokenMark | undefined
+  readonly token?: TypeOf<typeof tokenMarkShape> | undefined
   readonly person?: Person | undefined
 }
 

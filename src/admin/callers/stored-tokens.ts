@@ -1,9 +1,8 @@
-import type { Clock, Random } from '../../base/host.ts'
 import { timeText } from '../../base/platform/host.ts'
 import { fingerprint } from '../../base/platform/fingerprint.ts'
 import type { Collection, Collections } from '../../coordination/collections/collections.ts'
 import type { Store } from '../../store/port.ts'
-import { type Grant, unauthorized } from './caller.ts'
+import { type CallerHost, type Grant, unauthorized } from './caller.ts'
 
 /** What a token allows. It never changes. */
 export type TokenRights = Pick<Grant, 'scope' | 'limit' | 'bounds'>
@@ -15,11 +14,6 @@ export interface StoredToken {
   readonly createdMs: number
   readonly expiresMs?: number | undefined
   readonly lastUsedMs?: number | undefined
-}
-
-interface TokenHost {
-  readonly clock: Pick<Clock, 'wall'>
-  readonly random: Pick<Random, 'bytes'>
 }
 
 /** Lets secret scanners recognize a token, and keeps it from beginning with a hyphen. */
@@ -34,9 +28,9 @@ const useResolutionMs = 60_000
 export class StoredTokens {
   readonly #tokens: Collection<StoredToken>
   readonly #store: Pick<Store, 'full'>
-  readonly #host: TokenHost
+  readonly #host: CallerHost
 
-  constructor(collections: Pick<Collections, 'of'>, store: Pick<Store, 'full'>, host: TokenHost) {
+  constructor(collections: Pick<Collections, 'of'>, store: Pick<Store, 'full'>, host: CallerHost) {
     this.#tokens = collections.of('api-tokens')
     this.#store = store
     this.#host = host

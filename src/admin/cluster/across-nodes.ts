@@ -1,3 +1,12 @@
+import {
+  anything,
+  number,
+  objectWith,
+  optional,
+  record,
+  string,
+  type TypeOf,
+} from '../../coordination/port/wire/shapes.ts'
 import type { DeviceLimit } from '../api/device-limit.ts'
 import type { ErrorCode } from '../api/error-codes.ts'
 import type { Page, PageRequest } from '../api/pages.ts'
@@ -46,16 +55,12 @@ export interface RequestSender {
 
 export type PeerRequest = ForwardedRequest & { readonly body: string }
 
+export const peerAnswerShape = objectWith({
+  value: anything,
+  problem: optional(objectWith({ status: number, code: string, detail: string, fields: optional(record(anything)) })),
+})
 /** What a node answers to another one: `value`, or a problem. */
-export interface PeerAnswer {
-  readonly value?: unknown
-  readonly problem?: {
-    readonly status: number
-    readonly code: string
-    readonly detail: string
-    readonly fields?: Record<string, unknown> | undefined
-  }
-}
+export type PeerAnswer = TypeOf<typeof peerAnswerShape>
 
 type Input = Parameters<Route['handle']>[0]
 

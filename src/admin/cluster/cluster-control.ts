@@ -6,7 +6,7 @@ import type { Session } from '../../sessions/session.ts'
 import { withoutZeros } from '../messages/accounting.ts'
 import type { ClusterControl } from './control.ts'
 import { givenUp } from './given-up.ts'
-import { AdminProblem } from '../http/problem.ts'
+import { AdminProblem, notPossible } from '../http/problem.ts'
 
 export interface ClusterControlParts {
   readonly cluster: ClusterNode
@@ -46,7 +46,7 @@ export function clusterControl(parts: ClusterControlParts): ClusterControl {
       if (done) void leave()
       else parts.log?.warn(report, 'the drain failed: the node remains in the cluster, but does not accept clients')
     })
-    if (!started) throw new AdminProblem(409, 'not-possible', noTargetText)
+    if (!started) throw notPossible(noTargetText)
     return (drained = result)
   }
   const stateOf = (): ClusterStatus['state'] => {
@@ -77,11 +77,7 @@ export function clusterControl(parts: ClusterControlParts): ClusterControl {
     moveClients: (request) =>
       new Promise((resolve) => {
         if (!cluster.clientMoves.begin(request, resolve))
-          throw new AdminProblem(
-            409,
-            'not-possible',
-            `node ${cluster.node} is still moving clients for another rebalance`,
-          )
+          throw notPossible(`node ${cluster.node} is still moving clients for another rebalance`)
       }),
     otherServers: () => cluster.nodes.drainTargets().map((node) => cluster.nodes.clientAddress(node)),
     evict: (node) => evict(cluster, node),
@@ -128,18 +124,12 @@ function statusOf(cluster: ClusterNode, node: string): NodeStatus {
 function evict(cluster: ClusterNode, node: string): Evicted {
   const { state, standInOn } = statusOf(cluster, node)
   if (standInOn !== undefined)
-    throw new AdminProblem(
-      409,
-      'not-possible',
+    throw notPossible(
       `${node} does not need to be evicted: node ${standInOn} has taken it over, and will remove it once its data has moved`,
     )
-  if (state === 'self') throw new AdminProblem(409, 'not-possible', 'a node cannot evict itself: use leave or drain')
+  if (state === 'self') throw notPossible('a node cannot evict itself: use leave or drain')
   if (state === 'alive' || state === 'suspect')
-    throw new AdminProblem(
-      409,
-      'not-possible',
-      `${node} is ${state}: only a node that is dead or has left can be evicted`,
-    )
+    throw notPossible(`${node} is ${state}: only a node that is dead or has left can be evicted`)
   return cluster.evict(node)
 }
 

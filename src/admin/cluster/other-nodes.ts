@@ -1,9 +1,15 @@
 import { ChannelKind } from '../../coordination/port/channel.ts'
 import { NodeCalls, type NodeCallsContext, servingJson } from '../../coordination/port/node-calls.ts'
-import { anything, number, object, optional, record, string } from '../../coordination/port/wire/shapes.ts'
+import { object, optional, string } from '../../coordination/port/wire/shapes.ts'
 import type { ClusterNode } from '../../cluster/cluster.ts'
 import { limitShape } from '../callers/limit.ts'
-import type { OtherNodes, PeerAnswer, PeerRequest, RequestSender } from './across-nodes.ts'
+import {
+  type OtherNodes,
+  type PeerAnswer,
+  peerAnswerShape,
+  type PeerRequest,
+  type RequestSender,
+} from './across-nodes.ts'
 
 const sender = object<Omit<RequestSender, 'bounds'>>({
   scope: optional(string),
@@ -19,17 +25,7 @@ const adminCall = {
     sender: optional(sender),
     body: string,
   }),
-  response: object<PeerAnswer>({
-    value: anything,
-    problem: optional(
-      object<NonNullable<PeerAnswer['problem']>>({
-        status: number,
-        code: string,
-        detail: string,
-        fields: optional(record(anything)),
-      }),
-    ),
-  }),
+  response: peerAnswerShape,
 }
 
 const answerMs = 4000

@@ -1,3 +1,4 @@
+import { setLatest } from '../../clients/access/login/counts.ts'
 import type { CommandItem, DeviceCommand, RecipientItem, RecipientFilter } from '../api/commands.ts'
 import type { ListPage, PageRequest } from '../api/pages.ts'
 import type { Command, Progress, Recipient, RecipientName } from '../../fleet/commands/command.ts'
@@ -13,7 +14,7 @@ import type { DeviceScans } from '../devices/scans.ts'
 import { refuseStalled, untilStored } from '../full-disk.ts'
 import { AdminProblem, missing } from '../http/problem.ts'
 import { PageSelection } from '../page-selection.ts'
-import { mergePages, pageSteps, shortKey, showPage } from '../pages.ts'
+import { pageSteps, shortKey, showPage, wholePage } from '../pages.ts'
 import type { AdminServices } from '../services.ts'
 import { withOtherIds } from './doubts.ts'
 import { commandItem, commandLink, payloadFields, recipientItem } from './items.ts'
@@ -64,7 +65,7 @@ export class CommandAdmin {
     const latest = found ?? commands.latest(request.limit, request.cursor?.[0].toString())
     const page = await this.#read(() => pageSteps(latest, request, order, (command) => command))
     const shown = showPage(page, (command) => commandItem(command, commands))
-    return mergePages([{ ...shown, total }], request.limit) as ListPage<CommandItem>
+    return wholePage({ ...shown, total }, request.limit)
   }
 
   /** @param id or the name @throws AdminProblem */
@@ -199,15 +200,12 @@ export class CommandAdmin {
       selection.total++
       selection.offer(Number(progress.result === 'open'), recipient.command.id, { name, progress, ...recipient })
     })
-    while (!steps.next().done) {
-      if (selection.isOverfull) yield* selection.trim()
-      yield
-    }
+    yield* selection.during(steps)
     const page = showPage(yield* selection.page(), ({ name, progress, command, index }) => ({
       ...this.#recipientItem(command, { name, progress, index }),
       command: commandItem(command, commands),
     }))
-    return mergePages([page], request.limit) as ListPage<DeviceCommand>
+    return wholePage(page, request.limit)
   }
 
   *#recipientPage(
@@ -226,7 +224,7 @@ export class CommandAdmin {
       const item = this.#recipientItem(command, recipient)
       return retry ? { ...item, retry: { ...commandLink(retry.command), status: retry.status } } : item
     })
-    return mergePages([page], request.limit, request.natural) as ListPage<RecipientItem>
+    return wholePage(page, request.limit, request.natural)
   }
 
   /** @returns undefined: the page needs a scan */
@@ -262,18 +260,13 @@ export class CommandAdmin {
       selection.total++
       offer(selection, { name, progress, index })
     })
-    while (!steps.next().done) {
-      if (selection.isOverfull) yield* selection.trim()
-      yield
-    }
+    yield* selection.during(steps)
     return selection
   }
 
   #windowsOf({ id }: Command): IdWindows<number> {
-    const all = this.#windows
-    const windows = all.get(id) ?? new IdWindows<number>()
-    all.delete(id)
-    if (all.set(id, windows).size > maxOrderedCommands) all.delete(all.keys().next().value!)
+    const windows = this.#windows.get(id) ?? new IdWindows<number>()
+    setLatest(this.#windows, id, windows, maxOrderedCommands)
     return windows
   }
 }

@@ -1,4 +1,5 @@
 import { isUtf8 } from 'node:buffer'
+import { definedOnly } from '../../base/util/defined-only.ts'
 import type { CommandItem, CommandLink, RecipientItem } from '../api/commands.ts'
 import type { Command, CommandAnswer, Progress } from '../../fleet/commands/command.ts'
 import type { Commands } from '../../fleet/commands/commands.ts'
@@ -25,19 +26,14 @@ export function commandItem(command: Command, commands: Pick<Commands, 'countsOf
   const { id, selection, topic, answerTopic, answerIf, succeedsIf, stopAfter, devicesPerMinute, cancelledMs } = command
   return {
     id,
-    ...(command.name !== undefined && { name: command.name }),
-    ...(command.sender !== undefined && { sender: command.sender }),
+    ...definedOnly({ name: command.name, sender: command.sender }),
     selection,
     incomplete: [...command.incomplete],
     isMissingDevices: command.isMissingDevices,
     topic,
     answer: command.expectsAnswer,
-    ...(answerTopic !== undefined && { answerTopic }),
-    ...(devicesPerMinute !== undefined && { devicesPerMinute }),
-    ...(answerIf !== undefined && { answerIf }),
-    ...(succeedsIf !== undefined && { succeedsIf }),
-    ...(command.failsIf !== undefined && { failsIf: command.failsIf }),
-    ...(command.answerWithinSeconds !== undefined && { answerWithin: command.answerWithinSeconds }),
+    ...definedOnly({ answerTopic, devicesPerMinute, answerIf, succeedsIf }),
+    ...definedOnly({ failsIf: command.failsIf, answerWithin: command.answerWithinSeconds }),
     ...(stopAfter && {
       stopAfterFailures: stopAfter.isPercent ? `${stopAfter.amount}%` : stopAfter.amount,
       stopped: command.stop !== undefined,
@@ -72,8 +68,7 @@ export function recipientItem(
       : undefined
   return {
     id,
-    ...(user !== undefined && { user }),
-    ...(tenant !== undefined && { tenant }),
+    ...definedOnly({ user, tenant }),
     status: statusOf(progress),
     state,
     result,

@@ -10,7 +10,8 @@ import { beyondLimit } from '../callers/limit.ts'
 import type { DeviceScans } from '../devices/scans.ts'
 import { type DeviceTest, limitTest } from '../devices/selection.ts'
 import { missing } from '../http/problem.ts'
-import { mergePages, pageSteps, showPage } from '../pages.ts'
+import { pageSteps, showPage, wholePage } from '../pages.ts'
+import { pick } from '../pick.ts'
 import type { CommandAdmin, CommandServices, RecipientTest } from './command-admin.ts'
 import { commandItem, payloadFields } from './items.ts'
 import { commandBy, searchTest } from './names.ts'
@@ -53,7 +54,10 @@ export class LimitedCommands {
       pageSteps(items.values(), request, order, (item) => item),
       clock,
     )
-    return mergePages([showPage(page, (item) => item)], request.limit) as ListPage<CommandItem>
+    return wholePage(
+      showPage(page, (item) => item),
+      request.limit,
+    )
   }
 
   /** @throws AdminProblem */
@@ -170,18 +174,9 @@ function totalOf({ results }: CommandCounts): number {
 
 /** Lists the fields that say nothing about other recipients, so that a new field is hidden by default. */
 function partOf(whole: CommandItem, counts: CommandCounts): CommandItem {
-  const { id, name, topic, answer, answerTopic, answerWithin, paused, created, expires, cancelled } = whole
   return {
-    id,
-    name,
-    topic,
-    answer,
-    answerTopic,
-    answerWithin,
-    paused,
-    created,
-    expires,
-    cancelled,
+    ...pick(whole, ['id', 'name', 'topic', 'answer', 'answerTopic', 'answerWithin']),
+    ...pick(whole, ['paused', 'created', 'expires', 'cancelled']),
     selection: hiddenSelection,
     incomplete: [],
     isMissingDevices: false,

@@ -3,6 +3,7 @@ import { ratesBetween, type TrafficTotals } from '../../clients/statistics/traff
 import { type ProcessStats, ProcessMeter } from '../../base/platform/process/process-stats.ts'
 import { type DurationHistogram, durationBounds } from '../../store/duration-histogram.ts'
 import type { ScrapedNode } from '../metrics/scrape.ts'
+import { pick } from '../pick.ts'
 import { overviewOf } from '../status.ts'
 
 export type Commits = Pick<DurationHistogram, 'counts' | 'sumSeconds'>
@@ -88,15 +89,11 @@ export class LiveSampler {
         delayP99Ms: delayP99Seconds * 1000,
         delayMaxMs: delayMaxSeconds * 1000,
       },
-      links: nodes.slice(1).map(({ node, state, draining, standInOn, version, queueMessages, queueBytes }) => ({
-        node,
-        state,
-        draining,
-        standInOn,
-        up: version > 0,
-        queueMessages,
-        queueBytes,
-        messagesIn: ((now.forwarded.get(node) ?? 0) - (before.forwarded.get(node) ?? 0)) / seconds,
+      links: nodes.slice(1).map((link) => ({
+        ...pick(link, ['node', 'state', 'draining', 'standInOn']),
+        up: link.version > 0,
+        ...pick(link, ['queueMessages', 'queueBytes']),
+        messagesIn: ((now.forwarded.get(link.node) ?? 0) - (before.forwarded.get(link.node) ?? 0)) / seconds,
       })),
     }
   }

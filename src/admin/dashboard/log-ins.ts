@@ -1,12 +1,11 @@
 import { setLatest } from '../../clients/access/login/counts.ts'
 import type { Scope } from '../api/scopes.ts'
 import { json } from '../../coordination/port/wire/fields.ts'
-import { array, boolean, number, object, optional, type Shape, string } from '../../coordination/port/wire/shapes.ts'
-import type { Clock, Random } from '../../base/host.ts'
+import { boolean, number, object, optional, type Shape, string } from '../../coordination/port/wire/shapes.ts'
 import { fingerprint } from '../../base/platform/fingerprint.ts'
 import type { ReplicatedTable } from '../../coordination/tables/table.ts'
 import type { ReplicatedTables } from '../../coordination/tables/tables.ts'
-import type { Grant, Person, TokenMark } from '../callers/caller.ts'
+import { type CallerHost, type Grant, personShape, tokenMarkShape } from '../callers/caller.ts'
 import { limitShape } from '../callers/limit.ts'
 
 /** A row of the table, under the fingerprint of its cookie. Times are Unix times, so that the sleep of a computer counts. */
@@ -25,32 +24,12 @@ interface Credential {
   readonly expiresMs: number
 }
 
-interface LogInHost {
-  readonly clock: Pick<Clock, 'wall'>
-  readonly random: Pick<Random, 'bytes'>
-}
-
 const logInShape = object<StoredLogIn>({
   // A scope of a later release includes nothing here.
   scope: string as Shape<Scope>,
   limit: optional(limitShape),
-  token: optional(
-    object<TokenMark>({
-      name: optional(string),
-      fingerprint: string,
-      isStored: optional(boolean),
-      expiresMs: optional(number),
-    }),
-  ),
-  person: optional(
-    object<Person>({
-      user: string,
-      source: string,
-      groups: array(string),
-      hashes: array(string),
-      untilMs: optional(number),
-    }),
-  ),
+  token: optional(tokenMarkShape),
+  person: optional(personShape),
   node: string,
   createdMs: number,
   expiresMs: number,
@@ -72,7 +51,7 @@ export const maxLogIns = { ofOne: 64, total: 4096 }
 
 /** Who is logged in to the dashboard. All nodes store the log-ins. A code for a link exists only in the memory of its node. */
 export class DashboardLogIns {
-  readonly #host: LogInHost
+  readonly #host: CallerHost
   readonly #node: string
   readonly #rows: ReplicatedTable<StoredLogIn>
   /** By fingerprint, the oldest first. */
@@ -81,7 +60,7 @@ export class DashboardLogIns {
   readonly #rehashed = new Map<string, readonly string[]>()
 
   /** Call it before the cluster starts. */
-  constructor(host: LogInHost, tables: Pick<ReplicatedTables, 'open'>, node: string) {
+  constructor(host: CallerHost, tables: Pick<ReplicatedTables, 'open'>, node: string) {
     this.#host = host
     this.#node = node
     this.#rows = tables.open({ name: 'dashboard-log-ins', isStored: true, codec: json(logInShape), merge: joined })

@@ -13,7 +13,6 @@ import {
 import { worstOf } from '../../fleet/desired/status.ts'
 import type { Change } from '../../fleet/desired/values.ts'
 import type { Device } from '../../fleet/devices/device.ts'
-import { whyFull } from '../../store/port.ts'
 import type {
   DesiredAcceptance,
   DesiredChange,
@@ -28,10 +27,10 @@ import { ForbiddenTopics, type RuleServices } from '../commands/forbidden-topics
 import { selectDevices, selectionText } from '../commands/selection.ts'
 import type { DeviceScans } from '../devices/scans.ts'
 import { ambiguousId, conditionsIn } from '../devices/selection.ts'
-import { refuseStalled, untilStored } from '../full-disk.ts'
+import { refuseFull, refuseStalled, untilStored } from '../full-disk.ts'
 import { AdminProblem, malformed, missing, requireRelease } from '../http/problem.ts'
 import { PageSelection } from '../page-selection.ts'
-import { mergePages, showPage } from '../pages.ts'
+import { showPage, wholePage } from '../pages.ts'
 import type { AdminServices } from '../services.ts'
 import { checkedValues } from './checked-values.ts'
 
@@ -71,16 +70,10 @@ export class DesiredAdmin {
       selection.total++
       if (selection.mayInclude(change.id)) selection.offer(change.id, change.id, change)
     }
-    await inSlices(
-      this.#visit(offer, () => (selection.isOverfull ? selection.trim() : undefined)),
-      clock,
-    )
+    await inSlices(selection.during(this.#visit(offer)), clock)
     const found = await inSlices(selection.page(), clock)
     const page = showPage(found, await this.#withCounts(found.items))
-    return {
-      ...(mergePages([page], request.limit) as ListPage<DesiredChange>),
-      ...this.settings(),
-    }
+    return { ...wholePage(page, request.limit), ...this.settings() }
   }
 
   settings(): { paused: boolean; attributes: string[] } {
@@ -195,7 +188,7 @@ export class DesiredAdmin {
     const { rollout } = await this.#findToChange(id)
     if (rollout === undefined)
       throw new AdminProblem(409, 'not-staged', `change ${id} already applies to all its devices`)
-    if (store.full) throw new AdminProblem(409, 'full', whyFull(store))
+    refuseFull(store)
     await inSlices(desired.rollouts.resume(id, rollout), clock)
     return this.#confirmed()
   }
@@ -242,25 +235,19 @@ export class DesiredAdmin {
   #checkRoom(to: Selection): void {
     const { desired, store, releases, memory } = this.#services
     requireRelease(releases, 'desired values')
-    if (store.full) throw new AdminProblem(409, 'full', whyFull(store))
+    refuseFull(store)
     if (this.#changesFor(to).length > 0 && desired.values.rules.length < 2 * desiredLimits.selections) return
     if (!isForDevice(to) && desired.values.rules.length >= desiredLimits.selections)
-      throw new AdminProblem(
-        409,
-        'full',
+      throw full(
         `to: at most ${desiredLimits.selections} changes can be for selections; remove some with godwit desired rm`,
       )
     const ofLimit = this.#limit && !isForDevice(to) ? desired.values.rules.filter((rule) => this.#mayChange(rule)) : []
     if (ofLimit.length >= desiredLimits.selectionsOfLimit)
-      throw new AdminProblem(
-        409,
-        'full',
+      throw full(
         `to: at most ${desiredLimits.selectionsOfLimit} changes with one device limit can be for selections; remove some`,
       )
     if (desired.values.bytes > memory.limitBytes * memoryShare)
-      throw new AdminProblem(
-        409,
-        'full',
+      throw full(
         'the desired values have used up their memory: raise memory.limitBytes, or set values for selections instead of single devices',
       )
   }
@@ -346,13 +333,11 @@ export class DesiredAdmin {
     )
   }
 
-  *#visit(visitor: (change: Change) => void, between?: () => Steps<unknown> | undefined): Steps<void> {
+  *#visit(visitor: (change: Change) => void): Steps<void> {
     let visited = 0
     for (const change of this.#services.desired.values.changes()) {
       if (change) visitor(change)
-      if (++visited % itemsPerStep > 0) continue
-      yield* between?.() ?? []
-      yield
+      if (++visited % itemsPerStep === 0) yield
     }
   }
 
@@ -406,6 +391,10 @@ export class DesiredAdmin {
       ...convergence,
     }
   }
+}
+
+function full(why: string): AdminProblem {
+  return new AdminProblem(409, 'full', why)
 }
 
 function removedItem({ id, to, values }: Change): DesiredRemoval['removed'][number] {

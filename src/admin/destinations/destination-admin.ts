@@ -16,12 +16,11 @@ import { isKafkaTopic } from '../../destinations/kafka-topic.ts'
 import { addedMessage, amqpOrigin } from '../messages/messages.ts'
 import { selectPage } from '../pages.ts'
 import { AdminProblem, malformed, missing, parseField } from '../http/problem.ts'
-import { whyFull } from '../../store/port.ts'
 import { detailsOf, pendingDetailsOf, pendingSummaryOf, summaryOf, partitionOf, withPartition } from './stats.ts'
 import { changedDefinition } from './amqp.ts'
 import { encodeName } from '../../base/message/amqp/names.ts'
 import { totalOf } from './totals.ts'
-import { refuseStalled, untilStored } from '../full-disk.ts'
+import { refuseFull, refuseStalled, untilStored } from '../full-disk.ts'
 import type { AdminServices } from '../services.ts'
 
 type AddedMessage = MessageContent & { readonly topic: string; readonly amqpProperties?: string | undefined }
@@ -208,7 +207,7 @@ export class DestinationAdmin<Kind extends Destination = Destination> {
 
   async declare(name: string, definition: ClientDefinition): Promise<SourceDetails> {
     this.#refuseConfigured(name)
-    this.#refuseFullDisk()
+    refuseFull(this.services.store)
     this.#refuseMoving(name)
     const address = this.addressOf(name)
     const { destinations } = this.services
@@ -249,7 +248,7 @@ export class DestinationAdmin<Kind extends Destination = Destination> {
   add(name: string, { topic, amqpProperties, ...content }: AddedMessage): Promise<void> {
     const { destinations } = this.services
     const hosted = this.#hosted(name)
-    this.#refuseFullDisk()
+    refuseFull(this.services.store)
     if (hosted.destination.rejects || hosted.isFull)
       throw new AdminProblem(409, 'full', `the ${this.kind} ${name} is full`)
     const tenant = topicPrefixOf(hosted.destination.address)?.tenant
@@ -325,9 +324,5 @@ export class DestinationAdmin<Kind extends Destination = Destination> {
         'moving',
         `the ${this.kind} ${name} is moving to another node; try again after the move`,
       )
-  }
-
-  #refuseFullDisk(): void {
-    if (this.services.store.full) throw new AdminProblem(409, 'full', whyFull(this.services.store))
   }
 }

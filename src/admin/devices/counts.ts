@@ -45,9 +45,7 @@ export class DeviceCounts {
   }
 
   #addTo(value: string | null, device: Device): void {
-    let counts = this.#byValue.get(value)
-    if (counts === undefined)
-      this.#byValue.set(value, (counts = { value, total: 0, connected: 0, states: noDevices() }))
+    const counts = this.#byValue.getOrInsertComputed(value, () => ({ value, ...noCounts() }))
     count(counts, device)
   }
 }

@@ -1,3 +1,4 @@
+import { definedOnly } from '../../base/util/defined-only.ts'
 import type {
   AttributeValues,
   DeviceChoice,
@@ -16,7 +17,7 @@ import { desiredItemOf } from '../desired/items.ts'
 import { refuseStalled, untilStored } from '../full-disk.ts'
 import { AdminProblem, malformed } from '../http/problem.ts'
 import { PageSelection } from '../page-selection.ts'
-import { mergePages, shortKey, showPage } from '../pages.ts'
+import { shortKey, showPage, wholePage } from '../pages.ts'
 import type { AdminServices } from '../services.ts'
 import { DeviceCounts } from './counts.ts'
 import { gapTest, GapTexts } from './gaps.ts'
@@ -64,7 +65,7 @@ export class DeviceAdmin {
       ? (device: Device) => itemOf(device, wallMs, skipped.isUnconfirmed)
       : await this.#withTimes(found.items, isSelected)
     const page = showPage(found, show)
-    return { ...(mergePages([page], request.limit, request.natural) as ListPage<DeviceItem>), ...incomplete }
+    return { ...wholePage(page, request.limit, request.natural), ...incomplete }
   }
 
   async summary(request: DeviceFilter & { readonly by?: string | undefined }): Promise<DeviceSummary> {
@@ -245,16 +246,14 @@ function itemOf(device: Device, wallMs: number, isUnconfirmed: boolean): DeviceI
   const unknownUntilMs = device.unknownUntilMs(isUnconfirmed)
   return {
     id,
-    ...(user !== undefined && { user }),
-    ...(tenant !== undefined && { tenant }),
+    ...definedOnly({ user, tenant }),
     ...(device.naming === 'connection' && { nameless: true }),
     groups: [...device.groups],
     state,
     connected: device.isConnected,
     ...(gateway && { gateway: { client: gateway.client, connected: gateway.isConnected, kind: gateway.kind } }),
     ...(topics && { topics: [...topics] }),
-    ...(client !== undefined && { client }),
-    ...(node !== undefined && { node }),
+    ...definedOnly({ client, node }),
     address: device.remote ?? null,
     firstConnect: timeOf(device.firstConnectMs),
     lastConnect: timeOf(device.lastConnectMs),
@@ -263,9 +262,7 @@ function itemOf(device: Device, wallMs: number, isUnconfirmed: boolean): DeviceI
     lastDisconnect: lastDisconnect ? endingOf(lastDisconnect) : null,
     lastRefusal: lastRefusal ? { ...endingOf(lastRefusal), ...(remedy !== undefined && { remedy }) } : null,
     ...(isExpiryMissing && { missingExpiry: { reason: missingExpiry.detail, remedy: missingExpiry.remedy } }),
-    ...(authentication !== undefined && { authentication }),
-    ...(certificateFingerprint !== undefined && { certificateFingerprint }),
-    ...(oldPasswordUntil !== undefined && { oldPasswordUntil }),
+    ...definedOnly({ authentication, certificateFingerprint, oldPasswordUntil }),
     ...(certificateExpiresMs !== undefined && { certificateExpires: timeText(certificateExpiresMs) }),
     ...(isExpiring(device.expiryNotice, wallMs) && { certificateExpiring: true }),
     attributes: Object.fromEntries(device.attributes),

@@ -1,6 +1,6 @@
 import { timeText } from '../../base/platform/host.ts'
 import { api, type ApiCall } from '../api/index.ts'
-import { AdminProblem } from '../http/problem.ts'
+import { type AdminProblem, notPossible } from '../http/problem.ts'
 import type { AccessInUse } from '../routes/access.ts'
 import type { DeviceScans } from './scans.ts'
 import { certificatesOfUser, removalReason } from './used-certificates.ts'
@@ -41,7 +41,7 @@ export async function prepareRevocation(
     await Promise.all(added).catch((error: Error) => {
       const remedy = `Run "godwit bans add --fingerprint" for ${[...certificates.keys()].slice(0, 20).join(', ')}`
       const why = `the user was removed, but its certificates were not revoked: ${error.message}. ${remedy}`
-      throw new AdminProblem(409, 'not-possible', why)
+      throw notPossible(why)
     })
   }
 }

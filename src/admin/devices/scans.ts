@@ -116,12 +116,7 @@ export class DeviceScans {
       gap: (gap: ListGap) => reader.visitGap?.(gap),
     }
     const steps = this.#list.count({ device: (device) => count(device), counted: count }, ofNameless, checksAll)
-    let step = steps.next()
-    for (; !step.done; step = steps.next()) {
-      if (selection.isOverfull) yield* selection.trim()
-      yield
-    }
-    const list = step.value
+    const list = yield* selection.during(steps)
     if (list === undefined) return false
     return yield* selection.readInOrder({ ...list, offer: (keys) => list.visit(keys, { device: offer }) })
   }

@@ -1,6 +1,4 @@
-import { api, type ApiCall } from '../api/index.ts'
-import type { ListPage } from '../api/pages.ts'
-import type { SessionSummary } from '../api/sessions.ts'
+import { api, type ApiCall, pagesOf } from '../api/index.ts'
 import { Reason, reasonName } from '../../base/message/reason.ts'
 import { timeText } from '../../base/platform/host.ts'
 import type { Device } from '../../fleet/devices/device.ts'
@@ -49,16 +47,13 @@ export async function usedCertificatesOf(device: Device, scans: DeviceScans, cal
     if (fingerprint !== undefined && reason === removalReason(user) && !known.has(fingerprint))
       known.set(fingerprint, 'revoked when the user was removed')
   const online = { user, tenant, state: 'online', limit: 1000 } as const
-  let cursor: string | undefined
-  do {
-    const page: ListPage<SessionSummary> = await call(api.sessions.list, { ...online, cursor })
+  for await (const page of pagesOf((cursor?: string) => call(api.sessions.list, { ...online, cursor }))) {
     for (const { fingerprint, client, address, since, ...owner } of page.items)
       if (fingerprint !== undefined && owner.user === user && owner.tenant === tenant)
         known.set(fingerprint, `${useText(client, address, since)}, still connected`)
     for (const node of page.unreachable ?? [])
       doubts.add(`Node ${node} did not respond, and may have a connection with another certificate.`)
-    cursor = page.next
-  } while (cursor !== undefined)
+  }
   return { known, doubts: [...doubts] }
 }
 

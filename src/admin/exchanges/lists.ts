@@ -9,7 +9,7 @@ import { TenantTopicPrefix } from '../../mqtt/tenant-topic-prefix.ts'
 import type { BindingItem, ExchangeItem } from '../api/exchanges.ts'
 import type { ListPage, Page, PageRequest } from '../api/pages.ts'
 import { amqpNameOf, shownBinding, shownTable } from '../destinations/amqp.ts'
-import { mergePages, pageSteps, shortKey } from '../pages.ts'
+import { pageSteps, shortKey, wholePage } from '../pages.ts'
 
 interface ExchangeQuery extends PageRequest {
   readonly tenant?: string | undefined
@@ -30,11 +30,11 @@ export async function listExchanges(broker: Broker, query: ExchangeQuery): Promi
   }
   const all = destinations.bindings.exchanges.all(prefixOfTenant(query.tenant))
   const steps = pageSteps(all, query, order, (one) => exchangeItem(destinations, one))
-  return wholePage(await inSlices(steps, parts.clock), query)
+  return wholePage(await inSlices(steps, parts.clock), query.limit)
 }
 
 export async function listBindings(broker: Broker, query: BindingQuery): Promise<ListPage<BindingItem>> {
-  return wholePage(await inSlices(bindingPage(broker.destinations, query), broker.parts.clock), query)
+  return wholePage(await inSlices(bindingPage(broker.destinations, query), broker.parts.clock), query.limit)
 }
 
 function* bindingPage(destinations: Destinations, query: BindingQuery): Steps<Page<BindingItem>> {
@@ -110,8 +110,4 @@ function isOfTenant(prefix: string, { tenant }: ExchangeQuery): boolean {
 
 function tenantField(prefix: string): { tenant?: string } {
   return prefix === '' ? {} : { tenant: TenantTopicPrefix.tenantOf(prefix) }
-}
-
-function wholePage<Item>(page: Page<Item>, { limit }: PageRequest): ListPage<Item> {
-  return mergePages([page], limit) as ListPage<Item>
 }

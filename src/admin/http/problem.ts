@@ -12,6 +12,11 @@ export function missing(kind: MissingKind, name: string): AdminProblem {
   return new AdminProblem(404, `no-such-${kind}`, `there is no ${kind} ${JSON.stringify(name)}`)
 }
 
+/** The request is valid, but the state of the broker does not allow it. */
+export function notPossible(why: string): AdminProblem {
+  return new AdminProblem(409, 'not-possible', why)
+}
+
 /** Runs `parse`. @throws AdminProblem that names the field, in place of an MqttError */
 export function parseField<T>(field: string, parse: () => T): T {
   try {

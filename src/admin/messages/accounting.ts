@@ -7,19 +7,14 @@ import type { Session } from '../../sessions/session.ts'
 import type { Sessions } from '../../sessions/sessions.ts'
 import type { PrefixAccount } from '../../sessions/topic-accounts.ts'
 import { selectPage, shortKey } from '../pages.ts'
+import { pick } from '../pick.ts'
 
 export function accountOfNode(ledger: Ledger): NodeAccount {
-  const { published, refused, unmatched, matched, copies, delivered, lost, pending: queued, abandonedSessions } = ledger
-  const deadLetters = letterField(totalOf(ledger.deadLetters))
+  const { lost, abandonedSessions } = ledger
   return {
-    published,
-    refused,
-    unmatched,
-    matched,
-    copies,
-    delivered,
-    queued,
-    ...deadLetters,
+    ...pick(ledger, ['published', 'refused', 'unmatched', 'matched', 'copies', 'delivered']),
+    queued: ledger.pending,
+    ...letterField(totalOf(ledger.deadLetters)),
     dropped: withoutZeros(lost),
     ...(abandonedSessions > 0 && { abandonedSessions }),
   }
@@ -32,21 +27,10 @@ export function accountsOfTopics(ledger: Ledger, limit: number): TopicAccountRec
   return busiest.slice(0, limit).map(recordOf)
 }
 
-function recordOf({
-  filter,
-  published,
-  refused,
-  unmatched,
-  copies,
-  deadLetters,
-  lost,
-}: PrefixAccount): TopicAccountRecord {
+function recordOf(account: PrefixAccount): TopicAccountRecord {
+  const { copies, deadLetters, lost } = account
   return {
-    filter,
-    published,
-    refused,
-    unmatched,
-    copies,
+    ...pick(account, ['filter', 'published', 'refused', 'unmatched', 'copies']),
     passedOn: copies - deadLetters - totalOf(lost),
     ...letterField(deadLetters),
     dropped: withoutZeros(lost),

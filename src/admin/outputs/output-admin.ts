@@ -22,6 +22,7 @@ import { addedMessage } from '../messages/messages.ts'
 import { selectPage } from '../pages.ts'
 import { AdminProblem, malformed, missing } from '../http/problem.ts'
 import { untilDurable } from '../messages/publishing.ts'
+import { pick } from '../pick.ts'
 import { Preview, sampleRecord, streamFilters } from './preview.ts'
 import { explainOutput, refusingOutput } from './why.ts'
 import { MqttError } from '../../base/message/reason.ts'
@@ -261,15 +262,10 @@ function checkedStart(output: HostedOutput, given: StreamStart): StreamStart {
 }
 
 function summaryOf(stats: OutputStats, node: string): OutputSummary {
-  const { name, kind, to, stream, state, offset, lagMessages, lagBytes, maxBytes, isFull } = stats
-  const { sent, skipped, undecided, retries, deadLetters, expired, dropped } = stats
+  const { name, kind, to, stream, state } = stats
   const warning = [stats.warning, absentWarning(name, stats.missingFields)].filter(Boolean).join('; ') || undefined
   // Without the suggestions, which are parts of payloads: the scope `read` gets this summary.
-  const missingFields = (stats.missingFields ?? []).map(({ path, messages, isAbsent }) => ({
-    path,
-    messages,
-    isAbsent,
-  }))
+  const missingFields = (stats.missingFields ?? []).map((field) => pick(field, ['path', 'messages', 'isAbsent']))
   return {
     name,
     node,
@@ -283,20 +279,11 @@ function summaryOf(stats: OutputStats, node: string): OutputSummary {
     warning,
     ...(missingFields.length > 0 && { missingFields }),
     failingSeconds: Math.floor(stats.failingMs / 1000),
-    offset,
-    lagMessages,
-    lagBytes,
+    ...pick(stats, ['offset', 'lagMessages', 'lagBytes']),
     lagSeconds: Math.floor(stats.lagMs / 1000),
-    maxBytes,
-    isFull,
+    ...pick(stats, ['maxBytes', 'isFull']),
     ...(stats.isStored && { isStored: true }),
     ...(stats.partitions && { partitions: stats.partitions }),
-    sent,
-    skipped,
-    undecided,
-    retries,
-    deadLetters,
-    expired,
-    dropped,
+    ...pick(stats, ['sent', 'skipped', 'undecided', 'retries', 'deadLetters', 'expired', 'dropped']),
   }
 }

@@ -9,7 +9,7 @@ import { fingerprint } from '../../base/platform/fingerprint.ts'
 import { rankedNodes } from '../../base/util/hash.ts'
 import { serial } from '../../base/util/steps.ts'
 import { refuseStalled, untilStored } from '../full-disk.ts'
-import { AdminProblem, malformed, missing } from '../http/problem.ts'
+import { AdminProblem, malformed, missing, notPossible } from '../http/problem.ts'
 import type { OutputStore } from './store.ts'
 
 /** Each has a connection, and PostgreSQL accepts 100 by default. */
@@ -257,10 +257,6 @@ export class StoredOutputChanges {
 
 function unsentIn(states: NodeStates): number {
   return states.reduce((sum, { unsent = 0 }) => sum + unsent, 0)
-}
-
-function notPossible(why: string): AdminProblem {
-  return new AdminProblem(409, 'not-possible', why)
 }
 
 function unreachable(node: string): AdminProblem {

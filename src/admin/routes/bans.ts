@@ -14,15 +14,13 @@ import type { Broker } from '../../broker/broker.ts'
 import { attempt } from '../../base/util/attempt.ts'
 import { definedOnly } from '../../base/util/defined-only.ts'
 import { timeText } from '../../base/platform/host.ts'
-import { whyFull } from '../../store/port.ts'
 import type { ApiCall } from '../api/index.ts'
-import type { ListPage } from '../api/pages.ts'
 import { delayedOfBan } from '../stored/delayed-count.ts'
-import { mergePages, selectPage, pageSteps, shortKey } from '../pages.ts'
+import { pageSteps, selectPage, shortKey, wholePage } from '../pages.ts'
 import { AdminProblem, malformed } from '../http/problem.ts'
 import { bind, type Route } from '../http/route.ts'
 import { inSlices } from '../../base/util/steps.ts'
-import { refuseStalled, untilStored } from '../full-disk.ts'
+import { refuseFull, refuseStalled, untilStored } from '../full-disk.ts'
 
 const maxBans = 100_000
 const note =
@@ -44,7 +42,7 @@ export function banRoutes({ bans, parts }: Broker, node: string): readonly Route
           (digits !== '' && ban.fingerprint?.includes(digits) === true))
       const order = { value: (ban: Ban) => ban.createdMs, id: idOf, descending: true, where: isWanted }
       const page = await inSlices(pageSteps(index.byKey.values(), query, order, itemOf), clock)
-      return mergePages([page], query.limit) as ListPage<BanItem>
+      return wholePage(page, query.limit)
     },
     add: async ({
       body: { reason, seconds, expiresAt, literal: _, force, dryRun, ...target },
@@ -61,7 +59,7 @@ export function banRoutes({ bans, parts }: Broker, node: string): readonly Route
       const before = known && !known.automatic && isActiveBan(known, createdMs) ? known : undefined
       const ban = { ...target, reason: reason ?? before?.reason ?? '', createdMs, expiresMs }
       if (!isActiveBan(ban, createdMs)) throw malformed('expiresAt: must be in the future')
-      if (store.full) throw new AdminProblem(409, 'full', whyFull(store))
+      refuseFull(store)
       if (index.byKey.size - index.automatic >= maxBans && !index.byKey.has(key))
         throw new AdminProblem(
           409,

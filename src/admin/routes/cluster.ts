@@ -10,7 +10,7 @@ import type { AbsentCopy } from '../../cluster/failover/absent-copies.ts'
 import type { PartitionMove } from '../../destinations/partitions/balance.ts'
 import { type ClusterControl, isUnreachable } from '../cluster/control.ts'
 import { copyAdvice } from '../cluster/copy-advice.ts'
-import { AdminProblem } from '../http/problem.ts'
+import { AdminProblem, notPossible } from '../http/problem.ts'
 import { bind, type Route } from '../http/route.ts'
 
 type CopyOf = (node: string) => AbsentCopy | undefined
@@ -44,7 +44,7 @@ export function clusterRoutes(
       if (control.needsDrain()) {
         const report = await control.drain(defaultClientsPerSecond)
         const failure = drainFailure(report)
-        if (failure !== undefined) throw new AdminProblem(409, 'not-possible', failure)
+        if (failure !== undefined) throw notPossible(failure)
         return { left: true, moved: report.moved, lost: { sessions: 0, messages: 0, waiting: [] } }
       }
       const lost = control.leftBehind()

@@ -27,6 +27,14 @@ function impact<Input>(route: ApiRoute<Input>, count: (input: Input, call: ApiCa
 
 const dryRun = { dryRun: true } as const
 
+/** For a route whose own dry run has the counts. */
+function fromDryRun<Input extends object, Answer>(
+  route: ApiRoute<Input, Answer>,
+  count: (answer: Answer, input: Input, call: ApiCall) => Impact | Promise<Impact>,
+): Entry {
+  return impact(route, async (input, call) => count(await call(route, { ...input, ...dryRun }), input, call))
+}
+
 /**
  * What each destructive route would affect. An entry only calls routes that read, or dry runs, so it has the limits of its caller and
  * reaches the right nodes. A route that works in pages counts the following pages too.
@@ -42,7 +50,7 @@ const impacts: readonly Entry[] = [
     }),
   ]),
   impact(api.queues.purge, (input, call) => storedMessages(call(api.queues.show, input))),
-  impact(api.streams.trim, (input, call) => call(api.streams.trim, { ...input, ...dryRun })),
+  fromDryRun(api.streams.trim, (found) => found),
   impact(api.streams.resetGroup, groupMove),
   impact(api.streams.deleteGroup, async (input, call) => {
     const group = await streamGroup(input, call)
@@ -59,75 +67,51 @@ const impacts: readonly Entry[] = [
   impact(api.retained.delete, (input, call) => call(api.retained.get, input).then(() => ({ retainedMessages: 1 }))),
   impact(api.retained.deleteAll, retainedCount),
   impact(api.delayed.delete, (input, call) => call(api.delayed.show, input).then(() => ({ delayedMessages: 1 }))),
-  impact(api.delayed.deleteAll, async (input, call) => {
-    const found = await call(api.delayed.deleteAll, { ...input, ...dryRun })
-    return withUnreachable({ delayedMessages: found.messages }, found)
-  }),
+  fromDryRun(api.delayed.deleteAll, (found) => withUnreachable({ delayedMessages: found.messages }, found)),
   impact(api.deadLetters.delete, async (input, call) => {
     // `show` does not find a damaged letter, which can be removed all the same.
     return { deadLetters: (await unlessMissing(call(api.deadLetters.show, input))) ? 1 : 0 }
   }),
-  impact(api.deadLetters.deleteAll, async (input, call) => {
-    const found = await call(api.deadLetters.deleteAll, { ...input, ...dryRun })
-    return withUnreachable({ deadLetters: found.messages }, found)
-  }),
-  impact(api.deadLetters.replayAll, async (input, call) => {
-    const found = await call(api.deadLetters.replayAll, { ...input, ...dryRun })
-    return withUnreachable({ replayedLetters: found.messages }, found)
-  }),
+  fromDryRun(api.deadLetters.deleteAll, (found) => withUnreachable({ deadLetters: found.messages }, found)),
+  fromDryRun(api.deadLetters.replayAll, (found) => withUnreachable({ replayedLetters: found.messages }, found)),
 
   ...[api.sessions.delete, api.sessions.deleteByPath].map((route) => impact(route, sessionImpact)),
   ...[api.sessions.disconnect, api.sessions.disconnectByPath].map((route) =>
     impact(route, async (input, call) => ({ clients: (await sessionImpact(input, call)).clients })),
   ),
-  impact(api.sessions.deleteAll, async (input, call) => {
-    const found = await call(api.sessions.deleteAll, { ...input, ...dryRun })
+  fromDryRun(api.sessions.deleteAll, (found) => {
     const total = (field: 'sessions' | 'messages' | 'online'): number => sum(found.nodes, (node) => node[field])
     const counts = { sessions: total('sessions'), queuedMessages: total('messages'), clients: total('online') }
     return withUnreachable(counts, found)
   }),
-  impact(api.sessions.disconnectAll, async (input, call) => {
-    const found = await call(api.sessions.disconnectAll, { ...input, ...dryRun })
-    return withUnreachable({ clients: sum(found.nodes, ({ sessions }) => sessions) }, found)
-  }),
+  fromDryRun(api.sessions.disconnectAll, (found) =>
+    withUnreachable({ clients: sum(found.nodes, ({ sessions }) => sessions) }, found),
+  ),
   ...[api.sessionQueue.purge, api.sessionQueue.purgeByPath].map((route) =>
     impact(route, (input, call) => purgeImpact((from) => call(route, { ...input, ...dryRun, from }), input.from)),
   ),
   impact(api.bans.add, banImpact),
-  impact(api.bans.delete, async (input, call) => ({
-    bans: (await call(api.bans.delete, { ...input, ...dryRun })).removed,
-  })),
-
-  impact(api.access.deleteUser, async (input, call) =>
-    accessImpact({ users: 1 }, await call(api.access.deleteUser, { ...input, ...dryRun })),
-  ),
-  impact(api.access.deleteRule, async (input, call) =>
-    accessImpact({ rules: 1 }, await call(api.access.deleteRule, { ...input, ...dryRun })),
-  ),
-  impact(api.access.deleteGroup, async (input, call) => {
-    const answer = await call(api.access.deleteGroup, { ...input, ...dryRun })
-    return accessImpact({ members: answer.changed }, answer)
-  }),
-  impact(api.access.apply, async (input, call) => {
+  fromDryRun(api.bans.delete, ({ removed }) => ({ bans: removed })),
+  fromDryRun(api.access.deleteUser, (answer) => accessImpact({ users: 1 }, answer)),
+  fromDryRun(api.access.deleteRule, (answer) => accessImpact({ rules: 1 }, answer)),
+  fromDryRun(api.access.deleteGroup, (answer) => accessImpact({ members: answer.changed }, answer)),
+  fromDryRun(api.access.apply, (answer, input) => {
     const users = input.users?.filter(({ user }) => user === undefined).length ?? 0
     const rules = input.rules?.filter(({ rule }) => rule === undefined).length ?? 0
-    return accessImpact({ users, rules }, await call(api.access.apply, { ...input, ...dryRun }))
+    return accessImpact({ users, rules }, answer)
   }),
-  impact(api.access.importUsers, async (input, call) => {
-    const answer = await call(api.access.importUsers, { ...input, ...dryRun })
-    return accessImpact({ attributes: await importedValues(input.attributes ?? [], call) }, answer)
-  }),
+  fromDryRun(api.access.importUsers, async (answer, { attributes = [] }, call) =>
+    accessImpact({ attributes: await importedValues(attributes, call) }, answer),
+  ),
   impact(api.tokens.delete, async ({ name, node }, call) => {
     const all = await allOf((page) => call(api.tokens.list, { node, ...page }))
     if (!all.some((token) => token.name === name)) throw missing('token', name)
     return { tokens: 1 }
   }),
-  impact(api.config.reload, async (input, call) => {
-    const { disconnected, subscriptions, deleted } = await call(api.config.reload, { ...input, ...dryRun })
+  fromDryRun(api.config.reload, ({ disconnected, subscriptions, deleted }) => {
     return { clients: disconnected, subscriptions, users: deleted?.users ?? 0 }
   }),
-  impact(api.config.deleteMissingUsers, async (input, call) => {
-    const { users, sessions, messages = 0 } = await call(api.config.deleteMissingUsers, { ...input, ...dryRun })
+  fromDryRun(api.config.deleteMissingUsers, ({ users, sessions, messages = 0 }) => {
     return { users, sessions, queuedMessages: messages }
   }),
 
@@ -140,9 +124,7 @@ const impacts: readonly Entry[] = [
     )
     return { attributes: changedValues(present.attributes, own) }
   }),
-  impact(api.devices.revoke, (input, call) =>
-    call(api.devices.revoke, { ...input, ...dryRun }).then(() => ({ certificates: 1 })),
-  ),
+  fromDryRun(api.devices.revoke, () => ({ certificates: 1 })),
   impact(api.commands.cancel, async ({ id, node }, call) => {
     const { statuses, resumable } = await call(api.commands.show, { id, node })
     return { recipients: statuses.waiting + (resumable ? statuses['not-sent'] : 0) }
@@ -150,15 +132,11 @@ const impacts: readonly Entry[] = [
   impact(api.desired.delete, async (input, call) => ({
     desiredValues: Object.keys((await call(api.desired.show, input)).values).length,
   })),
-  impact(api.desired.unset, async (input, call) => {
-    const { removed } = await call(api.desired.unset, { ...input, ...dryRun })
+  fromDryRun(api.desired.unset, ({ removed }) => {
     return { desiredValues: sum(removed, ({ values }) => Object.keys(values).length) }
   }),
 
-  impact(api.exchanges.delete, async (input, call) => ({
-    exchanges: 1,
-    ...(await call(api.exchanges.delete, { ...input, ...dryRun })),
-  })),
+  fromDryRun(api.exchanges.delete, (found) => ({ exchanges: 1, ...found })),
   impact(api.bindings.delete, async (input, call) => ({
     bindings: (await call(api.bindings.add, { ...input, ...dryRun })).created ? 0 : 1,
   })),

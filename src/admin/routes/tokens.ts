@@ -1,14 +1,12 @@
 import { timeText } from '../../base/platform/host.ts'
-import { whyFull } from '../../store/port.ts'
-import type { ListPage } from '../api/pages.ts'
 import { type NewToken, tokenContract, type TokenItem } from '../api/tokens.ts'
 import type { LogInWays } from '../callers/callers.ts'
 import type { StoredToken, StoredTokens } from '../callers/stored-tokens.ts'
 import { rightsOf } from '../callers/token-rights.ts'
-import { untilStored } from '../full-disk.ts'
+import { refuseFull, untilStored } from '../full-disk.ts'
 import { AdminProblem, malformed, missing, requireRelease } from '../http/problem.ts'
 import { bind, type Route } from '../http/route.ts'
-import { mergePages, selectPage } from '../pages.ts'
+import { selectPage, wholePage } from '../pages.ts'
 import type { AdminServices } from '../services.ts'
 
 type TokenServices = Pick<AdminServices, 'clock' | 'store' | 'collections' | 'releases'>
@@ -30,7 +28,7 @@ export function tokenRoutes(services: TokenServices, parts: TokenParts): readonl
       // The cursor must not contain the key.
       const order = { value: ([, { name }]: Entry) => name, id: ([, { createdMs }]: Entry) => String(createdMs) }
       const page = selectPage<Entry, TokenItem>(tokens.all(), query, order, ([, token]) => itemOf(token, tokens))
-      return mergePages([page], query.limit) as ListPage<TokenItem>
+      return wholePage(page, query.limit)
     },
     add: ({ body }) => add(services, parts, body),
     delete: ({ body }) => revoke(services, tokens, body.name),
@@ -49,7 +47,7 @@ async function add(
   if (isTokenFile(name)) throw new AdminProblem(409, 'exists', `a token file is named ${name}: choose another name`)
   if (tokens.keysOf(name).length > 0)
     throw new AdminProblem(409, 'exists', `the token ${name} already exists: choose another name, or remove it first`)
-  if (store.full) throw new AdminProblem(409, 'full', whyFull(store))
+  refuseFull(store)
   if (tokens.size >= maxTokens)
     throw new AdminProblem(409, 'full', `the limit of ${maxTokens} tokens has been reached: remove some`)
   const secret = tokens.add(token)

@@ -2,7 +2,7 @@ import { Reason } from '../../base/message/reason.ts'
 import type { Session } from '../../sessions/session.ts'
 import type { ClusterControl } from '../cluster/control.ts'
 import { selectPage } from '../pages.ts'
-import { AdminProblem } from '../http/problem.ts'
+import { notPossible } from '../http/problem.ts'
 import type { AdminServices } from '../services.ts'
 
 const tickMs = 50
@@ -59,5 +59,5 @@ export async function drainClients(
 function serversOf(control: Pick<ClusterControl, 'otherServers'>): readonly (string | undefined)[] {
   const servers = control.otherServers()
   if (servers.length > 0) return servers
-  throw new AdminProblem(409, 'not-possible', 'no other node is accepting clients')
+  throw notPossible('no other node is accepting clients')
 }

@@ -1,3 +1,4 @@
+import { definedOnly } from '../../base/util/defined-only.ts'
 import type { DeadLetter } from '../../destinations/letter-message.ts'
 import type { ApiCall } from '../api/index.ts'
 import type { Page, PageRequest } from '../api/pages.ts'
@@ -110,13 +111,7 @@ export class DeadLetterAdmin {
     }
     const steps = new AnswerDecoder(formats).fields(letter.message.topic.name, value)
     const { format, decoded, decodeError } = await inSlices(steps, clock)
-    if (format === undefined) return full
-    return {
-      ...full,
-      format,
-      ...(decoded !== undefined && { decoded }),
-      ...(decodeError !== undefined && { decodeError }),
-    }
+    return { ...full, ...definedOnly({ format, decoded, decodeError }) }
   }
 
   #full(id: number, letter: DeadLetter): FullLetter {
