@@ -15,8 +15,7 @@ export interface CompactionContext {
   readonly dirtySessions: DirtySessions
   readonly source: StateSource
   readonly segments: Pick<LogSegments, 'earlierRecipients'>
-  /** All needed messages of the segments are copied. The next checkpoint can remove the segments. */
-  compactionFinished(): void
+  startCheckpoint(): void
 }
 
 /** Segments of which a larger share is still needed are not compacted. */
@@ -192,7 +191,8 @@ export class SegmentCompaction {
     if (!this.#running) return
     this.stop()
     this.#needed = []
-    this.#context.compactionFinished()
+    // All needed messages are copied, so the checkpoint can remove the segments.
+    this.#context.startCheckpoint()
   }
 
   #fetch(lsn: Lsn): void {

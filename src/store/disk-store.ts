@@ -1,7 +1,6 @@
 import type { DiskError } from '../base/host.ts'
 import type { Message } from '../base/message/message.ts'
 import { assert } from '../base/message/reason.ts'
-import { DeferredSync } from './deferred-sync.ts'
 import { type DiskStoreOptions, sizesOf, type StoreStats, type StoreSizes } from './disk-options.ts'
 import { DurabilityWaiters } from './durability-waiters.ts'
 import type { DirtySessions } from './index/dirty-sessions.ts'
@@ -19,6 +18,7 @@ import {
   type Store,
   type StoredCopy,
   type StoreReplica,
+  deferredSyncSeconds,
 } from './port.ts'
 import { RecordWriter } from './records/codec.ts'
 import { writeBody } from './records/message.ts'
@@ -75,7 +75,9 @@ export class DiskStore implements Store {
   /** Changes of sessions are synced, not only written. */
   readonly #syncs: boolean
   readonly #waiters: DurabilityWaiters
-  readonly #deferredSync: DeferredSync
+  /** The last change that was recorded without a sync; 0: none since the last deferred sync. */
+  #lastUnsynced: Lsn = 0
+  #ticks = 0
   readonly #progressListeners: (() => void)[] = []
   readonly #failureListeners: ((error: DiskError) => void)[] = []
   readonly #lossListeners: ((loss: LogLoss) => void)[] = []
@@ -111,13 +113,12 @@ export class DiskStore implements Store {
     const { durability = this.highestDurability } = options
     this.#syncs = durability === 'fsync' || this.replica !== undefined
     this.#waiters = new DurabilityWaiters(this)
-    this.#deferredSync = new DeferredSync(log)
     this.losses = replay.losses.all
     this.#quarantined = this.losses.length
     for (const loss of this.losses) this.#lostCopies += copiesOf(loss)
     this.maintenance = new StoreMaintenance(options, opened, {
       spaceChanged: () => this.#notifyProgress(),
-      tick: () => this.#deferredSync.tick(),
+      tick: () => this.#syncDeferred(),
       failed: (error) => {
         for (const listener of this.#failureListeners) listener(error)
       },
@@ -427,7 +428,7 @@ export class DiskStore implements Store {
 
   #endChange(syncs: boolean): Lsn {
     const lsn = this.log.end(syncs)
-    if (!syncs) this.#deferredSync.lastChange = lsn
+    if (!syncs) this.#lastUnsynced = lsn
     return lsn
   }
 
@@ -482,6 +483,13 @@ export class DiskStore implements Store {
     if (!this.#time.wasSet) return
     this.log.begin(RecordType.clock).f64(this.#time.written())
     this.log.end(true)
+  }
+
+  /** Syncs the changes that nobody waits for together, because each sync writes several pages to the device. */
+  #syncDeferred(): void {
+    if (++this.#ticks % deferredSyncSeconds !== 0 || this.#lastUnsynced === 0) return
+    this.log.requestSync(this.#lastUnsynced)
+    this.#lastUnsynced = 0
   }
 
   #notifyProgress(): void {

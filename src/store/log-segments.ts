@@ -27,10 +27,8 @@ export class LogSegments {
 
   /** All recipients that were written, by the first lsn of their segment. */
   recipients(): Map<Lsn, number> {
-    const recipients = new Map<Lsn, number>()
-    for (const { first, countedRecords } of this.#wal.segments())
-      recipients.set(first, countedRecords + this.earlierRecipients(first))
-    return recipients
+    const segments = this.#wal.segments()
+    return new Map(segments.map(({ first, countedRecords }) => [first, countedRecords + this.earlierRecipients(first)]))
   }
 
   /** Removes the segments before `replayFrom` that no queue needs. */

@@ -1,6 +1,5 @@
 import type { Clock, DiskError } from '../base/host.ts'
 import { MiB } from '../base/util/units.ts'
-import { AliveRecords } from './alive-records.ts'
 import { SegmentCompaction, type CompactionContext } from './compaction.ts'
 import type { DiskStoreOptions, StoreStats, StoreSizes } from './disk-options.ts'
 import { DiskSpace } from './disk-space.ts'
@@ -22,6 +21,7 @@ import type { WriteAheadLog } from './wal/wal.ts'
 /** Longest delay before settled messages are recorded. */
 const settledMs = 200
 const tickMs = 1000
+const aliveMs = 10_000
 /** Supervisors often kill a process 10 s after SIGTERM. */
 const lastCheckpointMs = 4000
 /** Pause after a checkpoint that had no space on the disk. */
@@ -64,7 +64,6 @@ export class StoreMaintenance implements CheckpointContext, CompactionContext {
   readonly #checkpointBytes: number
   readonly #checkpoint: Checkpoint
   readonly #compaction: SegmentCompaction
-  readonly #aliveRecords: AliveRecords
   readonly #stopClocks: (() => void)[]
   #nextSessionNumber: number
   /** The index contains all changes before it. */
@@ -83,6 +82,8 @@ export class StoreMaintenance implements CheckpointContext, CompactionContext {
   #checkpoints = 0
   /** End of the last checkpoint; before the first one, the start. */
   #checkpointMs: number
+  /** Since when the log has ended at `next`. */
+  #idle: { readonly next: Lsn; readonly sinceMs: number }
 
   constructor(
     options: DiskStoreOptions & StoreSizes,
@@ -106,7 +107,7 @@ export class StoreMaintenance implements CheckpointContext, CompactionContext {
     this.#checkpointAt = Math.max(replay.replayFrom, log.segments()[0]?.first ?? 0) + this.#checkpointBytes
     this.segments = new LogSegments(log, replay.references, options.log)
     this.#checkpointMs = this.clock.now()
-    this.#aliveRecords = new AliveRecords(log, this.#checkpointMs)
+    this.#idle = { next: log.next, sinceMs: this.#checkpointMs }
     this.index = new IndexWriter({
       disk: options.disk,
       key: keyOf(options),
@@ -153,9 +154,9 @@ export class StoreMaintenance implements CheckpointContext, CompactionContext {
     if (this.log.next >= this.#checkpointAt) this.#checkpoint.start()
   }
 
-  /** Starts a checkpoint, unless one is running. */
+  /** Starts a checkpoint, unless one is running or the store is closed. */
   startCheckpoint(): void {
-    this.#checkpoint.start()
+    if (!this.#closed) this.#checkpoint.start()
   }
 
   /** The log has grown, or more of it is on disk, or the disk has become full. */
@@ -231,19 +232,27 @@ export class StoreMaintenance implements CheckpointContext, CompactionContext {
     this.#checkpointEnded?.()
   }
 
-  // ── CompactionContext ────────────────────────────────────────────────────────────────────────────────────────────
-
-  compactionFinished(): void {
-    if (!this.#closed) this.#checkpoint.start()
-  }
-
   #tick(): void {
     this.#checkSpace()
     this.#writeUnloggedChanges()
     this.#reclaim()
     if (this.#time.wasSet) this.log.commitSoon()
-    this.#aliveRecords.tick(this.clock.now(), this.dirtySessions.online)
+    this.#recordAlive(this.clock.now())
     this.#events.tick()
+  }
+
+  /**
+   * Records the time while clients are online and nothing else is written. After a crash, sessions that were online count as
+   * disconnected at the time of the last record.
+   */
+  #recordAlive(nowMs: number): void {
+    const { log } = this
+    if (log.next !== this.#idle.next) this.#idle = { next: log.next, sinceMs: nowMs }
+    else if (this.dirtySessions.online > 0 && nowMs - this.#idle.sinceMs >= aliveMs && !log.full) {
+      log.begin(RecordType.alive)
+      log.end(false)
+      log.commitSoon()
+    }
   }
 
   get #mayStartCheckpoint(): boolean {

@@ -30,8 +30,7 @@ export class QueueEntryPages {
   /** A page with a free block of `slots` slots (a power of two). The caller takes it with `take`. */
   page(slots: number): QueueEntryPage {
     if (slots > maxSharedSlots) return new QueueEntryPage(slots, slots, undefined)
-    let open = this.#open.get(slots)
-    if (open === undefined) this.#open.set(slots, (open = new Set()))
+    const open = this.#open.getOrInsertComputed(slots, () => new Set())
     for (const page of open) return page
     const page = new QueueEntryPage(pageSlots, slots, open)
     open.add(page)

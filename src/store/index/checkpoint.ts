@@ -124,15 +124,11 @@ export class Checkpoint {
       else
         this.#context.index.append(this.#frame.frame, (refusal) => {
           if (!this.running) return
-          if (refusal) this.#refused(refusal)
-          else this.#frameWritten()
+          if (refusal) return this.#refused(refusal)
+          this.#frame.clear()
+          this.#encodeInTurns()
         })
     })
-  }
-
-  #frameWritten(): void {
-    this.#frame.clear()
-    this.#encodeInTurns()
   }
 
   /** The index has discarded all frames of this checkpoint. */

@@ -107,8 +107,7 @@ export class DirtySessions {
 
   /** Adds a session, or updates it after a change of its head. */
   update(head: SessionHead): TrackedSession {
-    let tracked = this.track(head.number)
-    if (tracked === undefined) tracked = this.#add(head)
+    const tracked = this.track(head.number) ?? this.#add(head)
     if (tracked.clientId !== head.clientId) this.#rename(tracked, head.clientId)
     tracked.epoch = head.epoch
     if (tracked.online !== head.online) this.online += head.online ? 1 : -1

@@ -107,8 +107,7 @@ export function readStore(options: OfflineOptions): OfflineStore {
   const tornBytes =
     files.reduce((bytes, file) => bytes + between(file, end + paddingBytes, Infinity), 0) +
     losses.allTorn.reduce((bytes, { from, to }) => bytes + to - from, 0)
-  const sessions = new Map<number, OfflineSession>()
-  for (const restored of replay.sessions.values()) sessions.set(restored.head.number, sessionOf(restored))
+  const sessions = new Map(replay.sessions.values().map((restored) => [restored.head.number, sessionOf(restored)]))
   const replayBytes = files.reduce((bytes, file) => bytes + between(file, replayFrom, end), 0)
   const { lastMs, aheadMs } = replay
   const packer = new MessagePacker()

@@ -95,7 +95,7 @@ export class PackedSubscriptions implements Iterable<readonly [filter: string, g
 
   /** With more than `maxPacked` subscriptions, `clear` does not affect the iterator. */
   keys(): IterableIterator<string> {
-    return this.#many?.keys() ?? this.#packedKeys()
+    return this.#many?.keys() ?? Iterator.from(this).map(([filter]) => filter)
   }
 
   /** Faster than the iterator, because it copies no filter. Use `ownText` for one that is kept. */
@@ -103,10 +103,6 @@ export class PackedSubscriptions implements Iterable<readonly [filter: string, g
     if (this.#many !== undefined) return this.#many.forEach(visit)
     const entry = new SubscriptionCursor(this.#few)
     while (entry.next()) visit(entry.grant, entry.filter)
-  }
-
-  *#packedKeys(): Generator<string, void, void> {
-    for (const [filter] of this) yield filter
   }
 
   *[Symbol.iterator](): Generator<readonly [filter: string, grant: number], void, void> {

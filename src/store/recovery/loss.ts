@@ -1,4 +1,5 @@
 import type { Log } from '../../base/host.ts'
+import { addCount } from '../../base/util/add-count.ts'
 import type { Lsn } from '../port.ts'
 
 /** A damaged range of the log, and the messages that were lost with it. */
@@ -72,13 +73,13 @@ export class LogLosses {
 
   /** Adds `count` messages of a client to the last damage, because their numbers are missing in its queue. */
   addGap(clientId: string, count: number): void {
-    if (count > 0) this.#add(this.#losses[this.#losses.length - 1]!, clientId, count)
+    if (count > 0) addCount(this.#losses[this.#losses.length - 1]!.copies, clientId, count)
   }
 
   /** If the message at `lsn` is in a damaged range, adds it to the losses of the client and returns true. */
   addIfLost(lsn: Lsn, clientId: string): boolean {
     const loss = this.#losses.find(({ from, to }) => lsn >= from && lsn < to)
-    if (loss) this.#add(loss, clientId, 1)
+    if (loss) addCount(loss.copies, clientId, 1)
     return loss !== undefined
   }
 
@@ -88,7 +89,7 @@ export class LogLosses {
       this.#losses.push((this.#missing = { from: lsn, to: lsn, file: '', records: undefined, copies: new Map() }))
     this.#missing.from = Math.min(this.#missing.from, lsn)
     this.#missing.to = Math.max(this.#missing.to, lsn + 1)
-    this.#add(this.#missing, clientId, 1)
+    addCount(this.#missing.copies, clientId, 1)
   }
 
   report(): void {
@@ -102,14 +103,8 @@ export class LogLosses {
   #isTorn(loss: OpenLogLoss): boolean {
     return loss.isTorn === true || (loss.from >= this.synced && loss !== this.#missing)
   }
-
-  #add(loss: OpenLogLoss, clientId: string, count: number): void {
-    loss.copies.set(clientId, (loss.copies.get(clientId) ?? 0) + count)
-  }
 }
 
 export function copiesOf({ copies }: LogLoss): number {
-  let sum = 0
-  for (const count of copies.values()) sum += count
-  return sum
+  return copies.values().reduce((sum, count) => sum + count, 0)
 }

@@ -93,7 +93,6 @@ export class RecordReplay implements WalVisitor {
   /** The last recorded time of the store, and the lead of the wall clock. */
   lastMs = 0
   aheadMs = 0
-  records = 0
   /** Time of the last checkpoint. */
   #indexedMs = 0
   /** Time of the current record of the log. */
@@ -149,7 +148,6 @@ export class RecordReplay implements WalVisitor {
   }
 
   record(lsn: Lsn, type: number, bytes: Uint8Array, start: number, end: number, atMs: number): void {
-    this.records++
     this.#recordMs = atMs
     this.lastMs = Math.max(atMs, this.#indexedMs)
     try {

@@ -109,13 +109,11 @@ export class WarmCopies {
 
   #open(node: string): KeptCopy {
     const { folders, host, database, disk } = this.#parts
-    let kept = this.#kept.get(node)
-    if (kept) return kept
     const hasRoom = (bytes: number): boolean => disk.freeBytes() - bytes > reserves.toFetch * this.#reserveBytes
-    const copy = new WarmCopy(node, folders.prepare(node), { host, database, hasRoom })
-    kept = { copy, wantedMs: host.clock.now(), isLent: false }
-    this.#kept.set(node, kept)
-    return kept
+    return this.#kept.getOrInsertComputed(node, () => {
+      const copy = new WarmCopy(node, folders.prepare(node), { host, database, hasRoom })
+      return { copy, wantedMs: host.clock.now(), isLent: false }
+    })
   }
 
   #remove(node: string, kept: KeptCopy): void {

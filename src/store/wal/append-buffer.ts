@@ -57,7 +57,8 @@ export class WalAppendBuffer {
   readonly #writer: RecordWriter
   /** Batches of full segments, the oldest first. */
   readonly #batches: WalBatch[] = []
-  #segment: Segment
+  /** The segment that gets the next record. */
+  segment: Segment
   #page!: CachedExtent
   /** Parts of the current batch in earlier pages. */
   #pieces: Buffer[] = []
@@ -89,13 +90,13 @@ export class WalAppendBuffer {
     this.#writer = new RecordWriter(0, (bytes) => cache.buffers.take(Math.max(bytes, pageBytes)))
     const first = Math.max(next, floor, segmentHead)
     if (unsynced === undefined) {
-      this.#segment = this.#beginSegment(first, { previous: end, before: segments.all().at(-1)?.first ?? 0 })
+      this.segment = this.#beginSegment(first, { previous: end, before: segments.all().at(-1)?.first ?? 0 })
       return
     }
     segments.replaceFrom(unsynced.first)
-    this.#segment = this.#beginSegment(unsynced.first, unsynced.head, unsynced.bytes)
+    this.segment = this.#beginSegment(unsynced.first, unsynced.head, unsynced.bytes)
     unsynced.copy(this.#page.buffer)
-    this.#end = this.#frameStart = this.#page.end = this.#segment.end = end
+    this.#end = this.#frameStart = this.#page.end = this.segment.end = end
     this.#writer.keep = (end - this.#page.base) | 0
     this.#sync = true
     if (end < first) this.roll(first)
@@ -113,12 +114,7 @@ export class WalAppendBuffer {
 
   /** `take` would return a batch. */
   get hasBatch(): boolean {
-    return this.#batches.length > 0 || this.#end > Math.max(this.#batchStart, this.#segment.first + segmentHead)
-  }
-
-  /** The segment that gets the next record. */
-  get segment(): Segment {
-    return this.#segment
+    return this.#batches.length > 0 || this.#end > Math.max(this.#batchStart, this.segment.first + segmentHead)
   }
 
   /** Begins a record. The caller writes its content, and then calls `end`. */
@@ -187,7 +183,7 @@ export class WalAppendBuffer {
     this.#sync = true
     this.#closeBatch()
     const previous = this.#frameStart
-    this.#segment = this.#beginSegment(Math.max(previous, first), { previous, before: segment.first })
+    this.segment = this.#beginSegment(Math.max(previous, first), { previous, before: segment.first })
   }
 
   /** Removes and returns the oldest batch. Undefined: there is nothing to write. */
@@ -203,7 +199,7 @@ export class WalAppendBuffer {
   }
 
   #isFull(): boolean {
-    return this.#end - this.#segment.first >= this.#parts.segmentBytes
+    return this.#end - this.segment.first >= this.#parts.segmentBytes
   }
 
   #sealIfLarge(): void {
@@ -227,13 +223,13 @@ export class WalAppendBuffer {
   #closeBatch(): void {
     const from = this.#batchStart
     const to = this.#frameStart
-    const hasFrames = to > Math.max(from, this.#segment.first + segmentHead)
+    const hasFrames = to > Math.max(from, this.segment.first + segmentHead)
     if (!hasFrames) return
     this.#closePiece()
-    this.#batches.push({ segment: this.#segment, pieces: this.#pieces, from, to, sync: this.#sync })
+    this.#batches.push({ segment: this.segment, pieces: this.#pieces, from, to, sync: this.#sync })
     this.#pieces = []
     this.#batchesBytes += to - from
-    this.#segment.end = to
+    this.segment.end = to
     this.#sync = false
     this.#batchStart = to
   }

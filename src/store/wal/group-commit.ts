@@ -61,7 +61,7 @@ export class GroupCommit {
   #tail: Segment | undefined
   /** It is being written, or waits for space. */
   #batch: WalBatch | undefined
-  #busy = false
+  busy = false
   /** When the running commit began; Infinity: none is running. */
   #beganMs = Infinity
   /** The records of the running commit are not older than this. */
@@ -81,10 +81,6 @@ export class GroupCommit {
     return this.fullFault !== undefined
   }
 
-  get busy(): boolean {
-    return this.#busy
-  }
-
   /** End of the batches that it has taken from the source. */
   get taken(): Lsn {
     return this.#batch?.to ?? this.written
@@ -101,8 +97,8 @@ export class GroupCommit {
 
   /** Starts a commit, unless one is running. */
   run(): void {
-    if (this.#busy || this.fault) return
-    this.#busy = true
+    if (this.busy || this.fault) return
+    this.busy = true
     const nowMs = this.#options.clock.now()
     // Records of this batch may have waited since the beginning of the previous commit.
     this.#oldestMs = Math.min(this.#beganMs, nowMs)
@@ -111,7 +107,7 @@ export class GroupCommit {
     if (this.#batch) this.#write(this.#batch)
     else if (this.#syncRequested && this.durable < this.written) this.#sync(this.#finish)
     else {
-      this.#busy = false
+      this.busy = false
       this.#beganMs = Infinity
       this.#options.source.idle()
     }
@@ -220,7 +216,7 @@ export class GroupCommit {
   }
 
   readonly #finish = (): void => {
-    this.#busy = false
+    this.busy = false
     this.run()
     this.#options.source.progress()
   }

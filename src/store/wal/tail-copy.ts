@@ -32,18 +32,14 @@ export class WalTail {
   readonly #head: SegmentHead
   readonly #pieces: TailPiece[] = []
   /** Start of the tail, at a frame. */
-  #first: Lsn
+  first: Lsn
   /** The tail begins at or behind it. */
   #excludedBelow: Lsn = 0
 
   constructor(segment: Segment, head: SegmentHead) {
     this.segment = segment
     this.#head = head
-    this.#first = segment.first + segmentHead
-  }
-
-  get first(): Lsn {
-    return this.#first
+    this.first = segment.first + segmentHead
   }
 
   get bytes(): number {
@@ -53,7 +49,7 @@ export class WalTail {
   /** Head of the file that the tail is copied to. */
   get head(): SegmentHead {
     const { first } = this.segment
-    return this.#first === first + segmentHead ? this.#head : { previous: this.#first, before: first }
+    return this.first === first + segmentHead ? this.#head : { previous: this.first, before: first }
   }
 
   /** Adds the next bytes of the file, `buffer[start, end)`. The buffer must not change. */
@@ -94,8 +90,8 @@ export class WalTail {
   /** Removes the bytes before `lsn`, the start of a frame: they are synced. */
   synced(lsn: Lsn): void {
     const isSmall = lsn <= this.segment.first + smallBytes
-    if (lsn <= this.#first || (isSmall && this.#excludedBelow <= this.#first)) return
-    this.#first = lsn
+    if (lsn <= this.first || (isSmall && this.#excludedBelow <= this.first)) return
+    this.first = lsn
     for (let piece = this.#pieces[0]; piece && piece.lsn < lsn; piece = this.#pieces[0]) {
       const passed = Math.min(lsn - piece.lsn, piece.end - piece.start)
       piece.start += passed
