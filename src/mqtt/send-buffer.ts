@@ -154,7 +154,7 @@ export class SendBuffer {
     const copied = large ? frameStart + message.packetIdOffset + 2 : frameEnd
     // More packets in the chunk, or in this turn, would share one write.
     const isAlone = large && frameEnd === source.length && !this.#dirty && this.waitingBytes === 0
-    const at = this.#reserve(copied - frameStart)
+    const at = this.reserve(copied - frameStart)
     const page = this.#page!
     this.#turn.pages.copy.into(page, at, source, frameStart, copied)
     // The DUP flag of the received packet is not forwarded [MQTT-3.3.1-3].
@@ -178,10 +178,10 @@ export class SendBuffer {
   }
 
   #forwardLongTopic({ source, frameStart, frameEnd, packetIdOffset }: Message, packetId: number): void {
-    this.#append(Uint8Array.of(source[frameStart]! & 0xf7), 0, 1)
-    this.#append(source, frameStart + 1, frameStart + packetIdOffset)
-    this.#append(Uint8Array.of(packetId >> 8, packetId & 0xff), 0, 2)
-    this.#append(source, frameStart + packetIdOffset + 2, frameEnd)
+    this.append(Uint8Array.of(source[frameStart]! & 0xf7), 0, 1)
+    this.append(source, frameStart + 1, frameStart + packetIdOffset)
+    this.append(Uint8Array.of(packetId >> 8, packetId & 0xff), 0, 2)
+    this.append(source, frameStart + packetIdOffset + 2, frameEnd)
   }
 
   /**
@@ -209,16 +209,16 @@ export class SendBuffer {
     const headBytes = 1 + varintLength(whole + payloadLength)
     // A long topic and long properties are shared like a payload, with pages only for the fields between them.
     const isSplit = whole >= directWriteBytes && this.#isDirect(whole)
-    let at = this.#reserve(headBytes + (isSplit ? 2 : whole + (isPayloadDirect ? 0 : payloadLength)))
+    let at = this.reserve(headBytes + (isSplit ? 2 : whole + (isPayloadDirect ? 0 : payloadLength)))
     let page = this.#page!
     page[at++] = header
     at = writeVarint(page, at, whole + payloadLength)
     page[at++] = topicLength >> 8
     page[at++] = topicLength & 0xff
     if (isSplit) {
-      this.#append(topic, 0, topicLength)
+      this.append(topic, 0, topicLength)
       const fieldBytes = whole - 2 - topicLength - (properties < 0 ? 0 : (message.properties?.length ?? 0))
-      if (fieldBytes > 0) at = this.#reserve(fieldBytes)
+      if (fieldBytes > 0) at = this.reserve(fieldBytes)
       page = this.#page!
     } else if (topicLength > 0) {
       copyInto(page, at, topic, 0, topicLength)
@@ -237,13 +237,13 @@ export class SendBuffer {
           page[at++] = 0x0b
           at = writeVarint(page, at, id)
         }
-      if (isSplit && message.properties) this.#append(message.properties, 0, message.properties.length)
+      if (isSplit && message.properties) this.append(message.properties, 0, message.properties.length)
       else if (message.properties) {
         page.set(message.properties, at)
         at += message.properties.length
       }
     }
-    if (isPayloadDirect || isSplit) this.#append(message.source, message.payloadStart, message.payloadEnd)
+    if (isPayloadDirect || isSplit) this.append(message.source, message.payloadStart, message.payloadEnd)
     else this.#turn.pages.copy.into(page, at, message.source, message.payloadStart, message.payloadEnd)
   }
 
@@ -252,7 +252,7 @@ export class SendBuffer {
     this.traffic.othersOut++
     const length = packetId ? 4 : 2
     this.answerBytes += length
-    const at = this.#reserve(length)
+    const at = this.reserve(length)
     const page = this.#page!
     page[at] = first
     page[at + 1] = length - 2
@@ -267,24 +267,14 @@ export class SendBuffer {
     this.traffic.messagesOut += count
     for (let start = 0; start < bytes.length; start += largePageBytes) {
       const end = Math.min(bytes.length, start + largePageBytes)
-      const at = this.#reserve(end - start)
+      const at = this.reserve(end - start)
       copyInto(this.#page!, at, bytes, start, end)
     }
-  }
-
-  /** For another protocol, which encodes its messages in place: the position of `bytes` in `page`, which the caller fills at once. */
-  reserve(bytes: number): number {
-    return this.#reserve(bytes)
   }
 
   /** The page of the last `reserve`. */
   get page(): Uint8Array {
     return this.#page!
-  }
-
-  /** Sends bytes that never change. Many are not copied. */
-  append(source: Uint8Array, start: number, end: number): void {
-    this.#append(source, start, end)
   }
 
   /** Sends an encoded packet. */
@@ -297,7 +287,7 @@ export class SendBuffer {
       this.#writeDirect(bytes, 0, bytes.length)
       return
     }
-    const at = this.#reserve(bytes.length)
+    const at = this.reserve(bytes.length)
     copyInto(this.#page!, at, bytes, 0, bytes.length)
   }
 
@@ -349,8 +339,8 @@ export class SendBuffer {
     this.#turn.add(this)
   }
 
-  /** Reserves `bytes` in the page, and returns their position. */
-  #reserve(bytes: number): number {
+  /** Reserves `bytes` in `page`, which the caller fills at once, and returns their position. */
+  reserve(bytes: number): number {
     if (this.#runSource !== undefined) this.#appendRun()
     if (!this.#dirty) this.#markDirty()
     const at = this.#used
@@ -388,13 +378,14 @@ export class SendBuffer {
     const end = this.#runEnd
     this.#runSource = undefined
     this.#runStart = this.#runEnd = 0
-    this.#append(source, start, end)
+    this.append(source, start, end)
   }
 
-  #append(source: Uint8Array, start: number, end: number): void {
+  /** Sends bytes that never change. Many are not copied. */
+  append(source: Uint8Array, start: number, end: number): void {
     if (this.#isDirect(end - start)) this.#writeDirect(source, start, end)
     else if (end > start) {
-      const at = this.#reserve(end - start)
+      const at = this.reserve(end - start)
       copyInto(this.#page!, at, source, start, end)
     }
   }

@@ -10,15 +10,9 @@ const kinds = [
   { bytes: largePageBytes, kept: 256 },
 ] as const
 
-interface FreePages {
-  readonly bytes: number
-  readonly kept: number
-  readonly pages: Uint8Array[]
-}
-
 /** A pool of the pages in which packets are encoded. */
 export class SendPages {
-  readonly #free: readonly FreePages[] = kinds.map(({ bytes, kept }) => ({ bytes, kept, pages: [] }))
+  readonly #free = kinds.map(({ bytes, kept }) => ({ bytes, kept, pages: [] as Uint8Array[] }))
   /** Bytes of the pages in use. */
   lentBytes = 0
   readonly copy = new PacketCopy()
@@ -37,7 +31,7 @@ export class SendPages {
     if (pages.length < kept) pages.push(page)
   }
 
-  #freeOf(bytes: number): FreePages {
+  #freeOf(bytes: number) {
     let at = 0
     while (at < kinds.length - 1 && this.#free[at]!.bytes < bytes) at++
     return this.#free[at]!

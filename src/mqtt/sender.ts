@@ -41,7 +41,8 @@ export class PacketSender extends SendBuffer {
   expectedTopics: ExpectedTopics | undefined = undefined
   readonly #clock: Clock
   #version: ProtocolVersion = 4
-  #sendsReasonStrings = true
+  /** Whether acknowledgements may have reason strings and user properties. */
+  sendsReasonStrings = true
   /** The client has set Request Problem Information explicitly: acknowledgements then name the durability, and an unknown packet id. */
   #sendsDetails = false
   #maximumPacketBytes = noPacketLimit
@@ -61,7 +62,7 @@ export class PacketSender extends SendBuffer {
   /** Applies the options of CONNECT. `aliases`: our own limit for topic aliases. */
   configure(packet: ConnectPacket, aliases: number): void {
     this.#version = packet.version
-    this.#sendsReasonStrings = packet.wantsProblemInformation
+    this.sendsReasonStrings = packet.wantsProblemInformation
     this.#sendsDetails = packet.asksForProblemInformation
     this.#maximumPacketBytes = Math.min(packet.maximumPacketBytes, noPacketLimit) | 0
     const maximum = Math.min(packet.topicAliasMaximum, aliases)
@@ -140,11 +141,6 @@ export class PacketSender extends SendBuffer {
     return true
   }
 
-  /** Whether acknowledgements may have reason strings and user properties. */
-  get sendsReasonStrings(): boolean {
-    return this.#sendsReasonStrings
-  }
-
   /** Infinity: no limit. */
   get maximumPacketBytes(): number {
     return this.#maximumPacketBytes === noPacketLimit ? Infinity : this.#maximumPacketBytes
@@ -205,7 +201,7 @@ export class PacketSender extends SendBuffer {
     if (reason === 0 || this.#version !== 5) return this.shortPacket(first, packetId)
     // A client repeats PUBREL if it has missed PUBCOMP. At "packet id not found", mqtt.js reports the delivered message as failed.
     if (first === 0x70 && !this.#sendsDetails) return this.shortPacket(first, packetId)
-    if (why === undefined || !this.#sendsReasonStrings)
+    if (why === undefined || !this.sendsReasonStrings)
       return this.frame(Uint8Array.of(first, 3, packetId >> 8, packetId & 0xff, reason))
     this.packet({ cmd: ackNames[first], messageId: packetId, reasonCode: reason, properties: { reasonString: why } })
   }
@@ -219,7 +215,7 @@ export class PacketSender extends SendBuffer {
     const options = { protocolVersion: this.#version }
     const { properties } = packet as { properties?: { reasonString?: string } }
     if (properties?.reasonString !== undefined) {
-      if (this.#sendsReasonStrings || packet.cmd === 'connack' || packet.cmd === 'disconnect') {
+      if (this.sendsReasonStrings || packet.cmd === 'connack' || packet.cmd === 'disconnect') {
         properties.reasonString = asPropertyText(properties.reasonString)
         const frame = mqttPacket.generate(packet, options)
         if (frame.length <= this.#maximumPacketBytes) {

@@ -84,8 +84,10 @@ export class RetainedStore {
   readonly #searchGaps = new SearchGaps()
   #shares: RetainedShares | undefined = undefined
   readonly #verifiesUsers = (): boolean => this.#shares?.quotas.verifiesUsers() === true
-  #bytes = 0
-  #lastSerial = 0
+  /** Sum of `bytes` of all messages. */
+  bytes = 0
+  /** Grows with each message that is set. */
+  lastSerial = 0
 
   constructor(limits: RetainedLimits, tombstones = defaultMaxTombstones) {
     this.#limits = limits
@@ -101,9 +103,9 @@ export class RetainedStore {
     this.#shares = new RetainedShares(quotas, limits, hashKey)
   }
 
-  /** See `RetainedReserve`. */
+  /** See `RetainedShares.openReserve`. */
   openReserve(): void {
-    this.#shares?.reserve.open(this.#shares.retainedMessages)
+    this.#shares?.openReserve()
   }
 
   /**
@@ -142,7 +144,7 @@ export class RetainedStore {
     const mostBytes = 2 * message.bytes + maxPackingBytes
     const { messages, bytes } = quota === undefined ? noVolume : this.volume(tenantPrefixOf(name))
     const nearLimit =
-      exceeded(this.size, this.#bytes, true, mostBytes, this.#limits) ??
+      exceeded(this.size, this.bytes, true, mostBytes, this.#limits) ??
       (quota && exceeded(messages, bytes, true, mostBytes, quota))
     if (nearLimit === undefined) return undefined
     const packed = this.#packer.pack(message)
@@ -213,11 +215,6 @@ export class RetainedStore {
     return this.size - this.#sysVolume.messages
   }
 
-  /** Sum of `bytes` of all messages. */
-  get bytes(): number {
-    return this.#bytes
-  }
-
   /** Volume of the tenant with this topic prefix. */
   volume(tenantPrefix: string): Readonly<RetainedVolume> {
     return this.#volumes.get(tenantPrefix) ?? noVolume
@@ -246,7 +243,7 @@ export class RetainedStore {
       if (owner !== undefined && owner !== anonymous) message.origin = { ...message.origin, retainedOwner: owner }
       packed.owner = message.origin.retainedOwner
       if (kept !== undefined) this.#packer.recycle(kept.packed)
-      this.#store(packed, kept, publisherOf(message), ++this.#lastSerial)
+      this.#store(packed, kept, publisherOf(message), ++this.lastSerial)
     } else if (!refusal.isQuota && owner !== undefined) this.#shares?.[refusal.limit].countRefusal(owner)
     return refusal === undefined
   }
@@ -282,7 +279,7 @@ export class RetainedStore {
     const more = growthOf(message, kept, addedBytes)
     if (!isNew && more <= 0) return undefined
     const { messages, bytes } = this.#sysVolume
-    const limit = exceeded(this.size - messages, this.#bytes - bytes, isNew, more, this.#limits)
+    const limit = exceeded(this.size - messages, this.bytes - bytes, isNew, more, this.#limits)
     if (limit !== undefined && !this.#fitsReserve(message, kept, owner)) return { limit, isQuota: false }
     const demand = owner === undefined ? undefined : demandOf(message, kept, owner, addedBytes)
     const ofShare = demand && this.#shares?.refusal(demand)
@@ -298,7 +295,7 @@ export class RetainedStore {
   /** The quotas include the reserve. In it, the shares of owners also apply to the messages of other nodes. */
   #fitsReserve(message: PackedRetained, kept: PackedRetained | undefined, owner = message.owner): boolean {
     const { messages } = this.#limits
-    if (this.#shares === undefined || this.#shares.reserve.addedTo(messages) === messages) return false
+    if (this.#shares === undefined || this.#shares.withReserve(messages) === messages) return false
     const demand = demandOf(message, kept, owner ?? defaultOwner(message.name))
     return this.#shares.refusal({ ...demand, publisher: undefined }) === undefined
   }
@@ -414,11 +411,6 @@ export class RetainedStore {
     return this.#messages.find(topicName)?.serial
   }
 
-  /** Grows with each message that is set. */
-  get lastSerial(): number {
-    return this.#lastSerial
-  }
-
   /**
    * Yields the matching messages in the order of their names. Messages that are set after this call are skipped, as the
    * subscriber gets them when they are published. Removes messages that have expired at `nowMs`.
@@ -439,7 +431,7 @@ export class RetainedStore {
     nowMs: number,
     stride = Infinity,
     after = '',
-    lastSerial = this.#lastSerial,
+    lastSerial = this.lastSerial,
   ): Generator<Message | undefined, void, void> {
     // The state at the time of this call counts, but the body of a generator runs only with its first step.
     return this.#walk(filter, after, nowMs, stride, lastSerial, (kept) => this.#packer.unpack(kept))
@@ -470,7 +462,7 @@ export class RetainedStore {
 
   /** Call it regularly. */
   tick(nowMs: number): void {
-    this.#setTimes.note(this.#lastSerial, nowMs)
+    this.#setTimes.note(this.lastSerial, nowMs)
     this.removeExpired(nowMs)
     this.#searchGaps.tick(nowMs)
     this.#shares?.tick()
@@ -563,7 +555,7 @@ export class RetainedStore {
   }
 
   #count(name: string, messages: number, bytes: number): void {
-    this.#bytes += bytes
+    this.bytes += bytes
     if (isSysTopic(name)) {
       this.#sysVolume.messages += messages
       this.#sysVolume.bytes += bytes

@@ -1,11 +1,18 @@
-import { type Quota, type Quotas, sessionShareOf, sessionShareUsedUp, shareUsedUp } from '../base/quotas/quotas.ts'
+import {
+  type Quota,
+  type Quotas,
+  sessionShareOf,
+  sessionShareUsedUp,
+  shareUsedUp,
+  anonymous,
+} from '../base/quotas/quotas.ts'
 import type { PackedRetained } from '../store/records/packed-message.ts'
 import type { HashKey } from '../routing/path.ts'
 import { noVolume, PublisherVolumes, type RetainedVolume } from './publisher-volumes.ts'
-import { RetainedReserve } from './reserve.ts'
 
 /** A payload of ten bytes in its packed form. It is less than the tenth that a share leaves, even of the smallest message. */
 const shortStateBytes = 12
+const maxReservePercent = 10
 
 export interface RetainedLimits {
   readonly messages: number
@@ -38,21 +45,24 @@ export interface RetainedShareRefusal extends Pick<RetainedRefusal, 'limit'> {
 
 /** The shares of users and clients in the limits of retained messages. */
 export class RetainedShares {
-  readonly reserve = new RetainedReserve()
   readonly quotas: Quotas
   readonly retainedMessages: Quota
   readonly retainedBytes: Quota
   readonly #publishers: PublisherVolumes
+  /**
+   * Space above the limits. Each side of a partition checks shares on its own, so together they can use up what the shares should
+   * have left for other owners. Those messages are acknowledged, and cannot be removed.
+   */
+  #reservePercent = 0
 
   constructor(
     quotas: Quotas,
     limits: { readonly retainedMessages: number; readonly retainedBytes: number },
     hashKey: HashKey,
   ) {
-    const { reserve } = this
     this.quotas = quotas
-    this.retainedMessages = quotas.create('limits.retainedMessages', () => reserve.addedTo(limits.retainedMessages))
-    this.retainedBytes = quotas.create('limits.retainedBytes', () => reserve.addedTo(limits.retainedBytes))
+    this.retainedMessages = quotas.create('limits.retainedMessages', () => this.withReserve(limits.retainedMessages))
+    this.retainedBytes = quotas.create('limits.retainedBytes', () => this.withReserve(limits.retainedBytes))
     this.#publishers = new PublisherVolumes(hashKey)
     this.retainedMessages.visitClients = (visit) => this.#publishers.visit('messages', visit)
     this.retainedBytes.visitClients = (visit) => this.#publishers.visit('bytes', visit)
@@ -120,8 +130,19 @@ export class RetainedShares {
     if (publisherNumber !== 0) this.#publishers.remove(publisherNumber, bytes)
   }
 
+  /** A message of another node has found no space. */
+  openReserve(): void {
+    this.#reservePercent = Math.min(maxReservePercent, 100 - this.retainedMessages.percentOf(anonymous))
+  }
+
+  withReserve(limit: number): number {
+    return this.#reservePercent === 0 ? limit : limit + Math.floor((limit * this.#reservePercent) / 100)
+  }
+
+  /** Closes the reserve when it is no longer needed. */
   tick(): void {
-    this.reserve.closeIfUnneeded([this.retainedMessages, this.retainedBytes])
+    const hasRoom = ({ used, limit }: Quota): boolean => used * 100 <= limit * (100 - 2 * this.#reservePercent)
+    if (hasRoom(this.retainedMessages) && hasRoom(this.retainedBytes)) this.#reservePercent = 0
   }
 
   /** A bridge or an output is its own owner, so it has nobody to leave space for within its share. */

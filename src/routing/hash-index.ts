@@ -30,7 +30,7 @@ export class HashIndex {
   #depth = 0
   /** Segments whose depth is that of the directory. When there are none, the directory is halved. */
   #atDepth = 1
-  #size = 0
+  size = 0
   #segmentBytes: number
   // Position of the last result of `first` and `next`.
   #slots: Int32Array
@@ -42,10 +42,6 @@ export class HashIndex {
     this.#slots = segmentOf(firstSlots, 0)
     this.#directory = [this.#slots]
     this.#segmentBytes = this.#slots.byteLength
-  }
-
-  get size(): number {
-    return this.#size
   }
 
   get bytes(): number {
@@ -97,7 +93,7 @@ export class HashIndex {
     let slots = this.#segment(hash)
     for (; isFull(slots); slots = this.#segment(hash)) this.#split(slots, hash)
     insertInto(slots, hash, id)
-    this.#size++
+    this.size++
   }
 
   /** Removes an entry, which must exist. */
@@ -106,7 +102,7 @@ export class HashIndex {
     let at = slotOf(slots, hash)
     while (slots[at + 1] !== id) at = at + 2 === slots.length ? header : at + 2
     removeAt(slots, at)
-    this.#size--
+    this.size--
     if (slots[countField]! * 8 < slotsOf(slots)) this.#shrink(slots, hash)
   }
 

@@ -35,18 +35,14 @@ export class LevelTrie {
   readonly levels = new LevelTable(2)
   readonly #edges = new HashIndex()
   readonly #secret: number
-  #size = 0
+  /** Number of nodes without the root. */
+  size = 0
 
   /** @param ownFields number of 32-bit fields that the owner needs in each node */
   constructor(ownFields: number, key: HashKey) {
     this.#secret = key[0] ^ key[1]
     this.nodes = new RecordPages(firstOwnField + ownFields)
     this.nodes.allocate()
-  }
-
-  /** Number of nodes without the root. */
-  get size(): number {
-    return this.#size
   }
 
   get bytes(): number {
@@ -83,7 +79,7 @@ export class LevelTrie {
     nodes.set(node, levelField, level)
     this.levels.hold(level)
     this.levels.set(level, positionsField, this.levels.get(level, positionsField) | positionBit(at))
-    this.#size++
+    this.size++
     if (isPlus) nodes.set(parent, plusField, node)
     else this.#addChild(parent, node)
     return node
@@ -117,7 +113,7 @@ export class LevelTrie {
     }
     this.levels.release(nodes.get(node, levelField))
     nodes.free(node)
-    this.#size--
+    this.size--
     return parent
   }
 

@@ -73,7 +73,7 @@ export class SubscriptionTree<S extends Subscriber, D = Delivery<S>> {
   /** Until then, as during the start of a broker, a change has no cached match to make outdated. */
   #hasSearched = false
   #matchCount = 0
-  #size = 0
+  size = 0
   /** It stays true, because cached matches may still have the subscribers of such filters. */
   #hadFlatFilters = false
   /** Subscriptions to filters with a dot. */
@@ -88,10 +88,6 @@ export class SubscriptionTree<S extends Subscriber, D = Delivery<S>> {
     this.#onChange = options.onChange
     this.#newDelivery = options.newDelivery ?? ((subscriber) => new MergedDelivery(subscriber) as Merger as D & Merger)
     this.#pace = options.pace ?? { steps: 0 }
-  }
-
-  get size(): number {
-    return this.#size
   }
 
   /** Nodes of the filter trie. */
@@ -132,7 +128,7 @@ export class SubscriptionTree<S extends Subscriber, D = Delivery<S>> {
   }
 
   #count(filter: string, change: 1 | -1): void {
-    this.#size += change
+    this.size += change
     if (isFlatFilter(filter)) this.#hadFlatFilters = true
     else if (filter.includes('.')) this.#dottedFilters += change
   }
