@@ -131,7 +131,7 @@ export class SubscribeHandler {
       filter === undefined ? [] : [filter, ...subscriptionsFor(session, packet.filters[at]!, filter)],
     )
     // Property conditions end with their subscription, so its retained messages could no longer be selected.
-    session.cancelRetained(
+    session.retainedFeeds?.cancel(
       new Set(valid.filter((filter) => session.propertyFilters?.conditions.get(filter)?.properties.length)),
     )
     const codes = filters.map((filter, at) => {
@@ -153,8 +153,7 @@ export class SubscribeHandler {
     const session = from.session!
     const answer: SubscribeAnswer = { codes: [], why: undefined, lsn: 0, wait: undefined, starts: [] }
     // Replaces what earlier subscriptions to these filters have not sent yet.
-    if (session.hasRetainedFeeds)
-      session.cancelRetained(new Set(byEntry.flat().flatMap(({ filter, denied }) => (denied ? [] : [filter]))))
+    session.retainedFeeds?.cancel(new Set(byEntry.flat().flatMap(({ filter, denied }) => (denied ? [] : [filter]))))
     // Retained messages are sent after SUBACK.
     session.holdRetained()
     for (const requests of byEntry)
@@ -181,7 +180,7 @@ export class SubscribeHandler {
     const code = Math.max(...answer.codes.splice(at))
     answer.codes.push(code)
     if (code < 0x80) return
-    session.cancelRetained(new Set(added))
+    session.retainedFeeds?.cancel(new Set(added))
     for (const filter of added) if (session.subscriptions.has(filter)) removeSource(this.#parts, session, filter, sent)
   }
 
@@ -215,7 +214,7 @@ export class SubscribeHandler {
     const followsQos2 = packet.entries.some(({ qos }) => qos === 2)
     const isMarked =
       connection.sender.fits(message, 0, subscriptionIds) &&
-      connection.session!.sendEndMarker({ connection, message, subscriptionIds, followsQos2 })
+      connection.session!.retainedFeeds?.addMarker({ connection, message, subscriptionIds, followsQos2 }) === true
     return isMarked ? { [retainedEndProperty]: token } : undefined
   }
 

@@ -90,19 +90,16 @@ export class AbandonedSessions {
       this.#found = undefined
       this.#candidates.clear()
     })
-    const found: Session[] = []
-    for (const session of this.#parts.values()) if (this.#isAbandoned(session)) found.push(session)
+    const found = [...Iterator.from(this.#parts.values()).filter((session) => this.#isAbandoned(session))]
     // Sessions of the same second stay in the order of their creation.
     return found.sort((a, b) => a.sinceSeconds - b.sinceSeconds).reverse()
   }
 
   #candidatesOf(total: SessionTotal, scope: string): Session[] {
-    const byScope = this.#candidates.get(total) ?? new Map<string, Session[]>()
+    const byScope = this.#candidates.getOrInsertComputed(total, () => new Map())
     const isInScope = ({ owner, tenant }: Session): boolean =>
       scope === everybody || scope === owner || scope === tenant?.name
-    const candidates = byScope.get(scope) ?? this.#found!.filter(isInScope)
-    this.#candidates.set(total, byScope.set(scope, candidates))
-    return candidates
+    return byScope.getOrInsertComputed(scope, () => this.#found!.filter(isInScope))
   }
 
   #isAbandoned(session: Session): boolean {

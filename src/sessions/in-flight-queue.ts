@@ -28,12 +28,13 @@ export abstract class InFlightQueue extends DeliveryQueue {
   /** Most messages in flight at present. */
   window = 0
   #normalWindow = 0
-  #pacedWindow = 0
+  pacedWindow = 0
   /** The smaller of `window` and the normal window. With fewer messages in flight, each message has room. */
   protected narrowWindow = 0
   /** The client has completed the message before this number, although older ones were in flight. */
   #passedTo = 0
-  #skipped = 0
+  /** Messages in flight that are older than one that the client has completed. */
+  skipped = 0
 
   /**
    * @param normal the smaller of the client's receive maximum and our own limit
@@ -41,19 +42,10 @@ export abstract class InFlightQueue extends DeliveryQueue {
    */
   setWindow(normal: number, paced: number): void {
     this.#normalWindow = normal
-    this.#pacedWindow = paced
+    this.pacedWindow = paced
     // The client has read the skipped messages, so no PINGRESP waits behind them.
-    this.window = Math.max(paced, Math.min(normal, paced + this.#skipped))
+    this.window = Math.max(paced, Math.min(normal, paced + this.skipped))
     this.narrowWindow = Math.min(this.window, normal)
-  }
-
-  get pacedWindow(): number {
-    return this.#pacedWindow
-  }
-
-  /** Messages in flight that are older than one that the client has completed. */
-  get skipped(): number {
-    return this.#skipped
   }
 
   /** Whether the next message needs the packet id of a message that the client has skipped, or has got before it reconnected. */
@@ -91,7 +83,7 @@ export abstract class InFlightQueue extends DeliveryQueue {
 
   /** Starts on a new connection. All unacknowledged messages are sent again in order, before new ones [MQTT-4.4.0-1]. */
   resume(window: number, sender: OutboxSender): void {
-    this.#passedTo = this.#skipped = 0
+    this.#passedTo = this.skipped = 0
     this.setWindow(window, window)
     this.maybeSentTo = this.sentTo
     this.cursor = 0
@@ -126,7 +118,7 @@ export abstract class InFlightQueue extends DeliveryQueue {
 
   /** The usual case of PUBACK and PUBCOMP: the packet id is that of the oldest message, and nothing of that was kept. */
   #completeOldest(packetId: number, entry: number): boolean {
-    const isOldest = packetId === packetIdOf(this.head) && this.cursor > 0 && this.#skipped === 0
+    const isOldest = packetId === packetIdOf(this.head) && this.cursor > 0 && this.skipped === 0
     if (!isOldest || !this.removeOldestIf(entry)) return false
     this.cursor--
     this.unackedCount--
@@ -224,13 +216,13 @@ export abstract class InFlightQueue extends DeliveryQueue {
     this.entries[slot] = gone
     this.trim()
     if (lsn !== 0) this.context.store.settled(this.owner.number, this.head, seq, lsn)
-    if (offset > 0 || this.#skipped > 0) this.#countSkipped(seq)
+    if (offset > 0 || this.skipped > 0) this.#countSkipped(seq)
   }
 
   #countSkipped(completedSeq: number): void {
     this.#passedTo = Math.max(this.#passedTo, completedSeq + 1)
     const sentLater = Math.max(0, this.head + this.cursor - Math.max(this.#passedTo, this.head))
-    this.#skipped = Math.max(0, this.unackedCount - sentLater)
-    this.setWindow(this.#normalWindow, this.#pacedWindow)
+    this.skipped = Math.max(0, this.unackedCount - sentLater)
+    this.setWindow(this.#normalWindow, this.pacedWindow)
   }
 }

@@ -1,4 +1,5 @@
 import type { Message } from '../base/message/message.ts'
+import { addCount } from '../base/util/add-count.ts'
 import { MiB } from '../base/util/units.ts'
 
 /** Smaller messages never wait for a `MessageMemory`. */
@@ -29,21 +30,6 @@ interface HeldBuffer {
   holders: number
 }
 
-/** Bytes by key, without the keys that have none. */
-class Totals<Key> {
-  readonly #bytes = new Map<Key, number>()
-
-  of(key: Key): number {
-    return this.#bytes.get(key) ?? 0
-  }
-
-  add(key: Key, bytes: number): void {
-    const sum = this.of(key) + bytes
-    if (sum === 0) this.#bytes.delete(key)
-    else this.#bytes.set(key, sum)
-  }
-}
-
 /**
  * Limits the memory of large messages on their way from the disk to clients. Whoever asks may take only a part of what is free:
  *
@@ -60,9 +46,9 @@ export class MessageMemory {
   /** Told of each buffer that has lost its last holder. */
   readonly #onReleased: ((bytes: number) => void) | undefined
   readonly limitBytes: () => number
-  readonly #ofOwners = new Totals<string>()
-  readonly #ofLines = new Totals<string>()
-  readonly #ofSizeClasses = new Totals<number>()
+  readonly #ofOwners = new Map<string, number>()
+  readonly #ofLines = new Map<string, number>()
+  readonly #ofSizeClasses = new Map<number, number>()
   /** By the key of the line: the accounts in the order of their arrival, with the bytes that they want. */
   readonly #waiting = new Map<string, { readonly line: Line; readonly accounts: Map<MemoryAccount, number> }>()
   readonly #buffers = new WeakMap<Uint8Array, HeldBuffer>()
@@ -83,8 +69,7 @@ export class MessageMemory {
       this.stopWaiting(account, line)
       return true
     }
-    if (accounts !== undefined) accounts.set(account, bytes)
-    else this.#waiting.set(line.key, { line, accounts: new Map([[account, bytes]]) })
+    this.#waiting.getOrInsertComputed(line.key, () => ({ line, accounts: new Map() })).accounts.set(account, bytes)
     account.awaited.set(line.key, line)
     return false
   }
@@ -139,8 +124,8 @@ export class MessageMemory {
   /** Whether accounts wait for the memory that this line has. */
   isContendedBy({ owner, sizeClass }: Line): boolean {
     for (const { line } of this.#waiting.values()) {
-      if (line.owner === owner || this.#ofOwners.of(owner) >= this.limitBytes() - this.bytes) return true
-      if (line.sizeClass === sizeClass && this.#ofOwners.of(line.owner) === 0) return true
+      if (line.owner === owner || (this.#ofOwners.get(owner) ?? 0) >= this.limitBytes() - this.bytes) return true
+      if (line.sizeClass === sizeClass && !this.#ofOwners.has(line.owner)) return true
     }
     return false
   }
@@ -148,18 +133,18 @@ export class MessageMemory {
   /** Counts memory that has no buffer yet. Call `wake` after a negative number. */
   count({ key, owner, sizeClass }: Line, bytes: number): void {
     this.bytes += bytes
-    this.#ofOwners.add(owner, bytes)
-    this.#ofLines.add(key, bytes)
-    this.#ofSizeClasses.add(sizeClass, bytes)
+    addCount(this.#ofOwners, owner, bytes)
+    addCount(this.#ofLines, key, bytes)
+    addCount(this.#ofSizeClasses, sizeClass, bytes)
   }
 
   #isAvailable({ key, owner, sizeClass }: Line, bytes: number, heldBytes: number): boolean {
     const free = this.limitBytes() - this.bytes
-    const owned = this.#ofOwners.of(owner)
+    const owned = this.#ofOwners.get(owner) ?? 0
     return (
       ((bytes <= free / 2 || owned === 0) && owned + heldBytes < free) ||
-      this.#ofLines.of(key) + heldBytes + bytes <= free * linePart ||
-      this.#ofSizeClasses.of(sizeClass) === 0
+      (this.#ofLines.get(key) ?? 0) + heldBytes + bytes <= free * linePart ||
+      !this.#ofSizeClasses.has(sizeClass)
     )
   }
 }

@@ -136,10 +136,7 @@ export class QueueQuotas {
 
   /** For an owner that has a queue, or gets one now. */
   sharesOf(owner: string, isClean: boolean): QueueShares {
-    const byOwner = this.#byOwner(isClean)
-    let shares = byOwner.get(owner)
-    if (shares === undefined) byOwner.set(owner, (shares = new QueueShares(this, owner, isClean)))
-    return shares
+    return this.#byOwner(isClean).getOrInsertComputed(owner, () => new QueueShares(this, owner, isClean))
   }
 
   #byOwner(isClean: boolean): Map<string, QueueShares> {

@@ -239,7 +239,10 @@ export abstract class RetainedFeeds {
     this.context.charges.resized(this.session)
   }
 
-  /** @returns false if too many wait */
+  /**
+   * Sends the marker after all retained messages. Call it between `Session.holdRetained` and `releaseRetained`.
+   * @returns false if too many wait
+   */
   addMarker(marker: EndMarker): boolean {
     if (this.markers[0]?.connection !== marker.connection) this.markers = []
     if (this.markers.length >= maxMarkers) return false
@@ -322,7 +325,7 @@ export abstract class RetainedFeeds {
     // No Local compares client ids, not connections [MQTT-3.8.3-3].
     const { clientId, connection } = this.session
     const hidesOwn = feed.delivery.own === undefined && connection?.getsOwnRetained !== true
-    if (hidesOwn && isPublishedBy(clientId, message)) return false
+    if (hidesOwn && message.publisher?.clientId === clientId) return false
     if (this.#isReplacedByRule(message)) return false
     // The message may have expired since the search began [MQTT-3.3.2-5].
     return message.expiresAtMs > nowMs
@@ -369,8 +372,4 @@ export abstract class RetainedFeeds {
 /** The topic is in a map and in the key of a row. */
 function updateBytes(topic: string): number {
   return 200 + 2 * topic.length
-}
-
-function isPublishedBy(clientId: string, message: Message): boolean {
-  return message.publisher?.clientId === clientId
 }

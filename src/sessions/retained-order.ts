@@ -80,6 +80,7 @@ export class RetainedOrder extends RetainedFeeds {
     return super.add(filter, grant, retained)
   }
 
+  /** Stops sending retained messages for these filters. */
   cancel(filters: ReadonlySet<string>): void {
     // A new SUBACK must not pass the UNSUBACK of its filter, or the messages of the subscription that it replaces.
     const isKnown = (filter: string): boolean =>
@@ -98,7 +99,7 @@ export class RetainedOrder extends RetainedFeeds {
     this.#overtake(false)
   }
 
-  /** QoS 1 and 2 messages move to the outbox, and QoS 0 messages are lost. */
+  /** The connection has ended, perhaps during a delivery. QoS 1 and 2 messages move to the outbox, and QoS 0 messages are lost. */
   disconnected(): void {
     this.#queuedTopics = undefined
     this.#overtake(!this.context.store.hasDisk)

@@ -118,7 +118,7 @@ export class SessionCharges {
         filterBytes + added * filterSize(filter),
         hasMatrix || conditions !== undefined,
       ) + conditionsSize(conditions)
-    const more = after - before + (session.retainedFeedBytes < smallFeedBytes ? 0 : retainedFeedSize)
+    const more = after - before + ((session.retainedFeeds?.bytes ?? 0) < smallFeedBytes ? 0 : retainedFeedSize)
     if (more <= 0) return undefined
     // Only a further filter takes memory on other nodes.
     return this.#refuse(session, more) ?? (added ? this.#refuseRoute(session, more) : undefined)
@@ -188,7 +188,7 @@ export class SessionCharges {
       sessionSize(session.clientId, session.will) +
       subscriptionsSize(subscriptions.size, filterBytes, this.#isClustered) +
       (propertyFilters === undefined ? 0 : matrixSize(filterBytes) + propertyFilters.bytes) +
-      session.retainedFeedBytes
+      (session.retainedFeeds?.bytes ?? 0)
     if (session.keptBytes !== 0 && owner !== session.owner) {
       this.#countInTenant(session, session.owner, -1)
       this.#countInTenant(session, owner, 1)

@@ -36,7 +36,8 @@ export abstract class SessionDelivery extends SessionRights implements LocalSubs
   propertyFilters: PropertyFilters | undefined = undefined
   /** Created for the first message with QoS 1 or 2. The queue of a connected client never sleeps, so its code reads this field. */
   protected awakeOutbox: Outbox | undefined = undefined
-  protected retainedFeeds: RetainedOrder | undefined = undefined
+  /** Exists while retained messages, or traffic behind them, are still to be sent. */
+  retainedFeeds: RetainedOrder | undefined = undefined
   /** Copies of messages for the client, since the session is on this node: delivered + pending + Σ `losses`. */
   copies = 0
   /** The last time that an acknowledgement came or nothing was in flight; see `SessionContext.seconds`. */
@@ -52,8 +53,10 @@ export abstract class SessionDelivery extends SessionRights implements LocalSubs
   /** A connection broke while its window was grown, which may have been the cause. It is not stored. */
   wasOverrun = false
   #fetchingLsn: Lsn = 0
-  #window = 0
-  #leastWindow = 0
+  /** The normal number of messages in flight to the client: the smaller of its receive maximum and our own limit. */
+  window = 0
+  /** The window does not shrink below this. */
+  leastWindow = 0
   #receiveMaximum = 0
   #adaptiveWindow: AdaptiveWindow | undefined = undefined
   #memoryAccount: MemoryAccount | undefined = undefined
@@ -63,25 +66,15 @@ export abstract class SessionDelivery extends SessionRights implements LocalSubs
   abstract readonly persistent: boolean
 
   abstract openOutbox(): Outbox
-  abstract isFullFor(qos: number, isPersistent: boolean): boolean
+  abstract isQueueFull(qos: number, isPersistent: boolean): boolean
 
   get online(): boolean {
     return this.connection !== undefined
   }
 
-  /** The normal number of messages in flight to the client: the smaller of its receive maximum and our own limit. */
-  get window(): number {
-    return this.#window
-  }
-
-  /** The window does not shrink below this. */
-  get leastWindow(): number {
-    return this.#leastWindow
-  }
-
   /** The window may not grow beyond this. */
   get windowLimit(): number {
-    return this.context.limits.growsWindow === true ? this.#receiveMaximum : this.#window
+    return this.context.limits.growsWindow === true ? this.#receiveMaximum : this.window
   }
 
   /**
@@ -111,13 +104,9 @@ export abstract class SessionDelivery extends SessionRights implements LocalSubs
     if (outbox.nextExpiry !== 0) this.context.scheduler.scheduleExpiry(this, outbox.nextExpiry)
   }
 
-  isQueueFull(qos: number, isPersistent: boolean): boolean {
-    return this.isFullFor(qos, isPersistent)
-  }
-
   /** Whether the queue is full and the overflow policy is to refuse the publish. */
   rejectsOverflow(qos: number, isPersistent: boolean): boolean {
-    return qos > 0 && this.context.limits.overflow === 'reject' && this.isFullFor(qos, isPersistent)
+    return qos > 0 && this.context.limits.overflow === 'reject' && this.isQueueFull(qos, isPersistent)
   }
 
   /**
@@ -325,16 +314,16 @@ export abstract class SessionDelivery extends SessionRights implements LocalSubs
     this.connection = connection
     connection.sender.expectedTopics = this.propertyFilters?.sentFilters
     this.#receiveMaximum = receiveMaximum
-    this.#window = Math.min(receiveMaximum, this.context.limits.inflightMessages)
+    this.window = Math.min(receiveMaximum, this.context.limits.inflightMessages)
     // A client with a receive maximum has chosen its window.
     const isPaced = receiveMaximum === defaultReceiveMaximum
-    this.#leastWindow = isPaced ? Math.min(startWindow, this.#window) : this.#window
+    this.leastWindow = isPaced ? Math.min(startWindow, this.window) : this.window
     // The SUBACKs that `holdRetained` waited for were lost with the previous connection.
     if (this.retainedFeeds) this.retainedFeeds.holds = 0
     const { outbox } = this
-    outbox?.resume(this.#window, connection.sender)
+    outbox?.resume(this.window, connection.sender)
     this.resetWindow()
-    if (isPaced) outbox?.setWindow(this.#window, Math.min(this.#leastWindow, backlogWindow(outbox)))
+    if (isPaced) outbox?.setWindow(this.window, Math.min(this.leastWindow, backlogWindow(outbox)))
     this.pump()
   }
 
@@ -454,7 +443,7 @@ export abstract class SessionDelivery extends SessionRights implements LocalSubs
   /** The connection has ended. @param isBroken the client has not sent DISCONNECT */
   closeWindow(isBroken: boolean): void {
     const outbox = this.awakeOutbox
-    if (isBroken && outbox !== undefined && Math.min(outbox.pacedWindow, outbox.unacked) > this.#leastWindow)
+    if (isBroken && outbox !== undefined && Math.min(outbox.pacedWindow, outbox.unacked) > this.leastWindow)
       this.wasOverrun = true
     this.resetWindow()
   }
@@ -463,13 +452,13 @@ export abstract class SessionDelivery extends SessionRights implements LocalSubs
   resetWindow(): void {
     if (this.#adaptiveWindow !== undefined) this.context.wheel.cancel(this.#adaptiveWindow)
     this.#adaptiveWindow = undefined
-    this.awakeOutbox?.setWindow(this.#window, this.#leastWindow)
+    this.awakeOutbox?.setWindow(this.window, this.leastWindow)
   }
 
   /** For a consumer whose prefetch limits its messages. It may hold many of them for long, and must still get others. */
   useNormalWindow(): void {
-    this.#leastWindow = this.#window
-    this.awakeOutbox?.setWindow(this.#window, Math.max(this.#window, this.awakeOutbox.pacedWindow))
+    this.leastWindow = this.window
+    this.awakeOutbox?.setWindow(this.window, Math.max(this.window, this.awakeOutbox.pacedWindow))
   }
 
   /** Continues although the client has not acknowledged a message whose packet id is needed; see `Outbox.freePacketIds`. */
@@ -481,8 +470,8 @@ export abstract class SessionDelivery extends SessionRights implements LocalSubs
     this.context.listeners.onUnacknowledged(this.clientId, freed.messages)
     // For the client, these messages still count against its receive maximum [MQTT-3.3.4-9].
     this.#receiveMaximum = Math.max(1, this.#receiveMaximum - freed.ids)
-    this.#window = Math.min(this.#window, this.#receiveMaximum)
-    this.#leastWindow = Math.min(this.#leastWindow, this.#window)
+    this.window = Math.min(this.window, this.#receiveMaximum)
+    this.leastWindow = Math.min(this.leastWindow, this.window)
     this.resetWindow()
     if (outbox.nextExpiry !== 0) this.context.scheduler.scheduleExpiry(this, outbox.nextExpiry)
   }

@@ -3,14 +3,10 @@ import type { WillPacket } from '../mqtt/packets.ts'
 import { Entry, type Lsn, type QueueView, type RecoveredSession, type SessionState } from '../store/port.ts'
 import { anonymous } from '../base/quotas/quotas.ts'
 import { PackedSubscriptions } from '../store/records/subscriptions.ts'
-import type { Delivery } from '../routing/delivery.ts'
-import type { CatchUpBudget } from './held-traffic.ts'
-import type { LocalSubscriber } from './local-subscriber.ts'
 import { Outbox } from './outbox.ts'
 import { fingerprintOf, PacketIds, unknownFingerprint } from './packet-ids.ts'
 import type { DeliveryOptions, MoveMessage } from './outbox-context.ts'
 import { type Conditions, PropertyFilters } from './property-filters.ts'
-import type { EndMarker } from './retained-feeds.ts'
 import { RetainedOrder } from './retained-order.ts'
 import { packetIdCount } from './ring.ts'
 import type { Rights } from './rights.ts'
@@ -179,7 +175,7 @@ export class Session extends SessionDelivery implements Timed, SessionState {
   }
 
   /** See `Outbox.isFullFor`. A sleeping queue wakes only if it has reached a limit. */
-  isFullFor(qos: number, isPersistent: boolean): boolean {
+  isQueueFull(qos: number, isPersistent: boolean): boolean {
     if (this.#sleepingQueue !== undefined && this.#isBelowLimits(contentsOf(this.#sleepingQueue))) return false
     return this.outbox?.isFullFor(qos, isPersistent) === true
   }
@@ -261,26 +257,9 @@ export class Session extends SessionDelivery implements Timed, SessionState {
     ;(this.retainedFeeds ??= new RetainedOrder(this, this.context)).resume(progress, retained)
   }
 
-  /** See `RetainedFeeds.queueNext`. */
-  queueRetained(retained: RetainedSource): boolean {
-    return this.retainedFeeds?.queueNext(retained) ?? false
-  }
-
   /** Whether the retained messages for a new subscription have not reached this topic yet. */
   awaitsRetained(topic: string): boolean {
     return this.retainedFeeds?.awaits(topic) === true
-  }
-
-  get retainedProgress(): FeedProgress | undefined {
-    return this.retainedFeeds?.progress
-  }
-
-  get hasRetainedFeeds(): boolean {
-    return this.retainedFeeds !== undefined
-  }
-
-  get retainedFeedBytes(): number {
-    return this.retainedFeeds?.bytes ?? 0
   }
 
   /** Delays retained messages until `releaseRetained`: SUBACK waits for the store and must be sent first. */
@@ -292,39 +271,14 @@ export class Session extends SessionDelivery implements Timed, SessionState {
     return (this.retainedFeeds?.holds ?? 0) > 0
   }
 
-  /** Sends the marker after all retained messages. Call it between `holdRetained` and `releaseRetained`. @returns false if it will not come */
-  sendEndMarker(marker: EndMarker): boolean {
-    return this.retainedFeeds?.addMarker(marker) === true
-  }
-
   releaseRetained(): void {
     if (this.retainedFeeds !== undefined && --this.retainedFeeds.holds === 0) this.pump()
-  }
-
-  /** Stops sending retained messages for these filters. */
-  cancelRetained(filters: ReadonlySet<string>): void {
-    this.retainedFeeds?.cancel(filters)
   }
 
   /** Calls `send` when the retained messages of all earlier subscriptions have been sent. */
   unsubackAfterRetained(filters: ReadonlySet<string>, send: () => void): void {
     if (this.retainedFeeds === undefined) send()
     else this.retainedFeeds.unsubscribed(filters, send)
-  }
-
-  /** See `RetainedOrder.queueAhead`. */
-  queueRetainedAhead(message: Message, delivery: Delivery<LocalSubscriber>, budget: CatchUpBudget): boolean {
-    return this.retainedFeeds?.queueAhead(message, delivery, budget) ?? true
-  }
-
-  /** See `RetainedOrder.prepareFor`. */
-  prepareFor(message: Message, delivery: Delivery<LocalSubscriber>, budget: CatchUpBudget): void {
-    this.retainedFeeds?.prepareFor(message, delivery, budget)
-  }
-
-  /** The connection has ended, perhaps during a delivery. */
-  releaseHeld(): void {
-    this.retainedFeeds?.disconnected()
   }
 
   /**

@@ -48,16 +48,6 @@ const maxRemovedPerTick = 1000
 /** An owner that has no sessions, so those of all users give way to it. */
 const memoryGuardOwner = '$memory'
 
-/** Statistics since the start. */
-interface SessionCounts {
-  /** The most that `Sessions.online` has been. */
-  mostOnline: number
-  /** Sessions that ended because their expiry interval was over. */
-  expired: number
-  /** Connections that were closed because another client connected with the same client id. */
-  takenOver: number
-}
-
 /** All sessions of a broker by client id. Each client id has one session, and each session one connection at most. */
 export class Sessions implements SessionContext, Pick<StateSource, 'session' | 'moved'> {
   readonly ledger: Ledger
@@ -95,7 +85,15 @@ export class Sessions implements SessionContext, Pick<StateSource, 'session' | '
   seconds: number
   /** Sessions with a connection. */
   online = 0
-  readonly counts: SessionCounts = { mostOnline: 0, expired: 0, takenOver: 0 }
+  /** Statistics since the start. */
+  readonly counts = {
+    /** The most that `online` has been. */
+    mostOnline: 0,
+    /** Sessions that ended because their expiry interval was over. */
+    expired: 0,
+    /** Connections that were closed because another client connected with the same client id. */
+    takenOver: 0,
+  }
 
   constructor(options: SessionsOptions) {
     const { ledger, slab, store, limits, clock, wheel, effects, entryPages = new QueueEntryPages() } = options
@@ -383,7 +381,7 @@ export class Sessions implements SessionContext, Pick<StateSource, 'session' | '
   detach(session: Session, withWill: boolean): void {
     session.connection = undefined
     session.closeMemoryAccount()
-    session.releaseHeld()
+    session.retainedFeeds?.disconnected()
     if (!withWill) session.will = undefined
     this.changed(session)
     session.setSince(this.now())

@@ -1,5 +1,6 @@
 import { Entry, isAlive, type QueueView } from '../store/port.ts'
 import type { QueueContents } from './queue-limits.ts'
+import { earlierExpiry } from '../store/store-time.ts'
 
 // A queue sleeps while it stays as the store has read it, without an `Outbox`. That takes a quarter of the memory.
 
@@ -29,8 +30,7 @@ export function contentsOf(queue: QueueView): SleepingContents {
     if (!isAlive(entry)) continue
     bytes += entry >>> Entry.bytesShift
     storedMessages++
-    const expiry = queue.expiryOf(seq)
-    if (expiry !== 0 && (nextExpiry === 0 || expiry < nextExpiry)) nextExpiry = expiry
+    nextExpiry = earlierExpiry(nextExpiry, queue.expiryOf(seq))
   }
   return { bytes, storedBytes: bytes, storedMessages, memoryMessages: 0, nextExpiry }
 }

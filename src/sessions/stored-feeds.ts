@@ -48,10 +48,9 @@ export class StoredFeeds {
   read(): Map<number, FeedProgress> {
     const all = new Map<number, FeedProgress>()
     for (const [key, value] of this.#table) {
-      const session = parseInt(key, 10)
-      if (!all.has(session)) all.set(session, { positions: [], updated: [] })
-      if (typeof value === 'number') all.get(session)!.updated.push([key.slice(key.indexOf(':') + 1), value])
-      else all.get(session)!.positions.push(value)
+      const progress = all.getOrInsertComputed(parseInt(key, 10), () => ({ positions: [], updated: [] }))
+      if (typeof value === 'number') progress.updated.push([key.slice(key.indexOf(':') + 1), value])
+      else progress.positions.push(value)
     }
     return all
   }

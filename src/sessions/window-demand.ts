@@ -40,7 +40,8 @@ export class WindowDemand {
   #busyPeriods = 0
   #roundStartMs = -Infinity
   #roundNext = 0
-  #isOutpaced = false
+  /** Whether new messages arrive faster than the starting window passes them on, although the client is quick. */
+  isOutpaced = false
 
   constructor(outbox: Outbox, nowMs: number) {
     this.#outbox = outbox
@@ -58,11 +59,6 @@ export class WindowDemand {
       outbox.bytes - outbox.storedBytes > burstBytes ||
       outbox.full
     )
-  }
-
-  /** Whether new messages arrive faster than the starting window passes them on, although the client is quick. */
-  get isOutpaced(): boolean {
-    return this.#isOutpaced
   }
 
   get acksInBatches(): boolean {
@@ -92,7 +88,7 @@ export class WindowDemand {
   endRound(acks: number, nowMs: number): void {
     const { next } = this.#outbox
     const isQuick = nowMs - this.#roundStartMs < quickRoundMs
-    this.#isOutpaced = isQuick && (this.#isOutpaced || next - this.#roundNext > acks)
+    this.isOutpaced = isQuick && (this.isOutpaced || next - this.#roundNext > acks)
     this.#roundStartMs = nowMs
     this.#roundNext = next
   }
@@ -105,7 +101,7 @@ export class WindowDemand {
     this.#periodCompletions = 0
     if (unacked >= window || hasUnsent) return
     this.#completions = this.#pauses = this.#busyPeriods = 0
-    this.#isOutpaced = false
+    this.isOutpaced = false
     this.#newFrom = next - unacked
     this.#behindSinceMs = this.#lastAckMs
   }

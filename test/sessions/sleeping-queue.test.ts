@@ -61,7 +61,7 @@ test.each([
   [2, true],
   [3, false],
 ])('with limits.queueMessages %d, a restored queue is full: %s', (queueMessages, isFull) => {
-  expect(setUp({ limits: { queueMessages } }).session().isFullFor(1, true)).toBe(isFull)
+  expect(setUp({ limits: { queueMessages } }).session().isQueueFull(1, true)).toBe(isFull)
 })
 
 test('the end of a session frees the shares of its sleeping queue', () => {

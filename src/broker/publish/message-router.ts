@@ -412,7 +412,8 @@ export class MessageRouter {
     for (let i = 0; i < deliveries.length; i++) {
       const { subscriber, own } = deliveries[i]!
       const delivery = subscriber === message.publisher ? own : deliveries[i]
-      if (delivery !== undefined && subscriber instanceof Session) subscriber.prepareFor(message, delivery, budget)
+      if (delivery !== undefined && subscriber instanceof Session)
+        subscriber.retainedFeeds?.prepareFor(message, delivery, budget)
     }
   }
 

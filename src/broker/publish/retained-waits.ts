@@ -48,7 +48,7 @@ export class RetainedWaits {
       const { subscriber, own } = other
       const delivery = subscriber === message.publisher ? own : other
       if (delivery === undefined || !(subscriber instanceof Session)) continue
-      if (!subscriber.queueRetainedAhead(message, delivery, this.#budget)) return false
+      if (subscriber.retainedFeeds?.queueAhead(message, delivery, this.#budget) === false) return false
     }
     return true
   }

@@ -172,8 +172,8 @@ export class LocalFullSubscriptions {
   #dropsOf(session: Session): number {
     if (session.online) return 0
     return (
-      (session.isFullFor(1, false) ? Rejects.dropsMemory : 0) |
-      (session.isFullFor(1, this.#broker.sessions.store.hasDisk) ? Rejects.dropsStored : 0)
+      (session.isQueueFull(1, false) ? Rejects.dropsMemory : 0) |
+      (session.isQueueFull(1, this.#broker.sessions.store.hasDisk) ? Rejects.dropsStored : 0)
     )
   }
 

@@ -87,8 +87,8 @@ export class ExportedSession {
 
   /** A long queue is sent only as far as the receiver reports space for it. */
   awaitSpace(): void {
-    const { outbox, retainedProgress } = this.session
-    if ((outbox?.bytes ?? 0) >= longQueueBytes || retainedProgress !== undefined) this.#allowedBytes = 0
+    const { outbox, retainedFeeds } = this.session
+    if ((outbox?.bytes ?? 0) >= longQueueBytes || retainedFeeds?.progress !== undefined) this.#allowedBytes = 0
   }
 
   /** The receiver has no space for the rest of the queue. */
@@ -151,7 +151,7 @@ export class ExportedSession {
   #queueRetained(): boolean {
     if (this.#isScheduled) return true
     const { broker, clock } = this.#context.parts
-    if (!this.session.queueRetained(broker().retained)) return false
+    if (!this.session.retainedFeeds?.queueNext(broker().retained)) return false
     this.#isScheduled = true
     clock.endOfTurn(() => {
       this.#isScheduled = false

@@ -159,7 +159,7 @@ export function snapshotOf(
     ranges,
     authName: session.authName,
     account: session.account,
-    feeds: session.retainedProgress,
+    feeds: session.retainedFeeds?.progress,
     queueBytes: outbox && outbox.bytes >= longQueueBytes ? outbox.bytes : 0,
     runs,
     recordsDirect,

@@ -311,7 +311,7 @@ export class RetainedCorrections {
     const isMarked = (mayBeSecond && isQueued) || correction.mayBeOvertaken
     const retain = delivery.retainAsPublished || isMarked || (isInitial && message.payloadLength > 0)
     // An older message of this topic may be held behind the retained messages of a new subscription.
-    session.prepareFor(message, delivery, this.#catchUpBudget)
+    session.retainedFeeds?.prepareFor(message, delivery, this.#catchUpBudget)
     message.persistent = store.hasDisk && !store.full
     this.#parts.broker().sessions.ledger.topics.of(correction.topic).copies++
     if (session.deliverUnfiltered(message, delivery, retain)) store.endMessage(message)

@@ -219,7 +219,7 @@ export class SubscriptionReview {
     const sender = client.state === 'connected' ? client.sender : undefined
     review.nextSeq = session.outbox?.dropDenied(review.nextSeq!, (topic) => review.matchesOnly(topic, denied), sender)
     if (review.nextSeq !== undefined) return this.#parts.clock.endOfTurn(() => this.#removeBacklog(review))
-    session.cancelRetained(denied)
+    session.retainedFeeds?.cancel(denied)
     for (const filter of [...denied]) {
       review.delete(filter)
       if (session.subscriptions.has(filter)) this.#effects.unsubscribe(client, filter)
