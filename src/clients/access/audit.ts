@@ -98,8 +98,7 @@ export class Audit {
   readonly #time: () => string
   readonly #kinds = new Map<string, { readonly event: RefusalEvent; more: number }>()
   #unlisted = 0
-  /** Lines that the sink has dropped. */
-  lost = 0
+  /** Lines that the sink has dropped since the last one that it has written. */
   #unreportedLosses = 0
 
   /** @param time returns the current time in ISO 8601 */
@@ -150,12 +149,8 @@ export class Audit {
     const lost = this.#unreportedLosses > 0 ? { lostBefore: this.#unreportedLosses } : {}
     const { clientId, user, tenant, remote, protocol } = party
     const who = { client: clientId, user, tenant, remote, protocol }
-    if (this.#sink.write(`${escaped({ time: this.#time(), event: name, ...who, ...more, ...lost })}\n`)) {
-      this.#unreportedLosses = 0
-      return
-    }
-    this.lost++
-    this.#unreportedLosses++
+    const isWritten = this.#sink.write(`${escaped({ time: this.#time(), event: name, ...who, ...more, ...lost })}\n`)
+    this.#unreportedLosses = isWritten ? 0 : this.#unreportedLosses + 1
   }
 }
 

@@ -1,3 +1,4 @@
+import { unrolled } from '../../sessions/slots.ts'
 import { type Durability, lowerDurability, type Lsn, type Store } from '../../store/port.ts'
 import type { RemoteAckCounter, RemoteAckListener } from '../../coordination/port/cluster-port.ts'
 import type { Client } from './client.ts'
@@ -284,23 +285,15 @@ class AckRingBuffer {
   #clients: (AckRecipient | undefined)[] = new Array<undefined>(1024).fill(undefined)
   #sends: (AckSender | undefined)[] = new Array<undefined>(1024).fill(undefined)
   #first = 0
-  #length = 0
-  #last: Lsn = 0
-
-  get length(): number {
-    return this.#length
-  }
-
+  length = 0
   /** The highest lsn so far. */
-  get last(): Lsn {
-    return this.#last
-  }
+  last: Lsn = 0
 
   add(lsn: Lsn, client: AckRecipient, send: AckSender, packetId: number, flags: number): void {
-    if (this.#length === this.#lsns.length) this.#grow()
-    const slot = (this.#first + this.#length++) & (this.#lsns.length - 1)
-    if (lsn > this.#last) this.#last = lsn
-    this.#lsns[slot] = this.#last
+    if (this.length === this.#lsns.length) this.#grow()
+    const slot = (this.#first + this.length++) & (this.#lsns.length - 1)
+    if (lsn > this.last) this.last = lsn
+    this.#lsns[slot] = this.last
     this.#codes[slot] = (flags << 16) | packetId
     this.#clients[slot] = client
     this.#sends[slot] = send
@@ -309,7 +302,7 @@ class AckRingBuffer {
   release(store: Store): void {
     const { durable } = store
     const lower = store.reached(lowerDurability(store))
-    while (this.#length > 0) {
+    while (this.length > 0) {
       const slot = this.#first
       const code = this.#codes[slot]!
       const flags = code >>> 16
@@ -318,7 +311,7 @@ class AckRingBuffer {
       const send = this.#sends[slot]!
       this.#clients[slot] = this.#sends[slot] = undefined
       this.#first = (slot + 1) & (this.#lsns.length - 1)
-      this.#length--
+      this.length--
       client.heldAcks--
       if ((flags & inHighest) !== 0) client.heldSyncs--
       if (client.state !== 'closed') send(client, code & 0xffff, flags & 0xff)
@@ -326,7 +319,7 @@ class AckRingBuffer {
   }
 
   forEach(visit: AckVisitor): void {
-    for (let at = 0; at < this.#length; at++) {
+    for (let at = 0; at < this.length; at++) {
       const slot = (this.#first + at) & (this.#lsns.length - 1)
       visit(this.#clients[slot]!, this.#sends[slot]!, ((this.#codes[slot]! >>> 16) & needsHighest) !== 0)
     }
@@ -338,8 +331,8 @@ class AckRingBuffer {
    */
   remove(choose: AnswerChoice, waiting: Set<AckRecipient>, answers: (() => void)[]): void {
     const mask = this.#lsns.length - 1
-    const length = this.#length
-    this.#length = 0
+    const length = this.length
+    this.length = 0
     for (let at = 0; at < length; at++) {
       const from = (this.#first + at) & mask
       const code = this.#codes[from]!
@@ -349,7 +342,7 @@ class AckRingBuffer {
       this.#clients[from] = this.#sends[from] = undefined
       if (answer === undefined || waiting.has(client)) {
         waiting.add(client)
-        const to = (this.#first + this.#length++) & mask
+        const to = (this.#first + this.length++) & mask
         this.#lsns[to] = this.#lsns[from]!
         this.#codes[to] = code
         this.#clients[to] = client
@@ -373,9 +366,8 @@ class AckRingBuffer {
     const codes = new Uint32Array(size)
     codes.set(this.#codes.subarray(from))
     codes.set(this.#codes.subarray(0, from), this.#codes.length - from)
-    const more = new Array<undefined>(this.#lsns.length).fill(undefined)
-    this.#clients = [...this.#clients.slice(from), ...this.#clients.slice(0, from), ...more]
-    this.#sends = [...this.#sends.slice(from), ...this.#sends.slice(0, from), ...more]
+    this.#clients = unrolled(this.#clients, from, size)
+    this.#sends = unrolled(this.#sends, from, size)
     this.#lsns = lsns
     this.#codes = codes
     this.#first = 0

@@ -15,13 +15,8 @@ export function addressKey(address: string): string {
   if (v4Pattern.test(address)) return address
   const groups = parseV6(address)
   if (groups === undefined) return 'unknown'
-  return (
-    mappedV4(groups) ??
-    `${groups
-      .slice(0, 4)
-      .map((group) => group.toString(16))
-      .join(':')}::/64`
-  )
+  const network = groups.slice(0, 4).map((group) => group.toString(16))
+  return mappedV4(groups) ?? `${network.join(':')}::/64`
 }
 
 /** Whether the address is a loopback address. */
@@ -106,7 +101,7 @@ export function networkText({ groups, bits }: Network): string {
   const kept = groups.map((group, at) => group & ~(0xffff >> Math.max(0, Math.min(16, bits - 16 * at))))
   const isV4 = isMappedV4(kept)
   const length = bits === 128 ? '' : `/${isV4 ? bits - 96 : bits}`
-  if (isV4) return `${kept[6]! >> 8}.${kept[6]! & 255}.${kept[7]! >> 8}.${kept[7]! & 255}${length}`
+  if (isV4) return mappedV4(kept)! + length
   const whole = kept.map((group) => group.toString(16)).join(':')
   return whole.replace(/(^|:)0(:0)+(:|$)/, '::') + length
 }

@@ -1,3 +1,4 @@
+import { asBuffer } from '../../base/message/bytes.ts'
 import type { TimingWheel } from '../../sessions/wheel.ts'
 import { type Client, holdWhileConnected } from './client.ts'
 import { argumentFor, changeOfClient, changeOfRequest, type HookClient } from './hook-arguments.ts'
@@ -85,9 +86,4 @@ export class HookRunner {
     const timer = this.#wheel.at(this.#now() + this.#limits.hookSeconds * 1000, run)
     return () => timer.discard()
   }
-}
-
-/** `toString` of a plain Uint8Array gives its numbers. */
-function asBuffer(bytes: Uint8Array): Buffer {
-  return Buffer.isBuffer(bytes) ? bytes : Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length)
 }

@@ -247,10 +247,7 @@ export class EventLog {
 
   #addFirst(key: string, subject: string | undefined, fields: EventFields): void {
     if (this.#windowEvents++ === 0) this.#windowEndMs = this.#clock.now() + windowMs
-    const known = this.#window.get(key)
-    const first = { subject, fields, more: 0 }
-    if (known === undefined) this.#window.set(key, [first])
-    else known.push(first)
+    this.#window.getOrInsert(key, []).push({ subject, fields, more: 0 })
     this.#add(fields)
   }
 

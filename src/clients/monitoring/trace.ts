@@ -126,15 +126,7 @@ export class Tracing {
   }
 
   /** Steps after a position. `running`: false when the trace has ended or was never started here. */
-  read(
-    target: TraceTarget,
-    after: number,
-  ): {
-    readonly steps: readonly TraceStep[]
-    readonly next: number
-    readonly missed: boolean
-    readonly running: boolean
-  } {
+  read(target: TraceTarget, after: number) {
     const trace = this.#traces.get(keyOf(target))
     if (trace === undefined) return { steps: [], next: this.#last, missed: false, running: false }
     trace.readMs = this.#parts.clock.now()

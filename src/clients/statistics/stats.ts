@@ -1,5 +1,4 @@
 import type { HeldMemory } from '../limits/memory.ts'
-import type { SysStats } from './sys.ts'
 import { totalTraffic } from './traffic-rates.ts'
 import type { BrokerServices } from '../broker-services.ts'
 
@@ -33,10 +32,7 @@ export function heldMemory({ sessions, retained, tree, watchdogs }: HoldingParts
 }
 
 /** Counts and sizes for `$SYS` and metrics. */
-export function readStats(
-  parts: BrokerServices,
-  options: ProcessFacts,
-): Omit<SysStats, 'uptimeSeconds' | 'logInsDenied'> {
+export function readStats(parts: BrokerServices, options: ProcessFacts) {
   const { sessions, ledger, retained, memory } = parts
   const traffic = totalTraffic(parts)
   return {
@@ -55,6 +51,7 @@ export function readStats(
     bytesReceived: traffic.bytesIn,
     bytesSent: traffic.bytesOut,
     retainedMessages: retained.size,
+    /** Queued and unacknowledged messages, and retained ones. */
     storedMessages: ledger.pending + retained.size,
     storedBytes: sessions.queued.bytes + retained.bytes,
     subscriptions: sessions.charges.subscriptions,

@@ -1,37 +1,7 @@
-import type { HeldMemory } from '../limits/memory.ts'
+import type { readStats } from './stats.ts'
 
 /** Values for the `$SYS` topics. */
-export interface SysStats {
-  readonly version: string
-  readonly uptimeSeconds: number
-  readonly clientsConnected: number
-  readonly clientsDisconnected: number
-  readonly clientsTotal: number
-  readonly clientsMaximum: number
-  readonly clientsExpired: number
-  readonly clientsTakenOver: number
-  readonly messagesReceived: number
-  readonly messagesSent: number
-  readonly publishReceived: number
-  readonly publishSent: number
-  readonly publishDropped: number
-  readonly publishSlowed: number
-  readonly publishOverRate: number
-  readonly bytesReceived: number
-  readonly bytesSent: number
-  readonly retainedMessages: number
-  /** Queued and unacknowledged messages, and retained ones. */
-  readonly storedMessages: number
-  readonly storedBytes: number
-  readonly subscriptions: number
-  readonly heapBytes: number
-  readonly memoryStep: number
-  readonly memoryRefused: number
-  readonly memoryDisconnected: number
-  readonly connectionsRefused: number
-  readonly logInsDenied: number
-  readonly held: HeldMemory
-}
+export type SysStats = Readonly<ReturnType<typeof readStats> & { uptimeSeconds: number; logInsDenied: number }>
 
 const prefix = '$SYS/broker/'
 

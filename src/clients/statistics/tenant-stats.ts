@@ -4,19 +4,7 @@ import type { Tenant } from '../../sessions/tenant.ts'
 import type { Tenants } from '../limits/tenants.ts'
 
 /** One tenant on this node. Traffic and refusals count from the start of the node. */
-export interface TenantStats {
-  readonly tenant: string
-  readonly connections: number
-  readonly sessions: number
-  readonly subscriptions: number
-  readonly retainedMessages: number
-  readonly retainedBytes: number
-  readonly messagesIn: number
-  readonly messagesOut: number
-  readonly bytesIn: number
-  readonly bytesOut: number
-  readonly refused: number
-}
+export type TenantStats = Readonly<ReturnType<typeof statsOf>>
 
 export interface TenantReport {
   /** Tenants without sessions whose figures were dropped because there were too many. */
@@ -52,7 +40,7 @@ export function busiestTenants(tenants: Tenants, retained: RetainedStore, maxTen
   return busiest.map((tenant) => statsOf(tenant.name, tenant, retained))
 }
 
-function statsOf(name: string, tenant: Tenant | undefined, retained: RetainedStore): TenantStats {
+function statsOf(name: string, tenant: Tenant | undefined, retained: RetainedStore) {
   const { connections = 0, sessions = 0, subscriptions = 0, refused = 0, traffic } = tenant ?? {}
   const { messages, bytes } = retained.volume(new TenantTopicPrefix(name).text)
   const { messagesIn = 0, messagesOut = 0, bytesIn = 0, bytesOut = 0 } = traffic ?? {}

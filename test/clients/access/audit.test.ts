@@ -80,7 +80,6 @@ test('reports the number of lost lines in the next line', () => {
   sink.room = true
   audit.write(event)
   audit.write(event)
-  expect(audit.lost).toBe(2)
   expect(sink.lines.map((line) => (JSON.parse(line) as { lostBefore?: number }).lostBefore)).toEqual([2, undefined])
 })
 

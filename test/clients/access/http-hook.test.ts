@@ -263,7 +263,7 @@ describe('the cache', () => {
       const answer = await service.ask(credentialsOf('berta', 'x', { clientId, idIsOurs: true }), allow)
       expect(answer).toHaveProperty('identity')
     }
-    expect([service.hook.remembered, service.posted.length]).toEqual([1, 4])
+    expect(service.posted.length).toBe(4)
     await service.ask(credentialsOf('anna', 'x'), allow)
     expect(service.posted.length).toBe(4)
   })
@@ -277,10 +277,14 @@ describe('the cache', () => {
   test('is limited, and can be disabled', async () => {
     const service = new FakeService()
     for (const name of ['a', 'b', 'c', 'd']) await service.ask(credentialsOf(name, 'x'), allow)
-    expect(service.hook.remembered).toBe(3)
+    for (const name of ['b', 'c', 'd']) await service.ask(credentialsOf(name, 'x'), allow)
+    expect(service.posted.length).toBe(4)
+    await service.ask(credentialsOf('a', 'x'), allow)
+    expect(service.posted.length).toBe(5)
     const without = new FakeService({ cacheSeconds: 0 })
     await without.ask(credentialsOf('a', 'x'), allow)
-    expect(without.hook.remembered).toBe(0)
+    await without.ask(credentialsOf('a', 'x'), allow)
+    expect(without.posted.length).toBe(2)
   })
 })
 

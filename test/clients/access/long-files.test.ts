@@ -2,9 +2,9 @@ import * as fc from 'fast-check'
 import { describe, expect, test } from 'vitest'
 import { explain } from '../../../src/clients/access/rules/explain.ts'
 import { ShardedMap } from '../../../src/base/util/sharded-map.ts'
-import { Permissions } from '../../../src/clients/access/rules/permissions.ts'
 import { inSlices } from '../../../src/base/util/steps.ts'
 import { layoutOf } from '../../../src/clients/access/login/users-entries.ts'
+import { unusable } from '../../../src/clients/access/rules/rules.ts'
 import { readConfig } from '../../../src/node/config/config.ts'
 import { ConfigError } from '../../../src/node/config/problem.ts'
 
@@ -62,16 +62,14 @@ describe('serves other clients while it reads a long file', () => {
   })
 })
 
-test('rules without placeholders are not evaluated for each new client', async () => {
+test('rules without placeholders are not searched for unusable topics', async () => {
   const { auth } = await load('mosquitto: { acl_file: list }', `pattern read %c/#\n${each((at) => `topic t/${at}\n`)}`)
-  const found: string[] = []
-  const permissions = new Permissions([auth.acl!], { unusable: ({ text }) => found.push(text) })
   let looks = 0
   for (const { statements } of auth.acl!.stages)
     for (const statement of statements)
       Object.defineProperty(statement, 'who', { get: () => (looks++, { everybody: true }) })
-  permissions.for(undefined, 'a/b').receivesAll('x' as never)
-  expect(found).toEqual(['pattern read %c/#'])
+  const found = unusable(auth.acl!, { user: undefined, groups: [], clientId: 'a/b' })
+  expect(Array.from(found, ([{ text }]) => text)).toEqual(['pattern read %c/#'])
   expect(looks).toBeLessThan(10)
 })
 

@@ -136,7 +136,8 @@ describe('caches correct passwords', () => {
     expect(hasher.take().length).toBe(1)
     for (let i = 0; i < 5; i++) expect(await check.matches(hash, Buffer.from('Secret'))).toBe(false)
     expect(hasher.take().length).toBe(5)
-    expect(check.remembered).toBe(1)
+    expect(await check.matches(hash, Buffer.from('secret'))).toBe(true)
+    expect(hasher.take().length).toBe(0)
   })
 
   test('hashes a hundred concurrent attempts with the same password once', async () => {
@@ -161,7 +162,6 @@ describe('caches correct passwords', () => {
     const table = mosquitto('sha512')
     const right = (at: number) => check.matches(table.get(`u${at + 1}`)!.password, Buffer.from(passwords[at]!))
     for (const at of [0, 1, 0, 2]) await right(at)
-    expect(check.remembered).toBe(2)
     hasher.take()
     await right(0)
     expect(hasher.take().length).toBe(0)

@@ -51,7 +51,7 @@ class PermissionComparison {
     this.#random = random
     this.#rules = this.#anyRules()
     // A small cache, so that entries replace each other.
-    this.#permissions = new Permissions(this.#rules ? [compileRules(this.#rules)] : [], {}, new Decisions(16))
+    this.#permissions = new Permissions(this.#rules ? [compileRules(this.#rules)] : [], new Decisions(16))
     this.#clients = Array.from({ length: 4 }, () => this.#client())
     this.#names = Array.from({ length: 8 }, () => this.#topic())
   }

@@ -9,6 +9,7 @@ import {
   compileRules,
   everyAction,
   type Rule,
+  unusable,
 } from '../../../src/clients/access/rules/rules.ts'
 import { parseFilter, Topic } from '../../../src/base/message/topic.ts'
 import { patch } from '../../sim/patch.ts'
@@ -98,16 +99,9 @@ describe('replaces %c and %u', () => {
     expect(allowed([rule('allow', everybody, ['receive'], '$SYS/%u')], { user: 'a' }, 'x', '$SYS/a')).toBe('receive')
   })
 
-  test('reports a rule that matches no client once per reload', () => {
-    const told: string[] = []
-    const effects = { unusable: (_: unknown, { text }: { text: string }) => void told.push(text) }
-    const all = new Permissions([compileRules(rules)], effects)
-    const client = all.for({ user: 'ann' }, '+')
-    for (let times = 0; times < 3; times++) client.may(Act.publish, topic('a'))
-    expect(told).toEqual(['dev/%c/#'])
-    all.reload([compileRules(rules)])
-    client.may(Act.publish, topic('a'))
-    expect(told).toEqual(['dev/%c/#', 'dev/%c/#'])
+  test('finds a rule into which a client ID cannot be inserted', () => {
+    const found = unusable(compileRules(rules), { user: 'ann', groups: [], clientId: '+' })
+    expect(Array.from(found, ([, { text }]) => text)).toEqual(['dev/%c/#'])
   })
 })
 

@@ -112,13 +112,11 @@ describe('limits messages and bytes, by client and by user', () => {
       one.release()
     }
     expect(all.size).toBeLessThan(10)
-    expect(all.forgotten).toBe(0)
     for (let at = 0; at < 1000; at++) {
       const one = all.open(`guest-${at}`, 'x', 2e7)!
       one.spend(5000, 2e7)
       one.release()
     }
     expect(all.size).toBe(50)
-    expect(all.forgotten).toBeGreaterThan(1900)
   })
 })

@@ -65,35 +65,21 @@ function commonNames({ subject }: PeerCertificate): readonly string[] {
 
 const labels = { dns: 'DNS', email: 'email', uri: 'URI' } as const
 
+/**
+ * One entry of a list such as `DNS:a.example, URI:urn:b, DNS:"c\u0000, DNS:d"`. Node.js writes a value as a JSON string when
+ * it would be ambiguous otherwise (CVE-2021-44532).
+ */
+const entry = /([^:]*):(?:("(?:[^"\\]|\\.)*")|(?!")(.*?))(?:, |$)/gsy
+
 /** @returns undefined when the list does not have the format of Node.js */
 function alternativeNames({ subjectaltname = '' }: PeerCertificate, kind: keyof typeof labels) {
   const names: string[] = []
-  for (let at = 0; at < subjectaltname.length;) {
-    const entry = entryAt(subjectaltname, at)
-    if (!entry) return undefined
-    if (entry.label === labels[kind]) names.push(entry.value)
-    at = entry.end
+  let end = 0
+  for (const [whole, label, quoted, plain] of subjectaltname.matchAll(entry)) {
+    const value = plain ?? (parseJson(quoted!) as string | undefined)
+    if (value === undefined) return undefined
+    if (label === labels[kind]) names.push(value)
+    end += whole.length
   }
-  return names
-}
-
-/**
- * Parses one entry of a list such as `DNS:a.example, URI:urn:b, DNS:"c\u0000, DNS:d"`. Node.js writes a value as a JSON
- * string when it would be ambiguous otherwise (CVE-2021-44532).
- */
-function entryAt(text: string, at: number): { label: string; value: string; end: number } | undefined {
-  const colon = text.indexOf(':', at)
-  if (colon < 0) return undefined
-  const label = text.slice(at, colon)
-  if (text[colon + 1] !== '"') {
-    const comma = text.indexOf(', ', colon)
-    const stop = comma < 0 ? text.length : comma
-    return { label, value: text.slice(colon + 1, stop), end: stop + 2 }
-  }
-  let quote = colon + 2
-  while (quote < text.length && text[quote] !== '"') quote += text[quote] === '\\' ? 2 : 1
-  const after = text.slice(quote + 1, quote + 3)
-  if (quote >= text.length || (after !== '' && after !== ', ')) return undefined
-  const value = parseJson(text.slice(colon + 1, quote + 1)) as string | undefined
-  return value === undefined ? undefined : { label, value, end: quote + 3 }
+  return end === subjectaltname.length ? names : undefined
 }

@@ -3,6 +3,7 @@ import { attempt } from '../../../base/util/attempt.ts'
 import { editDistance } from '../../../base/platform/text/spelling.ts'
 import { certificateFacts } from '../../connections/certificate-facts.ts'
 import { identityOf, type ClaimedIdentity } from './claims.ts'
+import { setLatest } from './counts.ts'
 import { renderBody } from './http-body.ts'
 import type { AuthenticationResult, Authenticator, Credentials, Identity } from '../identity.ts'
 
@@ -70,10 +71,6 @@ export class HttpHook implements Authenticator {
     this.#key = host.random.bytes(32)
   }
 
-  get remembered(): number {
-    return this.#cache.size
-  }
-
   authenticate(credentials: Credentials): AuthenticationResult | Promise<AuthenticationResult> {
     const facts = requestBodyOf(credentials)
     if (facts === undefined) return { denied: 'http: the password is not UTF-8' }
@@ -124,9 +121,7 @@ export class HttpHook implements Authenticator {
     // A client id that the broker has generated will not be used again, so caching it would waste an entry.
     if (cacheSeconds === 0 || cacheEntries === 0 || idIsOurs) return { identity }
     const untilMs = this.#host.clock.now() + Math.min(leftMs, cacheSeconds * 1000)
-    this.#cache.delete(key)
-    this.#cache.set(key, { identity, untilMs })
-    if (this.#cache.size > cacheEntries) this.#cache.delete(this.#cache.keys().next().value!)
+    setLatest(this.#cache, key, { identity, untilMs }, cacheEntries)
     return { identity }
   }
 

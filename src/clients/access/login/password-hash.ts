@@ -1,24 +1,10 @@
 import type { Bytes, PasswordHasher, PasswordWork, Random } from '../../../base/host.ts'
 import { argon2idText, formatOf, type HashFormat } from './hash-formats.ts'
 
-/** A parsed password hash. */
-export interface PasswordHash {
-  readonly text: string
-  /** The name for lists of users, such as `bcrypt`. */
-  readonly algorithm: string
-  /** The computation whose result equals `expected` for the right password. */
-  work(password: Bytes): PasswordWork
-  readonly expected: Bytes
-  /** To be replaced by an argon2id hash at the next log-in. */
-  readonly weak: boolean
-  /** A hash with the same cost that no password matches. */
-  decoy(salt: Bytes, expected: Bytes): PasswordHash
-}
-
 /** @returns an error text that does not contain the hash, if its format is not supported */
 export function parseHash(text: string): PasswordHash | string {
   const [format, fields] = [formatOf(text), text.split('$')]
-  if (format) return format.fault(fields) ?? new TextHash(text, format)
+  if (format) return format.fault(fields) ?? new PasswordHash(text, format)
   if (!hasHasherPrefix(text) && (fields[0] !== '' || fields.length < 4)) return 'is not a password hash'
   return 'is an unsupported hash type: use $argon2id$, bcrypt ($2a$, $2b$, $2y$), PBKDF2$, pbkdf2_sha256$, $7$ or $6$'
 }
@@ -34,11 +20,11 @@ export function hasHasherPrefix(text: string): boolean {
 /** For a text that `parseHash` has accepted before. Saves the checks. */
 export function checkedHash(text: string): PasswordHash | undefined {
   const format = formatOf(text)
-  return format && new TextHash(text, format)
+  return format && new PasswordHash(text, format)
 }
 
-/** Keeps the text and decodes it when needed: a million users would otherwise need two million buffers. */
-class TextHash implements PasswordHash {
+/** A parsed password hash. It keeps the text and decodes it when needed: a million users would otherwise need two million buffers. */
+export class PasswordHash {
   readonly #format: HashFormat
 
   constructor(
@@ -48,10 +34,12 @@ class TextHash implements PasswordHash {
     this.#format = format
   }
 
+  /** The name for lists of users, such as `bcrypt`. */
   get algorithm(): string {
     return this.#format.algorithm(this.text.split('$'))
   }
 
+  /** To be replaced by an argon2id hash at the next log-in. */
   get weak(): boolean {
     return this.#format.isWeak(this.text.split('$'))
   }
@@ -60,12 +48,14 @@ class TextHash implements PasswordHash {
     return this.#format.expected(this.text.split('$'))
   }
 
+  /** The computation whose result equals `expected` for the right password. */
   work(password: Bytes): PasswordWork {
     return this.#format.work(this.text.split('$'), password)
   }
 
+  /** A hash with the same cost that no password matches. */
   decoy(salt: Bytes, expected: Bytes): PasswordHash {
-    return new TextHash(this.#format.decoy(this.text.split('$'), salt, expected).join('$'), this.#format)
+    return new PasswordHash(this.#format.decoy(this.text.split('$'), salt, expected).join('$'), this.#format)
   }
 }
 

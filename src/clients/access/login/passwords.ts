@@ -38,10 +38,6 @@ export class PasswordCheck {
     this.#key = random.bytes(32)
   }
 
-  get remembered(): number {
-    return this.#cache.size
-  }
-
   /**
    * A right password with a fast hash is accepted at once, under the same condition as one in the cache. A wrong password always
    * waits for its turn. Rejects with BusyError when too many checks are waiting.

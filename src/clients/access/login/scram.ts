@@ -226,14 +226,7 @@ const maxMessageBytes = 2048
 /** Printable, without a comma (RFC 5802, 7). */
 const nonceShape = /^[\x21-\x2b\x2d-\x7e]{8,512}$/
 
-interface ClientFirst {
-  readonly user: string
-  readonly bare: string
-  readonly header: string
-  readonly nonce: string
-}
-
-function parseFirst(message: Bytes): ClientFirst | string {
+function parseFirst(message: Bytes) {
   const text = textOf(message)
   if (text === undefined) return 'client-first is not UTF-8, or is too long'
   const [binding, authzid, name, nonce] = text.split(',')
@@ -249,14 +242,7 @@ function parseFirst(message: Bytes): ClientFirst | string {
   return { user, bare: text.slice(header.length), header, nonce: nonce.slice(2) }
 }
 
-interface ClientFinal {
-  readonly binding: string
-  readonly nonce: string
-  readonly proof: Bytes
-  readonly withoutProof: string
-}
-
-function parseFinal(message: Bytes): ClientFinal | string {
+function parseFinal(message: Bytes) {
   const text = textOf(message)
   if (text === undefined) return 'client-final is not UTF-8, or is too long'
   // The proof comes last. Extensions before it can be ignored.

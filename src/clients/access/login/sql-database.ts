@@ -32,7 +32,7 @@ export interface SqlSettings extends SqlAccess {
 
 /** Whether both give the same users and rules. The password of the database may differ. */
 export function isSameSql(a: SqlSettings | undefined, b: SqlSettings | undefined): boolean {
-  return JSON.stringify(a) === JSON.stringify(b)
+  return isSameJson(a, b)
 }
 
 /** Why log-ins cannot be checked. */

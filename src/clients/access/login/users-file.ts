@@ -86,7 +86,7 @@ export interface UsersText {
 
 /** @returns undefined when entries refer to each other or the YAML is invalid, so that the whole file must be parsed */
 function* readEntries(text: string, layout: Layout, faults: LineError[]): Steps<UsersText | undefined> {
-  const { head, starts } = layout
+  const { starts } = layout
   const users = new ShardedMap<FileUser>()
   const texts = new ShardedMap<string | undefined>()
   const found: LineError[] = []
@@ -115,7 +115,7 @@ function* readEntries(text: string, layout: Layout, faults: LineError[]): Steps<
     line += entry.split('\n').length - 1
   }
   for (const error of found) faults.push(error)
-  return new UsersEntries(head, layout.indent, users, texts)
+  return usersEntries(layout, users, texts)
 }
 
 function userOf(fields: EntryFields): FileUser | undefined {
@@ -125,48 +125,35 @@ function userOf(fields: EntryFields): FileUser | undefined {
   return hasCredentials(found) ? { ...found, password: found.password, scram: found.scram } : undefined
 }
 
-/** A file in the usual layout. Only changed entries are written again. */
-class UsersEntries implements UsersText {
-  readonly users: ReadonlyMap<string, FileUser>
-  readonly #head: string
-  readonly #indent: number
-  /** Undefined: removed. */
-  readonly #texts: ShardedMap<string | undefined>
-
-  constructor(
-    head: string,
-    indent: number,
-    users: ReadonlyMap<string, FileUser>,
-    texts: ShardedMap<string | undefined>,
-  ) {
-    this.#head = head
-    this.#indent = indent
-    this.users = users
-    this.#texts = texts
-  }
-
-  set(name: string, fields: UserFields): void {
-    const text = this.#texts.get(name)
+/**
+ * A file in the usual layout. Only changed entries are written again.
+ * @param texts the entry of each user; undefined: it is removed
+ */
+function usersEntries(
+  { head, indent }: Layout,
+  users: UsersText['users'],
+  texts: ShardedMap<string | undefined>,
+): UsersText {
+  function set(name: string, fields: UserFields): void {
+    const text = texts.get(name)
     // `writeEntry` writes no comments, so entries with comments are changed by the YAML library.
     const known = text === undefined ? { fields: {} } : /^ *#/m.test(text) ? undefined : readEntry(text)
     if (known) {
       const next = Object.entries({ ...known.fields, ...fields }).filter(([, value]) => value != null)
       const blank = /\n(\n*)$/.exec(text ?? '')?.[1] ?? ''
-      this.#texts.set(name, writeEntry(name, Object.fromEntries(next) as EntryFields, this.#indent) + blank)
+      texts.set(name, writeEntry(name, Object.fromEntries(next) as EntryFields, indent) + blank)
     } else {
       const document = new UsersDocument(`users:\n${text}`, [])
       document.set(name, fields)
-      this.#texts.set(name, document.toString(this.#indent).replace('users:\n', ''))
+      texts.set(name, document.toString(indent).replace('users:\n', ''))
     }
   }
 
-  remove(name: string): void {
-    if (this.#texts.has(name)) this.#texts.set(name, undefined)
+  function remove(name: string): void {
+    if (texts.has(name)) texts.set(name, undefined)
   }
 
-  toString(): string {
-    return this.#head + [...this.#texts.values()].join('')
-  }
+  return { users, set, remove, toString: () => head + [...texts.values()].join('') }
 }
 
 /** A file in any valid YAML layout. */
@@ -293,7 +280,7 @@ function readUser(document: Document, map: YAMLMap, error: ReportError): FileUse
     if (seen.has(name)) wrong(key, `: ${listedTwice(String(name))}`)
     seen.add(name)
     const message = addField(found, name, jsOf(node, document))
-    if (message !== undefined) wrong(known.has(name) ? (node ?? key) : key, message)
+    if (message !== undefined) wrong(message === unknownKey ? key : (node ?? key), message)
   }
   const fault = isValid ? oldPasswordFault(found) : undefined
   if (fault !== undefined) wrong(map, `.${fault}`)
@@ -303,17 +290,8 @@ function readUser(document: Document, map: YAMLMap, error: ReportError): FileUse
   return undefined
 }
 
-const known = new Set<unknown>([
-  'password',
-  'oldPassword',
-  'oldPasswordUntil',
-  'scram',
-  'certificate',
-  'tenant',
-  'groups',
-  'clientId',
-  'disabled',
-])
+const unknownKey =
+  ': unknown key: password, oldPassword, oldPasswordUntil, scram, certificate, tenant, groups, clientId and disabled are known'
 
 /** Checks a field of a user and adds it to `found`. @returns an error text */
 function addField(found: ParsedUserFields, name: unknown, value: unknown): string | undefined {
@@ -337,8 +315,7 @@ function addField(found: ParsedUserFields, name: unknown, value: unknown): strin
   } else if (name === 'disabled' || name === 'certificate') {
     if (typeof value !== 'boolean') return `.${name}: must be true or false`
     found[name] = value
-  } else
-    return ': unknown key: password, oldPassword, oldPasswordUntil, scram, certificate, tenant, groups, clientId and disabled are known'
+  } else return unknownKey
   return undefined
 }
 

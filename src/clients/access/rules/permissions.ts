@@ -5,7 +5,7 @@ import { hostOf } from '../../connections/address.ts'
 import { parseAddress } from './conditions.ts'
 import { Decisions } from './decisions.ts'
 import { type Identity, isExternalSource } from '../identity.ts'
-import type { Pattern, Subject } from './placeholders.ts'
+import type { Subject } from './placeholders.ts'
 import { RequestedTopic } from './rule-tree.ts'
 import {
   Act,
@@ -16,7 +16,6 @@ import {
   granted,
   type Policy,
   type Statement,
-  unusable,
   usesAddresses,
   verdict,
 } from './rules.ts'
@@ -42,11 +41,6 @@ export interface RuleBasis {
   readonly withoutId?: Subject | undefined
 }
 
-export interface PermissionEffects {
-  /** A rule has no effect for this client, because its id or user name cannot be inserted into the rule's topics. */
-  unusable?(statement: Statement, pattern: Pattern, subject: Subject): void
-}
-
 /**
  * Permissions of all clients. An action is denied if any policy denies it. Otherwise it is allowed if a policy allows
  * it, or if there are no policies. The `Restriction` of a client must allow the action as well, and is also
@@ -57,7 +51,6 @@ export interface PermissionEffects {
  */
 export class Permissions {
   readonly decisions: Decisions
-  readonly #effects: PermissionEffects
   #policies: readonly Policy[]
   #usesAddresses: boolean
   #generation = 1
@@ -67,10 +60,9 @@ export class Permissions {
   #topic: Topic | undefined = undefined
   #requested: RequestedTopic | undefined = undefined
 
-  constructor(policies: readonly Policy[], effects: PermissionEffects = {}, decisions = new Decisions()) {
+  constructor(policies: readonly Policy[], decisions = new Decisions()) {
     this.#policies = policies
     this.#usesAddresses = usesAddresses(policies)
-    this.#effects = effects
     this.decisions = decisions
   }
 
@@ -139,12 +131,8 @@ export class Permissions {
     return this.#requested!
   }
 
-  /** @internal Returns a new client number, and reports rules that have no effect for the client. */
-  addClient(subject: Subject, policies: readonly Policy[]): number {
-    if (this.#effects.unusable)
-      for (const policy of policies)
-        for (const [statement, pattern] of unusable(policy, subject))
-          this.#effects.unusable(statement, pattern, subject)
+  /** @internal Returns a new client number. */
+  addClient(): number {
     return ++this.#numbers
   }
 }
@@ -377,7 +365,7 @@ export class ClientPermissions {
     const restriction = this.#restriction
     const policies = restriction ? this.#all.policies.map((one) => precededBy(restriction, one)) : this.#all.policies
     this.#policies = this.#own.length === 0 ? policies : [...policies, ...this.#own]
-    this.#number = this.#all.addClient(this.#subject, this.#policies)
+    this.#number = this.#all.addClient()
   }
 }
 

@@ -46,8 +46,6 @@ const checksPerOpen = 2
  * early
  */
 export class MessageRates {
-  /** Accounts that were removed early, so that their debt was lost. */
-  forgotten = 0
   readonly #limits: MessageRateLimits
   readonly #maxUnused: number
   readonly #inUse = new Map<string, RateAccount>()
@@ -91,10 +89,7 @@ export class MessageRates {
     if (--account.holders > 0) return
     this.#inUse.delete(account.key)
     this.#unused.set(account.key, account)
-    if (this.#unused.size <= this.#maxUnused) return
-    const [first] = this.#unused.keys()
-    this.#unused.delete(first!)
-    this.forgotten++
+    if (this.#unused.size > this.#maxUnused) this.#unused.delete(this.#unused.keys().next().value!)
   }
 
   /** Checks the oldest unused accounts. Those that are still in debt move to the end. */
