@@ -76,7 +76,7 @@ export class Channels implements ClusterModule {
   }
 
   frame(from: NodeId, type: number, reader: RecordReader): void {
-    if (type === FrameType.channel) this.#open.get(reader.u8())?.listener.frame(from, reader)
+    if (type === FrameType.channel) this.#open.get(reader.u8())?.listener.frame?.(from, reader)
   }
 
   beforeLinked(node: NodeId): void {

@@ -94,7 +94,7 @@ export interface Channel {
 
 export interface ChannelListener {
   /** The reader is valid during the call, and its bytes never change. @throws CorruptRecordError: the link is closed */
-  frame(from: string, reader: RecordReader): void
+  frame?(from: string, reader: RecordReader): void
   /** Frames that it sends arrive before the messages that have waited for the node. */
   beforeLinked?(node: string): void
   linked?(node: string): void

@@ -40,7 +40,7 @@ class Network {
     const [link, frames] = random.pick(waiting)
     const [from, to] = link.split(' ') as [string, string]
     const frame = frames.shift()!
-    this.nodes.get(to)!.listener.frame(from, new RecordReader().over(frame, 0, frame.length))
+    this.nodes.get(to)!.listener.frame!(from, new RecordReader().over(frame, 0, frame.length))
     return true
   }
 
