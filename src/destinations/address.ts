@@ -100,10 +100,14 @@ export function topicPrefixOf(address: string): TenantTopicPrefix | undefined {
   return at < 0 ? undefined : new TenantTopicPrefix(address.slice(at + 1))
 }
 
+/** The text of `topicPrefixOf`. Empty: it belongs to no tenant. */
+export function prefixOfAddress(address: string): string {
+  return topicPrefixOf(address)?.text ?? ''
+}
+
 /** The topic of the messages that are published directly to a destination. */
 export function topicOfAddress(address: string): string {
-  const prefix = topicPrefixOf(address)
-  return (prefix?.text ?? '') + shownAddress(address)
+  return prefixOfAddress(address) + shownAddress(address)
 }
 
 /** The inverse of `topicOfAddress`. Undefined: no destination can have this topic. */
@@ -218,6 +222,6 @@ export function awaitsQos0({ clientId }: { readonly clientId: string }): boolean
 
 /** Whether other consumers lose a message that this subscription acknowledges. */
 export function consumes(filter: string): boolean {
-  const destination = parseDestinationFilter(parseFilter(filter))
-  return destination !== undefined && (destination.kind === 'queue' || destination.group !== undefined)
+  const destination = destinationOf(filter)
+  return destination !== undefined && isShared(destination)
 }

@@ -1,10 +1,9 @@
 import { MiB } from '../base/util/units.ts'
+import type { Limits } from '../clients/limits/limits.ts'
 import { automatic } from '../sessions/queue-limits.ts'
 import { type ClientDefinition, queueDefaults, streamDefaults } from './definition.ts'
 
-export interface ClientQueueLimits {
-  readonly clientQueueBytes: number
-}
+export type ClientQueueLimits = Pick<Limits, 'clientQueueBytes'>
 
 /** Reading frees no space in a stream, so it needs a retention limit. */
 const clientStreamBytes = 64 * MiB

@@ -1,4 +1,5 @@
 import type { Channel } from '../coordination/port/channel.ts'
+import type { AbsentDestinations } from './absent-destinations.ts'
 import { GroupStarts } from './stream/group-starts.ts'
 import { AddedProperties } from '../base/message/added-properties.ts'
 import { Packings } from './log/packing.ts'
@@ -11,7 +12,6 @@ import type { BrokerServices } from '../clients/broker-services.ts'
 import type { Quota } from '../base/quotas/quotas.ts'
 import { Tasks } from '../base/util/tasks.ts'
 import type { HostedDestinationParts } from './hosted-destination.ts'
-import type { DeletionParts } from './partitions/deleted-partitions.ts'
 import { BacklogMemory } from './queue/backlog-memory.ts'
 import type { StreamContext } from './stream/stream.ts'
 import { openDestinationTables } from './tables.ts'
@@ -39,11 +39,7 @@ export interface DestinationParts
   readonly formats: Formats
   readonly furtherCopies: FurtherCopies
   readonly deadLetters: DeadLetters
-  readonly absentDestinations: DeletionParts['absentDestinations'] & {
-    has(address: string): boolean
-    invalidate(): void
-    announcedFilters(node: string, address: string): readonly string[]
-  }
+  readonly absentDestinations: AbsentDestinations
 }
 
 /** An open message takes up to an eighth of this. */

@@ -229,7 +229,7 @@ export class DeadLetters extends StoredMessages {
     if (message.bytes >= smallBytes && this.#isTurnFull()) return false
     const owner = this.#context.queues.ownerOf(key) ?? anonymous
     // ACL rules that narrow a wide subscription deny messages all the time. Those must not replace other letters.
-    if ((!isWanted || isExpendable(loss, detail)) && !this.#hasRoomFor(owner, message)) return false
+    if ((!isWanted || isExpendable(loss, detail)) && !this.#pool.hasRoomFor(owner, message.bytes)) return false
     const letter = this.#letter(loss, clientIdOf(key), message, undefined, { detail })
     if (!isExpendable(loss, detail)) this.onLetter?.(loss, key, false, message)
     // The filters of the policy decide which messages the subscribers of `$dlq/#` may see.
@@ -262,10 +262,6 @@ export class DeadLetters extends StoredMessages {
     if (this.#isTurnFull()) this.context.readsLost = false
   }
 
-  #hasRoomFor(owner: string, { bytes }: Message): boolean {
-    return this.#pool.hasRoomFor(owner, bytes)
-  }
-
   /** A queue on disk, or the copies of one message, can exceed the memory, where letters are until they are written. */
   #isTurnFull(): boolean {
     const bytes = this.#unpublishedBytes
@@ -289,7 +285,7 @@ export class DeadLetters extends StoredMessages {
 
   /** Whether a message that has expired in this queue becomes a dead letter. */
   keepsExpired(address: string, message: Message): boolean {
-    return this.wants(message) && this.#hasRoomFor(this.ownerOfDestination(address), message)
+    return this.wants(message) && this.#pool.hasRoomFor(this.ownerOfDestination(address), message.bytes)
   }
 
   /** Whether the configuration asks for a dead letter when this message is lost. */

@@ -7,21 +7,16 @@ import { MemoryStore } from '../store/memory-store.ts'
 import type { AttachRequest } from './consumer.ts'
 import type { DestinationParts } from './context.ts'
 import { declarationOf, isExclusive } from './definition.ts'
+import type { Destinations } from './destinations.ts'
 import type { HostContext, HostedDestination } from './hosted-destination.ts'
 import { openDestinationTables } from './tables.ts'
-
-interface QueueOwner {
-  readonly self: string
-  readonly hosted: ReadonlyMap<string, HostedDestination>
-  delete(address: string): void
-}
 
 const lockedQueue = new MqttError(Reason.notAuthorized, 'godwit', 'the queue is exclusive to another connection')
 
 export class DeclaredQueues {
   readonly #parts: DestinationParts
   readonly #context: HostContext
-  readonly #destinations: QueueOwner
+  readonly #destinations: Destinations
   readonly #deleteSoon: () => void
   /** The queues to delete at the end of the turn: a connection can close while a message is being recorded. */
   readonly #ended = new Set<HostedDestination>()
@@ -32,7 +27,7 @@ export class DeclaredQueues {
   #inMemory: HostContext['destinations'] | undefined = undefined
   #isLinkEnding = false
 
-  constructor(parts: DestinationParts, context: HostContext, destinations: QueueOwner) {
+  constructor(parts: DestinationParts, context: HostContext, destinations: Destinations) {
     this.#parts = parts
     this.#context = context
     this.#destinations = destinations

@@ -84,8 +84,7 @@ export class DestinationShares {
   join(creator: Client): void {
     const { usesOfCreators } = this.#hosted.context
     this.release()
-    this.jointUse = usesOfCreators.get(creator) ?? this.jointUse
-    usesOfCreators.set(creator, this.jointUse)
+    this.jointUse = usesOfCreators.getOrInsert(creator, this.jointUse)
     this.#holder = creator.session?.holder ?? this.#holder
     this.take()
   }

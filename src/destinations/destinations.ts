@@ -27,8 +27,7 @@ import { addressOfKey, type DestinationOrigin, destinationPrefix } from './table
 import type { Packings } from './log/packing.ts'
 import type { Tasks } from '../base/util/tasks.ts'
 import type { RecoveredSession } from '../store/port.ts'
-import type { GroupStarts } from './stream/group-starts.ts'
-import type { KafkaGroups } from './stream/stream.ts'
+import type { StreamContext } from './stream/stream.ts'
 import { StreamTransactions } from './stream/transactions.ts'
 import { destinationContext, type DestinationParts, spaceQuota } from './context.ts'
 import { Partitions } from './partitions/partitions.ts'
@@ -45,13 +44,6 @@ import type { Steps } from '../base/util/steps.ts'
 /** More destinations take turns, so that the cost of a tick does not grow with their number. */
 const destinationsPerTick = 1000
 const maxWarningChars = 1000
-
-/** What this node knows about the readers of streams, whichever node has the stream. */
-interface ClusterReaders {
-  readonly kafkaGroups: KafkaGroups
-  readonly groupStarts: GroupStarts
-  readonly knownReaders: KnownReaders
-}
 
 /** The queues and streams of this node, and access to those of other nodes. Each is stored on one node. */
 export class Destinations {
@@ -75,7 +67,8 @@ export class Destinations {
   readonly outputNodes: OutputNodes
   readonly partitions: Partitions
   readonly restored: RestoredDestinations
-  readonly readers: ClusterReaders
+  /** What this node knows about the readers of streams, whichever node has the stream. */
+  readonly readers: Pick<StreamContext, 'kafkaGroups' | 'groupStarts'> & Pick<HostContext, 'knownReaders'>
   /** With the buffers of outputs, and all partitions. */
   readonly configured: Definitions
   onTick = (): void => {}
@@ -189,6 +182,11 @@ export class Destinations {
   /** The buffers of outputs on this node. */
   get buffers(): HostedDestination[] {
     return [...this.directory.buffers].flatMap((address) => this.hosted.get(address) ?? [])
+  }
+
+  /** A stored queue also exists while its node is unreachable. The bindings of a temporary one are still known after its end. */
+  exists(address: string): boolean {
+    return this.hosted.has(address) || this.configured.has(address) || this.directory.has(address)
   }
 
   isInFile(base: string): boolean {

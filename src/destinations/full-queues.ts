@@ -8,6 +8,7 @@ import { ownerOf, ownerText } from '../base/quotas/quotas.ts'
 import { Reservations, type ReservedAhead } from '../base/quotas/reservations.ts'
 import { outputOfAddress, partitionOfTopic, topicOfAddress } from './address.ts'
 import type { ShareStatus } from './buffer/share-status.ts'
+import type { BufferShares } from './buffer/shares.ts'
 import { sizeOf } from './log/message-log.ts'
 
 /** Why a destination refuses messages. The numbers are on the wire. */
@@ -32,11 +33,6 @@ interface RestoredBuffer {
   isUncounted(): boolean
 }
 
-/** The exact shares of a buffer on this node. */
-interface LocalShares {
-  admits(user: string, bytes: number, waits: boolean): boolean
-}
-
 /** The destinations of all nodes that reject new messages: all of them because they are full, or those of a user because of its share. */
 export class FullQueues {
   /** A field, because each PUBLISH reads it. */
@@ -44,7 +40,7 @@ export class FullQueues {
   /** Messages up to this size need no `shareRefusal`. A field, because each PUBLISH reads it. */
   smallBytes = Infinity
   /** The shares of the buffers on this node, by address. They replace the announced figures, which are rounded up and arrive late. */
-  readonly localShares = new Map<string, LocalShares>()
+  readonly localShares = new Map<string, Pick<BufferShares, 'admits'>>()
   /** The address of a full queue that would get the message by a binding of AMQP. */
   boundTo = (_message: Message): string | undefined => undefined
   readonly reservations = new Reservations()

@@ -13,7 +13,7 @@ import type { Life, LifeEvent } from './life/life.ts'
 import type { DestinationState } from './tables.ts'
 import { storedUnusedMs } from './unused-time.ts'
 import { OpenAttachments } from './move/attachments.ts'
-import type { KnownReaders } from './stream/known-readers.ts'
+import { hashOfStream, type KnownReaders } from './stream/known-readers.ts'
 import { OutputBuffer } from './buffer/output-buffer.ts'
 import { WorkQueue } from './queue/work-queue.ts'
 import { baseAddress, destinationKey, filtersOf, partitionTopic, shownAddress, topicOfAddress } from './address.ts'
@@ -147,7 +147,7 @@ export class HostedDestination extends InternalSubscriber {
 
   /** Whether an offset that it lacks was stored in an earlier stream with its address. */
   hasLostOffset(key: string): boolean {
-    return this.context.knownReaders.hasReadOther(key, this.state.id ?? '')
+    return this.context.knownReaders.hasReadOther(key, hashOfStream(this.state.id ?? ''))
   }
 
   /** Whose share its messages and dead letters use: that of the client that has created it, or else one for all its partitions. */

@@ -58,8 +58,7 @@ export function sourceOfRecipient(recipient: string): string {
 }
 
 function increase(among: Map<string, Tally>, name: string, parent?: Tally): Tally {
-  const tally = among.get(name) ?? { among, name, parent, parts: undefined, count: 0 }
-  among.set(name, tally)
+  const tally = among.getOrInsertComputed(name, () => ({ among, name, parent, parts: undefined, count: 0 }))
   tally.count++
   return tally
 }

@@ -91,16 +91,18 @@ const delayedShape = objectWith({
 })
 
 /** What is stored with a letter, and not published. */
-export interface LetterDetails {
-  readonly owner: string
-  /** The time from the loss to the expiry. Letters of earlier releases do not have it. */
-  readonly seconds: number | undefined
+export interface LetterDetails extends TypeOf<typeof letterAnnotation> {
   /** The origin of the message, if an output has rejected it. Otherwise only what an AMQP client has sent. */
   readonly origin: Origin
-  /** For the other letters. In their origin, it would mark them as those of an output. */
-  readonly publisher?: PublisherFacts | undefined
-  readonly delayed?: DelayedFacts | undefined
 }
+const letterAnnotation = objectWith({
+  owner: storedField(string),
+  /** The time from the loss to the expiry. Letters of earlier releases do not have it. */
+  seconds: optional(quantity),
+  /** For the letters that no output has rejected. In their origin, it would mark them as those of an output. */
+  publisher: optional(object<PublisherFacts>({ client: storedField(string), user: storedField(string) })),
+  delayed: optional(delayedShape),
+})
 
 /** What the limits and the counts need to know about a letter. */
 export interface LetterFacts extends PoolCharge {
@@ -203,13 +205,6 @@ export function readLetter(copy: StoredLetter, topics: TopicTable): DeadLetter {
     message: copyOf(stored, topics.named(tenantPrefix + topic), properties, stored.expiresAtMs),
   }
 }
-
-const letterAnnotation = object<Omit<LetterDetails, 'origin'>>({
-  owner: storedField(string),
-  seconds: storedField(quantity),
-  publisher: optional(object<PublisherFacts>({ client: storedField(string), user: storedField(string) })),
-  delayed: optional(delayedShape),
-})
 
 /** @param copy a result of `DeadLetters.copyOf`, here or on another node */
 export function letterDetailsOf({ message, annotation }: StoredLetter): LetterDetails {

@@ -1,25 +1,19 @@
 import type { Channel } from '../coordination/port/channel.ts'
 import { announceMs } from './creation/missing-destinations.ts'
+import type { Destinations } from './destinations.ts'
 import type { HostedDestination } from './hosted-destination.ts'
-import type { Directory } from './remote/directory.ts'
-
-interface OwnParts {
-  readonly hosted: ReadonlyMap<string, HostedDestination>
-  readonly directory: Directory
-  delete(address: string): boolean
-}
 
 /**
  * Retires the parts of this node that come after the part of another node, and deletes them when they are empty. Two nodes have a
  * destination after an evicted node has returned with it, or if its store is from before format 7.
  */
 export class OutrankedParts {
-  readonly #own: OwnParts
+  readonly #own: Destinations
   readonly #channel: Channel
   /** Since when a current part is outranked while all nodes are reachable. */
   readonly #sinceMs = new WeakMap<HostedDestination, number>()
 
-  constructor(own: OwnParts, channel: Channel) {
+  constructor(own: Destinations, channel: Channel) {
     this.#own = own
     this.#channel = channel
   }

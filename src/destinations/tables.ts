@@ -4,6 +4,7 @@ import {
   boolean,
   number,
   objectWith,
+  type ObjectWith,
   optional,
   record,
   string,
@@ -13,12 +14,12 @@ import {
 import { internalQueues } from '../sessions/stored/stored-sessions.ts'
 import type { Store } from '../store/port.ts'
 import { jsonCodec } from '../store/tables/codecs.ts'
-import type { Codec, Table } from '../store/tables/table.ts'
+import type { Codec } from '../store/tables/table.ts'
 import type { ExchangeBinding } from './bindings/binding.ts'
-import type { Definition } from './definition.ts'
+import { type Definition, definitionShape } from './definition.ts'
 import type { StoredState } from './life/codec.ts'
-import { type OffsetPage, offsetPageCodec } from './log/offset-set.ts'
-import { quantity, storedField } from './shapes.ts'
+import { offsetPageCodec } from './log/offset-set.ts'
+import { offsetRanges, originShape, quantity, storedField } from './shapes.ts'
 import { transactionOffsetsShape } from './stream/pending-offsets.ts'
 
 // What the store has of a queue or stream. The client id of an internal session is `destinationPrefix` and the key.
@@ -72,7 +73,7 @@ export interface ArrivalState extends MoveAttempt {
 
 /** See `FormerFilters`. */
 export type FormerFilter = TypeOf<typeof formerFilterShape>
-export const formerFilterShape = objectWith({
+const formerFilterShape = objectWith({
   filter: string,
   /** The nodes that have no more messages for it. */
   done: array(string),
@@ -80,7 +81,7 @@ export const formerFilterShape = objectWith({
 
 /** What a stream has copied from its earlier parts. See `ReturnedParts`. */
 export type PartCopies = TypeOf<typeof partCopiesShape>
-export const partCopiesShape = objectWith({
+const partCopiesShape = objectWith({
   /** The next offset in each of them, by its identity. */
   next: record(number),
   /** The copies are before this offset. */
@@ -93,42 +94,44 @@ export const partCopiesShape = objectWith({
 export type DestinationOrigin = 'configuration' | 'api' | 'client'
 
 /** What is stored of a part besides its `Life`. */
-export interface DestinationState {
-  readonly definition: Definition
-  readonly origin: DestinationOrigin
-  /** The user of the client that has created it. Earlier releases did not store it. */
-  readonly owner?: string | undefined
-  /** Unix time. */
-  readonly createdSeconds: number
-  /** Differs from that of an earlier destination with the same address. A move keeps it. */
-  readonly id?: string | undefined
-  /** For a stream: how often one with this address was created before, and its first offset. Both are 0 if absent. */
-  readonly generation?: number | undefined
-  readonly first?: number | undefined
-  /** For a stream or a buffer: see `gaps.ts`. */
-  readonly gaps?: readonly OffsetRange[] | undefined
-  /** For a deleted partition: for each log, the offset before which `DeletedPartitions` has passed the messages on. */
-  readonly passedOn?: readonly number[] | undefined
-  /** For `transactionsAddress`: the records before this offset come from a restore, which may have lost later ones. */
-  readonly staleBefore?: number | undefined
-  /** See `MessageStream.trimmedTo`. */
-  readonly trimmedTo?: number | undefined
-  /** See `storedUnusedMs`. */
-  readonly unusedMs?: number | undefined
-  readonly copies?: PartCopies | undefined
-  /** The id of the move that has brought it here, and the next offset of each log at that time. */
-  readonly lastMove?: string | undefined
-  readonly firstOffsets?: readonly number[] | undefined
-  /** For a partition: the revision of its first layout, which tells it from the partitions of a later destination with this address. */
-  readonly layoutRevision?: number | undefined
-  readonly formerFilters?: readonly FormerFilter[] | undefined
-  /** For the buffer of a stored output: see `BufferDefinition.lineage`. */
-  readonly lineage?: string | undefined
-  /** For a buffer: see `OutputBuffer.beginRun`. */
-  readonly runs?: readonly { readonly first: number; readonly id: string }[] | undefined
+export interface DestinationState extends ObjectWith<typeof stateFields> {
   readonly arrival?: ArrivalState | undefined
   /** The move that was decided, and that the new node has not confirmed yet. */
   readonly departure?: MoveAttempt | undefined
+}
+export const stateFields = {
+  definition: definitionShape('queue', 'stream', 'buffer'),
+  origin: originShape,
+  /** The user of the client that has created it. Earlier releases did not store it. */
+  owner: optional(string),
+  /** Unix time. */
+  createdSeconds: storedField(quantity),
+  /** Differs from that of an earlier destination with the same address. A move keeps it. */
+  id: optional(string),
+  /** For a stream: how often one with this address was created before, and its first offset. Both are 0 if absent. */
+  generation: optional(number),
+  first: optional(number),
+  /** For a stream or a buffer: see `gaps.ts`. */
+  gaps: optional(offsetRanges),
+  /** For a deleted partition: for each log, the offset before which `DeletedPartitions` has passed the messages on. */
+  passedOn: optional(array(number)),
+  /** For `transactionsAddress`: the records before this offset come from a restore, which may have lost later ones. */
+  staleBefore: optional(quantity),
+  /** See `MessageStream.trimmedTo`. */
+  trimmedTo: optional(quantity),
+  /** See `storedUnusedMs`. */
+  unusedMs: optional(number),
+  copies: optional(partCopiesShape),
+  /** The id of the move that has brought it here, and the next offset of each log at that time. */
+  lastMove: optional(string),
+  firstOffsets: optional(array(number)),
+  /** For a partition: the revision of its first layout, which tells it from the partitions of a later destination with this address. */
+  layoutRevision: optional(number),
+  formerFilters: optional(array(formerFilterShape)),
+  /** For the buffer of a stored output: see `BufferDefinition.lineage`. */
+  lineage: optional(string),
+  /** For a buffer: see `OutputBuffer.beginRun`. */
+  runs: optional(array(objectWith({ first: number, id: string }))),
 }
 
 /** What a Kafka client has last committed for a group. */
@@ -165,20 +168,18 @@ export const producerRowShape = objectWith({
 })
 
 /** Names a Kafka transaction. `epoch` and then `number` order those of one producer. */
-export interface TransactionRef {
-  readonly owner: string
+export type TransactionRef = ObjectWith<typeof transactionRef>
+const transactionRef = {
+  owner: string,
   /** The producer id in decimal digits. */
-  readonly producer: string
-  readonly epoch: number
-  readonly number: number
+  producer: string,
+  epoch: number,
+  number,
 }
 
 export type TransactionRow = TypeOf<typeof transactionRowShape>
 export const transactionRowShape = objectWith({
-  owner: string,
-  producer: string,
-  epoch: number,
-  number,
+  ...transactionRef,
   /** The transactional id, and the Unix time of the join. Undefined: it has ended. */
   open: optional(objectWith({ id: string, timeoutMs: number, sinceMs: number })),
   /** Its epoch has ended with it. */
@@ -278,19 +279,9 @@ export type FailureRow = readonly (readonly [offset: number, failures: number])[
 
 const failureCodec: Codec<FailureRow> = remaining(row(varint, varint))
 
-export interface DestinationTables {
-  readonly states: Table<StoredState>
-  readonly offsets: Table<StoredOffset>
-  readonly failures: Table<FailureRow>
-  readonly segments: Table<SegmentRow>
-  readonly outputs: Table<OutputRow>
-  readonly producers: Table<ProducerRow>
-  readonly transactions: Table<TransactionRow>
-  readonly offsetPages: Table<OffsetPage>
-  readonly bindings: Table<ExchangeBinding>
-}
+export type DestinationTables = Readonly<ReturnType<typeof openDestinationTables>>
 
-export function openDestinationTables(store: Store): DestinationTables {
+export function openDestinationTables(store: Store) {
   return {
     states: store.table('destinations', jsonCodec<StoredState>()),
     offsets: store.table('stream-offsets', jsonCodec<StoredOffset>()),

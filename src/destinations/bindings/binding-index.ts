@@ -213,11 +213,9 @@ export class BindingIndex {
   }
 
   /** At least the addresses that a message reaches through hashing exchanges. */
-  hashedFor(message: Message, lookups: RouteLookups): string[] {
+  hashedFor(message: Message, { exists, mayRead }: RouteLookups): string[] {
     if (!this.#mayBeHashed(message.topic)) return []
-    return [...this.#route(message, { exists: lookups.exists, mayRead: lookups.mayRead }).addresses].filter(
-      lookups.exists,
-    )
+    return [...this.#route(message, { exists, mayRead }).addresses].filter(exists)
   }
 
   /** Whether links take a message of another exchange into `amq.topic`, also through the alternate exchanges of linked ones. */

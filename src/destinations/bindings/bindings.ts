@@ -14,7 +14,7 @@ import type { Message } from '../../base/message/message.ts'
 import { replicaUnreachable, whyFull } from '../../store/port.ts'
 import { unlessOutage } from '../../store/replica-outage.ts'
 import type { Table } from '../../store/tables/table.ts'
-import { topicOfAddress, topicPrefixOf } from '../address.ts'
+import { prefixOfAddress, topicOfAddress } from '../address.ts'
 import type { DestinationParts } from '../context.ts'
 import type { Destinations } from '../destinations.ts'
 import { Fullness } from '../full-queues.ts'
@@ -106,7 +106,6 @@ export class Bindings {
       node === this.calls.channel.self || this.calls.channel.wireVersion(node) !== 0
     const full = (this.#fullTemporary = new FullTemporaryQueues(parts.fullQueues, isLinked))
     this.#temporary = parts.cluster.channel(ChannelKind.temporaryBindings, {
-      frame() {},
       linked: (node) => full.linkChanged(node, true),
       unlinked: (node) => full.linkChanged(node, false),
       announced(node, key, value) {
@@ -127,14 +126,14 @@ export class Bindings {
   restore(rows: Table<ExchangeBinding>, restored: ReadonlyMap<string, HostedDestination | undefined>): void {
     for (const [key, binding] of [...rows]) {
       const hosted = restored.get(addressOfKey(key))
-      if (hosted === undefined || this.#hasEnded(prefixOf(addressOfKey(key)), binding)) rows.delete(key)
+      if (hosted === undefined || this.#hasEnded(prefixOfAddress(addressOfKey(key)), binding)) rows.delete(key)
       else hosted.bindings.add(binding)
     }
   }
 
   /** Gives an arriving destination the bindings that it has on its old node. */
   adopt(hosted: HostedDestination, bindings: readonly ExchangeBinding[]): void {
-    const prefix = prefixOf(hosted.destination.address)
+    const prefix = prefixOfAddress(hosted.destination.address)
     for (const binding of bindings) if (!this.#hasEnded(prefix, binding)) hosted.bindings.add(binding)
   }
 
@@ -186,7 +185,7 @@ export class Bindings {
       return answer({ outcome: 'locked' })
     if (state.definition.partitions !== undefined && !isRemoval && !bindings.has(binding))
       return answer({ outcome: 'refused', why: 'it has partitions, so only the operator can give it filters' })
-    if (bindings.has(binding) !== isRemoval || this.#hasEnded(prefixOf(address), binding))
+    if (bindings.has(binding) !== isRemoval || this.#hasEnded(prefixOfAddress(address), binding))
       return bindings.unconfirmed === 0 ? answer({ outcome: 'done' }) : this.#whenEffective(hosted, answer)
     if (change.isRepetition) return answer({ outcome: 'absent' })
     if (change.hasHiddenTopics && state.definition.kind === 'queue' && state.definition.deadLetterExchange)
@@ -219,12 +218,13 @@ export class Bindings {
     else this.#bound.delete(address)
     channel.announce(JSON.stringify([address, binding]), isPresent ? 1 : 0)
     this.#record(channel.self, address, binding, isPresent)
-    if (!isPresent && !this.#hasEnded(prefixOf(address), binding)) this.unbound(prefixOf(address), binding.exchange)
+    if (!isPresent && !this.#hasEnded(prefixOfAddress(address), binding))
+      this.unbound(prefixOfAddress(address), binding.exchange)
   }
 
   #record(node: string, address: string, binding: ExchangeBinding, isPresent: boolean): void {
     const key = JSON.stringify([node, address, binding])
-    const prefix = prefixOf(address)
+    const prefix = prefixOfAddress(address)
     this.#parts.furtherCopies.hasIndirectRoutes ||= binding.type === hashType
     if (isPresent && !this.#hasEnded(prefix, binding)) this.index.add(key, { prefix, binding, node, address })
     else this.index.remove(key)
@@ -286,8 +286,4 @@ function isForeignStream(
   if (state.definition.kind !== 'stream' || state.owner === binding.owner) return false
   const isImported = state.owner === destination.address
   return !isImported || (isRemoval && bindings.ownerOf(binding) !== binding.owner)
-}
-
-function prefixOf(address: string): string {
-  return topicPrefixOf(address)?.text ?? ''
 }

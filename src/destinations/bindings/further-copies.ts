@@ -204,11 +204,7 @@ export class FurtherCopies {
     return address !== undefined && this.#exists(address) ? address : undefined
   }
 
-  /** A stored queue also exists while its node is unreachable. The bindings of a temporary one are still known after its end. */
-  readonly #exists = (address: string): boolean => {
-    const { hosted, configured, directory } = this.#broker.destinations
-    return hosted.has(address) || configured.has(address) || directory.has(address)
-  }
+  readonly #exists = (address: string): boolean => this.#broker.destinations.exists(address)
 
   readonly #lookups: RouteLookups = {
     exists: this.#exists,
@@ -217,8 +213,8 @@ export class FurtherCopies {
   }
 }
 
-export function copyOf(message: Message, topic: Topic, origin: Origin): Message {
-  const { qos, source, payloadStart, payloadEnd, properties, expiresAtMs, publisher } = message
+export function copyOf(message: Message, topic: Topic, origin: Origin, qos = message.qos): Message {
+  const { source, payloadStart, payloadEnd, properties, expiresAtMs, publisher } = message
   const copy = new Message(topic, qos, false, source, payloadStart, payloadEnd, properties, expiresAtMs, publisher)
   copy.origin = origin
   return copy

@@ -6,7 +6,7 @@ import { type Topic, topicMatches } from '../../base/message/topic.ts'
 import { filterSize } from '../../sessions/session-size.ts'
 import type { Tenant } from '../../sessions/tenant.ts'
 import { type Quota, shareUsedUp } from '../../base/quotas/quotas.ts'
-import { publicFilters, topicPrefixOf } from '../address.ts'
+import { prefixOfAddress, publicFilters, topicPrefixOf } from '../address.ts'
 import type { HostedDestination } from '../hosted-destination.ts'
 import type { BindingIndex } from './binding-index.ts'
 import { bindingKey, type ExchangeBinding, filterOf, hashType, testOf } from './binding.ts'
@@ -185,7 +185,7 @@ export class QueueBindings implements Iterable<ExchangeBinding> {
   }
 
   #count(shown: string, hasTest: boolean, change: 1 | -1): void {
-    const filter = this.#prefix() + shown
+    const filter = prefixOfAddress(this.#hosted.address) + shown
     const flat = flatFilterOf(filter)
     if (hasTest) this.#tests += change
     if (flat !== undefined) this.#flattened += change
@@ -202,11 +202,7 @@ export class QueueBindings implements Iterable<ExchangeBinding> {
   }
 
   #filtersBefore(exchange: string): string[] {
-    return this.#context.index.filtersBefore(this.#prefix(), exchange)
-  }
-
-  #prefix(): string {
-    return topicPrefixOf(this.#hosted.destination.address)?.text ?? ''
+    return this.#context.index.filtersBefore(prefixOfAddress(this.#hosted.address), exchange)
   }
 
   #tenant(): Tenant | undefined {

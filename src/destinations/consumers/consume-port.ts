@@ -2,7 +2,6 @@ import { notAllowed } from '../../clients/access/authorization/authorization.ts'
 import type { BrokerServices } from '../../clients/broker-services.ts'
 import { checkClient, type Client } from '../../clients/connections/client.ts'
 import { assert, MqttError, Reason } from '../../base/message/reason.ts'
-import { parseFilter } from '../../base/message/topic.ts'
 import { feedSize } from '../../sessions/session-size.ts'
 import { destinationOf, isDestinationName, isShared, shownAddress, topicPrefixOf } from '../address.ts'
 import type { AttachRequest } from '../consumer.ts'
@@ -14,7 +13,7 @@ import { CheckedTarget, type ProtocolFeedParts, ProtocolFeeds, type ProtocolCons
 import {
   authorizeFilters,
   countRefusedFilter,
-  type FilterToCheck,
+  filterToCheck,
   maxGroupChars,
   type SubscribeCheckParts,
 } from './subscribe-checks.ts'
@@ -71,7 +70,7 @@ export class ConsumePort {
     if (plain === undefined) return void answer(invalidName)
     // The id has the place of the filter that would create the destination, which `open` ignores.
     const filter = id === undefined ? plain : `${plain}/${id}`
-    const check: FilterToCheck = { entry: { filter: asSent, qos: 1 }, parsed: parseFilter(plain), denied: undefined }
+    const check = filterToCheck(asSent, plain)
     authorizeFilters(this.#parts, client, [check], () => {
       const denied = check.denied ?? this.#overLimit(client, filter) ?? this.memoryRefusal(client, filter)
       if (denied) answer(denied)

@@ -1,4 +1,6 @@
 import type { Tasks } from '../../base/util/tasks.ts'
+import type { Feed } from './feed.ts'
+import type { CheckedTarget } from './protocol-feeds.ts'
 
 /** What `FeedTurns` knows of one feed. */
 export class Turn {
@@ -10,11 +12,6 @@ export class Turn {
   served = 0
   /** Orders feeds with the same `served`. */
   lastServed = 0
-}
-
-interface TurnFeed {
-  readonly target: { readonly turn: Turn; readonly hasSpace: boolean }
-  wake(): void
 }
 
 /** After so many rounds, a feed that waits alone needs no more turns. Until then, others can still ask for one. */
@@ -30,19 +27,19 @@ const roundsForOne = 2
 export class FeedTurns {
   /** A feed waits for `wake`. */
   isAwaited = false
-  readonly #feeds: ReadonlyMap<string, TurnFeed>
+  readonly #feeds: ReadonlyMap<string, Feed<CheckedTarget>>
   /** It runs after the destination that was woken before it. */
   readonly #scheduleTurn: () => void
   #round = 0
   /** False: there are no rounds, and each feed may send. */
   #isActive = false
   /** The rest of the round. The last one is next. */
-  #due: TurnFeed[] = []
+  #due: Feed<CheckedTarget>[] = []
   /** No feed counts as served less than this, so one that was idle cannot make the others wait. */
   #leastServed = 0
   #sent = 0
 
-  constructor(feeds: ReadonlyMap<string, TurnFeed>, tasks: Tasks) {
+  constructor(feeds: ReadonlyMap<string, Feed<CheckedTarget>>, tasks: Tasks) {
     this.#feeds = feeds
     this.#scheduleTurn = tasks.create(() => this.#nextTurn())
   }
@@ -91,7 +88,7 @@ export class FeedTurns {
   }
 
   /** @returns the first feed of the round */
-  #beginRound(): TurnFeed | undefined {
+  #beginRound(): Feed<CheckedTarget> | undefined {
     const due = this.#due
     let least = Infinity
     this.isAwaited = false

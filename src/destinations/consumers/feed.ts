@@ -348,7 +348,7 @@ export class FeedLink implements Consumer {
   /** Undefined for a queue. */
   streamId: string | undefined = undefined
   /** The offset after the last message; -1: the destination has not answered yet. */
-  #next = -1
+  next = -1
   /** Unix time. */
   #requestedMs = 0
   #requestedMonotonicMs = 0
@@ -366,12 +366,8 @@ export class FeedLink implements Consumer {
     readonly changed: (isDetached: boolean) => void,
   ) {}
 
-  get next(): number {
-    return this.#next
-  }
-
   get isAttaching(): boolean {
-    return this.attachment !== undefined && this.#next < 0
+    return this.attachment !== undefined && this.next < 0
   }
 
   get isQos0Refused(): boolean {
@@ -379,7 +375,7 @@ export class FeedLink implements Consumer {
   }
 
   get ready(): boolean {
-    return this.#next >= 0 && this.turns.allows(this)
+    return this.next >= 0 && this.turns.allows(this)
   }
 
   attach(destinations: Destinations): void {
@@ -397,7 +393,7 @@ export class FeedLink implements Consumer {
   /** The request that continues where this link has ended. */
   resumption(nowMs: number): AttachRequest {
     const { request } = this
-    if (this.#next >= 0) return { ...request, start: { offset: this.#next }, resets: false }
+    if (this.next >= 0) return { ...request, start: { offset: this.next }, resets: false }
     const { start = 'latest' } = request
     const since = start === 'latest' ? { atMs: this.#requestedMs, agoMs: 0 } : start
     if (typeof since === 'string' || 'offset' in since || since.agoMs === undefined) return request
@@ -405,7 +401,7 @@ export class FeedLink implements Consumer {
   }
 
   take(message: Message, ticket: Ticket): Outcome | undefined {
-    this.#next = ticket.offset + 1
+    this.next = ticket.offset + 1
     const outcome = this.target.take(message, ticket, this)
     this.turns.served(this)
     if (outcome === undefined && this.attachment !== undefined) {
@@ -444,7 +440,7 @@ export class FeedLink implements Consumer {
 
   takeRun(run: PacketRun): boolean {
     const isTaken = this.target.takeRun!(run)
-    if (isTaken) this.#next = run.end
+    if (isTaken) this.next = run.end
     return isTaken
   }
 
@@ -460,8 +456,8 @@ export class FeedLink implements Consumer {
   detached(why: Detached): void {
     this.isComplete = why === Detached.complete
     this.isDeleted = why === Detached.deleted
-    if (this.isDeleted) this.#next = 0
-    else if (this.#next < 0 && this.request.create !== undefined)
+    if (this.isDeleted) this.next = 0
+    else if (this.next < 0 && this.request.create !== undefined)
       this.refusal = new MqttError(
         Reason.unspecifiedError,
         'MQTT-3.9.3',
@@ -507,7 +503,7 @@ export class FeedLink implements Consumer {
   #attached(result: number | MqttError, streamId?: string, warning?: string): void {
     this.warning = warning
     this.streamId = streamId
-    if (typeof result === 'number') this.#next = result
+    if (typeof result === 'number') this.next = result
     else {
       this.refusal = result
       this.close()

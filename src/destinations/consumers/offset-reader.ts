@@ -1,5 +1,4 @@
 import type { Client } from '../../clients/connections/client.ts'
-import { parseFilter } from '../../base/message/topic.ts'
 import { stepsPerRun } from '../../base/util/tasks.ts'
 import { shownAddress, topicOfAddress } from '../address.ts'
 import type { Destinations } from '../destinations.ts'
@@ -7,7 +6,7 @@ import type { LogEntry } from '../log/tail.ts'
 import type { MessageStream } from '../stream/stream.ts'
 import type { ConsumePortParts } from './consume-port.ts'
 import { MissingRule } from './missing-rule.ts'
-import { authorizeFilters, countRefusedFilter, type FilterToCheck } from './subscribe-checks.ts'
+import { authorizeFilters, countRefusedFilter, filterToCheck } from './subscribe-checks.ts'
 
 /** Why `OffsetReader.read` has returned. After `disk`, the stream reports that it is readable. For `missing-rule`, see `MissingRule`. */
 export type ReadEnd = 'end' | 'full' | 'disk' | 'slice' | 'missing-rule'
@@ -42,11 +41,7 @@ export class OffsetReader {
     if (this.#allowed.size > maxRemembered) this.#allowed.clear()
     const checks = [...new Set(addresses)]
       .filter((address) => !this.mayRead(address))
-      .map((address): FilterToCheck => ({
-        entry: { filter: shownAddress(address), qos: 1 },
-        parsed: parseFilter(topicOfAddress(address)),
-        denied: undefined,
-      }))
+      .map((address) => filterToCheck(shownAddress(address), topicOfAddress(address)))
     if (checks.length === 0) return then()
     client.allowance?.charge(checks.map(({ entry }) => entry.filter))
     authorizeFilters(this.#parts, client, checks, () => {

@@ -1,11 +1,7 @@
 import type { Tasks } from '../../base/util/tasks.ts'
-import type { Attachment, Consumer } from '../consumer.ts'
+import type { Consumer } from '../consumer.ts'
 import { PrefetchWindow } from '../dispatch/prefetch.ts'
-
-export interface TurnTaker {
-  readonly attachment: Attachment | undefined
-  lastTurn: number
-}
+import type { FeedLink } from './feed.ts'
 
 /**
  * Divides the prefetch of one subscription among its partitions. When there is space again, the partition that has waited longest is
@@ -19,9 +15,9 @@ export class PartitionTurns {
   isActive = false
   readonly #target: Pick<Consumer, 'ready'>
   readonly #tasks: Tasks
-  readonly #waiting = new Set<TurnTaker>()
+  readonly #waiting = new Set<FeedLink>()
   /** While it is set, only `first` may deliver. */
-  #round: { first?: TurnTaker; isOld?: boolean } | undefined = undefined
+  #round: { first?: FeedLink; isOld?: boolean } | undefined = undefined
   #turns = 0
 
   constructor(target: Pick<Consumer, 'ready'>, tasks: Tasks) {
@@ -30,18 +26,18 @@ export class PartitionTurns {
   }
 
   /** After false, the link is woken when it is its turn. */
-  allows(link: TurnTaker): boolean {
+  allows(link: FeedLink): boolean {
     if (!this.isActive) return this.#target.ready
     if ((this.#round === undefined || this.#round.first === link) && this.#hasSpace) return true
     this.wait(link)
     return false
   }
 
-  wait(link: TurnTaker): void {
+  wait(link: FeedLink): void {
     if (this.isActive) this.#waiting.add(link)
   }
 
-  served(link: TurnTaker): void {
+  served(link: FeedLink): void {
     link.lastTurn = ++this.#turns
   }
 
@@ -51,7 +47,7 @@ export class PartitionTurns {
     this.wake()
   }
 
-  closed(link: TurnTaker, unsettled: number): void {
+  closed(link: FeedLink, unsettled: number): void {
     this.unsettled -= unsettled
     this.#waiting.delete(link)
     this.wake()
@@ -92,13 +88,13 @@ export class PartitionTurns {
   }
 
   /** True: `answered` is called when another node has sent what it has. */
-  #ask(link: TurnTaker, answered: () => void): boolean {
+  #ask(link: FeedLink, answered: () => void): boolean {
     this.#waiting.delete(link)
     link.attachment?.wake()
     return link.attachment?.resume?.(answered) === true
   }
 
-  #due(): TurnTaker[] {
+  #due(): FeedLink[] {
     return this.#hasSpace ? [...this.#waiting].sort((a, b) => a.lastTurn - b.lastTurn) : []
   }
 }

@@ -1,3 +1,4 @@
+import { inOrder } from '../../base/util/in-order.ts'
 import { notAllowed } from '../../clients/access/authorization/authorization.ts'
 import type { BrokerServices } from '../../clients/broker-services.ts'
 import { type ClientFacts, clientInfo, type Client } from '../../clients/connections/client.ts'
@@ -30,9 +31,12 @@ export interface FilterToCheck {
 }
 
 /** What the hook `authorizeSubscribe` is asked. */
-interface HookFilter {
+export interface HookQuestion {
   readonly filter: string
   readonly group: string | undefined
+}
+
+interface HookFilter extends HookQuestion {
   /** A denial only keeps the subscription from creating a queue or stream. */
   readonly isForCreation: boolean
 }
@@ -68,25 +72,24 @@ export function authorizeFilters(
   if (!hooks.authorizeSubscribe || from.listener.isProgram) return then()
   const hookSubject = { info: clientInfo(subject), waiting: from }
   const questions = requests.flatMap((request) => hookFilters(request, subject).map((asked) => ({ request, ...asked })))
-  let at = 0
-  const proceed = (): void => {
-    while (at < questions.length) {
-      const { request, filter, group, isForCreation } = questions[at++]!
-      if (request.denied || (isForCreation && !request.mayCreate)) continue
-      let state: 'asking' | 'answered' | 'later' = 'asking'
-      hookRunner.authorizeSubscribe(hookSubject, { filter, group, qos: request.entry.qos }, (result) => {
-        if ('denied' in result && isForCreation) request.mayCreate = false
-        else if ('denied' in result) request.denied = result.denied
-        if (state === 'later') proceed()
-        else state = 'answered'
-      })
-      if (state === 'asking') return void (state = 'later')
-    }
+  const ask = ({ request, filter, group, isForCreation }: (typeof questions)[number], next: () => void): void => {
+    if (request.denied || (isForCreation && !request.mayCreate)) return next()
+    hookRunner.authorizeSubscribe(hookSubject, { filter, group, qos: request.entry.qos }, (result) => {
+      if ('denied' in result && isForCreation) request.mayCreate = false
+      else if ('denied' in result) request.denied = result.denied
+      next()
+    })
+  }
+  inOrder(questions, ask, () => {
     // A reload may have changed the permissions meanwhile.
     checkPermissions(subject, requests)
     then()
-  }
-  proceed()
+  })
+}
+
+/** For a subscription with QoS 1. @param own the filter with the prefix of the client's tenant */
+export function filterToCheck(asSent: string, own: string): FilterToCheck {
+  return { entry: { filter: asSent, qos: 1 }, parsed: parseFilter(own), denied: undefined }
 }
 
 export function countRefusedFilter(
@@ -159,15 +162,12 @@ function hookFilters({ entry, parsed, denied, destination }: FilterToCheck, clie
 }
 
 /** What the hook must allow for a subscription. @param asSent without the prefix of the client's tenant */
-export function neededQuestions(asSent: ParsedFilter, client: ClientFacts): Omit<HookFilter, 'isForCreation'>[] {
+export function neededQuestions(asSent: ParsedFilter, client: ClientFacts): HookQuestion[] {
   return neededFilters(asSent).flatMap((one) => questionsAbout(one, client))
 }
 
 /** A hook is not asked about each delivery, so for dead letters it must also allow the topics of the lost messages. */
-function questionsAbout(
-  { filter, group }: ParsedFilter,
-  { topicPrefix }: ClientFacts,
-): Omit<HookFilter, 'isForCreation'>[] {
+function questionsAbout({ filter, group }: ParsedFilter, { topicPrefix }: ClientFacts): HookQuestion[] {
   const withOriginals = (one: string): string[] => (hasOriginal(one) ? [one, ...withOriginals(originalOf(one))] : [one])
   return withOriginals(filter).map((one) => ({ filter: (topicPrefix?.text ?? '') + one, group }))
 }

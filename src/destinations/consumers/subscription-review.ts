@@ -1,3 +1,4 @@
+import { inOrder } from '../../base/util/in-order.ts'
 import type { BrokerServices } from '../../clients/broker-services.ts'
 import { clientInfo } from '../../clients/connections/client.ts'
 import { HookFault, isDefinite, isPassing } from '../../clients/connections/hook-results.ts'
@@ -10,7 +11,7 @@ import { clientFilter } from '../../mqtt/tenant-topic-prefix.ts'
 import { unpackGrant } from '../../routing/delivery.ts'
 import type { Session } from '../../sessions/session.ts'
 import { parseDestinationFilter } from '../address.ts'
-import { countRefusedFilter, neededQuestions, type SubscribeCheckParts } from './subscribe-checks.ts'
+import { countRefusedFilter, type HookQuestion, neededQuestions, type SubscribeCheckParts } from './subscribe-checks.ts'
 
 export type SubscriptionReviewParts = SubscribeCheckParts & Pick<BrokerServices, 'wheel' | 'now' | 'clock'>
 
@@ -151,41 +152,35 @@ export class SubscriptionReview {
 
   /** Hooks that answer at once run in a loop: a session can have thousands of subscriptions, too many for recursion. */
   #askAll(review: Review, then: () => void): void {
-    const round = this.#round(review)
+    const ask = (filter: string, next: () => void): void => this.#ask(review, filter, next)
     review.isAsking = true
-    const proceed = (): void => {
-      for (let step = round.next(); !step.done; step = round.next()) {
-        let state: 'asking' | 'answered' | 'later' = 'asking'
-        step.value(() => (state === 'later' ? proceed() : void (state = 'answered')))
-        if (state === 'asking') return void (state = 'later')
-      }
+    inOrder([...review.undecided], ask, () => {
       this.#retryLater(review)
       then()
-    }
-    proceed()
+    })
   }
 
-  /** Yields the questions to the hook. Each calls back when it has its answer. */
-  *#round(review: Review): Generator<(answered: () => void) => void> {
+  /** Asks the hook about one subscription, and applies its decision. */
+  #ask(review: Review, filter: string, then: () => void): void {
     const { hookRunner } = this.#parts
     const { client, session, undecided } = review
-    for (const filter of [...undecided]) {
-      let denied: MqttError | undefined
-      const isOpen = (): boolean => this.#isCurrent(review) && undecided.has(filter)
-      for (const question of neededQuestions(asSent(filter), client)) {
-        if (denied || !isOpen()) break
-        const request = { ...question, qos: qosOf(session, filter) }
-        yield (answered) =>
-          hookRunner.authorizeSubscribe({ info: clientInfo(client) }, request, (result) => {
-            if ('denied' in result) denied = result.denied
-            answered()
-          })
-      }
-      if (!isOpen()) continue
+    const isOpen = (): boolean => this.#isCurrent(review) && undecided.has(filter)
+    let denied: MqttError | undefined
+    const ask = (question: HookQuestion, next: () => void): void => {
+      if (denied || !isOpen()) return next()
+      const request = { ...question, qos: qosOf(session, filter) }
+      hookRunner.authorizeSubscribe({ info: clientInfo(client) }, request, (result) => {
+        if ('denied' in result) denied = result.denied
+        next()
+      })
+    }
+    inOrder(neededQuestions(asSent(filter), client), ask, () => {
+      if (!isOpen()) return then()
       if (denied === undefined) this.#release(review, [filter])
       else if (isDefinite(denied)) this.#deny(review, filter, denied)
       else hookRunner.reportUndecided('authorizeSubscribe', denied)
-    }
+      then()
+    })
   }
 
   #retryLater(review: Review): void {

@@ -9,11 +9,6 @@ import type { HostedDestination } from '../hosted-destination.ts'
 
 type Creation = Pick<AttachRequest, 'address' | 'client' | 'owner'>
 
-/** The connection with which a temporary queue will end. */
-interface Creator {
-  readonly queues: number
-}
-
 /** How many queues and streams clients may create on this node. */
 export class ClientLimits {
   /** Temporary queues use its reserve. */
@@ -37,16 +32,16 @@ export class ClientLimits {
   }
 
   /** The limits of the tenant and of the node. @throws MqttError */
-  check(request: Creation, creator?: Creator): void {
+  check(request: Creation, temporary?: number): void {
     checkTenantLimit(this.#parts, this.#hosted, request)
-    this.checkNode(request, creator)
+    this.checkNode(request, temporary)
   }
 
-  /** @throws MqttError */
-  checkNode({ owner = anonymous }: Creation, creator?: Creator): void {
+  /** @param temporary for a temporary queue: how many its connection has @throws MqttError */
+  checkNode({ owner = anonymous }: Creation, temporary?: number): void {
     const { limits, store } = this.#parts
-    if (creator === undefined && store.full) throw errorOf(fullStore(store), 'MQTT-3.9.3')
-    const share = this.counts.refuse(owner, creator !== undefined, 1, creator?.queues)
+    if (temporary === undefined && store.full) throw errorOf(fullStore(store), 'MQTT-3.9.3')
+    const share = this.counts.refuse(owner, temporary !== undefined, 1, temporary)
     if (share === undefined) return
     const total = `clients may create at most ${limits.clientQueues} queues and streams (limits.clientQueues)`
     throw new MqttError(Reason.quotaExceeded, 'MQTT-3.9.3', this.quota.used < this.quota.limit ? share : total)

@@ -31,7 +31,6 @@ export class FormerHosts {
     const { cluster, store } = (this.#parts = parts)
     this.#rows = store.table('former-hosts', numberCodec)
     this.#channel = cluster.channel(ChannelKind.deletions, {
-      frame() {},
       announced: (node, address, value) => setNested(this.#others, address, node, value || undefined),
     })
   }

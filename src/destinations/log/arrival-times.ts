@@ -1,3 +1,4 @@
+import { isSameJson } from '../../base/util/compare.ts'
 import { objectWith, oneOf, optional, type TypeOf } from '../../coordination/port/wire/shapes.ts'
 import { driftMs, isClockSet } from '../../store/store-time.ts'
 import { jsonCodec } from '../../store/tables/codecs.ts'
@@ -177,8 +178,7 @@ export class ArrivalTimes {
   }
 
   #save(): void {
-    const isSaved = JSON.stringify(this.#periods) === JSON.stringify(this.#rows.get(this.#address))
-    if (!isSaved) this.#rows.set(this.#address, this.#periods)
+    if (!isSameJson(this.#periods, this.#rows.get(this.#address))) this.#rows.set(this.#address, this.#periods)
   }
 
   #periodOf(offset: number): ArrivalPeriod {
@@ -211,5 +211,5 @@ function withClosestJoined(periods: readonly ArrivalPeriod[]): ArrivalPeriod[] {
   const [a, b] = [periods[at]!, periods[at + 1]!]
   const leadMs = Math.min(a.leadMs, b.leadMs)
   const correctionMs = Math.max(a.correctionMs, b.correctionMs)
-  return [...periods.slice(0, at), { ...a, leadMs, correctionMs }, ...periods.slice(at + 2)]
+  return periods.toSpliced(at, 2, { ...a, leadMs, correctionMs })
 }

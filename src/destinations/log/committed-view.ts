@@ -1,13 +1,6 @@
 import type { Table } from '../../store/tables/table.ts'
+import type { MessageLog } from './message-log.ts'
 import { type OffsetPage, OffsetSet } from './offset-set.ts'
-
-/** The members of `MessageLog` with these names. */
-interface ViewedLog {
-  readonly durable: number
-  readonly end: number
-  readableEnd(): number
-  seek(offset: number): number
-}
 
 /**
  * A log for the readers that get only committed messages. `StreamTransactions` changes it; without transactions it is the whole log.
@@ -20,9 +13,9 @@ export class CommittedView {
   heldFrom = Infinity
   /** The offsets of markers and aborted records. */
   readonly hidden: OffsetSet
-  readonly #log: ViewedLog
+  readonly #log: MessageLog
 
-  constructor(log: ViewedLog, name: string, pages: Table<OffsetPage>) {
+  constructor(log: MessageLog, name: string, pages: Table<OffsetPage>) {
     this.#log = log
     this.hidden = new OffsetSet(pages, `${name}/hidden`)
   }

@@ -1,8 +1,8 @@
 import type { Message } from '../../base/message/message.ts'
-import type { KafkaRules } from '../definition.ts'
 import { ownKeyFunction, type OwnKeyOf } from '../message-key.ts'
-import type { Quota } from '../../base/quotas/quotas.ts'
 import { stepsPerRun } from '../../base/util/tasks.ts'
+import type { WorkQueue } from '../queue/work-queue.ts'
+import type { MessageStream } from '../stream/stream.ts'
 import type { ArrivalTimes } from './arrival-times.ts'
 import { type MessageLog, sizeOf } from './message-log.ts'
 import { isRecord, isTombstone } from '../../payloads/formats/kafka-record.ts'
@@ -19,13 +19,6 @@ export const keyEntryBytes = 110
 /** Readers have this time to learn of a deletion, as in Kafka. */
 const defaultTombstoneMs = 86_400_000
 
-interface CompactedDestination {
-  readonly host: { readonly shareOwner: string }
-  readonly definition: { readonly key: string; readonly kafka?: KafkaRules | undefined }
-  readonly arrivals: ArrivalTimes | undefined
-  readonly context: { readonly compactionKeys: Quota }
-}
-
 /** Undefined: the message is not compacted. */
 export function compactionKeyOf(message: Message, keyOf: OwnKeyOf): string | undefined {
   const text = keyOf(message)
@@ -41,7 +34,7 @@ export class KeyCompaction {
   /** No marker or aborted record is left before it. */
   lastMarker: { readonly offset: number; readonly bytes: number } | undefined = undefined
   readonly #log: MessageLog
-  readonly #destination: CompactedDestination
+  readonly #destination: WorkQueue | MessageStream
   readonly #keyOf: OwnKeyOf
   readonly #delayMs: number
   readonly #arrivals: ArrivalTimes | undefined
@@ -61,7 +54,7 @@ export class KeyCompaction {
   #end = 0
 
   /** @param delayMs a message replaces earlier ones when it is this old by `arrivals` */
-  constructor(log: MessageLog, destination: CompactedDestination, delayMs: number) {
+  constructor(log: MessageLog, destination: WorkQueue | MessageStream, delayMs: number) {
     this.#log = log
     this.#destination = destination
     this.#keyOf = ownKeyFunction(destination.definition.key)
@@ -125,8 +118,9 @@ export class KeyCompaction {
     } else this.#remove(earlier.offset, earlier.bytes)
     this.#latest.set(key, { offset, bytes: sizeOf(message) })
     this.#tombstones.delete(key)
-    if (arrivals === undefined || this.#hasSkipped || !isTombstone(message)) return
-    const dueMs = arrivals.storeMs(offset, atMs) + this.#delayMs + (definition.kafka?.tombstoneMs ?? defaultTombstoneMs)
+    if (definition.kind === 'queue' || this.#hasSkipped || !isTombstone(message)) return
+    const dueMs =
+      arrivals!.storeMs(offset, atMs) + this.#delayMs + (definition.kafka?.tombstoneMs ?? defaultTombstoneMs)
     this.#tombstones.set(key, dueMs)
     this.dueMs = Math.min(this.dueMs, dueMs)
   }

@@ -260,9 +260,7 @@ export class DestinationDeparture {
   }
 
   #send(step: MoveStep, rest?: RecordWriter): void {
-    const { channel } = this.#context
-    const { address } = this.hosted.destination
-    sendStep(channel, address, this.attempt, step, rest && ((writer) => writer.bytes(rest.buffer, 0, rest.at)))
+    sendStep(this.#context.channel, this.hosted.address, this.attempt, step, rest)
   }
 }
 

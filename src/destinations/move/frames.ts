@@ -15,18 +15,10 @@ import {
   unionByType,
 } from '../../coordination/port/wire/shapes.ts'
 import { bindingShape } from '../bindings/binding.ts'
-import { definitionShape } from '../definition.ts'
 import type { StoredState } from '../life/codec.ts'
 import { arrivalPeriodShape } from '../log/arrival-times.ts'
-import { offsetRanges, originShape, quantity, storedField } from '../shapes.ts'
-import {
-  formerFilterShape,
-  outputRowShape,
-  partCopiesShape,
-  producerRowShape,
-  storedOffsetShape,
-  transactionRowShape,
-} from '../tables.ts'
+import { storedField } from '../shapes.ts'
+import { outputRowShape, producerRowShape, stateFields, storedOffsetShape, transactionRowShape } from '../tables.ts'
 
 // `protocol.ts` shows the order of the steps.
 
@@ -45,28 +37,10 @@ export interface Removal {
 const absent = oneOf(undefined)
 
 const state = object<StoredState>({
-  definition: definitionShape('queue', 'stream', 'buffer'),
-  origin: originShape,
-  owner: optional(string),
-  createdSeconds: storedField(quantity),
+  ...stateFields,
   isRetired: storedField(boolean),
   isSuperseded: optional(oneOf(true)),
   isRestored: optional(oneOf(true)),
-  id: optional(string),
-  generation: optional(number),
-  first: optional(number),
-  gaps: optional(offsetRanges),
-  passedOn: optional(array(number)),
-  unusedMs: optional(number),
-  trimmedTo: optional(quantity),
-  staleBefore: optional(quantity),
-  copies: optional(partCopiesShape),
-  lastMove: optional(string),
-  firstOffsets: optional(array(number)),
-  layoutRevision: optional(number),
-  formerFilters: optional(array(formerFilterShape)),
-  lineage: optional(string),
-  runs: optional(array(object({ first: number, id: string }))),
   arrival: absent,
   departure: absent,
 })

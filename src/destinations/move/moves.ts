@@ -252,6 +252,7 @@ export class Moves {
   // ── frames and arrivals ────────────────────────────────────────────────────────────────────────────────────────
 
   #receive(node: string, reader: RecordReader): void {
+    const { channel } = this.#context
     const frame = moveFrame.read(reader)
     const { address, id } = frame
     const attempt = { node, id }
@@ -259,12 +260,12 @@ export class Moves {
     const arrival = this.#arrivals.get(address)
     if (departure?.attempt.id === id) departure.receive(frame)
     else if (arrival?.attempt.id === id) arrival.receive(frame, reader)
-    else if (frame.type === 'complete') this.#answer(address, attempt, { type: 'abort' })
+    else if (frame.type === 'complete') sendStep(channel, address, attempt, { type: 'abort' })
     else if (frame.type === 'commit') this.#confirm(address, attempt)
     else if (frame.type === 'offer') {
       const why = this.#refusalOf(address, frame)
       if (why === undefined) this.#addArrival(address, attempt).begin(frame)
-      else this.#answer(address, attempt, { type: 'refused', why })
+      else sendStep(channel, address, attempt, { type: 'refused', why })
     }
   }
 
@@ -299,16 +300,12 @@ export class Moves {
     const { channel } = this.#context
     const hosted = this.#context.hosted.get(address)
     if (hosted?.state.lastMove !== attempt.id)
-      return this.#answer(address, attempt, { type: 'refused', why: 'the node has lost its copy' })
+      return sendStep(channel, address, attempt, { type: 'refused', why: 'the node has lost its copy' })
     hosted.destination.whenRecorded(() =>
       channel.whenKnown((isKnown) => {
-        if (isKnown && channel.reachesAll()) this.#answer(address, attempt, { type: 'done' })
+        if (isKnown && channel.reachesAll()) sendStep(channel, address, attempt, { type: 'done' })
       }),
     )
-  }
-
-  #answer(address: string, attempt: MoveAttempt, step: MoveStep): void {
-    sendStep(this.#context.channel, address, attempt, step)
   }
 }
 

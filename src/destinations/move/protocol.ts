@@ -47,10 +47,10 @@ export function sendStep(
   address: string,
   { node, id }: MoveAttempt,
   step: MoveStep,
-  rest?: (writer: RecordWriter) => void,
+  rest?: RecordWriter,
 ): void {
   channel.send(node, (writer) => {
     moveFrame.write(writer, { ...step, address, id })
-    rest?.(writer)
+    if (rest) writer.bytes(rest.buffer, 0, rest.at)
   })
 }

@@ -26,7 +26,6 @@ export class OutputNodes {
     readonly changed: (anyNodeHasOutput: boolean) => void,
   ) {
     this.#channel = open(ChannelKind.outputs, {
-      frame() {},
       announced: (node, name, claim) => {
         this.#set(node, name, claim)
         if (this.finisherOf(name) === node) this.onFinishing(name)

@@ -159,11 +159,8 @@ export class Partitions {
   candidatesFor(address: string): string[] {
     const base = baseAddress(address)
     const nodes = this.#rankedNodes(base)
-    const planned = this.nodesFor(base, partitionIndex(address) + 1).at(-1)
-    const first = Math.max(
-      0,
-      nodes.findIndex((node) => node === planned),
-    )
+    const planned = this.nodesFor(base, partitionIndex(address) + 1).at(-1)!
+    const first = Math.max(0, nodes.indexOf(planned))
     return [...nodes.slice(first), ...nodes.slice(0, first)]
   }
 

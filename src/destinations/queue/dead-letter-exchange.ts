@@ -6,7 +6,7 @@ import { Message } from '../../base/message/message.ts'
 import { amqpFactsOf, noOrigin, withAmqp } from '../../base/message/origin.ts'
 import { MqttError, orRefusal, type Refusal } from '../../base/message/reason.ts'
 import type { MessageLoss } from '../../sessions/losses.ts'
-import { addressOfTopic, shownAddress, topicPrefixOf } from '../address.ts'
+import { addressOfTopic, prefixOfAddress, shownAddress } from '../address.ts'
 import type { DeadLetterExchange } from '../definition.ts'
 import type { DestinationContext } from '../destination.ts'
 
@@ -48,7 +48,7 @@ export function publishToExchange(
   const { routingKeys } = amqpFactsOf(routingKey === undefined ? message.origin : noOrigin)
   const origin = withAmqp({ ...noOrigin, partitioned: skipped }, { properties, routingKeys, hasDeaths: true })
   const key = routingKey ?? routeOf(message).routingKey
-  const prefix = topicPrefixOf(address)?.text ?? ''
+  const prefix = prefixOfAddress(address)
   // Routing may read from the store, which overwrites the payload.
   const { source, payloadStart, payloadEnd } = message.keep()
 

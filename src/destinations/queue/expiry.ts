@@ -1,22 +1,11 @@
 import type { Message } from '../../base/message/message.ts'
 import { isBacklogged } from '../../store/port.ts'
 import { stepShift, stepsPerRun } from '../../base/util/tasks.ts'
-import type { QueueDefinition } from '../definition.ts'
-import type { DispatchContext, Dispatcher } from '../dispatch/dispatcher.ts'
 import type { Lane } from '../dispatch/lane.ts'
 import { findExpired } from '../log/expired.ts'
-import type { MessageLog } from '../log/message-log.ts'
 import type { LogEntry } from '../log/tail.ts'
 import { type Waiting, waitingIn } from './waiting.ts'
-
-interface ExpiringQueue {
-  readonly definition: QueueDefinition
-  readonly dispatcher: Dispatcher
-  readonly context: DispatchContext
-  readonly letters: { readonly isBlocked: boolean }
-  endOf(log: MessageLog): number
-  drop(lane: Lane, waiting: Waiting, message: Message, loss: 'expired'): boolean
-}
+import type { WorkQueue } from './work-queue.ts'
 
 /** Between two searches there is a pause of this many times the last search. */
 const searchPauseFactor = 10
@@ -28,7 +17,7 @@ const searchPauseMs = 1000
  * lane is checked for it. Expiries of single messages have no order, and are also searched.
  */
 export class QueueExpiry {
-  readonly #queue: ExpiringQueue
+  readonly #queue: WorkQueue
   /** No waiting message has an expiry of its own before this monotonic time. Undefined: the first search has not begun. */
   #nextOwnMs: number | undefined = undefined
   /** No waiting message reaches `messageTtlMs` before this Unix time. */
@@ -44,7 +33,7 @@ export class QueueExpiry {
   readonly #offeredAtTick: number[] = []
   #steps = 0
 
-  constructor(queue: ExpiringQueue) {
+  constructor(queue: WorkQueue) {
     this.#queue = queue
   }
 

@@ -2,7 +2,7 @@ import type { Message } from '../../base/message/message.ts'
 import type { MessageLoss } from '../../sessions/losses.ts'
 import { stepShift, stepsPerRun } from '../../base/util/tasks.ts'
 import { isBacklogged } from '../../store/port.ts'
-import type { QueueDefinition } from '../definition.ts'
+import { deadLettersRefused, type QueueDefinition } from '../definition.ts'
 import type { Destination } from '../destination.ts'
 import type { LetterCause } from '../letter-message.ts'
 import { type MessageLog, sizeOf } from '../log/message-log.ts'
@@ -41,6 +41,8 @@ export class QueueLetters {
   #lastRun: HeldRun | undefined = undefined
   /** Undefined: the last attempt was not refused, or its pause is over. */
   #retryAtMs: number | undefined = undefined
+  /** They arrive while their record is being written, so they wait for the end of the turn. */
+  readonly #refused: Message[] = []
 
   constructor(queue: Destination<QueueDefinition>) {
     this.#queue = queue
@@ -76,6 +78,11 @@ export class QueueLetters {
     this.#count(run, 1, bytes)
   }
 
+  /** Makes a dead letter of a message that the full queue does not take. */
+  addRefused(message: Message): void {
+    if (this.#refused.push(message.keep()) === 1) this.#queue.context.tasks.create(() => this.#passOnRefused())()
+  }
+
   /** Tries the held messages again. @returns true if it has stopped only to let other work run */
   run(): boolean {
     if (this.#retryAtMs !== undefined) return false
@@ -99,6 +106,18 @@ export class QueueLetters {
   /** The logs were emptied. */
   clear(): void {
     for (const run of this.#runs) this.#forget(run)
+  }
+
+  #passOnRefused(): void {
+    const { context, address, definition } = this.#queue
+    const target = deadLettersRefused(definition) ? definition.deadLetterExchange : undefined
+    for (const message of this.#refused.splice(0)) {
+      const failure = target && publishToExchange(context, address, target, message, 'queue-full')
+      if (target !== undefined && failure === undefined) continue
+      const detail = target && `not sent to the exchange '${target.exchange}': ${failure?.message}`
+      this.#queue.lose('queue-full', message, true)
+      context.deadLetters.addJob('queue-full', address, message, 0, { detail })
+    }
   }
 
   #forget(run: HeldRun): void {

@@ -24,7 +24,6 @@ import { shortTail } from './backlog-memory.ts'
 import { QueueExpiry } from './expiry.ts'
 import { laneCount, laneOf, leastLanes, takesTurns } from './priority.ts'
 import { QueueLetters } from './letters.ts'
-import { RefusedLetters } from './refused-letters.ts'
 import { type Waiting, waitingIn } from './waiting.ts'
 
 const isOverrun = (log: MessageLog): boolean => log.packing.isOverrun
@@ -39,10 +38,9 @@ export class WorkQueue extends Destination<QueueDefinition> implements DispatchP
   turns: PriorityTurns | undefined = undefined
   /** See `deadLettersRefused`, which is too slow for each message. */
   #deadLettersRefused = false
-  #refusedLetters: RefusedLetters | undefined = undefined
   #compaction: KeyCompaction | undefined = undefined
   readonly letters = new QueueLetters(this)
-  readonly #expiry = new QueueExpiry(this)
+  readonly #expiry: QueueExpiry = new QueueExpiry(this)
   /** `Dispatcher.acknowledged` at the last tick. */
   #syncedAcks = 0
   #knownPulls = 0
@@ -113,8 +111,7 @@ export class WorkQueue extends Destination<QueueDefinition> implements DispatchP
     if (!isLetter) return refusedBy.length === 0 && this.#keepMissed(message) ? false : super.refuse(message)
     this.context.queues.ledger.copies++
     this.context.queues.ledger.delivered++
-    this.#refusedLetters ??= new RefusedLetters(this)
-    this.#refusedLetters.add(message)
+    this.letters.addRefused(message)
     return false
   }
 

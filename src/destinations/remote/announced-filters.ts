@@ -1,3 +1,4 @@
+import { setNested } from '../../base/util/nested-map.ts'
 import { type Channel, ChannelKind, type OpenChannel } from '../../coordination/port/channel.ts'
 import { publicFilters, topicOfAddress } from '../address.ts'
 import type { Part } from '../life/codec.ts'
@@ -11,12 +12,11 @@ import type { Part } from '../life/codec.ts'
 export class AnnouncedFilters {
   readonly #channel: Channel
   /** By node and address, including this node. */
-  readonly #filters = new Map<string, Set<string>>()
+  readonly #filters = new Map<string, Map<string, true>>()
   readonly #changed = new Set<string>()
 
   constructor(open: OpenChannel) {
     this.#channel = open(ChannelKind.destinationFilters, {
-      frame() {},
       announced: (node, key, value) => {
         const space = key.indexOf(' ')
         if (space >= 0) this.#record(node, key.slice(0, space), key.slice(space + 1), value !== 0)
@@ -26,7 +26,7 @@ export class AnnouncedFilters {
 
   /** Without the topic of its address. */
   of(node: string, address: string): string[] {
-    return [...(this.#filters.get(keyOf(node, address)) ?? [])]
+    return [...(this.#filters.get(keyOf(node, address))?.keys() ?? [])]
   }
 
   /** The destination may have been created, changed or deleted on this node. */
@@ -53,12 +53,7 @@ export class AnnouncedFilters {
   }
 
   #record(node: string, address: string, filter: string, isPresent: boolean): void {
-    const key = keyOf(node, address)
-    const filters = this.#filters.get(key) ?? new Set<string>()
-    if (isPresent) filters.add(filter)
-    else filters.delete(filter)
-    if (filters.size === 0) this.#filters.delete(key)
-    else this.#filters.set(key, filters)
+    setNested(this.#filters, keyOf(node, address), filter, isPresent || undefined)
   }
 }
 

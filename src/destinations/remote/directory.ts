@@ -39,7 +39,6 @@ export class Directory {
       this.changed(address)
     })
     this.#shares = open(ChannelKind.bufferShares, {
-      frame() {},
       announced: (node, key, value) => {
         const status = announcedJson(shareStatusShape, key)
         if (status !== undefined) full.setShare(node, key, status, value !== 0)

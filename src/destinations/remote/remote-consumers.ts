@@ -113,13 +113,12 @@ export class RemoteConsumers {
   }
 
   #add(from: string, id: number, request: AttachRequest): void {
-    const node = this.#nodes.get(from) ?? new ConsumersOfNode(new MessageMemory(this.#spaceBytes))
+    const node = this.#nodes.getOrInsertComputed(from, () => new ConsumersOfNode(new MessageMemory(this.#spaceBytes)))
     const client = node.clients.get(request.client) ?? new ConsumersOfClient(node, request.owner ?? anonymous)
     const send = frameSender(this.#channel, from, id)
     // After a restart of the other node, the number may belong to another attachment.
     const sendOnLink: SendFrame = (type, fields) => this.#nodes.get(from) === node && send(type, fields)
     const consumer = new RemoteConsumer(sendOnLink, request, client, this.#now)
-    this.#nodes.set(from, node)
     node.byId.set(id, consumer)
     node.clients.set(request.client, client)
     client.all.add(consumer)

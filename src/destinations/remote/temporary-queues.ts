@@ -14,7 +14,6 @@ export class TemporaryQueues {
   constructor(open: OpenChannel, changed: (address: string) => void) {
     this.#changed = changed
     this.#channel = open(ChannelKind.temporaryQueues, {
-      frame() {},
       linked: (node) => this.#linkChanged(node),
       unlinked: (node) => this.#linkChanged(node),
       announced: (node, address, value) => this.#record(node, address, value),

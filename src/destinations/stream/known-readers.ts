@@ -18,13 +18,8 @@ export class KnownReaders {
     return this.table.get(key) !== undefined
   }
 
-  /** @param key of a stored offset */
-  hasReadOther(key: string, streamId: string): boolean {
-    return this.hasReadOtherHash(key, hashOfStream(streamId))
-  }
-
-  /** @param streamHash a result of `hashOfStream` */
-  hasReadOtherHash(key: string, streamHash: number): boolean {
+  /** @param key of a stored offset @param streamHash a result of `hashOfStream` */
+  hasReadOther(key: string, streamHash: number): boolean {
     const known = this.table.get(key)
     return known !== undefined && known !== streamHash
   }

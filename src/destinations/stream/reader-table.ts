@@ -72,14 +72,10 @@ export class ReaderTable {
 
   set(key: string, value: number | undefined): void {
     const rowKey = rowKeyOf(key)
-    if (this.rows.get(rowKey)?.value !== value)
-      this.rows.replace(rowKey, this.nextRow(rowKey, value, this.options.self))
-  }
-
-  /** A row that wins over the present one. */
-  nextRow(rowKey: string, value: number | undefined, node: string): ReaderRow {
-    const changedMs = Math.max(Math.floor(this.#clock.wall()), (this.rows.get(rowKey)?.changedMs ?? 0) + 1)
-    return { value, changedMs, node }
+    const before = this.rows.get(rowKey)
+    if (before?.value === value) return
+    const changedMs = Math.max(Math.floor(this.#clock.wall()), (before?.changedMs ?? 0) + 1)
+    this.rows.replace(rowKey, { value, changedMs, node: this.options.self })
   }
 
   #forgetOldest(ofDeletions: boolean): void {

@@ -1,11 +1,9 @@
-import type { Quota } from '../../base/quotas/quotas.ts'
 import { whyFull } from '../../store/port.ts'
 import { baseAddress, topicOfAddress } from '../address.ts'
-import type { ArrivalTimes } from '../log/arrival-times.ts'
-import type { LogContext, MessageLog } from '../log/message-log.ts'
 import { type OffsetPage, OffsetSet } from '../log/offset-set.ts'
 import type { BatchSequence } from '../log/producer-sequences.ts'
 import { addressOfKey, type DestinationTables, type TransactionRef, type TransactionRow } from '../tables.ts'
+import type { MessageStream, StreamContext } from './stream.ts'
 import { markerMessage } from './transaction-marker.ts'
 
 export type { TransactionRef }
@@ -28,14 +26,6 @@ interface Entry {
   bytes: number
 }
 
-interface TransactionalStream {
-  readonly address: string
-  readonly log: MessageLog
-  readonly arrivals: ArrivalTimes
-}
-
-type TransactionContext = LogContext & { readonly sessionQuota: Quota }
-
 const holder = 'Kafka transactions in partitions'
 /** The memory of an entry without its id, and the most that a page of its records takes. */
 const entryBytes = 1024
@@ -47,8 +37,8 @@ const keepEndedMs = 600_000
  * waits for the store after each one. Producer ids count for each owner, so no user can write into another one's transaction.
  */
 export class StreamTransactions {
-  readonly #stream: TransactionalStream
-  readonly #context: TransactionContext
+  readonly #stream: MessageStream
+  readonly #context: StreamContext
   readonly #entries = new Map<string, Entry>()
   /** The monotonic time of each end, or of the start or move after it. The oldest is first. */
   readonly #ended = new Map<Entry, number>()
@@ -57,7 +47,7 @@ export class StreamTransactions {
   /** Transactions whose marker is not durable yet, in the order of the markers. */
   #unsynced: { readonly first: number; readonly marker: number }[] = []
 
-  constructor(stream: TransactionalStream, context: TransactionContext) {
+  constructor(stream: MessageStream, context: StreamContext) {
     this.#stream = stream
     this.#context = context
   }

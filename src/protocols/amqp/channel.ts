@@ -1,6 +1,7 @@
 import { holdUntilAnswered } from '../../clients/connections/client.ts'
 import { AmqpReader } from '../../base/message/amqp/bytes.ts'
 import type { Message } from '../../base/message/message.ts'
+import { Outcome } from '../../destinations/consumer.ts'
 import type { AmqpConnection } from './connection.ts'
 import { ChannelConsumers } from './consume/channel-consumers.ts'
 import { IncomingMessage } from './incoming-message.ts'
@@ -123,7 +124,8 @@ export class AmqpChannel {
     } else if (id === ackId && end - start === ackBytes) {
       this.#method = methods.basicAck
       this.client.session!.acks!++
-      this.consumers.ack(u32At(source, start + 4) * 2 ** 32 + u32At(source, start + 8), (source[end - 1]! & 1) === 1)
+      const tag = u32At(source, start + 4) * 2 ** 32 + u32At(source, start + 8)
+      this.consumers.deliveries.answer(tag, (source[end - 1]! & 1) === 1, Outcome.acknowledged)
     } else this.#serve(source, start, end)
   }
 

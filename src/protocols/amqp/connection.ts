@@ -78,17 +78,13 @@ export class AmqpConnection extends QueueConnection {
   }
 
   get unsettled(): number {
-    return [...this.channels.values()].reduce((sum, { consumers }) => sum + consumers.unsettled, 0)
+    return [...this.channels.values()].reduce((sum, { consumers }) => sum + consumers.deliveries.size, 0)
   }
 
   removeChannel(channel: AmqpChannel): void {
     channel.end()
     if (this.channels.delete(channel.number))
       this.broker.parts.sessions.sessionMemory.release(this.session!.owner, true, channelBytes, this.session!.holder)
-  }
-
-  protected get mayHaveConsumers(): boolean {
-    return this.channels.size > 0
   }
 
   protected nextFrame(): Buffer | undefined {
@@ -122,7 +118,7 @@ export class AmqpConnection extends QueueConnection {
   protected override finished(): void {
     this.#heartbeats?.stop()
     for (const channel of this.channels.values()) this.removeChannel(channel)
-    this.#server.closed(this)
+    if (this.#server.connections.delete(this)) this.#server.model.closed(this)
   }
 
   /** Serves a method that belongs to no open channel. */

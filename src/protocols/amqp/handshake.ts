@@ -115,7 +115,7 @@ export class Handshake {
 
   #admit(credentials: Credentials, then: () => void): void {
     this.#client.logIn(credentials, () => {
-      if (this.#server.admits(this.#client)) then()
+      if (this.#server.connections.admits(this.#client)) then()
     })
   }
 

@@ -2,7 +2,7 @@ import type { Limits } from '../../clients/limits/limits.ts'
 import { AmqpReader } from '../../base/message/amqp/bytes.ts'
 import { copyBytes, copyInto, sameBytes } from '../../base/message/bytes.ts'
 import type { AmqpChannel } from './channel.ts'
-import { AmqpError } from './wire/errors.ts'
+import { AmqpError, invalid } from './wire/errors.ts'
 import { basicClassId, contentHeadBytes, u32At } from './wire/frames.ts'
 import type { FieldsOf } from './wire/method.ts'
 import { methods } from './wire/methods.ts'
@@ -120,5 +120,5 @@ export class IncomingMessage {
 
 function tooLarge(bytes: number, maxBytes: number, key: string): AmqpError {
   const why = `message size ${bytes} is larger than configured max size ${maxBytes}: raise ${key}`
-  return new AmqpError('preconditionFailed', why)
+  return invalid(why)
 }

@@ -20,14 +20,14 @@ import { methods } from './wire/methods.ts'
 export class AmqpServer implements ProtocolServer {
   readonly broker: Broker
   readonly model: QueueModel
-  readonly #connections: AdmittedClients
+  readonly connections: AdmittedClients
   readonly #log: LogThrottle
   readonly #handlers: ReadonlyMap<Method, Handler>
 
   constructor(broker: Broker) {
     this.broker = broker
     const model = (this.model = queueModelOf(broker))
-    this.#connections = new AdmittedClients(broker, 'AMQP')
+    this.connections = new AdmittedClients(broker, 'AMQP')
     this.#log = new LogThrottle(broker.parts.clock)
     const handlers = [...publishHandlers(), ...consumeHandlers(), ...queueHandlers(model), ...exchangeHandlers(model)]
     this.#handlers = new Map(handlers.map((each) => [each.method, each]))
@@ -62,16 +62,5 @@ export class AmqpServer implements ProtocolServer {
     const write = (more: object): void =>
       this.broker.parts.host.log.info({ ...fields, ...more }, 'an AMQP channel was closed with an error')
     this.#log.log(`${address} ${message}`, write, address)
-  }
-
-  /** Called after the log-in. False: the connection is closed instead. */
-  admits(client: AmqpConnection): boolean {
-    return this.#connections.admits(client)
-  }
-
-  closed(client: AmqpConnection): void {
-    if (!this.#connections.delete(client)) return
-    this.model.blocked.closed(client)
-    this.model.queues.closed(client)
   }
 }

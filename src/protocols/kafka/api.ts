@@ -1,11 +1,5 @@
-import type { Broker } from '../../broker/broker.ts'
-import type { KafkaBrokers } from './brokers.ts'
 import type { KafkaConnection } from './connection.ts'
-import type { PartitionHolders } from './holders.ts'
-import type { RequestGate } from './request-gate.ts'
-import type { KafkaTopics } from './topics.ts'
-import type { ReplacedConnections } from './transactions/replaced-connections.ts'
-import type { KafkaTransactions } from './transactions/transactions.ts'
+import type { KafkaServer } from './server.ts'
 import type { AnyField, Read, Written } from './wire/fields.ts'
 
 /** One kind of request. Declare it with `satisfies Api`. */
@@ -55,15 +49,10 @@ export function handler<A extends Api>(api: A, handle: (request: RequestOf<A>, c
   return { api, handle }
 }
 
-export interface KafkaContext {
-  readonly broker: Broker
-  readonly brokers: KafkaBrokers
-  readonly topics: KafkaTopics
-  readonly holders: PartitionHolders
-  readonly gate: RequestGate
-  readonly transactions: KafkaTransactions
-  readonly replaced: ReplacedConnections
-}
+export type KafkaContext = Pick<
+  KafkaServer,
+  'broker' | 'brokers' | 'topics' | 'holders' | 'gate' | 'transactions' | 'replaced'
+>
 
 /** Handlers with their shared state. It is built before the broker is restored, so it may open channels. */
 export interface KafkaService {

@@ -1,8 +1,8 @@
 import { type Channel, ChannelKind } from '../../coordination/port/channel.ts'
 import { NodeCalls, type NodeCallsContext, servingJson } from '../../coordination/port/node-calls.ts'
 import { hashOf } from '../../base/util/hash.ts'
-import { topicCall, type TopicRequest } from './admin/topic-call.ts'
-import type { Done, Outcome } from './admin/topic-changes.ts'
+import { type Outcome, topicCall, type TopicRequest } from './admin/topic-call.ts'
+import type { Done } from './admin/topic-changes.ts'
 
 export interface KafkaEndpoint {
   readonly nodeId: number

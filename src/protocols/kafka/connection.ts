@@ -1,9 +1,9 @@
-import type { Broker } from '../../broker/broker.ts'
 import { StreamClient } from '../../broker/stream-client.ts'
 import type { ProtocolListener } from '../../clients/connections/protocol-server.ts'
 import type { ByteStream } from '../../base/host.ts'
 import { Reason, type RefusalFacts } from '../../base/message/reason.ts'
 import { AnswerMemory } from './answer-memory.ts'
+import type { KafkaServer } from './server.ts'
 import { RequestFrames } from './wire/request-frames.ts'
 
 /** The place of a request in the order of the answers. */
@@ -12,15 +12,6 @@ export interface OpenRequest {
   isPipelined: boolean
   answer?: readonly Uint8Array[]
   call?: { onClosed?: () => void; onStopping?: () => void }
-}
-
-export interface KafkaConnectionEvents {
-  request(client: KafkaConnection, frame: Buffer, open: OpenRequest): void
-  beginsLarge(client: KafkaConnection, head: Buffer): void
-  challenge(client: KafkaConnection, data: Uint8Array | undefined): void
-  /** The last chance to answer the client before its connection ends. */
-  failing(client: KafkaConnection, error: Error): void
-  closed(client: KafkaConnection): void
 }
 
 /** Above these limits, the next request waits for an answer. */
@@ -46,7 +37,7 @@ export class KafkaConnection extends StreamClient {
   /** It has had a request with `Api.isForCoordinator`. */
   isToCoordinator = false
   protected readonly input: RequestFrames
-  readonly #events: KafkaConnectionEvents
+  readonly #server: KafkaServer
   readonly #open: OpenRequest[] = []
   #answerMemory: AnswerMemory | undefined
   #openBytes = 0
@@ -54,11 +45,11 @@ export class KafkaConnection extends StreamClient {
   #stopStep = 0
   #cancelStopTimer: (() => void) | undefined
 
-  constructor(stream: ByteStream, listener: ProtocolListener, broker: Broker, events: KafkaConnectionEvents) {
-    super(stream, listener, broker)
+  constructor(stream: ByteStream, listener: ProtocolListener, server: KafkaServer) {
+    super(stream, listener, server.broker)
     this.listenerName = listener.name
-    this.input = new RequestFrames(broker.parts.turn.input)
-    this.#events = events
+    this.input = new RequestFrames(server.broker.parts.turn.input)
+    this.#server = server
   }
 
   /** A client that waits for an answer counts as active. */
@@ -110,7 +101,7 @@ export class KafkaConnection extends StreamClient {
   receipt(): void {}
 
   override authenticate(_reason: number, data: Uint8Array | undefined): void {
-    this.#events.challenge(this, data)
+    this.#server.logIns.challenge(this, data)
   }
 
   override drained(): void {
@@ -133,7 +124,7 @@ export class KafkaConnection extends StreamClient {
     const head = this.state === 'opened' && this.input.largeProduce(packetBytesBeforeConnect, maxBytes)
     if (head) {
       if (head.length < packetBytesBeforeConnect) return undefined
-      this.#events.beginsLarge(this, head)
+      this.#server.beginsLarge(this, head)
       if (this.mustWait) return undefined
     }
     if (this.input.nextBytes >= longRequestBytes && this.waitsForTurn()) return undefined
@@ -144,11 +135,11 @@ export class KafkaConnection extends StreamClient {
     const open = { bytes: frame.length, isPipelined: false }
     this.#open.push(open)
     this.#openBytes += open.bytes
-    this.#events.request(this, frame, open)
+    this.#server.request(this, frame, open)
   }
 
   protected failing(error: Error): void {
-    this.#events.failing(this, error)
+    this.#server.logIns.failing(this, error)
   }
 
   protected override streamEnded(): void {
@@ -158,7 +149,7 @@ export class KafkaConnection extends StreamClient {
   protected override finished(): void {
     this.#cancelStopTimer?.()
     for (const { answer, call } of this.#open.splice(0)) if (!answer) call?.onClosed?.()
-    this.#events.closed(this)
+    this.#server.closed(this)
   }
 
   #stopIfAnswered(): void {

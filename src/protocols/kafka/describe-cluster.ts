@@ -1,4 +1,4 @@
-import { type Api, handler, type KafkaContext, type KafkaService } from './api.ts'
+import { type Api, handler, type Handler, type KafkaContext } from './api.ts'
 import { clusterOperations, nodesFor } from './metadata.ts'
 import { ErrorCode } from './wire/errors.ts'
 import { array, boolean, int16, int32, int8, nullableString, string, struct } from './wire/fields.ts'
@@ -28,8 +28,8 @@ export const describeCluster = {
   }),
 } satisfies Api
 
-export function describeClusterService(context: KafkaContext): KafkaService {
-  const answer = handler(describeCluster, ({ includesOperations, endpointType }, { client, respond }) => {
+export function describeClusterHandler(context: KafkaContext): Handler {
+  return handler(describeCluster, ({ includesOperations, endpointType }, { client, respond }) => {
     if (endpointType !== EndpointType.brokers)
       return respond({
         errorCode:
@@ -40,5 +40,4 @@ export function describeClusterService(context: KafkaContext): KafkaService {
       })
     respond({ ...nodesFor(context, client), authorizedOperations: includesOperations ? clusterOperations : undefined })
   })
-  return { handlers: [answer] }
 }

@@ -1,7 +1,8 @@
 import { shownAddress, topicOfAddress } from '../../destinations/address.ts'
-import { handler, type KafkaContext, type KafkaService, type RequestOf, type ResponseOf } from './api.ts'
+import { handler, type Handler, type KafkaContext, type RequestOf, type ResponseOf } from './api.ts'
 import type { KafkaEndpoint } from './brokers.ts'
 import type { KafkaConnection } from './connection.ts'
+import type { FirstUse } from './first-use.ts'
 import { metadata, type topicMetadata } from './tables/metadata.ts'
 import { ErrorCode } from './wire/errors.ts'
 import { uuid, type Written } from './wire/fields.ts'
@@ -10,21 +11,17 @@ import { Operation } from './wire/operations.ts'
 const describing = Operation.describe | Operation.describeConfigs
 export const clusterOperations = describing
 
-/** Gets the missing topics of a request that allows their creation. The answer waits for `then`. */
-type OnMissing = (client: KafkaConnection, names: readonly string[], then: () => void) => void
-
-export function metadataService(context: KafkaContext, onMissing: OnMissing): KafkaService {
-  const answer = handler(metadata, (sent, { client, version, respond }) => {
+export function metadataHandler(context: KafkaContext, firstUse: FirstUse): Handler {
+  return handler(metadata, (sent, { client, version, respond }) => {
     const request = version === 0 && sent.topics?.length === 0 ? { ...sent, topics: null } : sent
     // Earlier versions lack the field, and Kafka creates their topics.
     const used = version < 4 || request.allowsCreation ? (request.topics ?? []) : []
     const names = new Set(used.flatMap(({ name }) => name ?? []))
     const missing = [...names].filter((name) => topicError(context, client, name) === ErrorCode.unknownTopicOrPartition)
-    onMissing(client, missing, () =>
+    firstUse.create(client, missing, () =>
       respond(client.state === 'closed' ? undefined : describeTopics(context, client, request)),
     )
   })
-  return { handlers: [answer] }
 }
 
 /** Why a client cannot see a topic. It does not learn whether one exists that it may neither read nor write. */

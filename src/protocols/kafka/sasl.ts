@@ -79,6 +79,7 @@ export class KafkaLogIns {
     this.#answer(client, { errorCode: ErrorCode.none, data })
   }
 
+  /** The last chance to answer the client before its connection ends. */
   failing(client: KafkaConnection, error: Error): void {
     if (error instanceof MqttError && !temporary.includes(error.reason))
       this.#answer(client, { errorCode: ErrorCode.saslAuthenticationFailed, errorMessage: error.peerMessage })

@@ -3,11 +3,11 @@ import { shownClientId } from '../../broker/connect/shown-client-id.ts'
 import { addressOf, checkClient } from '../../clients/connections/client.ts'
 import type { ProtocolListener, ProtocolServer } from '../../clients/connections/protocol-server.ts'
 import type { ByteStream } from '../../base/host.ts'
-import { type MqttError, Reason, reasonName } from '../../base/message/reason.ts'
+import { Reason, reasonName } from '../../base/message/reason.ts'
 import { LogThrottle } from '../../base/util/log-throttle.ts'
-import { type Api, type Call, type Handler, handler, type KafkaContext, type KafkaService } from './api.ts'
+import { type Api, type Call, type Handler, handler, type KafkaService } from './api.ts'
 import { KafkaBrokers } from './brokers.ts'
-import { KafkaConnection, type KafkaConnectionEvents, type OpenRequest } from './connection.ts'
+import { KafkaConnection, type OpenRequest } from './connection.ts'
 import { PartitionHolders } from './holders.ts'
 import { missingApis } from './missing-apis.ts'
 import { RequestGate } from './request-gate.ts'
@@ -25,13 +25,10 @@ import { int32 } from './wire/fields.ts'
 
 /** So many array items of a request count as one message in the rates. */
 const itemsPerMessage = 100
-const oldRecords = {
-  reason: Reason.protocolError,
-  message: 'the client uses records from before Kafka 0.11: upgrade it, or set a higher Kafka version in it',
-}
+const oldRecords = 'the client uses records from before Kafka 0.11: upgrade it, or set a higher Kafka version in it'
 
 /** Decodes the requests of Kafka clients, and passes them to their handlers. Build it before the broker is restored. */
-export class KafkaServer implements ProtocolServer, KafkaContext, KafkaConnectionEvents {
+export class KafkaServer implements ProtocolServer {
   readonly broker: Broker
   readonly brokers: KafkaBrokers
   readonly topics: KafkaTopics
@@ -39,10 +36,10 @@ export class KafkaServer implements ProtocolServer, KafkaContext, KafkaConnectio
   readonly gate: RequestGate
   readonly transactions: KafkaTransactions
   readonly replaced = new ReplacedConnections()
+  readonly logIns: KafkaLogIns
   readonly apis: readonly Api[]
   readonly #log: LogThrottle
   readonly #memory: RequestMemory
-  readonly #logIns: KafkaLogIns
   readonly #services: readonly KafkaService[]
   readonly #handlers: ReadonlyMap<number, Handler>
   readonly #runner: KafkaServer | undefined
@@ -58,11 +55,11 @@ export class KafkaServer implements ProtocolServer, KafkaContext, KafkaConnectio
     this.transactions = new KafkaTransactions(broker)
     this.#log = new LogThrottle(broker.parts.clock)
     this.#memory = new RequestMemory(broker.parts)
-    this.#logIns = new KafkaLogIns(broker)
-    this.#services = [this.#logIns, ...createServices(this)]
+    this.logIns = new KafkaLogIns(broker)
+    this.#services = [this.logIns, ...createServices(this)]
     const handlers = [
       handler(apiVersions, (_, { client, respond }) => {
-        this.#logIns.askedForVersions(client)
+        this.logIns.askedForVersions(client)
         respond({ errorCode: ErrorCode.none, apis: this.apis })
       }),
       ...this.#services.flatMap((service) => service.handlers),
@@ -89,13 +86,13 @@ export class KafkaServer implements ProtocolServer, KafkaContext, KafkaConnectio
   }
 
   accept(stream: ByteStream, listener: ProtocolListener): KafkaConnection {
-    const client = new KafkaConnection(stream, listener, this.broker, this)
+    const client = new KafkaConnection(stream, listener, this)
     this.replaced.accepted(client)
     return client.open()
   }
 
   request(client: KafkaConnection, frame: Buffer, open: OpenRequest): void {
-    if (this.#logIns.takesBare(client, frame, open)) return
+    if (this.logIns.takesBare(client, frame, open)) return
     const reader = new KafkaReader(frame)
     const { key, version, correlationId, clientId } = requestHeader.read(reader)
     const found = this.#handlers.get(key)
@@ -133,23 +130,15 @@ export class KafkaServer implements ProtocolServer, KafkaContext, KafkaConnectio
       })
     }
     if (client.state === 'opened') this.#setClientId(client, clientId)
-    if (version < (api.recordsFrom ?? 0)) this.#warn(client, oldRecords)
-    if (client.state === 'connected' || api === apiVersions || this.#logIns.handlers.includes(found)) begin()
-    else this.#logIns.withoutSasl(client, begin)
+    if (version < (api.recordsFrom ?? 0)) this.#warnOfOldRecords(client)
+    if (client.state === 'connected' || api === apiVersions || this.logIns.handlers.includes(found)) begin()
+    else this.logIns.withoutSasl(client, begin)
   }
 
   beginsLarge(client: KafkaConnection, head: Buffer): void {
     this.#setClientId(client, requestHeader.read(new KafkaReader(head)).clientId)
     client.hold()
-    this.#logIns.withoutSasl(client, () => client.release())
-  }
-
-  challenge(client: KafkaConnection, data: Uint8Array | undefined): void {
-    this.#logIns.challenge(client, data)
-  }
-
-  failing(client: KafkaConnection, error: Error): void {
-    this.#logIns.failing(client, error)
+    this.logIns.withoutSasl(client, () => client.release())
   }
 
   closed(client: KafkaConnection): void {
@@ -163,9 +152,12 @@ export class KafkaServer implements ProtocolServer, KafkaContext, KafkaConnectio
   }
 
   /** Throttles the warning, because Kafka's clients try again several times a second. */
-  #warn(client: KafkaConnection, { reason, message }: Pick<MqttError, 'reason' | 'message'>): void {
-    this.#log.log(`${addressOf(client)} ${message}`, (more) =>
-      this.broker.parts.host.log.warn({ ...client.logFields, reason: reasonName(reason), ...more }, message),
+  #warnOfOldRecords(client: KafkaConnection): void {
+    this.#log.log(`${addressOf(client)} ${oldRecords}`, (more) =>
+      this.broker.parts.host.log.warn(
+        { ...client.logFields, reason: reasonName(Reason.protocolError), ...more },
+        oldRecords,
+      ),
     )
   }
 }

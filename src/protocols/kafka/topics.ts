@@ -1,3 +1,4 @@
+import { setNested } from '../../base/util/nested-map.ts'
 import type { Client } from '../../clients/connections/client.ts'
 import {
   baseAddress,
@@ -22,7 +23,7 @@ export class KafkaTopics {
   /** Names by tenant and the beginning of their id. */
   readonly #names = new Map<string | undefined, Map<string, string>>()
   /** The partitions that a node has, by their base. */
-  readonly #partitions = new Map<string, Set<string>>()
+  readonly #partitions = new Map<string, Map<string, true>>()
 
   constructor(destinations: Destinations) {
     this.#destinations = destinations
@@ -83,24 +84,13 @@ export class KafkaTopics {
     // Kafka's clients cannot use the escaped names that AMQP's clients can give.
     if (!address.startsWith(streamPrefix) || address.includes('~')) return
     const base = baseAddress(address)
-    const partitions = this.#partitions.get(base) ?? new Set<string>()
-    const wasListed = partitions.size > 0
-    if (this.leaderOf(address) === undefined) partitions.delete(address)
-    else partitions.add(address)
-    const isListed = partitions.size > 0
+    const wasListed = this.#partitions.has(base)
+    setNested(this.#partitions, base, address, this.leaderOf(address) !== undefined || undefined)
+    const isListed = this.#partitions.has(base)
     if (isListed === wasListed) return
     const tenant = topicPrefixOf(base)?.tenant
     const name = shownAddress(base).slice(streamPrefix.length)
-    const key = topicIdOf(name).slice(0, nameDigits)
-    const names = this.#names.get(tenant) ?? new Map<string, string>()
-    if (isListed) {
-      this.#partitions.set(base, partitions)
-      this.#names.set(tenant, names.set(key, name))
-    } else {
-      this.#partitions.delete(base)
-      names.delete(key)
-      if (names.size === 0) this.#names.delete(tenant)
-    }
+    setNested(this.#names, tenant, topicIdOf(name).slice(0, nameDigits), isListed ? name : undefined)
   }
 }
 

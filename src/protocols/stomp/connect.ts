@@ -5,9 +5,7 @@ import { hasLogIns } from '../amqp/model/open-tenant.ts'
 import type { BrokerParts } from '../../broker/parts.ts'
 import type { Client } from '../../clients/connections/client.ts'
 import { MqttError, Reason } from '../../base/message/reason.ts'
-import { protocolError, type StompVersion } from './frames.ts'
-
-type Headers = ReadonlyMap<string, string>
+import { type Headers, protocolError, type StompVersion } from './frames.ts'
 
 export const versions: readonly StompVersion[] = ['1.0', '1.1', '1.2']
 const minHeartbeatMs = 1000

@@ -103,10 +103,6 @@ export class StompConnection extends QueueConnection {
     this.settle(receipt, error)
   }
 
-  protected get mayHaveConsumers(): boolean {
-    return this.state === 'connected'
-  }
-
   protected override get isFull(): boolean {
     return this.#receipts.isFull
   }
@@ -149,8 +145,7 @@ export class StompConnection extends QueueConnection {
     if (!connections.delete(this)) return
     this.transactions.closed()
     this.subscriptions.closed()
-    model.blocked.closed(this)
-    model.queues.closed(this)
+    model.closed(this)
   }
 
   #connect({ command, headers }: StompFrame): void {

@@ -35,7 +35,6 @@ export class StompConsumer extends QueueFeed {
   readonly prefetch: number
   readonly #frames: MessageFrames
   readonly #unsettled = new UnsettledDeliveries<undefined>()
-  #isStarted = false
   #tag = 0
 
   constructor(broker: Broker, client: StompConnection, queue: FoundQueue, idPrefix: string, options: ConsumerOptions) {
@@ -56,17 +55,12 @@ export class StompConsumer extends QueueFeed {
   }
 
   get ready(): boolean {
-    return this.#isStarted && this.#unsettled.size < this.prefetch && this.canSend
+    return this.#unsettled.size < this.prefetch && this.canSend
   }
 
   /** The consumer is closed, and its client has settled all messages. */
   get isFinished(): boolean {
     return this.isClosed && this.#unsettled.size === 0
-  }
-
-  start(): void {
-    this.#isStarted = true
-    this.feed?.wake()
   }
 
   ended(): void {

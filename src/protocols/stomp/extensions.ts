@@ -1,9 +1,8 @@
 // The features of ActiveMQ and RabbitMQ that godwit does not have. One is refused if ignoring it would lose messages or
 // give them to the wrong clients. The others cause a warning.
-import { AmqpError } from '../amqp/wire/errors.ts'
+import { AmqpError, invalid } from '../amqp/wire/errors.ts'
 import type { Destination } from './destinations.ts'
-
-type Headers = ReadonlyMap<string, string>
+import type { Headers } from './frames.ts'
 
 /** @param what the feature, as the subject of a sentence @param effect what happens instead */
 export type Warn = (what: string, effect: string) => void
@@ -129,7 +128,7 @@ export function checkRoutingType(
   const actual = kind === 'exchange' ? 'MULTICAST' : 'ANYCAST'
   if (given === undefined || given.toUpperCase() === actual) return
   const why = `the header '${name}' must be ${actual} for this destination: use /queue/NAME for ANYCAST, and /topic/NAME for MULTICAST`
-  throw new AmqpError('preconditionFailed', why)
+  throw invalid(why)
 }
 
 function rulesOf(own: Readonly<Record<string, HeaderRule>>): ReadonlyMap<string, HeaderRule> {

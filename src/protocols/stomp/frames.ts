@@ -4,11 +4,12 @@ import { MqttError, Reason } from '../../base/message/reason.ts'
 import { InputBuffer } from '../../base/util/input-buffer.ts'
 
 export type StompVersion = '1.0' | '1.1' | '1.2'
+export type Headers = ReadonlyMap<string, string>
 
 /** The body is `source[bodyStart, bodyEnd)`. Of a repeated header, the first value counts. */
 export interface StompFrame {
   readonly command: string
-  readonly headers: ReadonlyMap<string, string>
+  readonly headers: Headers
   readonly source: Buffer
   readonly bodyStart: number
   readonly bodyEnd: number
@@ -126,10 +127,16 @@ export class StompFrames extends InputBuffer {
 }
 
 /** A name or a value as the version writes it. What a version cannot express becomes a space, so that it cannot end the header. */
-export function escapeHeader(text: string, version: StompVersion): string {
+function escapeHeader(text: string, version: StompVersion): string {
   if (!/[\\\n\r:\0]/.test(text)) return text
   if (version === '1.0') return text.replace(/[\n\r\0]/g, ' ')
   return text.replace(version === '1.1' ? /[\\\n:\0]/g : /[\\\n\r:\0]/g, (plain) => escapes[plain] ?? ' ')
+}
+
+export function lineOf(name: string, value: string, version: StompVersion): string {
+  // STOMP 1.0 cannot express such a name.
+  if (version === '1.0' && name.includes(':')) return ''
+  return `${escapeHeader(name, version)}:${escapeHeader(value, version)}\n`
 }
 
 /** Adds no `content-length`. */
@@ -140,11 +147,7 @@ export function encodeFrame(
   body?: Uint8Array,
 ): Buffer {
   let head = `${command}\n`
-  for (const [name, value] of headers) {
-    // STOMP 1.0 cannot express such a name.
-    if (name === '' || (version === '1.0' && name.includes(':'))) continue
-    head += `${escapeHeader(name, version)}:${escapeHeader(value, version)}\n`
-  }
+  for (const [name, value] of headers) if (name !== '') head += lineOf(name, value, version)
   return body === undefined ? Buffer.from(`${head}\n\0`) : Buffer.concat([Buffer.from(`${head}\n`), body, frameEnd])
 }
 

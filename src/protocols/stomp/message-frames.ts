@@ -9,7 +9,7 @@ import type { Topic } from '../../base/message/topic.ts'
 import type { SendBuffer } from '../../mqtt/send-buffer.ts'
 import { largeMessageBytes } from '../../sessions/message-memory.ts'
 import { destinationOfRoute, replyDestinationOf } from './destinations.ts'
-import { escapeHeader, type StompVersion } from './frames.ts'
+import { lineOf, type StompVersion } from './frames.ts'
 
 interface MessageFrameOptions {
   readonly version: StompVersion
@@ -112,10 +112,4 @@ function headersOf(encoded: Uint8Array): Map<string, string> {
   if (timestamp) headers.set('timestamp', String(timestamp.readBigUInt64BE()))
   if (deliveryMode === DeliveryMode.persistent) headers.set('persistent', 'true')
   return headers
-}
-
-function lineOf(name: string, value: string, version: StompVersion): string {
-  // STOMP 1.0 cannot express such a name.
-  if (version === '1.0' && name.includes(':')) return ''
-  return `${escapeHeader(name, version)}:${escapeHeader(value, version)}\n`
 }

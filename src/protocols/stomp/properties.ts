@@ -5,10 +5,8 @@ import { encodeTable } from '../../base/message/amqp/field-table.ts'
 import { DeliveryMode } from '../../base/message/amqp/mqtt-properties.ts'
 import { groupProperty } from '../../base/message/group.ts'
 import { copyBytes } from '../../base/message/bytes.ts'
-import { protocolError } from './frames.ts'
+import { type Headers, protocolError } from './frames.ts'
 import { flagOf } from './queue-headers.ts'
-
-type Headers = ReadonlyMap<string, string>
 
 /** These headers describe the frame or a delivery, and not the message. */
 const frameHeaders = new Set([

@@ -1,10 +1,9 @@
 // The queues that the headers of a frame describe.
 import { argumentsOfTexts, type QueueDeclaration } from '../amqp/model/queue-arguments.ts'
 import type { FoundQueue, Queues } from '../amqp/model/queues.ts'
-import { AmqpError, type Answer } from '../amqp/wire/errors.ts'
+import { AmqpError, type Answer, invalid } from '../amqp/wire/errors.ts'
 import type { StompConnection } from './connection.ts'
-
-type Headers = ReadonlyMap<string, string>
+import type { Headers } from './frames.ts'
 
 /** The headers that name a durable subscription, in Artemis's order. The last spelling is that of ActiveMQ's manual. */
 const subscriptionNames = [
@@ -13,6 +12,7 @@ const subscriptionNames = [
   'activemq.subscriptionName',
   'activemq.subcriptionName',
 ]
+export type QueueDefaults = typeof durableQueue
 const durableQueue = { isDurable: true, isAutoDelete: false }
 
 /** Finds a queue with any arguments, or declares it. The caller must still check the permission to publish or to subscribe. */
@@ -56,7 +56,7 @@ export function compareQueue(
   return true
 }
 
-function declarationOf(name: string, headers: Headers, defaults: typeof durableQueue): QueueDeclaration {
+function declarationOf(name: string, headers: Headers, defaults: QueueDefaults): QueueDeclaration {
   return {
     name,
     isDurable: flagOf(headers, 'durable') ?? defaults.isDurable,
@@ -102,7 +102,7 @@ export function subscriptionQueueOf(
 
 function needed(value: string | undefined, header: string): string {
   if (value) return value
-  throw new AmqpError('preconditionFailed', `a durable subscription needs the header ${header}`)
+  throw invalid(`a durable subscription needs the header ${header}`)
 }
 
 /** The user's name is complete, and what follows it has no further dots, so two users never get the same name. */

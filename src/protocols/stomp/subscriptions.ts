@@ -1,3 +1,4 @@
+import { addCount } from '../../base/util/add-count.ts'
 import type { QueueModel } from '../amqp/model/model.ts'
 import { argumentsOfTexts } from '../amqp/model/queue-arguments.ts'
 import type { FeedOptions } from '../amqp/model/queue-feed.ts'
@@ -12,10 +13,16 @@ import type { StompConnection } from './connection.ts'
 import { ackModes, type ConsumerOptions, StompConsumer } from './consumer.ts'
 import { type Destination, parseDestination, temporaryPrefix } from './destinations.ts'
 import { checkDestination, checkHeaders, checkRoutingType } from './extensions.ts'
-import type { StompFrame } from './frames.ts'
-import { asksDurable, ensureQueue, flagOf, subscriptionNameOf, subscriptionQueueOf } from './queue-headers.ts'
+import type { Headers, StompFrame } from './frames.ts'
+import {
+  asksDurable,
+  ensureQueue,
+  flagOf,
+  type QueueDefaults,
+  subscriptionNameOf,
+  subscriptionQueueOf,
+} from './queue-headers.ts'
 
-type Headers = ReadonlyMap<string, string>
 type Done = Answer<undefined>
 
 /** A queue with the name that AMQP clients know. */
@@ -87,7 +94,7 @@ export class Subscriptions {
     this.#client.ask<string>((answer) => this.#replyQueue(name, answer), done)
   }
 
-  /** Returns the unsettled messages. `Queues.closed` deletes the temporary queues. */
+  /** Returns the unsettled messages. `QueueModel.closed` deletes the temporary queues. */
   closed(): void {
     for (const consumer of this.#consumers.values()) consumer.close()
     for (const consumer of this.#consumers.values()) consumer.returnAll(this.#client.ended)
@@ -102,31 +109,19 @@ export class Subscriptions {
     checkRoutingType('subscription-type', headers, destination)
     checkHeaders('SUBSCRIBE', headers, this.#client.warn)
     const key = options.id ?? options.destination
-    const { queues, broker } = this.#context
+    const { broker } = this.#context
     const { kind, routingKey: name } = destination
     const start = streamStartOf(streamOffsetOfText(headers.get(streamOffsetName)), broker.parts.clock.wall())
-    const open = (source: Source): void =>
-      this.#open(
-        source,
-        options,
-        start,
-        this.#then(done, () => done(undefined)),
-      )
+    const opened = this.#then(done, () => done(undefined))
+    const open = (source: Source): void => this.#open(source, options, start, opened)
     // This SUBSCRIBE replaces the subscription that a `reply-to` header has begun.
     if (kind === 'temporary' && this.#active.get(options.destination)?.consumer.options.ack === 'auto')
       this.#end(options.destination)
     if (this.#active.has(key)) throw invalid(`the subscription id '${key}' is already in use on this connection`)
     if (kind === 'exchange') this.#bind(destination, headers, this.#then(done, open))
     else if (kind === 'temporary') this.#temporaryQueue(name, this.#then(done, open))
-    else if (kind !== 'queue') open({ name })
-    else
-      ensureQueue(
-        queues,
-        this.#client,
-        name,
-        headers,
-        this.#then(done, () => open({ name })),
-      )
+    else if (kind === 'queue') this.#namedQueue(name, headers, this.#then(done, open))
+    else open({ name })
   }
 
   #unsubscribe(headers: Headers, done: Done): void {
@@ -139,13 +134,8 @@ export class Subscriptions {
     if (active) this.#end(key!, !isKept)
     if (isKept) return done(undefined)
     const name = active?.name ?? subscriptionQueueOf(this.#client, headers)!
-    const conditions = { ifUnused: false, ifEmpty: false }
-    this.#context.queues.delete(
-      this.#client,
-      name,
-      conditions,
-      this.#then(done, () => done(undefined)),
-    )
+    const deleted = this.#then(done, () => done(undefined))
+    this.#context.queues.delete(this.#client, name, { ifUnused: false, ifEmpty: false }, deleted)
   }
 
   #replyQueue(name: string, done: Answer<string>): void {
@@ -153,12 +143,8 @@ export class Subscriptions {
     const subscribe = (source: Source): void => {
       if (this.#readers.has(source.name) || this.#active.has(id)) return done(source.name)
       const options = { id, destination: id, isBound: false, ack: 'auto', prefetch: unlimited } as const
-      this.#open(
-        source,
-        options,
-        {},
-        this.#then(done, () => done(source.name)),
-      )
+      const opened = this.#then(done, () => done(source.name))
+      this.#open(source, options, {}, opened)
     }
     this.#temporaryQueue(name, this.#then(done, subscribe))
   }
@@ -171,7 +157,7 @@ export class Subscriptions {
       const consumer = new StompConsumer(broker, this.#client, queue, `${this.#token}.${++this.#count}.`, options)
       this.#active.set(options.id ?? options.destination, { ...source, consumer })
       this.#consumers.set(consumer.idPrefix, consumer)
-      this.#readers.set(name, (this.#readers.get(name) ?? 0) + 1)
+      addCount(this.#readers, name, 1)
       consumer.open(name, queue.kind === 'stream' ? start : { isSingleActive: options.isSingleActive }, (refusal) => {
         done(refusal)
         if (refusal === undefined) consumer.start()
@@ -186,9 +172,7 @@ export class Subscriptions {
   /** @param isDeleted its queue is about to be deleted, so no message waits for an ACK */
   #end(key: string, isDeleted = false): void {
     const { consumer, name, isPrivate } = this.#active.get(key)!
-    const readers = this.#readers.get(name)! - 1
-    if (readers === 0) this.#readers.delete(name)
-    else this.#readers.set(name, readers)
+    addCount(this.#readers, name, -1)
     this.#active.delete(key)
     consumer.close()
     if (isPrivate || isDeleted) consumer.returnAll(false)
@@ -214,37 +198,30 @@ export class Subscriptions {
         else exchanges.unbindOthers(client, request, (error) => answer(error ?? source))
       })
     }
-    if (name === undefined)
-      return this.#declareOwn(
-        argumentsOfTexts(headers),
-        this.#then(answer, (own) => bind({ name: own, isPrivate: true })),
-      )
+    if (name === undefined) return this.#privateQueue(argumentsOfTexts(headers), this.#then(answer, bind))
     const isDurable = asksDurable(headers) || isNamed
-    const defaults = { isDurable, isAutoDelete: !isDurable }
-    ensureQueue(
-      queues,
-      client,
-      name,
-      headers,
-      this.#then(answer, () => bind({ name })),
-      defaults,
-    )
+    this.#namedQueue(name, headers, this.#then(answer, bind), { isDurable, isAutoDelete: !isDurable })
+  }
+
+  #namedQueue(name: string, headers: Headers, answer: Answer<Source>, defaults?: QueueDefaults): void {
+    const found: Answer<FoundQueue> = (result) => answer(result instanceof AmqpError ? result : { name })
+    ensureQueue(this.#context.queues, this.#client, name, headers, found, defaults)
   }
 
   #temporaryQueue(chosen: string, answer: Answer<Source>): void {
     const known = this.#temporary.get(chosen)
     if (known !== undefined) return answer({ name: known })
-    const declared = (name: string): void => {
+    const declared = ({ name }: Source): void => {
       this.#temporary.set(chosen, name)
       answer({ name })
     }
-    this.#declareOwn(emptyTable, this.#then(answer, declared))
+    this.#privateQueue(emptyTable, this.#then(answer, declared))
   }
 
-  #declareOwn(given: FieldTable, answer: Answer<string>): void {
+  #privateQueue(given: FieldTable, answer: Answer<Source>): void {
     const declaration = { name: '', isDurable: false, isExclusive: true, isAutoDelete: false, arguments: given }
     this.#context.queues.declare(this.#client, declaration, (result) =>
-      answer(result instanceof AmqpError ? result : result.name),
+      answer(result instanceof AmqpError ? result : { name: result.name, isPrivate: true }),
     )
   }
 

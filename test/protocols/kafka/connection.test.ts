@@ -1,3 +1,4 @@
+import type { KafkaServer } from '../../../src/protocols/kafka/server.ts'
 import { expect, test, vi } from 'vitest'
 import { apiVersions } from '../../../src/protocols/kafka/tables/api-versions.ts'
 import { KafkaConnection, type OpenRequest } from '../../../src/protocols/kafka/connection.ts'
@@ -134,13 +135,11 @@ test('pipelined requests are limited, and their answers keep the order', () => {
   const begun: OpenRequest[] = []
   const sent: number[] = []
   const stream = { remote: '', write: (bytes: Uint8Array) => sent.push(...bytes), pause() {}, end() {}, destroy() {} }
-  const connection = new KafkaConnection(stream, listener, server.broker, {
-    request: (_peer, _frame, open) => begun.push(Object.assign(open, { isPipelined: true })),
-    beginsLarge() {},
-    challenge() {},
-    failing() {},
-    closed() {},
-  })
+  const connection = new KafkaConnection(stream, listener, {
+    broker: server.broker,
+    request: (_client: unknown, _frame: Buffer, open: OpenRequest) =>
+      begun.push(Object.assign(open, { isPipelined: true })),
+  } as unknown as KafkaServer)
   connection.data(Buffer.alloc(4 * 1000))
   for (const at of [2, 1, 0, 5]) connection.answer(begun[at]!, [Uint8Array.of(at)])
   expect(begun).toHaveLength(256)
@@ -159,16 +158,13 @@ test('long requests of many connections take turns, and a short one passes them'
     const stream = { remote: '', write() {}, pause() {}, end() {}, destroy() {} }
     const request = Buffer.alloc(4 + bytes)
     request.writeUInt32BE(bytes)
-    new KafkaConnection(stream, listener, server.broker, {
+    new KafkaConnection(stream, listener, {
+      broker: server.broker,
       request() {
         spentMs += 100
         if (begun.push(bytes) === 3) parts.clock.endOfTurn(() => send(2))
       },
-      beginsLarge() {},
-      challenge() {},
-      failing() {},
-      closed() {},
-    }).data(request)
+    } as unknown as KafkaServer).data(request)
   }
   for (const bytes of [2000, 2001, 2002, 2003, 1]) send(bytes)
   server.runTurns()

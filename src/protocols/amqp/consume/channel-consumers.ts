@@ -1,4 +1,3 @@
-import { Outcome } from '../../../destinations/consumer.ts'
 import { unlimited } from '../../../destinations/definition.ts'
 import { directReplyName } from '../../../base/message/amqp/server-names.ts'
 import type { AmqpChannel } from '../channel.ts'
@@ -7,7 +6,7 @@ import type { FeedOptions } from '../model/queue-feed.ts'
 import type { FoundQueue, QueueStatus } from '../model/queues.ts'
 import { streamOffsetName, streamStartOf } from '../model/stream-offset.ts'
 import { queueNameOf } from '../queue-methods.ts'
-import { AmqpError } from '../wire/errors.ts'
+import { AmqpError, invalid } from '../wire/errors.ts'
 import type { FieldsOf } from '../wire/method.ts'
 import { methods } from '../wire/methods.ts'
 import { AmqpConsumer, ChannelWindow } from './consumer.ts'
@@ -24,10 +23,10 @@ const maxGetters = 16
 export class ChannelConsumers {
   /** The name that replaces `amq.rabbitmq.reply-to` in the messages of this channel. */
   replyQueue: string | undefined = undefined
+  readonly deliveries = new ChannelDeliveries()
   readonly #context: SubscriptionContext
   readonly #channel: AmqpChannel
   readonly #ignored: QueueModel['ignored']
-  readonly #deliveries = new ChannelDeliveries()
   readonly #window: ChannelWindow
   /** By their tags. */
   readonly #consumers = new Map<string, AmqpConsumer>()
@@ -45,11 +44,7 @@ export class ChannelConsumers {
     this.#ignored = ignored
     this.#channel = channel
     this.#window = new ChannelWindow(broker.parts.clock, this.#consumers)
-    this.#context = { broker, queues, channel, deliveries: this.#deliveries }
-  }
-
-  get unsettled(): number {
-    return this.#deliveries.size
+    this.#context = { broker, queues, channel, deliveries: this.deliveries }
   }
 
   /**
@@ -104,7 +99,7 @@ export class ChannelConsumers {
       )
     }
     const known = this.#getters.get(name)
-    if (known?.isUsable) return ask(known)
+    if (known?.isClosed === false) return ask(known)
     this.#find(name, (found) => {
       if (found.kind === 'stream')
         throw new AmqpError('notImplemented', `basic.get not supported by stream queues: '${name}' needs a consumer`)
@@ -117,38 +112,11 @@ export class ChannelConsumers {
     })
   }
 
-  /** @throws AmqpError 406 */
-  ack(tag: number, multiple: boolean): void {
-    this.#deliveries.answer(tag, multiple, Outcome.acknowledged)
-  }
-
-  /** @throws AmqpError 406 */
-  nack(tag: number, multiple: boolean, requeues: boolean): void {
-    this.#deliveries.answer(tag, multiple, requeues ? Outcome.requeued : Outcome.rejected)
-  }
-
-  recover(): void {
-    this.#deliveries.returnAll()
-  }
-
-  beginTransaction(): void {
-    this.#deliveries.beginTransaction()
-  }
-
-  /** Calls `then` when the acknowledgements of the transaction are durable, perhaps at once. */
-  commit(then: () => void): void {
-    this.#deliveries.commit(then)
-  }
-
-  rollback(): void {
-    this.#deliveries.rollback()
-  }
-
   closed(): void {
     for (const tag of this.#consumers.keys()) this.cancel(tag)
     for (const getter of this.#getters.values()) getter.close()
-    this.#deliveries.rollback()
-    this.#deliveries.returnAll(this.#channel.client.ended)
+    this.deliveries.rollback()
+    this.deliveries.returnAll(this.#channel.client.ended)
   }
 
   /** A subscription checks the permissions by itself. Only a client that has them may learn that there is no such queue. */
@@ -191,14 +159,14 @@ export class ChannelConsumers {
     if (fields.noAck)
       throw new AmqpError('notImplemented', `automatic acknowledgement not supported by stream queues: '${name}'`)
     if (Math.min(this.#prefetch, this.#window.prefetch) === unlimited)
-      throw new AmqpError('preconditionFailed', `consumer prefetch count is not set for stream queue '${name}'`)
+      throw invalid(`consumer prefetch count is not set for stream queue '${name}'`)
     return streamStartOf(fields.arguments.get(streamOffsetName), this.#context.broker.parts.clock.wall())
   }
 
   #consumeReplies(tag: string, fields: Consume): void {
     const { queues, channel } = this.#context
-    if (!fields.noAck) throw new AmqpError('preconditionFailed', 'reply consumer cannot acknowledge')
-    if (this.replyQueue !== undefined) throw new AmqpError('preconditionFailed', 'reply consumer already set')
+    if (!fields.noAck) throw invalid('reply consumer cannot acknowledge')
+    if (this.replyQueue !== undefined) throw invalid('reply consumer already set')
     channel.ask<QueueStatus>(
       (answer) =>
         queues.declareForReplies(channel.client, (result) => {

@@ -62,7 +62,6 @@ export class AmqpConsumer extends Subscription implements Receiver {
   ownPrefetch: number
   readonly #window: ChannelWindow
   readonly #frames: DeliverFrames
-  #isStarted = false
   #unsettled = 0
   /** The last `prefetch` that the queue was told after it had attached. */
   #reported: number | undefined = undefined
@@ -90,17 +89,11 @@ export class AmqpConsumer extends Subscription implements Receiver {
 
   get ready(): boolean {
     const window = this.#window
-    if (!this.#isStarted || window.isPaused) return false
+    if (window.isPaused) return false
     // The queue applies the prefetch too, but does not know what the client has from before a move or failover.
     if (!this.options.noAck && (this.#unsettled >= this.ownPrefetch || window.unsettled >= window.prefetch))
       return false
     return this.canSend
-  }
-
-  /** Call it after `basic.consume-ok`. */
-  start(): void {
-    this.#isStarted = true
-    this.feed?.wake()
   }
 
   /** Also call it after a change of the channel's prefetch. */

@@ -1,7 +1,7 @@
 import { Outcome, type Ticket } from '../../../destinations/consumer.ts'
 import type { FeedLink } from '../../../destinations/consumers/feed.ts'
 import { type DeliveryVisitor, UnsettledDeliveries } from '../model/unsettled.ts'
-import { AmqpError } from '../wire/errors.ts'
+import { invalid } from '../wire/errors.ts'
 
 /** Who has got a delivery: a consumer, or `basic.get`. */
 export interface Receiver {
@@ -42,8 +42,7 @@ export class ChannelDeliveries {
   answer(tag: number, multiple: boolean, outcome: Outcome): void {
     this.#outcome = outcome
     if (tag === 0 && multiple) this.#unsettled.removeAll(this.#answer)
-    else if (!this.#unsettled.remove(tag, multiple, this.#answer))
-      throw new AmqpError('preconditionFailed', `unknown delivery tag ${tag}`)
+    else if (!this.#unsettled.remove(tag, multiple, this.#answer)) throw invalid(`unknown delivery tag ${tag}`)
   }
 
   /** Gives back the messages that the client has not answered. @param hasCrashed one of them may have ended the connection */

@@ -33,10 +33,6 @@ export class Getter extends Subscription implements Receiver {
     this.#name = name
   }
 
-  get isUsable(): boolean {
-    return !this.isClosed
-  }
-
   /** Sends `basic.get-ok` if there is a message. Only one request can be open. */
   get(noAck: boolean, answer: Answer<boolean>): void {
     const { wheel, now, store } = this.broker.parts

@@ -1,3 +1,4 @@
+import { Outcome } from '../../../destinations/consumer.ts'
 import { handler, type Handler } from '../api.ts'
 import type { AmqpChannel } from '../channel.ts'
 import { AmqpError } from '../wire/errors.ts'
@@ -24,10 +25,10 @@ export function consumeHandlers(): Handler[] {
     handler(methods.basicCancelOk, () => {}),
     handler(methods.basicGet, ({ queue, noAck }, { consumers }) => consumers.get(queue, noAck)),
     handler(methods.basicNack, ({ deliveryTag, multiple, requeue }, { consumers }) =>
-      consumers.nack(deliveryTag, multiple, requeue),
+      consumers.deliveries.answer(deliveryTag, multiple, requeue ? Outcome.requeued : Outcome.rejected),
     ),
     handler(methods.basicReject, ({ deliveryTag, requeue }, { consumers }) =>
-      consumers.nack(deliveryTag, false, requeue),
+      consumers.deliveries.answer(deliveryTag, false, requeue ? Outcome.requeued : Outcome.rejected),
     ),
     handler(methods.basicRecoverAsync, recover),
     handler(methods.basicRecover, (fields, channel) => {
@@ -39,5 +40,5 @@ export function consumeHandlers(): Handler[] {
 
 function recover({ requeue }: { readonly requeue: boolean }, { consumers }: AmqpChannel): void {
   if (!requeue) throw new AmqpError('notImplemented', 'basic.recover with requeue=false')
-  consumers.recover()
+  consumers.deliveries.returnAll()
 }

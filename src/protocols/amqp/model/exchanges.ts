@@ -1,3 +1,4 @@
+import { inOrder } from '../../../base/util/in-order.ts'
 import type { Broker } from '../../../broker/broker.ts'
 import { json, writing } from '../../../coordination/port/wire/fields.ts'
 import type { Client } from '../../../clients/connections/client.ts'
@@ -19,15 +20,16 @@ import { isRoutable } from '../../../destinations/bindings/routable.ts'
 import type { FieldTable } from '../../../base/message/amqp/field-table.ts'
 import type { Message } from '../../../base/message/message.ts'
 import { whyFull } from '../../../store/port.ts'
-import { AmqpError, type Answer } from '../wire/errors.ts'
+import { AmqpError, type Answer, invalid } from '../wire/errors.ts'
 import {
   authorizeBinding,
   authorizeExchange,
+  filtersToRead,
+  filtersToWrite,
   partlyHiddenFilter,
   type Refuse,
   refuseHiddenTopics,
 } from './exchange-access.ts'
-import { filtersToRead, filtersToWrite } from './exchange-filters.ts'
 import { type Namespace, Operator } from '../../../destinations/bindings/operator.ts'
 import { authorizePublishing, authorizeWriting } from './queue-access.ts'
 import { lockedText } from './queue-host.ts'
@@ -97,7 +99,7 @@ export class Exchanges {
     const { name } = declaration
     const subject = subjectOf(client, name)
     const wanted = exchangeOf(declaration, subject)
-    if (typeof wanted === 'string') return answer(failed(wanted))
+    if (typeof wanted === 'string') return answer(invalid(wanted))
     if (name === '') return answer(onDefault)
     const declare = (): void => {
       const { version } = this
@@ -107,9 +109,10 @@ export class Exchanges {
         : (this.#whyFull() ?? this.#bindings.exchanges.declare(prefixOf(client), wanted, ownerOf(client)))
       if (why !== undefined) return answer(this.#cannot(`declare ${subject}`, why))
       // Another node may have declared it at the same time.
-      this.#confirm(version, (error) =>
-        answer(error ?? failed(difference(wanted, this.find(client, name) ?? wanted, subject))),
-      )
+      this.#confirm(version, (error) => {
+        const why = difference(wanted, this.find(client, name) ?? wanted, subject)
+        answer(error ?? (why === undefined ? undefined : invalid(why)))
+      })
     }
     const checkAlternate = (): void =>
       wanted.alternate === undefined ? declare() : this.#ifWritable(client, wanted.alternate, answer, declare)
@@ -128,8 +131,7 @@ export class Exchanges {
       return answer(new AmqpError('accessRefused', `deletion of system ${subject} not allowed`))
     const remove = (): void => {
       this.#broker.destinations.declared.deleteEnded()
-      if (ifUnused && this.#bindings.isUsed(prefixOf(client), name))
-        return answer(new AmqpError('preconditionFailed', `${subject} in use`))
+      if (ifUnused && this.#bindings.isUsed(prefixOf(client), name)) return answer(invalid(`${subject} in use`))
       const { version } = this
       this.#bindings.deleteExchange(prefixOf(client), name)
       this.#confirm(version, answer)
@@ -153,12 +155,9 @@ export class Exchanges {
     const keys: string[] = []
     for (const { address, binding } of this.#bindings.index.from(prefixOf(client), kept.exchange).values())
       if (address === found.address && binding.routingKey !== kept.routingKey) keys.push(binding.routingKey)
-    const next = (): void => {
-      const routingKey = keys.pop()
-      if (routingKey === undefined) answer(undefined)
-      else this.unbindQueue(client, { ...kept, routingKey }, unlessDenied(answer, next))
-    }
-    next()
+    const unbind = (routingKey: string, next: () => void): void =>
+      this.unbindQueue(client, { ...kept, routingKey }, unlessDenied(answer, next))
+    inOrder(keys.reverse(), unbind, () => answer(undefined))
   }
 
   /** Repeating a binding changes nothing, and needs no permission. */
@@ -264,24 +263,19 @@ export class Exchanges {
   #permittedLink(client: ExchangeClient, request: BindRequest, isRemoval: boolean, answer: Done, then: Checked): void {
     const name = request.destination
     if (name === '') return answer(onDefault)
-    const filters = client instanceof Operator ? [] : filtersToWrite(client, name)
-    this.#ifPublishable(client, name, filters, answer, () =>
+    const checkBinding = (): void =>
       this.#checkBinding(client, request, isRemoval, answer, (checked) =>
         checked.denied ? answer(checked.denied()) : then(checked),
-      ),
-    )
+      )
+    if (client instanceof Operator) return checkBinding()
+    const authorize = (filter: string, next: () => void): void =>
+      authorizePublishing(this.#broker.parts, client, filter, subjectOf(client, name), unlessDenied(answer, next))
+    inOrder(filtersToWrite(client, name), authorize, checkBinding)
   }
 
   #ifWritable(client: ExchangeClient, exchange: string, answer: Done, then: () => void): void {
     if (client instanceof Operator) return then()
     authorizeWriting(this.#broker.parts, client, { exchange }, subjectOf(client, exchange), unlessDenied(answer, then))
-  }
-
-  #ifPublishable(client: ExchangeClient, exchange: string, filters: string[], answer: Done, then: () => void): void {
-    const [filter, ...others] = filters
-    if (filter === undefined || client instanceof Operator) return then()
-    const next = unlessDenied(answer, () => this.#ifPublishable(client, exchange, others, answer, then))
-    authorizePublishing(this.#broker.parts, client, filter, subjectOf(client, exchange), next)
   }
 
   /** Answers a faulty request itself. `then` learns whether the client may read all that the binding brings. */
@@ -297,7 +291,7 @@ export class Exchanges {
     const encoded = encodeArguments(request.arguments)
     const binding = { exchange, type, declaredMs, routingKey, arguments: encoded, owner: ownerOf(client) }
     const fault = isRemoval ? undefined : bindingFault(binding, request.arguments)
-    if (fault !== undefined) return answer(failed(fault))
+    if (fault !== undefined) return answer(invalid(fault))
     if (client instanceof Operator) return then({ binding })
     const { parts } = this.#broker
     const filters = [filterOf(binding), ...(isRemoval ? [] : index.filtersBefore(prefixOf(client), exchange))]
@@ -354,13 +348,9 @@ function missing(client: ExchangeClient, name: string): AmqpError {
 }
 
 function cannot(action: string, why: string): AmqpError {
-  return new AmqpError('preconditionFailed', `cannot ${action}: ${why}`)
+  return invalid(`cannot ${action}: ${why}`)
 }
 
 function unlessDenied(answer: Done, then: () => void): (denied: AmqpError | undefined) => void {
   return (denied) => (denied ? answer(denied) : then())
-}
-
-function failed(why: string | undefined): AmqpError | undefined {
-  return why === undefined ? undefined : new AmqpError('preconditionFailed', why)
 }

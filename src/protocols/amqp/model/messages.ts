@@ -9,7 +9,7 @@ import { Message } from '../../../base/message/message.ts'
 import { noOrigin, type Origin, withAmqp } from '../../../base/message/origin.ts'
 import type { PropertyLimits } from '../../../base/message/properties.ts'
 import type { QoS, Topic } from '../../../base/message/topic.ts'
-import { AmqpError } from '../wire/errors.ts'
+import { invalid } from '../wire/errors.ts'
 import { type RoutingHeaders, routingHeadersOf } from './routing-headers.ts'
 
 export { amqpPropertiesOf as propertiesOf } from '../../../base/message/amqp/mqtt-properties.ts'
@@ -44,8 +44,7 @@ export class MessageTemplate {
     this.#mqttProperties = mqttPropertiesOf(properties, limits)
     this.delayMs = delayMsOf(properties.headers)
     this.asksDirectReply = properties.replyTo?.equals(directReplyToBytes) === true
-    if (this.asksDirectReply && replyQueue === undefined)
-      throw new AmqpError('preconditionFailed', 'fast reply consumer does not exist')
+    if (this.asksDirectReply && replyQueue === undefined) throw invalid('fast reply consumer does not exist')
     if (this.asksDirectReply || this.routing.shown !== undefined) {
       const replyTo = this.asksDirectReply ? Buffer.from(replyQueue!) : properties.replyTo
       const changed = encodeContentProperties({
@@ -85,12 +84,12 @@ export class MessageTemplate {
 function checkUser(claimed: string, username = 'guest'): void {
   if (claimed === username) return
   const why = `user_id property set to '${claimed}' but authenticated user was '${username}'`
-  throw new AmqpError('preconditionFailed', why)
+  throw invalid(why)
 }
 
 function parseExpiration(bytes: Buffer): number {
   const text = bytes.toString()
   if (/^\+?\d+$/.test(text) && Number(text) <= maxExpirationMs) return Number(text)
   const rule = `it must be a whole number of milliseconds from 0 to ${maxExpirationMs}`
-  throw new AmqpError('preconditionFailed', `invalid expiration '${text}': ${rule}`)
+  throw invalid(`invalid expiration '${text}': ${rule}`)
 }

@@ -5,12 +5,11 @@ import { clientInfo, type Client } from '../../../clients/connections/client.ts'
 import {
   authorizeFilters,
   countRefusedFilter,
-  type FilterToCheck,
+  filterToCheck,
 } from '../../../destinations/consumers/subscribe-checks.ts'
 import type { ClientDefinition, DeadLetterExchange } from '../../../destinations/definition.ts'
 import { mqttExchange, topicOfRoute } from '../../../base/message/amqp/names.ts'
 import type { MqttError } from '../../../base/message/reason.ts'
-import { parseFilter } from '../../../base/message/topic.ts'
 import { AmqpError } from '../wire/errors.ts'
 
 export type Decided = (denied: AmqpError | undefined) => void
@@ -19,25 +18,25 @@ type Subject = { readonly topic: string; readonly subject: string }
 /**
  * @param topic that of the queue, without the prefix of the tenant
  * @param need `use`: the permission to subscribe or to publish is enough
- * @param then also learns whether the client may subscribe
+ * @param then learns whether the client may subscribe
  */
 export function authorizeQueue(
   parts: BrokerParts,
   client: Client,
   { topic, subject, need }: Subject & { readonly need: 'use' | 'subscribe' },
-  then: (denied: AmqpError | undefined, maySubscribe: boolean) => void,
+  refuse: (denied: AmqpError) => void,
+  then: (maySubscribe: boolean) => void,
 ): void {
-  const parsed = parseFilter((client.topicPrefix?.text ?? '') + topic)
-  const reading: FilterToCheck = { entry: { filter: topic, qos: 1 }, parsed, denied: undefined }
+  const reading = filterToCheck(topic, (client.topicPrefix?.text ?? '') + topic)
   const deny = (): void => {
     countRefusedFilter(parts, client, topic, reading.denied)
     const actions = need === 'use' ? 'publish or subscribe' : 'subscribe'
-    then(new AmqpError('accessRefused', `access to ${subject} refused: no permission to ${actions} to ${topic}`), false)
+    refuse(new AmqpError('accessRefused', `access to ${subject} refused: no permission to ${actions} to ${topic}`))
   }
   authorizeFilters(parts, client, [reading], () => {
-    if (reading.denied === undefined) then(undefined, true)
+    if (reading.denied === undefined) then(true)
     else if (need === 'subscribe') deny()
-    else publishDenial(parts, client, topic, (denied) => (denied ? deny() : then(undefined, false)))
+    else publishDenial(parts, client, topic, (denied) => (denied ? deny() : then(false)))
   })
 }
 

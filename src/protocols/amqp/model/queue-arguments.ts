@@ -11,7 +11,7 @@ import {
   unlimited,
 } from '../../../destinations/definition.ts'
 import { encodeTable, type FieldTable, type FieldValue } from '../../../base/message/amqp/field-table.ts'
-import { AmqpError } from '../wire/errors.ts'
+import { type AmqpError, invalid } from '../wire/errors.ts'
 
 /** What a client asks for. */
 export interface QueueDeclaration {
@@ -108,9 +108,8 @@ export function definitionOf(declaration: QueueDeclaration, subject: string): Cl
   const { name, isExclusive, isAutoDelete, arguments: given } = declaration
   const encoded = encodeTable(given)
   const why = faultOf(declaration, subject)
-  if (why !== undefined) return new AmqpError('preconditionFailed', why)
-  if (encoded.length > maxArgumentBytes)
-    return new AmqpError('preconditionFailed', `the arguments for ${subject} exceed ${maxArgumentBytes} bytes`)
+  if (why !== undefined) return invalid(why)
+  if (encoded.length > maxArgumentBytes) return invalid(`the arguments for ${subject} exceed ${maxArgumentBytes} bytes`)
   const number = (key: string): number | undefined => (given.has(key) ? Number(given.get(key)) : undefined)
   const text = (key: string): string | undefined => given.get(key) as string | undefined
   const declared: Declaration = {

@@ -53,8 +53,6 @@ export abstract class QueueConnection extends StreamClient {
   override drained(): void {
     this.answerBytes = 0
     super.drained()
-    if (this.mayHaveConsumers) this.broker.consuming.port.feedsOf(this).wake()
+    if (this.state === 'connected') this.broker.consuming.port.feedsOf(this).wake()
   }
-
-  protected abstract get mayHaveConsumers(): boolean
 }

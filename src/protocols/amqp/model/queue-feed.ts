@@ -9,7 +9,7 @@ import type { Message } from '../../../base/message/message.ts'
 import { type MqttError, Reason } from '../../../base/message/reason.ts'
 import type { SendBuffer } from '../../../mqtt/send-buffer.ts'
 import { largeMessageBytes, MemoryAccount } from '../../../sessions/message-memory.ts'
-import { AmqpError, type Answer } from '../wire/errors.ts'
+import { AmqpError, type Answer, invalid } from '../wire/errors.ts'
 import type { FoundQueue } from './queues.ts'
 
 export type FeedOptions = Pick<ConsumeRequest, 'start' | 'includesLast' | 'pulls' | 'isExclusive' | 'isSingleActive'>
@@ -22,11 +22,12 @@ const lastIds = new WeakMap<object, number>()
 export abstract class QueueFeed implements ProtocolConsumer {
   abstract readonly ready: boolean
   abstract readonly prefetch: number
+  isClosed = false
   protected readonly broker: Broker
   protected readonly client: FeedClient
   protected readonly queue: FoundQueue
   protected readonly feeds: ProtocolFeeds
-  protected isClosed = false
+  #isStarted = false
   #filter: string | undefined = undefined
   /** The size of a large message that has found no space, if none was sent since; else 0. */
   #neededBytes = 0
@@ -55,6 +56,12 @@ export abstract class QueueFeed implements ProtocolConsumer {
     })
   }
 
+  /** Call it when the client has the answer to its subscription. */
+  start(): void {
+    this.#isStarted = true
+    this.feed?.wake()
+  }
+
   /** No further message comes. The client may still settle those that it has. */
   close(): void {
     this.isClosed = true
@@ -68,7 +75,7 @@ export abstract class QueueFeed implements ProtocolConsumer {
   /** Whether the connection can take the next message. */
   protected get canSend(): boolean {
     const { client } = this
-    if (this.isClosed || client.ended || client.output.congested) return false
+    if (!this.#isStarted || this.isClosed || client.ended || client.output.congested) return false
     return this.#neededBytes === 0 || this.hasSpaceFor(this.#neededBytes)
   }
 
@@ -102,6 +109,6 @@ export abstract class QueueFeed implements ProtocolConsumer {
     const why = `cannot consume from queue '${name}' in vhost '${this.client.virtualHost}': ${message}`
     if (reason === Reason.notAuthorized) return new AmqpError('accessRefused', why)
     const isMissing = reason === Reason.topicFilterInvalid && message.includes('does not exist')
-    return isMissing ? this.notFound(name) : new AmqpError('preconditionFailed', why)
+    return isMissing ? this.notFound(name) : invalid(why)
   }
 }

@@ -35,16 +35,11 @@ export class QueueHost {
     this.#broker = broker
   }
 
-  /** Undefined: this node does not have the queue, or it is moving. */
-  served(address: string): HostedDestination | undefined {
-    const { destinations } = this.#broker
-    destinations.declared.deleteEnded()
-    return destinations.isMoving(address) ? undefined : destinations.hosted.get(address)
-  }
-
   /** The node of the client has checked its access to an exclusive queue. @param creator a temporary queue needs it */
   serve(request: QueueRequest, creator: Client | undefined, reply: Reply): void {
-    const hosted = this.served(request.address)
+    const { destinations } = this.#broker
+    destinations.declared.deleteEnded()
+    const hosted = destinations.isMoving(request.address) ? undefined : destinations.hosted.get(request.address)
     if (hosted === undefined)
       return request.type === 'declare' && !request.isRepetition ? this.#create(request, creator, reply) : reply({})
     switch (request.type) {
@@ -115,10 +110,11 @@ export class QueueHost {
     connection: Client | undefined,
   ): QueueReply | undefined {
     const { clientLimits, declared } = this.#broker.destinations
-    const creator = connection && isTemporary(definition) ? { queues: declared.countOf(connection) } : undefined
-    if (!creator && this.#broker.parts.store.replica?.refuses) return { obstacle: replicaUnreachable.message }
+    const temporary = connection && isTemporary(definition) ? declared.countOf(connection) : undefined
+    if (temporary === undefined && this.#broker.parts.store.replica?.refuses)
+      return { obstacle: replicaUnreachable.message }
     try {
-      return void clientLimits.check({ address, client, owner }, creator)
+      return void clientLimits.check({ address, client, owner }, temporary)
     } catch (error) {
       if (!(error instanceof MqttError)) throw error
       return refused('preconditionFailed', `cannot declare ${subject}: ${error.message}`)

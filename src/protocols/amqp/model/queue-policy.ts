@@ -1,8 +1,9 @@
 // A policy has arguments that the operator gives to a queue. They have their effect, but declarations are not compared with them.
+import { isSameJson } from '../../../base/util/compare.ts'
 import { encodeArguments } from '../../../destinations/bindings/binding.ts'
 import { argumentsOf, type ClientDefinition, policyOf } from '../../../destinations/definition.ts'
 import { encodeTable, type FieldTable } from '../../../base/message/amqp/field-table.ts'
-import { AmqpError } from '../wire/errors.ts'
+import { AmqpError, invalid } from '../wire/errors.ts'
 import { definitionOf, hasEffect, type QueueDeclaration } from './queue-arguments.ts'
 
 export function definitionWithPolicy(
@@ -11,8 +12,7 @@ export function definitionWithPolicy(
   subject: string,
 ): ClientDefinition | AmqpError {
   const unknown = [...policy.keys()].find((key) => !hasEffect(key))
-  if (unknown !== undefined)
-    return new AmqpError('preconditionFailed', `the policy for ${subject} cannot have '${unknown}'`)
+  if (unknown !== undefined) return invalid(`the policy for ${subject} cannot have '${unknown}'`)
   const definition = definitionOf(
     { ...declaration, arguments: new Map([...declaration.arguments, ...policy]) },
     subject,
@@ -28,8 +28,6 @@ export function withPolicyOf(wanted: ClientDefinition, current: ClientDefinition
   const declaration = { ...declared, name: 'queue', arguments: argumentsOf(declared) }
   const before = new Map<string, unknown>(Object.entries(definitionWithPolicy(declaration, policyOf(declared), '')))
   const after = new Map<string, unknown>(Object.entries(wanted))
-  const changed = [...before.keys(), ...after.keys()].filter(
-    (key) => JSON.stringify(before.get(key)) !== JSON.stringify(after.get(key)),
-  )
+  const changed = [...before.keys(), ...after.keys()].filter((key) => !isSameJson(before.get(key), after.get(key)))
   return { ...current, ...Object.fromEntries(changed.map((key) => [key, after.get(key)])) }
 }

@@ -7,7 +7,7 @@ import { type ClientDefinition, isExclusive, isTemporary } from '../../../destin
 import { emptyTable, type FieldTable } from '../../../base/message/amqp/field-table.ts'
 import { decodeName, encodeName } from '../../../base/message/amqp/names.ts'
 import { directReplyName, generatedPrefix } from '../../../base/message/amqp/server-names.ts'
-import { AmqpError, type Answer } from '../wire/errors.ts'
+import { AmqpError, type Answer, invalid } from '../wire/errors.ts'
 import type { Namespace, Operator } from '../../../destinations/bindings/operator.ts'
 import { provisionalOf } from './provisional-queues.ts'
 import { authorizeCreation, authorizePublishing, authorizeQueue } from './queue-access.ts'
@@ -159,11 +159,6 @@ export class Queues {
     })
   }
 
-  /** Deletes the temporary queues of a connection. */
-  closed(client: Client): void {
-    this.#broker.destinations.declared.closed(client)
-  }
-
   /**
    * Runs a call on the node of a queue, which may be this one. It waits through moves and short outages, and fails if the
    * queue is gone or its node stays away.
@@ -174,7 +169,7 @@ export class Queues {
     const { cluster, now, store } = this.#broker.parts
     const startMs = now()
     const next = (): void => {
-      if (!this.#exists(address)) return answer(new AmqpError('notFound', `no ${subject}`))
+      if (!this.#broker.destinations.exists(address)) return answer(new AmqpError('notFound', `no ${subject}`))
       const node = this.#nodeOf(address)
       const member = channel.members().find((one) => one.node === node)
       const isServed = node === channel.self || (member?.isReachable === true && member.hasFeature)
@@ -242,7 +237,7 @@ export class Queues {
         return this.#ask({ ...request, isRepetition: !isCreationAllowed }, (result) => {
           if (!(result instanceof AmqpError) && destinations.partitions.countOf(address) > 1)
             this.#askPartitions(found, 'inspect', subject, answer)
-          else if (result instanceof AmqpError && result.replyCode === 404 && !this.#exists(address)) next()
+          else if (result instanceof AmqpError && result.replyCode === 404 && !destinations.exists(address)) next()
           else answer(result)
         })
       if (!isCreationAllowed) return mayCreate(create)
@@ -277,12 +272,7 @@ export class Queues {
     then: (maySubscribe: boolean) => void,
   ): void {
     const topic = `$${kind}/${encodeName(name)}`
-    authorizeQueue(
-      this.#broker.parts,
-      client,
-      { topic, subject: subjectOf(client, name), need },
-      (denied, maySubscribe) => (denied ? refuse(denied) : then(maySubscribe)),
-    )
+    authorizeQueue(this.#broker.parts, client, { topic, subject: subjectOf(client, name), need }, refuse, then)
   }
 
   #askPartitions(found: FoundQueue, type: 'inspect' | 'purge', subject: string, answer: Answer<QueueCounts>): void {
@@ -322,14 +312,9 @@ export class Queues {
     const name = encodeName(amqpName)
     for (const kind of kinds) {
       const address = addressOf(client, kind, name)
-      if (this.#exists(address)) return { kind, name, address }
+      if (this.#broker.destinations.exists(address)) return { kind, name, address }
     }
     return undefined
-  }
-
-  #exists(address: string): boolean {
-    const { hosted, configured, directory } = this.#broker.destinations
-    return hosted.has(address) || configured.has(address) || directory.has(address)
   }
 
   #nodeOf(address: string): string | undefined {
@@ -354,7 +339,7 @@ function nameFault(name: string): AmqpError | undefined {
   if (name.startsWith('amq.'))
     return new AmqpError('accessRefused', `queue name '${name}' contains reserved prefix 'amq.*'`)
   if (name === '' || isDestinationName(encodeName(name))) return undefined
-  return new AmqpError('preconditionFailed', 'a queue name must not exceed 249 bytes')
+  return invalid('a queue name must not exceed 249 bytes')
 }
 
 const kinds = ['queue', 'stream'] as const

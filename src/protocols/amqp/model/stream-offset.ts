@@ -1,7 +1,7 @@
 import type { AttachRequest } from '../../../destinations/consumer.ts'
 import { AmqpReader } from '../../../base/message/amqp/bytes.ts'
 import { EncodedField, type FieldValue, timestampField } from '../../../base/message/amqp/field-table.ts'
-import { AmqpError } from '../wire/errors.ts'
+import { invalid } from '../wire/errors.ts'
 import { secondsOfAge } from './queue-arguments.ts'
 
 export const streamOffsetName = 'x-stream-offset'
@@ -29,5 +29,5 @@ export function streamStartOf(
   const seconds = typeof value === 'string' ? secondsOfAge(value) : undefined
   if (seconds !== undefined) return { start: { atMs: Math.max(0, Math.floor(wallMs - seconds * 1000)) } }
   const rule = 'first, last, next, an offset, a timestamp, or an interval such as 30m'
-  throw new AmqpError('preconditionFailed', `invalid arg '${streamOffsetName}': it must be ${rule}`)
+  throw invalid(`invalid arg '${streamOffsetName}': it must be ${rule}`)
 }

@@ -3,12 +3,12 @@ import type { Client } from '../../../clients/connections/client.ts'
 import { addressOfTopic } from '../../../destinations/address.ts'
 import { type FullRecipient, skipFullQueues } from '../../../destinations/bindings/full-recipients.ts'
 import { mqttExchange, type Route, topicOfRoute } from '../../../base/message/amqp/names.ts'
-import { Message } from '../../../base/message/message.ts'
+import type { Message } from '../../../base/message/message.ts'
 import { withAmqp } from '../../../base/message/origin.ts'
-import type { QoS, Topic } from '../../../base/message/topic.ts'
+import type { Topic } from '../../../base/message/topic.ts'
 import { copyOf } from '../../../destinations/bindings/further-copies.ts'
 import { InternalSubscriber } from '../../../sessions/local-subscriber.ts'
-import { AmqpError } from '../wire/errors.ts'
+import { AmqpError, invalid } from '../wire/errors.ts'
 import type { Exchange } from './exchanges.ts'
 import type { QueueModel } from './model.ts'
 
@@ -90,7 +90,7 @@ export class PublishTarget {
     const mayWait = this.isMqttExchange
       ? this.#hasSession(sent.topic) || furtherCopies.of(sent).some(({ message }) => this.#hasSession(message.topic))
       : furtherCopies.mayReachMqtt(sent)
-    return mayWait ? withQos(sent, 1) : sent
+    return mayWait ? copyOf(sent, sent.topic, sent.origin, 1) : sent
   }
 
   /** For a result of `keptForSessions`. Its publisher expects no answer, so a recipient without space must not stop the others. */
@@ -102,7 +102,7 @@ export class PublishTarget {
     const isRefused =
       publishing.capacity.refusal(message, session, durability, false) !== undefined ||
       copies.some((one) => parts.cluster.forwarding.refusal(one, durability, parts.tree.match(one.topic)) !== undefined)
-    return isRefused ? withQos(message, 0) : message
+    return isRefused ? copyOf(message, message.topic, message.origin, 0) : message
   }
 
   /**
@@ -142,7 +142,7 @@ export class PublishTarget {
     if (delayMs === 0 || !this.#client.session!.mayPublish(sent.topic)) return undefined
     const result = this.#context.broker.parts.delayedRoutes.delayed(sent, delayMs)
     if (typeof result !== 'string') return result
-    throw new AmqpError('preconditionFailed', `a message for ${sent.topic.shown} was rejected: ${result}`)
+    throw invalid(`a message for ${sent.topic.shown} was rejected: ${result}`)
   }
 
   /** Call it before a message is published, and give the result to `Confirms.publishing`. */
@@ -199,11 +199,4 @@ export class PublishTarget {
     if (exchange === undefined) return new AmqpError('notFound', `no ${named}`)
     return new AmqpError('accessRefused', `cannot publish to internal ${named}`)
   }
-}
-
-function withQos(message: Message, qos: QoS): Message {
-  const { topic, source, payloadStart, payloadEnd, properties, expiresAtMs, publisher } = message
-  const copy = new Message(topic, qos, false, source, payloadStart, payloadEnd, properties, expiresAtMs, publisher)
-  copy.origin = message.origin
-  return copy
 }

@@ -1,5 +1,5 @@
 import { checkClient, type Client } from '../../../clients/connections/client.ts'
-import { AmqpError, type Answer } from '../wire/errors.ts'
+import { type AmqpError, type Answer, invalid } from '../wire/errors.ts'
 import type { QueueModel } from './model.ts'
 
 type Publisher = Client & { countIncoming(bytes: number): void }
@@ -41,7 +41,7 @@ export class Transaction {
     // The rest is for the other clients. One message always fits, because it has arrived.
     const maxBytes = Math.floor(input.maxBytes / 2)
     if (this.#bytes > 0 && this.#bytes + bytes > maxBytes)
-      throw new AmqpError('preconditionFailed', `a transaction must not exceed ${maxBytes} bytes: commit more often`)
+      throw invalid(`a transaction must not exceed ${maxBytes} bytes: commit more often`)
     this.#sends.push(send)
     this.#bytes += bytes
     this.#client.countIncoming(bytes)
@@ -78,8 +78,7 @@ export class Transaction {
     const session = this.#client.session!
     const end = Math.min(this.#sends.length, this.#sent + messagesPerStep)
     if (this.#answer === undefined) return
-    if (this.#refusal !== undefined)
-      return this.#finish(new AmqpError('preconditionFailed', `partial tx completion: ${this.#refusal}`))
+    if (this.#refusal !== undefined) return this.#finish(invalid(`partial tx completion: ${this.#refusal}`))
     if (this.#sent === end) return this.#finish(undefined)
     this.#isInStep = true
     while (this.#sent < end && this.#answer !== undefined && this.#refusal === undefined) {

@@ -55,22 +55,21 @@ export class ChannelPublisher implements ReceiptTaker {
 
   /** @throws AmqpError */
   selectConfirms(): void {
-    if (this.#transaction !== undefined)
-      throw new AmqpError('preconditionFailed', 'cannot switch from tx to confirm mode')
+    if (this.#transaction !== undefined) throw invalid('cannot switch from tx to confirm mode')
     this.#confirms ??= new ChannelConfirms(this.#channel, this.#context.broker.parts.clock, this.#outstanding)
   }
 
   /** @throws AmqpError */
   selectTransactions(): void {
-    if (this.#confirms !== undefined) throw new AmqpError('preconditionFailed', 'cannot switch from confirm to tx mode')
+    if (this.#confirms !== undefined) throw invalid('cannot switch from confirm to tx mode')
     if (this.#transaction !== undefined) return
     this.#transaction = new Transaction(this.#channel.client, this.#context, this.#outstanding)
-    this.#channel.consumers.beginTransaction()
+    this.#channel.consumers.deliveries.beginTransaction()
   }
 
   /** @throws AmqpError unless the channel has selected transactions */
   get transaction(): Transaction {
-    if (this.#transaction === undefined) throw new AmqpError('preconditionFailed', 'channel is not transactional')
+    if (this.#transaction === undefined) throw invalid('channel is not transactional')
     return this.#transaction
   }
 
@@ -87,7 +86,7 @@ export class ChannelPublisher implements ReceiptTaker {
     const hasAnswer = this.#confirms !== undefined || this.#transaction !== undefined
     if (problem === 'not-authorized') this.#fail(new AmqpError('accessRefused', text))
     // Without confirms, only the end of the channel can tell the client that a persistent message is not stored.
-    else if (!hasAnswer && this.#wasPersistent) this.#fail(new AmqpError('preconditionFailed', text))
+    else if (!hasAnswer && this.#wasPersistent) this.#fail(invalid(text))
   }
 
   /** The channel is about to send its last frame. */

@@ -16,7 +16,7 @@ export function publishHandlers(): Handler[] {
     handler(methods.txCommit, (_, channel) => commit(channel)),
     handler(methods.txRollback, (_, channel) => {
       channel.publisher.transaction.rollback()
-      channel.consumers.rollback()
+      channel.consumers.deliveries.rollback()
       channel.send(methods.txRollbackOk, {})
     }),
   ]
@@ -29,7 +29,7 @@ function commit(channel: AmqpChannel): void {
     (answer) => transaction.commit(answer),
     () =>
       channel.ask<void>(
-        (answer) => channel.consumers.commit(() => answer()),
+        (answer) => channel.consumers.deliveries.commit(() => answer()),
         () => channel.send(methods.txCommitOk, {}),
       ),
   )

@@ -1,9 +1,8 @@
 import { notAllowed } from '../../../clients/access/authorization/authorization.ts'
 import { clientInfo } from '../../../clients/connections/client.ts'
 import { destinationNameRule, shownAddress, topicOfAddress } from '../../../destinations/address.ts'
-import { authorizeFilters, type FilterToCheck } from '../../../destinations/consumers/subscribe-checks.ts'
+import { authorizeFilters, filterToCheck } from '../../../destinations/consumers/subscribe-checks.ts'
 import type { MqttError } from '../../../base/message/reason.ts'
-import { parseFilter } from '../../../base/message/topic.ts'
 import type { KafkaContext } from '../api.ts'
 import type { KafkaConnection } from '../connection.ts'
 import { ErrorCode } from '../wire/errors.ts'
@@ -31,7 +30,7 @@ export function authorizeChange(
     else refusals.message(client, filter, denied, 'not-authorized')
     refuse(refused(ErrorCode.topicAuthorizationFailed, `no permission to ${action} to ${filter}`))
   }
-  const reading: FilterToCheck = { entry: { filter, qos: 1 }, parsed: parseFilter(topic), denied: undefined }
+  const reading = filterToCheck(filter, topic)
   const checkRest = (): void =>
     authorizeFilters(parts, client, [reading], () => {
       if (reading.denied) deny('subscribe', reading.denied)

@@ -17,7 +17,8 @@ import {
 } from './apis.ts'
 import { brokerConfigs, type ConfigChange, type ConfigEntry, ConfigOperation, withConfigs } from './configs.ts'
 import { authorizeChange } from './permissions.ts'
-import { type Done, existing, type Outcome, refused, TopicChanges, type TopicCommand } from './topic-changes.ts'
+import type { Outcome, TopicCommand } from './topic-call.ts'
+import { type Done, existing, refused, TopicChanges } from './topic-changes.ts'
 import { copiesRefusal, type SettingParts } from './topic-settings.ts'
 
 const Resource = { topic: 2, broker: 4 } as const

@@ -4,40 +4,54 @@ import {
   boolean,
   byTag,
   number,
-  object,
+  type ObjectWith,
+  objectWith,
   oneOf,
   optional,
   string,
+  type TypeOf,
 } from '../../../coordination/port/wire/shapes.ts'
+import type { StreamDefinition } from '../../../destinations/definition.ts'
 import { errorCodeShape } from '../error-code-shape.ts'
 import { configChangeShape, configEntryShape } from './configs.ts'
-import type { Outcome, TopicCommand } from './topic-changes.ts'
-import type { ReadinessRequest } from './topic-readiness.ts'
-
-/** What one node asks another about a topic. A topic is created on the node of the client, so `create` is never sent. */
-export type TopicRequest = Exclude<TopicCommand, { action: 'create' }> | ReadinessRequest
-
-type RequestTo<Action> = Extract<TopicRequest, { action: Action }>
 
 const command = { base: string, owner: string, validatesOnly: optional(boolean) }
-const plainCommand = object<RequestTo<'delete' | 'describe'>>({ ...command, action: oneOf('delete', 'describe') })
-
-export const topicCall: JsonCall<TopicRequest, Outcome> = {
-  request: byTag<TopicRequest, 'action'>('action', 'refused', {
-    grow: object<RequestTo<'grow'>>({ ...command, action: oneOf('grow'), count: number }),
-    alter: object<RequestTo<'alter'>>({
-      ...command,
-      action: oneOf('alter'),
-      configs: array(configChangeShape),
-      isIncremental: boolean,
-    }),
-    delete: plainCommand,
-    describe: plainCommand,
-    await: object<ReadinessRequest>({ action: oneOf('await'), base: string, isNew: boolean }),
-  }),
-  response: object<Outcome>({
-    errorCode: errorCodeShape,
-    errorMessage: optional(string),
-    configs: optional(array(configEntryShape)),
-  }),
+const plainCommand = objectWith({ ...command, action: oneOf('delete', 'describe') })
+const commands = {
+  grow: objectWith({ ...command, action: oneOf('grow'), count: number }),
+  alter: objectWith({ ...command, action: oneOf('alter'), configs: array(configChangeShape), isIncremental: boolean }),
+  delete: plainCommand,
+  describe: plainCommand,
 }
+type SentCommand = TypeOf<(typeof commands)[keyof typeof commands]>
+
+/** A topic is created on the node of the client, so `create` is never sent. */
+export type TopicCommand =
+  | SentCommand
+  | (ObjectWith<typeof command> & {
+      readonly action: 'create'
+      readonly count: number
+      readonly definition: StreamDefinition
+    })
+
+/** Asks a node to answer when it is ready for the clients of a topic that has changed. */
+export type ReadinessRequest = TypeOf<typeof readiness>
+const readiness = objectWith({
+  action: oneOf('await'),
+  base: string,
+  /** The topic was just created, so its partitions move by themselves if they are not spread evenly. */
+  isNew: boolean,
+})
+
+/** What one node asks another about a topic. */
+export type TopicRequest = SentCommand | ReadinessRequest
+const request = byTag<TopicRequest, 'action'>('action', 'refused', { ...commands, await: readiness })
+
+export type Outcome = TypeOf<typeof response>
+const response = objectWith({
+  errorCode: errorCodeShape,
+  errorMessage: optional(string),
+  configs: optional(array(configEntryShape)),
+})
+
+export const topicCall: JsonCall<TopicRequest, Outcome> = { request, response }

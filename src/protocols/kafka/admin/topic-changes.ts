@@ -6,32 +6,11 @@ import { whyFull } from '../../../store/port.ts'
 import { userOfOwner } from '../../../base/quotas/quotas.ts'
 import type { KafkaContext } from '../api.ts'
 import { ErrorCode } from '../wire/errors.ts'
-import {
-  type ConfigChange,
-  type ConfigEntry,
-  configWarnings,
-  topicConfigs,
-  withChangedConfigs,
-  withConfigs,
-} from './configs.ts'
+import { type ConfigChange, configWarnings, topicConfigs, withChangedConfigs, withConfigs } from './configs.ts'
 import { PartitionLimits } from './limits.ts'
-import type { TopicRequest } from './topic-call.ts'
+import type { Outcome, TopicCommand, TopicRequest } from './topic-call.ts'
 import { TopicReadiness } from './topic-readiness.ts'
 import { outcomeUnknown, unlessOutage } from '../../../store/replica-outage.ts'
-
-/** A command and its `Outcome` travel between nodes as JSON. See `topicCall`. */
-export type TopicCommand = { readonly base: string; readonly owner: string; readonly validatesOnly?: boolean } & (
-  | { readonly action: 'create'; readonly count: number; readonly definition: StreamDefinition }
-  | { readonly action: 'grow'; readonly count: number }
-  | { readonly action: 'alter'; readonly configs: readonly ConfigChange[]; readonly isIncremental: boolean }
-  | { readonly action: 'delete' | 'describe' }
-)
-
-export interface Outcome {
-  readonly errorCode: ErrorCode
-  readonly errorMessage?: string
-  readonly configs?: readonly ConfigEntry[] | undefined
-}
 
 export type Done = (outcome: Outcome) => void
 

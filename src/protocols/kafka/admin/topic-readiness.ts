@@ -1,13 +1,6 @@
 import { gather } from '../../../coordination/port/node-calls.ts'
 import type { KafkaContext } from '../api.ts'
-
-/** Asks a node to answer when it is ready for the clients of a topic that has changed. It travels as JSON. */
-export interface ReadinessRequest {
-  readonly action: 'await'
-  readonly base: string
-  /** The topic was just created, so its partitions move by themselves if they are not spread evenly. */
-  readonly isNew: boolean
-}
+import type { ReadinessRequest } from './topic-call.ts'
 
 /** How long an answer waits for the other nodes. */
 const followMs = 3000

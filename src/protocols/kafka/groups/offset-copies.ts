@@ -2,7 +2,15 @@ import type { BrokerServices } from '../../../clients/broker-services.ts'
 import type { ReplicatedTable } from '../../../coordination/tables/table.ts'
 import type { Quota } from '../../../base/quotas/quotas.ts'
 import { json } from '../../../coordination/port/wire/fields.ts'
-import { number, object, oneOf, optional, string } from '../../../coordination/port/wire/shapes.ts'
+import {
+  number,
+  type ObjectWith,
+  objectWith,
+  oneOf,
+  optional,
+  string,
+  type TypeOf,
+} from '../../../coordination/port/wire/shapes.ts'
 
 type CopyParts = Pick<BrokerServices, 'replicatedTables' | 'sessions' | 'clock'>
 
@@ -14,32 +22,24 @@ export interface Place {
   readonly group: string
 }
 
-export interface Position {
+export type Position = ObjectWith<typeof positionFields>
+const positionFields = {
   /** As OffsetFetch returns it. Undefined: it is deleted. */
-  readonly offset: number | undefined
-  readonly metadata: string
+  offset: optional(number),
+  metadata: string,
   /** See `OffsetCommit.epoch`. */
-  readonly epoch: number
+  epoch: number,
   /** See `StreamReader.owner`. */
-  readonly owner: string | undefined
+  owner: optional(string),
   /** It may have pending offsets, which only the node of its partition knows. */
-  readonly isTransactional?: true | undefined
+  isTransactional: optional(oneOf(true)),
 }
 
 /** Of two rows, the one with the greater `sinceMs`, `epoch`, `revision` and `node` wins. */
-export interface OffsetCopy extends Position {
+export type OffsetCopy = TypeOf<typeof copyShape>
+const copyShape = objectWith({
+  ...positionFields,
   /** The Unix time at which the position has had its last `reset`, but above that of the row before. */
-  readonly sinceMs: number
-  readonly revision: number
-  readonly node: string
-}
-
-const copyShape = object<OffsetCopy>({
-  offset: optional(number),
-  metadata: string,
-  epoch: number,
-  owner: optional(string),
-  isTransactional: optional(oneOf(true)),
   sinceMs: number,
   revision: number,
   node: string,

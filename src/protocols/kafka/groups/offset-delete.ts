@@ -1,5 +1,5 @@
 import type { Client } from '../../../clients/connections/client.ts'
-import { type Api, type Handler, handler, type RequestOf, type ResponseOf } from '../api.ts'
+import { type Api, type Call, type Handler, handler, type RequestOf } from '../api.ts'
 import { ErrorCode } from '../wire/errors.ts'
 import { array, int16, int32, string, struct } from '../wire/fields.ts'
 import type { Coordinator } from './coordinator.ts'
@@ -19,8 +19,6 @@ export const offsetDelete = {
     topics: array(struct({ name: string, partitions: array(struct({ index: int32, errorCode: int16 })) })).or([]),
   }),
 } satisfies Api
-
-type Respond = (response: ResponseOf<typeof offsetDelete>) => void
 
 /** Errors of a partition after which clients try again, but only if they are those of the whole group. */
 const retriable: readonly ErrorCode[] = [tryAgain.error, ErrorCode.notCoordinator]
@@ -46,7 +44,7 @@ function deleteOffsets(
   coordinator: Coordinator,
   client: Client,
   { group, topics }: RequestOf<typeof offsetDelete>,
-  respond: Respond,
+  respond: Call<typeof offsetDelete>['respond'],
 ): void {
   const { context } = coordinator
   const names = topics.map(({ name }) => name)

@@ -3,6 +3,7 @@ import type { Client } from '../../../clients/connections/client.ts'
 import { partitionIndex } from '../../../destinations/address.ts'
 import { inOrder } from '../../../base/util/in-order.ts'
 import { type Api, type Call, type Handler, handler, type RequestOf } from '../api.ts'
+import type { TopicItem } from '../records/leader.ts'
 import { ErrorCode } from '../wire/errors.ts'
 import { array, boolean, int16, int32, int64, nullableArray, nullableString, string, struct } from '../wire/fields.ts'
 import type { Coordinator } from './coordinator.ts'
@@ -68,20 +69,15 @@ export const offsetFetch = {
   }),
 } satisfies Api
 
-interface Topic<Partition> {
-  readonly name: string
-  readonly partitions: readonly Partition[]
-}
-
 type AskedGroup = RequestOf<typeof offsetFetch>['groups'][number] & { readonly isStable?: boolean | undefined }
 type Committer = Omit<RequestOf<typeof offsetCommit>, 'retentionMs' | 'topics'> & {
-  readonly topics: readonly Topic<unknown>[]
+  readonly topics: readonly TopicItem<unknown>[]
 }
 type PartitionResult = Omit<OffsetResult, 'error'> & { readonly index: number; readonly errorCode: ErrorCode }
 
 interface FetchedGroup {
   readonly group: string
-  readonly topics: Topic<PartitionResult>[]
+  readonly topics: TopicItem<PartitionResult>[]
   readonly errorCode: ErrorCode
 }
 
@@ -254,18 +250,21 @@ function fetchAll(
 }
 
 /** A repeated partition would multiply its metadata in the answer. */
-export function withoutRepetitions(topics: readonly Topic<number>[]): Topic<{ index: number }>[] {
+export function withoutRepetitions(topics: readonly TopicItem<number>[]): TopicItem<{ index: number }>[] {
   const byName = new Map(topics.map(({ name }) => [name, new Set<number>()]))
   for (const { name, partitions } of topics) for (const index of partitions) byName.get(name)!.add(index)
   return Array.from(byName, ([name, indexes]) => ({ name, partitions: Array.from(indexes, (index) => ({ index })) }))
 }
 
 export function forPartitions<Partition extends { readonly index: number }>(
-  topics: readonly Topic<Partition>[],
+  topics: readonly TopicItem<Partition>[],
   ask: (name: string, partition: Partition, answer: (result: OffsetResult) => void) => void,
-  then: (results: Topic<PartitionResult>[]) => void,
+  then: (results: TopicItem<PartitionResult>[]) => void,
 ): void {
-  const askTopic = ({ name, partitions }: Topic<Partition>, done: (result: Topic<PartitionResult>) => void): void =>
+  const askTopic = (
+    { name, partitions }: TopicItem<Partition>,
+    done: (result: TopicItem<PartitionResult>) => void,
+  ): void =>
     gather<Partition, PartitionResult>(
       partitions,
       (one, answer) => ask(name, one, (result) => answer({ ...result, index: one.index, errorCode: result.error })),

@@ -6,10 +6,10 @@ import {
   authorizeFilters,
   countRefusedFilter,
   type FilterToCheck,
+  filterToCheck,
 } from '../../../destinations/consumers/subscribe-checks.ts'
 import { MqttError, Reason } from '../../../base/message/reason.ts'
 import { remedies } from '../../../base/message/remedies.ts'
-import { parseFilter } from '../../../base/message/topic.ts'
 import { inOrder } from '../../../base/util/in-order.ts'
 import type { KafkaContext } from '../api.ts'
 import type { Group } from './group.ts'
@@ -47,8 +47,7 @@ export function deniedTopics(
   const shareName = shareNameOf(group)
   const checkOf = (name: string): FilterToCheck => {
     const filter = `$share/${shareName}/$stream/${name}`
-    const parsed = parseFilter(client.topicPrefix?.filter(filter) ?? filter)
-    return { entry: { filter, qos: 1 }, parsed, denied: undefined }
+    return filterToCheck(filter, client.topicPrefix?.filter(filter) ?? filter)
   }
   const refused = new Set<string>()
   const step = (first: number, next: () => void): void => {

@@ -96,7 +96,7 @@ export class StoredOffsets {
     }
     if (known) return { ...unfenced, offset: known.offset, metadata: known.metadata }
     const { knownReaders, groupStarts } = this.#destinations.readers
-    const hasLostOffset = knownReaders.hasReadOtherHash(`${address}/group/${group}`, place.streamHash)
+    const hasLostOffset = knownReaders.hasReadOther(`${address}/group/${group}`, place.streamHash)
     // Such a group begins with the oldest record, whose offset only the partition's node knows.
     return hasLostOffset || groupStarts.readsAll(address, group) ? tryAgain : unfenced
   }

@@ -1,15 +1,14 @@
-import { checkClient } from '../../../clients/connections/client.ts'
-import { inOrder } from '../../../base/util/in-order.ts'
 import { authorizeChange } from '../admin/permissions.ts'
-import { isCreatedBy } from '../admin/topic-changes.ts'
-import { type Api, handler, type KafkaContext, type KafkaService, type Call, type RequestOf } from '../api.ts'
+import { type Done, isCreatedBy } from '../admin/topic-changes.ts'
+import { type Api, handler, type Handler, type KafkaContext, type RequestOf } from '../api.ts'
 import type { KafkaConnection } from '../connection.ts'
 import { ErrorCode } from '../wire/errors.ts'
 import { array, int16, int32, int64, string, struct, type Written } from '../wire/fields.ts'
-import { ledPartition, logStartOf, whenSynced } from './leader.ts'
+import { answerInTurns, ledPartition, logStartOf, whenSynced } from './leader.ts'
 
 const partitionAnswer = struct({ index: int32, lowWatermark: int64.or(-1), errorCode: int16 })
 type PartitionAnswer = Written<typeof partitionAnswer>
+type AskedPartition = RequestOf<typeof deleteRecords>['topics'][number]['partitions'][number]
 
 export const deleteRecords = {
   key: 21,
@@ -27,44 +26,21 @@ export const deleteRecords = {
 
 const highWatermark = -1
 
-export function deleteRecordsService(context: KafkaContext): KafkaService {
-  const deletion = handler(deleteRecords, (request, call) =>
-    whenSynced(context, call.client, request.topics, () => trimAll(context, request, call)),
-  )
-  return { handlers: [deletion] }
-}
-
-function trimAll(
-  context: KafkaContext,
-  request: RequestOf<typeof deleteRecords>,
-  { client, respond }: Call<typeof deleteRecords>,
-): void {
-  const topics = request.topics.map(({ name }) => ({ name, partitions: new Array<PartitionAnswer>() }))
-  inOrder(
-    request.topics.flatMap(({ partitions }, at) => partitions.map((each) => ({ ...each, topic: topics[at]! }))),
-    ({ topic, index, offset }, next) => {
-      if (client.state === 'closed') return
-      const done = (answer: PartitionAnswer): void => {
-        topic.partitions.push(answer)
-        // A removal reads a segment, so other clients get a turn.
-        context.broker.destinations.tasks.create(() => checkClient(client, next))()
-      }
-      authorizeChange(
-        context,
-        client,
-        topic.name,
-        ({ errorCode }) => done({ index, errorCode }),
-        () => trim(context, client, { name: topic.name, index, offset }, done),
-      )
-    },
-    () => respond({ topics }),
-  )
+export function deleteRecordsHandler(context: KafkaContext): Handler {
+  return handler(deleteRecords, ({ topics }, { client, respond }) => {
+    const ask = (name: string, { index, offset }: AskedPartition, done: (answer: PartitionAnswer) => void): void => {
+      const refuse: Done = ({ errorCode }) => done({ index, errorCode })
+      authorizeChange(context, client, name, refuse, () => trim(context, client, name, { index, offset }, done))
+    }
+    whenSynced(context, client, topics, () => answerInTurns(context, client, topics, ask, respond))
+  })
 }
 
 function trim(
   context: KafkaContext,
   client: KafkaConnection,
-  { name, index, offset }: { name: string; index: number; offset: number },
+  name: string,
+  { index, offset }: AskedPartition,
   done: (answer: PartitionAnswer) => void,
 ): void {
   const refuse = (errorCode: ErrorCode): void => done({ index, errorCode })

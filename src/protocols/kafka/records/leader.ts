@@ -1,3 +1,4 @@
+import { inOrder } from '../../../base/util/in-order.ts'
 import { checkClient, type Client } from '../../../clients/connections/client.ts'
 import { gather } from '../../../coordination/port/node-calls.ts'
 import { baseAddress, publicFilters } from '../../../destinations/address.ts'
@@ -41,9 +42,10 @@ export function takesMqttTopics({ destination: { address }, state, bindings }: H
   return publicFilters(baseAddress(address), state.definition).length > 1 || bindings.size > 0
 }
 
-interface AskedTopic {
+/** A topic in a request or a response. */
+export interface TopicItem<Partition = { readonly index: number }> {
   readonly name: string
-  readonly partitions: readonly { readonly index: number }[]
+  readonly partitions: readonly Partition[]
 }
 
 /**
@@ -53,7 +55,7 @@ interface AskedTopic {
 export function whenSynced(
   context: KafkaContext,
   client: Client,
-  topics: readonly AskedTopic[],
+  topics: readonly TopicItem[],
   then: () => void,
 ): void {
   const behind = new Set<PartitionHolder>()
@@ -72,6 +74,28 @@ export function whenSynced(
   // The logs learn of the sync after those who wait for it.
   const later = context.broker.destinations.tasks.create(() => checkClient(client, then))
   gather([...behind], sync, later)
+}
+
+/** Answers the partitions of a request one after another. Each may read a segment, so other clients get a turn between them. */
+export function answerInTurns<Asked, Answer>(
+  { broker }: KafkaContext,
+  client: Client,
+  asked: readonly TopicItem<Asked>[],
+  ask: (name: string, partition: Asked, done: (answer: Answer) => void) => void,
+  respond: (response: { topics: TopicItem<Answer>[] }) => void,
+): void {
+  const topics = asked.map(({ name }) => ({ name, partitions: new Array<Answer>() }))
+  inOrder(
+    asked.flatMap(({ partitions }, at) => partitions.map((partition) => ({ partition, topic: topics[at]! }))),
+    ({ topic, partition }, next) => {
+      if (client.state === 'closed') return
+      ask(topic.name, partition, (answer) => {
+        topic.partitions.push(answer)
+        broker.destinations.tasks.create(() => checkClient(client, next))()
+      })
+    },
+    () => respond({ topics }),
+  )
 }
 
 /** Comes before `readablePartition`. */

@@ -1,11 +1,9 @@
-import { checkClient } from '../../../clients/connections/client.ts'
 import { firstOfLatest, firstSince, type TimedOffset } from '../../../destinations/log/timestamps.ts'
 import type { MessageStream } from '../../../destinations/stream/stream.ts'
-import { inOrder } from '../../../base/util/in-order.ts'
-import { type Api, type Call, handler, type KafkaContext, type KafkaService, type RequestOf } from '../api.ts'
+import { type Api, type Call, handler, type Handler, type KafkaContext, type RequestOf } from '../api.ts'
 import { ErrorCode } from '../wire/errors.ts'
-import { array, int16, int32, int64, int8, string, struct, type Written } from '../wire/fields.ts'
-import { authorizeReading, logStartOf, readablePartition, readCommitted, whenSynced } from './leader.ts'
+import { array, int16, int32, int64, int8, type Read, string, struct, type Written } from '../wire/fields.ts'
+import { answerInTurns, authorizeReading, logStartOf, readablePartition, readCommitted, whenSynced } from './leader.ts'
 
 const partitionRequest = struct({
   index: int32,
@@ -40,16 +38,12 @@ export const listOffsets = {
 
 const Place = { latest: -1, earliest: -2, maxTimestamp: -3 } as const
 
-export function listOffsetsService(context: KafkaContext): KafkaService {
-  return {
-    handlers: [
-      handler(listOffsets, (request, call) => {
-        const names = request.topics.map(({ name }) => name)
-        const answer = (): void => list(context, request, call)
-        authorizeReading(context, call.client, names, () => whenSynced(context, call.client, request.topics, answer))
-      }),
-    ],
-  }
+export function listOffsetsHandler(context: KafkaContext): Handler {
+  return handler(listOffsets, (request, call) => {
+    const names = request.topics.map(({ name }) => name)
+    const answer = (): void => list(context, request, call)
+    authorizeReading(context, call.client, names, () => whenSynced(context, call.client, request.topics, answer))
+  })
 }
 
 function list(
@@ -57,12 +51,8 @@ function list(
   request: RequestOf<typeof listOffsets>,
   { client, respond }: Call<typeof listOffsets>,
 ): void {
-  const topics = request.topics.map(({ name }) => ({ name, partitions: new Array<PartitionAnswer>() }))
-  const asked = request.topics.flatMap(({ partitions }, at) =>
-    partitions.map((each) => ({ ...each, topic: topics[at]! })),
-  )
   const seen = new Set<object>()
-  const answer = (name: string, index: number, timestamp: number): PartitionAnswer => {
+  const answer = (name: string, { index, timestamp }: Read<typeof partitionRequest>): PartitionAnswer => {
     const hosted = readablePartition(context, client, name, index)
     if (typeof hosted === 'number') return { index, errorCode: hosted }
     if (seen.has(hosted) || timestamp < Place.maxTimestamp) return { index, errorCode: ErrorCode.invalidRequest }
@@ -70,16 +60,7 @@ function list(
     const found = find(hosted.destination, timestamp, request.isolationLevel)
     return { index, errorCode: ErrorCode.none, offsets: found.offset < 0 ? [] : [found.offset], ...found }
   }
-  inOrder(
-    asked,
-    ({ topic, index, timestamp }, next) => {
-      if (client.state === 'closed') return
-      topic.partitions.push(answer(topic.name, index, timestamp))
-      // A search reads a segment, so other clients get a turn.
-      context.broker.destinations.tasks.create(() => checkClient(client, next))()
-    },
-    () => respond({ topics }),
-  )
+  answerInTurns(context, client, request.topics, (name, asked, done) => done(answer(name, asked)), respond)
 }
 
 function find(stream: MessageStream, timestamp: number, isolationLevel: number): TimedOffset {

@@ -1,4 +1,5 @@
 import type { Client } from '../../../clients/connections/client.ts'
+import { gather } from '../../../coordination/port/node-calls.ts'
 import { topicOfAddress } from '../../../destinations/address.ts'
 import type { StreamDefinition } from '../../../destinations/definition.ts'
 import { asBuffer } from '../../../base/message/bytes.ts'
@@ -109,7 +110,7 @@ export class Producers implements KafkaService {
     }
     const pending: PendingAnswer[] = []
     const finish = (): void => {
-      if (acks !== 0) return this.#whenDurable(pending, () => respond(response))
+      if (acks !== 0) return gather(pending, confirm, () => respond(response))
       const failed = all.find(({ answer }) => answer.errorCode !== undefined)?.answer
       if (failed === undefined) return respond(undefined)
       // Without an answer, only this makes the client look for the leader again.
@@ -129,17 +130,6 @@ export class Producers implements KafkaService {
         ),
       finish,
     )
-  }
-
-  #whenDurable(pending: readonly PendingAnswer[], then: () => void): void {
-    let left = pending.length + 1
-    const answered = (): void => (--left === 0 ? then() : undefined)
-    for (const { holder, wait, withdraw } of pending)
-      holder.awaitStore(wait, (outcome) => {
-        if (outcome !== 'stored') withdraw(outcome)
-        answered()
-      })
-    answered()
   }
 
   /** Fills in the answer. @param then gets nothing if the answer is final */
@@ -282,6 +272,13 @@ export class Producers implements KafkaService {
       memory.countGarbage(2 * (leftBytes - Math.max(0, budget.leftBytes)))
     }
   }
+}
+
+function confirm({ holder, wait, withdraw }: PendingAnswer, done: (result: void) => void): void {
+  holder.awaitStore(wait, (outcome) => {
+    if (outcome !== 'stored') withdraw(outcome)
+    done()
+  })
 }
 
 /** After MESSAGE_TOO_LARGE, the Java producer splits a batch only down to its `batch.size`, and sends that for ever. */

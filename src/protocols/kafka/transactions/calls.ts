@@ -10,7 +10,10 @@ import {
   type TypeOf,
   unionByType,
 } from '../../../coordination/port/wire/shapes.ts'
+import type { Store } from '../../../store/port.ts'
+import { unlessOutage } from '../../../store/replica-outage.ts'
 import { errorCodeShape } from '../error-code-shape.ts'
+import { ErrorCode } from '../wire/errors.ts'
 
 /** A transactional id. Each owner has its own, so nobody can fence the producer of another user. */
 export type OwnedId = ObjectWith<typeof ownedId>
@@ -70,4 +73,16 @@ export const transactionCall: JsonCall<TransactionCall, CallResult> = { request,
 
 export function isForParticipant(call: TransactionCall): call is ParticipantCall {
   return call.type === 'join' || call.type === 'commit' || call.type === 'abort' || call.type === 'fence'
+}
+
+/** Clients repeat the request, which may have taken effect. */
+export const unavailable: CallResult = { error: ErrorCode.coordinatorNotAvailable }
+
+/** Also for a call that has changed nothing, because its result may follow from a change that is not durable yet. */
+export function answerWhenDurable(store: Store, answer: Answer, result: CallResult): void {
+  const stored = (): void => answer(result)
+  store.whenDurable(
+    store.sync(),
+    unlessOutage(store, stored, () => answer(unavailable)),
+  )
 }

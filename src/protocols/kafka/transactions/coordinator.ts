@@ -6,9 +6,17 @@ import type { HostedDestination } from '../../../destinations/hosted-destination
 import { canEnd } from '../../../clients/access/authorization/accounts.ts'
 import { whyFull } from '../../../store/port.ts'
 import { ErrorCode } from '../wire/errors.ts'
-import type { Answer, CallResult, CallTo, CoordinatorCall, OwnedId, ParticipantCall, Producer } from './calls.ts'
+import {
+  type Answer,
+  answerWhenDurable,
+  type CallResult,
+  type CallTo,
+  type CoordinatorCall,
+  type OwnedId,
+  type ParticipantCall,
+  type Producer,
+} from './calls.ts'
 import type { Deliveries } from './deliveries.ts'
-import { answerWhenDurable } from './durable.ts'
 import { IdLog, type IdState, keyOf } from './id-log.ts'
 
 /** A request waits so long for the participants. KafkaJS repeats only some requests, and other clients pause first. */

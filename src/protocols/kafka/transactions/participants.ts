@@ -2,17 +2,10 @@ import type { Broker } from '../../../broker/broker.ts'
 import type { MessageStream } from '../../../destinations/stream/stream.ts'
 import type { TransactionRef } from '../../../destinations/stream/transactions.ts'
 import { servedStream } from '../groups/group-positions.ts'
+import type { PendingOffsets } from '../groups/pending-offsets.ts'
 import { takesMqttTopics } from '../records/leader.ts'
 import { ErrorCode } from '../wire/errors.ts'
-import type { Answer, CallTo, ParticipantCall, TransactionName } from './calls.ts'
-import { answerWhenDurable } from './durable.ts'
-
-/** The offsets that groups have committed within transactions. */
-interface OffsetParticipant {
-  /** May be repeated. */
-  end(stream: MessageStream, name: TransactionName, commits: boolean): void
-  pending(stream: MessageStream): Iterable<TransactionName>
-}
+import { type Answer, answerWhenDurable, type CallTo, type ParticipantCall, type TransactionName } from './calls.ts'
 
 /** A transaction that has not ended in some streams of this node. */
 interface Unfinished {
@@ -28,7 +21,7 @@ const reviewMs = 1000
 /** Applies the calls of the coordinator to the partitions of this node. */
 export class Participants {
   /** The service of the groups sets it. */
-  offsets: OffsetParticipant | undefined
+  offsets: PendingOffsets | undefined
   readonly #broker: Broker
   readonly #ask: Ask
   #reviewAtMs = 0

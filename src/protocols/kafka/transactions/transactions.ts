@@ -10,6 +10,7 @@ import { servedStream } from '../groups/group-positions.ts'
 import { ErrorCode } from '../wire/errors.ts'
 import {
   type Answer,
+  answerWhenDurable,
   type CallTo,
   type CoordinatorCall,
   isForParticipant,
@@ -19,10 +20,10 @@ import {
   type TransactionCall,
   transactionCall,
   type TransactionName,
+  unavailable,
 } from './calls.ts'
 import { holdMs, TransactionCoordinator } from './coordinator.ts'
 import { Deliveries } from './deliveries.ts'
-import { answerWhenDurable, unavailable } from './durable.ts'
 import { Participants } from './participants.ts'
 
 /** The fields with which a request names its producer. */

@@ -15,7 +15,7 @@ export class RequestFrames extends InputBuffer {
   /** Undefined: the next request is incomplete. @throws MqttError as soon as its size is known to be above `maxBytes` */
   next(maxBytes: number): Buffer | undefined {
     if (this.unreadBytes < sizeBytes) return undefined
-    const size = this.buffer.readUInt32BE(this.start)
+    const size = this.announcedBytes
     if (size > maxBytes) throw malformedRequest(whyTooLarge(size, maxBytes), Reason.packetTooLarge)
     if (this.unreadBytes < sizeBytes + size) return undefined
     return this.take(size, sizeBytes)
@@ -24,7 +24,7 @@ export class RequestFrames extends InputBuffer {
   /** What has arrived of the next request, if it is a Produce request with more than `least` and at most `most` bytes. */
   largeProduce(least: number, most: number): Buffer | undefined {
     if (this.unreadBytes < sizeBytes) return undefined
-    const size = this.buffer.readUInt32BE(this.start)
+    const size = this.announcedBytes
     const head = this.buffer.subarray(this.start + sizeBytes, this.end)
     return size > least && size <= most && !head[0] && !head[1] ? head : undefined
   }
