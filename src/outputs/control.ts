@@ -1,7 +1,6 @@
 import type { StreamStart } from '../destinations/consumer.ts'
 import type { Message } from '../base/message/message.ts'
-import type { BufferDefinition } from './definition.ts'
-import type { Expression } from '../payloads/expressions/expression.ts'
+import type { OutputDefinition } from './definition.ts'
 import type { MissingField } from '../payloads/expressions/fields.ts'
 import type { NewField } from './new-fields.ts'
 import type { Degradation } from './reader/outcomes.ts'
@@ -101,13 +100,10 @@ export interface HostedOutput {
 }
 
 /** An output of the configuration, on whichever node it runs. */
-export interface ConfiguredOutput extends Pick<BufferDefinition, 'name' | 'tenant' | 'filters' | 'stream'> {
-  readonly when: Expression | undefined
-  /** It has the key `each`. */
-  readonly hasEach?: boolean | undefined
-  /** Most messages in a batch. */
-  readonly batch: number
-}
+export type ConfiguredOutput = Pick<
+  OutputDefinition,
+  'name' | 'tenant' | 'filters' | 'stream' | 'when' | 'hasEach' | 'batch'
+>
 
 export interface OutputControl {
   readonly configured: ReadonlyMap<string, ConfiguredOutput>

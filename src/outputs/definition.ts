@@ -27,28 +27,13 @@ export interface BufferDefinition {
   readonly lineage?: string | undefined
 }
 
-type SinkSourceMembers =
-  | 'hosted'
-  | 'progress'
-  | 'end'
-  | 'read'
-  | 'add'
-  | 'figures'
-  | 'runOf'
-  | 'mayRun'
-  | 'retainedOrigins'
-  | 'state'
-  | 'shared'
-  | 'isPartitioned'
-  | 'isFirstRun'
-
 export interface SinkContext {
   /** The log of this host adds the name of the output to each line. */
   readonly host: Host
   /** Undefined for a sink that is made only for `Batch.preview`, and is never opened. */
   readonly broker: FleetBroker | undefined
   /** The buffer of the output, or the stream that it reads. Undefined for a preview. */
-  readonly buffer?: Pick<StoredSource, SinkSourceMembers> | undefined
+  readonly buffer?: StoredSource | undefined
   /** Those of the output, with the prefix of the tenant. Undefined for a preview. */
   readonly filters?: readonly string[]
 }

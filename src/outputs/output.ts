@@ -3,6 +3,7 @@ import type { StreamStart } from '../destinations/consumer.ts'
 import type { Host, Log } from '../base/host.ts'
 import type { Message } from '../base/message/message.ts'
 import { ownerText } from '../base/quotas/quotas.ts'
+import { noCounts } from './reader/progress.ts'
 import type { StoredSource } from './source/stored-source.ts'
 import type { OutputScheduler } from './scheduler.ts'
 import type { HostedOutput, OutputStats, RewindCounts } from './control.ts'
@@ -23,7 +24,6 @@ const searchedMessages = 2000
 
 /** An output whose stream is on this node. It has no reader while it waits for its start or a move, or is no longer configured. */
 export class LocalOutput implements HostedOutput {
-  source: StoredSource
   #definition: SharedOutput | undefined
   #running: { readonly reader: OutputReader; target: Target } | undefined = undefined
   readonly #broker: FleetBroker
@@ -31,12 +31,11 @@ export class LocalOutput implements HostedOutput {
   readonly #scheduler: OutputScheduler
 
   constructor(
-    source: StoredSource,
+    public source: StoredSource,
     definition: SharedOutput | undefined,
     broker: FleetBroker,
     scheduler: OutputScheduler,
   ) {
-    this.source = source
     this.#definition = definition
     this.#broker = broker
     this.#host = hostOf(broker.parts.host, source.output)
@@ -64,12 +63,7 @@ export class LocalOutput implements HostedOutput {
     const { source } = this
     const { tasks } = source.hosted.destination.context
     source.hasOlderNodes = () => this.#broker.parts.releases.olderNodes().length > 0
-    const reader = new OutputReader({
-      host: this.#host,
-      tasks,
-      source: source,
-      memory: this.#scheduler.conversionMemory,
-    })
+    const reader = new OutputReader({ host: this.#host, tasks, source, memory: this.#scheduler.conversionMemory })
     this.#running = { reader, target: this.#newTarget() }
     source.onReadable = reader.wake
     source.isBusy = () => reader.isBusy
@@ -159,7 +153,6 @@ export class LocalOutput implements HostedOutput {
     const { output: name, progress } = this.source
     const { kind = '', to = '', filters = [], stream, isStored } = this.#definition ?? {}
     const { reader, target } = this.#running ?? {}
-    const { sent = 0, skipped = 0, undecided = 0, expired = 0, deadLetters = 0 } = reader?.counts ?? {}
     const { failure, failingMs = 0, failures: retries = 0 } = reader?.attempts ?? {}
     const state = this.#state()
     const { degradation, fields } = reader?.outcomes ?? {}
@@ -170,7 +163,7 @@ export class LocalOutput implements HostedOutput {
     const warnings = [shareWarning(this.source.fullOwners), obstacle, target?.sink.warning, this.#definition?.warning]
     const warning =
       [...warnings, reader?.deferrals.warning, reader?.outcomes.warning].filter(Boolean).join('; ') || undefined
-    const { storedBytes: _, maxBytes, dropped, ...lag } = this.source.figures()
+    const { maxBytes, dropped, ...lag } = this.source.figures()
     return {
       name,
       kind,
@@ -190,12 +183,8 @@ export class LocalOutput implements HostedOutput {
       failingMs,
       degradation,
       missingFields: fields?.missing,
-      sent,
-      skipped,
-      undecided,
+      ...(reader?.counts ?? noCounts()),
       retries,
-      deadLetters,
-      expired,
       dropped,
       maxBytes: stream === undefined ? maxBytes : undefined,
     }

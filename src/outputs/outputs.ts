@@ -44,9 +44,7 @@ export class Outputs implements OutputControl {
   get hosted(): ReadonlyMap<string, HostedOutput> {
     const { partitions } = this.#broker.destinations
     const outputs = new Map<string, HostedOutput>()
-    const byOutput = new Map<string, LocalOutput[]>()
-    for (const one of this.instances.values())
-      byOutput.set(one.source.output, [...(byOutput.get(one.source.output) ?? []), one])
+    const byOutput = Map.groupBy(this.instances.values(), ({ source }) => source.output)
     for (const [name, instances] of byOutput)
       outputs.set(name, partitions.countOf(this.addressOf(name)) > 1 ? new PartitionedOutput(instances) : instances[0]!)
     return outputs
@@ -99,11 +97,8 @@ export class Outputs implements OutputControl {
   }
 
   #outputOf(source: StoredSource): LocalOutput {
-    const { name } = source
-    const { scheduler } = this
-    const output =
-      this.#outputs.get(name) ?? new LocalOutput(source, this.configured.get(source.output), this.#broker, scheduler)
-    this.#outputs.set(name, output)
+    const create = () => new LocalOutput(source, this.configured.get(source.output), this.#broker, this.scheduler)
+    const output = this.#outputs.getOrInsertComputed(source.name, create)
     if (!output.isRunning) output.source = source
     return output
   }

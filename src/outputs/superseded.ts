@@ -1,6 +1,7 @@
 // A replayed dead letter follows newer messages. It is delivered, but must not replace what they have retained.
 
 import { Message } from '../base/message/message.ts'
+import type { Origin } from '../base/message/origin.ts'
 import type { OutputRecord } from '../payloads/expressions/record.ts'
 import type { OutputState } from './states.ts'
 import { ownText } from '../base/message/own-text.ts'
@@ -29,10 +30,13 @@ export function isSuperseded(message: Message, retained: RetainedValues): boolea
   return current ? Buffer.compare(current.payload(), message.payload()) !== 0 : message.payloadLength > 0
 }
 
-export function withoutRetain(message: Message): Message {
+export const withoutRetain = (message: Message): Message => copyWith(message, false, message.origin)
+
+/** A message with the same content. */
+export function copyWith(message: Message, retain: boolean, origin: Origin): Message {
   const { topic, qos, source, payloadStart, payloadEnd, properties, expiresAtMs } = message
-  const copy = new Message(topic, qos, false, source, payloadStart, payloadEnd, properties, expiresAtMs)
-  copy.origin = message.origin
+  const copy = new Message(topic, qos, retain, source, payloadStart, payloadEnd, properties, expiresAtMs)
+  copy.origin = origin
   return copy
 }
 

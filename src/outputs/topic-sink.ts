@@ -62,9 +62,7 @@ const positionCodec: Codec<PublishedPosition> = {
 const tables = new WeakMap<Broker, Table<PublishedPosition>>()
 
 function positionsOf(broker: Broker): Table<PublishedPosition> {
-  const table = tables.get(broker) ?? broker.parts.store.table('republished', positionCodec)
-  tables.set(broker, table)
-  return table
+  return tables.getOrInsertComputed(broker, () => broker.parts.store.table('republished', positionCodec))
 }
 
 /**

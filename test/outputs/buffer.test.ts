@@ -33,6 +33,7 @@ function setUp(
     runners,
     hosted,
     table: outputs.table('out'),
+    storedBytes: () => hosted('a')!.buffer!.log.bytes,
     figures: (node = 'a') => outputs.buffers(cluster.machine(node)).stored('out')!.figures(),
     send: (node: string, texts: string[]) => cluster.publish(cluster.client(node, 'sensor'), 't/a', texts),
     configure: (node: string, definitions: BufferDefinition[]) =>
@@ -142,7 +143,11 @@ describe('a buffer', () => {
 
 describe('the limits of a buffer', () => {
   test('reject: all nodes refuse messages for each filter until the destination is back', () => {
-    const { cluster, table, figures } = setUp('ab', { node: 'a', maxBytes: 10_000, filters: ['t/#', 'u/#'] })
+    const { cluster, table, figures, storedBytes } = setUp('ab', {
+      node: 'a',
+      maxBytes: 10_000,
+      filters: ['t/#', 'u/#'],
+    })
     table.isUp = false
     const client = cluster.client('b', 'sensor')
     const send = (topic: string, text: string) => {
@@ -157,7 +162,7 @@ describe('the limits of a buffer', () => {
     expect(numbers(20, 1000).filter((text) => send('t/a', text) !== 0)).toEqual([])
     cluster.run(300)
     expect(table.texts).toEqual([...numbers(10), ...numbers(20)])
-    expect(figures()).toMatchObject({ lagMessages: 0, storedBytes: 9027 })
+    expect([figures().lagMessages, storedBytes()]).toEqual([0, 9027])
   })
 
   test('drop-oldest: the oldest messages are removed and counted', () => {
@@ -190,7 +195,7 @@ describe('the limits of a buffer', () => {
   })
 
   test('keep: confirmed messages stay for a rewind, and others for ever', () => {
-    const { cluster, outputs, table, figures, send, pack } = setUp('a', { keepSeconds: 10 })
+    const { cluster, outputs, table, figures, storedBytes, send, pack } = setUp('a', { keepSeconds: 10 })
     pack('a')
     send('a', numbers(10))
     cluster.run(5000)
@@ -201,7 +206,7 @@ describe('the limits of a buffer', () => {
     table.isUp = false
     send('a', ['unsent'])
     cluster.run(20_000)
-    expect(figures()).toMatchObject({ lagMessages: 1, storedBytes: 9 })
+    expect([figures().lagMessages, storedBytes()]).toEqual([1, 9])
     expect(figures().lagMs).toBeGreaterThanOrEqual(20_000)
   })
 

@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import { compressors } from '../../src/outputs/kafka/compression.ts'
+import { compressors } from '../../src/outputs/kafka/batches.ts'
 import { BoundedInput, Budget } from '../../src/protocols/kafka/records/bounded.ts'
 import { Compression, decompressRecords } from '../../src/protocols/kafka/records/compression.ts'
 import { SimulationRandom } from '../sim/random.ts'

@@ -46,7 +46,10 @@ import { commandLimits, type RecipientReason, type RecipientState, recipientStat
 import { type Chunk, emptyCounts } from './stored-command.ts'
 import { Submissions } from './submissions.ts'
 
-type CommandParts = Pick<BrokerServices, 'host' | 'clock' | 'store' | 'cluster' | 'accounts' | 'wheel' | 'voters'> & {
+export type CommandParts = Pick<
+  BrokerServices,
+  'host' | 'clock' | 'store' | 'cluster' | 'accounts' | 'wheel' | 'voters'
+> & {
   readonly memory: { readonly limitBytes: number }
   /** Empty: neither a file nor the store has the user. */
   readonly accountOf: (user: string) => string

@@ -2,7 +2,7 @@ import type { Message } from '../../base/message/message.ts'
 import { ExpressionError } from '../../payloads/expressions/cel/library.ts'
 import { decodedPayload } from '../../payloads/expressions/decoded-payload.ts'
 import { compileExpression, type Expression } from '../../payloads/expressions/expression.ts'
-import { type OutputRecord, RecordError } from '../../payloads/expressions/record.ts'
+import { type OutputRecord, unlessFailing } from '../../payloads/expressions/record.ts'
 import type { Formats } from '../../payloads/formats/formats.ts'
 import type { Command } from './command.ts'
 import { commandLimits } from './states.ts'
@@ -46,12 +46,7 @@ export class AnswerConditions {
     const expression = this.#expressions[field]
     if (expression === undefined) return true
     if (record.message.payloadLength > commandLimits.testedBytes) return false
-    try {
-      return expression.evaluate(record) === true
-    } catch (error) {
-      if (error instanceof RecordError) return false
-      throw error
-    }
+    return unlessFailing(() => expression.evaluate(record)) === true
   }
 }
 

@@ -147,11 +147,11 @@ function controlOf(row: string): Control | undefined {
 /** Undefined: the row is not a valid header. */
 export function decodeHeader(id: string, row: string): Header | undefined {
   return attempt(() => {
-    const fields = JSON.parse(row.slice(timeChars)) as HeaderFields
+    const { namesDevice: hasDeviceNames, ...fields } = JSON.parse(row.slice(timeChars)) as HeaderFields
     const { topic, answerTopic, selection, expectsAnswer, devicesPerMinute, idempotency } = fields
     const { createdMs, expiresMs, expiresSeconds, size } = fields
     const { incomplete = noSentences, isMissingDevices = false, sender } = fields
-    const { name, answerIf, succeedsIf, failsIf, maxInProgress, stopAfter, usesGateways, answerWithinSeconds } = fields
+    const { name, answerIf, succeedsIf, failsIf, maxInProgress, stopAfter, answerWithinSeconds } = fields
     const texts = [topic, selection, fields.payload, ...incomplete]
     texts.push(...[name, answerTopic, answerIf, succeedsIf, failsIf, sender].filter((text) => text !== undefined))
     const { failedIn, remainingIn, owner } = fields
@@ -176,37 +176,9 @@ export function decodeHeader(id: string, row: string): Header | undefined {
     // `Buffer.from` would keep a whole block of Node's pool in memory.
     const payload = Buffer.alloc(Buffer.byteLength(fields.payload, 'base64'))
     payload.write(fields.payload, 'base64')
-    const templateOf = (stored: string): string => (fields.namesDevice ? stored : withPlainDevice(stored))
-    return {
-      id,
-      name,
-      topic: templateOf(topic),
-      payload,
-      expiresSeconds,
-      expectsAnswer,
-      answerTopic: answerTopic && templateOf(answerTopic),
-      answerIf,
-      succeedsIf,
-      failsIf,
-      maxInProgress,
-      answerWithinSeconds,
-      stopAfter,
-      usesGateways,
-      devicesPerMinute,
-      selection,
-      failedIn,
-      remainingIn,
-      isSelection: fields.isSelection,
-      incomplete,
-      isMissingDevices,
-      sender,
-      owner,
-      idempotency,
-      createdMs,
-      expiresMs,
-      ...stateOfHeader(row),
-      size,
-    }
+    const templateOf = (stored: string): string => (hasDeviceNames ? stored : withPlainDevice(stored))
+    const topics = { topic: templateOf(topic), answerTopic: answerTopic && templateOf(answerTopic) }
+    return { ...fields, ...topics, id, payload, incomplete, isMissingDevices, ...stateOfHeader(row) }
   })
 }
 

@@ -1,17 +1,13 @@
-import type { BrokerServices } from '../../clients/broker-services.ts'
 import { whyFull } from '../../store/port.ts'
 import type { Steps } from '../../base/util/steps.ts'
 import { type CommandCatalog, overheadBytes, rowBytes } from './catalog.ts'
 import type { Command, CommandDraft, CommandRefusal } from './command.ts'
+import type { CommandParts } from './commands.ts'
 import { type ChunkRows, chunkRowsOf, faultOfDraft, faultOfReservedTopics } from './drafts.ts'
 import { NewRecipients } from './recipient-names.ts'
 import { commandId, encodeHeader, rowKey, rowKinds } from './rows.ts'
 
-type SubmissionParts = Pick<BrokerServices, 'host' | 'clock' | 'store' | 'cluster'> & {
-  readonly catalog: CommandCatalog
-  readonly accountOf: (user: string) => string
-  readonly isOrdinaryTopic: (topic: string) => boolean
-}
+type SubmissionParts = CommandParts & { readonly catalog: CommandCatalog }
 
 /** Validates new commands, and stores them in the catalog. */
 export class Submissions {

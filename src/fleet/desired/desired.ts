@@ -3,6 +3,7 @@ import { type Steps, visitInSteps } from '../../base/util/steps.ts'
 import type { MqttClient } from '../../clients/connections/mqtt-client.ts'
 import { ChannelKind } from '../../coordination/port/channel.ts'
 import { LargeTableSync } from '../../coordination/tables/large-tables.ts'
+import { nameOfClient } from '../devices/connections.ts'
 import type { Device } from '../devices/device.ts'
 import type { Devices } from '../devices/devices.ts'
 import { deviceKey, nameOf } from '../devices/keys.ts'
@@ -187,13 +188,7 @@ export class Desired {
     })
     devices.connections.keyListeners.push((client) => {
       if (!this.#isActive) return
-      this.#reconciler.add(
-        deviceKey({
-          id: client.clientId,
-          user: client.session!.username || undefined,
-          tenant: client.topicPrefix?.tenant,
-        }),
-      )
+      this.#reconciler.add(deviceKey(nameOfClient(client)))
       survey.gatewayChanged()
     })
     // The groups of a user can change.

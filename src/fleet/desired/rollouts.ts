@@ -1,11 +1,10 @@
 import { type Steps, visitInSteps } from '../../base/util/steps.ts'
-import type { BrokerServices } from '../../clients/broker-services.ts'
 import { isSuspended, roomOf } from '../commands/stages.ts'
 import type { LiveDevice, LiveDevices } from '../devices/live-devices.ts'
-import type { Agreement } from './agreement.ts'
-import { type Attempts, stateOf } from './attempts.ts'
+import { stateOf } from './attempts.ts'
+import type { ReconcilerParts } from './reconciler.ts'
 import { type Rollout, type Trial, trialIn, trialKey, trialNameOf, trialRow, type TrialState } from './rows.ts'
-import type { DesiredValues, Wanted } from './values.ts'
+import type { Wanted } from './values.ts'
 
 /** A sign of life counts this long after the report, because a device often confirms a setting before it uses it. */
 const aliveAfterMs = 5000
@@ -15,10 +14,7 @@ const maxAsked = 256
 const askPauseMs = 500
 const maxRestarts = 16
 
-interface RolloutParts extends Pick<BrokerServices, 'clock' | 'store'> {
-  readonly values: DesiredValues
-  readonly attempts: Attempts
-  readonly agreement: Agreement
+interface RolloutParts extends Pick<ReconcilerParts, 'clock' | 'store' | 'values' | 'attempts' | 'agreement'> {
   readonly live: LiveDevices
 }
 

@@ -14,6 +14,7 @@ import {
   type TypeOf,
 } from '../../coordination/port/wire/shapes.ts'
 import type { Control } from '../commands/command.ts'
+import { timeChars, timeText } from '../commands/outcomes.ts'
 import type { StageSettings } from '../commands/stages.ts'
 
 // The keys of the table `desired`. Each row but a trial is JSON.
@@ -79,7 +80,6 @@ export interface Trial {
 }
 
 export const pauseKey = 'p'
-const timeChars = 9
 const idChars = timeChars + 5
 
 const settingsShape = array(settingShape)
@@ -110,10 +110,6 @@ const shapes: Readonly<Record<string, Shape<unknown>>> = {
 export function isValidRow(key: string, row: string): boolean {
   if (key[0] === 't') return /^[0-4][\da-z]{9}$/.test(row)
   return shapes[key[0]!]?.fault(parseJson(row)) === undefined && Object.hasOwn(shapes, key[0]!)
-}
-
-function timeText(ms: number): string {
-  return Math.floor(ms).toString(36).padStart(timeChars, '0')
 }
 
 /** IDs sort by time. @param random tells the changes of different nodes apart */

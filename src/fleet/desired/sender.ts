@@ -3,7 +3,7 @@ import { MqttError, orRefusal } from '../../base/message/reason.ts'
 import { topicMatches } from '../../base/message/topic.ts'
 import type { BrokerServices } from '../../clients/broker-services.ts'
 import type { MqttClient } from '../../clients/connections/mqtt-client.ts'
-import { RecordError } from '../../payloads/expressions/record.ts'
+import { unlessFailing } from '../../payloads/expressions/record.ts'
 import type { Delivery } from '../../routing/delivery.ts'
 import type { Borrower } from '../../sessions/lent-ids.ts'
 import type { Outbox } from '../../sessions/outbox.ts'
@@ -209,10 +209,7 @@ function payloadFor(
     const all = attributes.map((name) => [name, changes.get(name)?.values.get(name) ?? fallback(name)] as const)
     return new Map(all.filter((entry): entry is [string, string] => entry[1] !== undefined))
   }
-  try {
-    return payloadOf(valuesWith(() => undefined)) ?? payloadOf(valuesWith((name) => device.reported(name)))
-  } catch (error) {
-    if (error instanceof RecordError) return undefined
-    throw error
-  }
+  return unlessFailing(
+    () => payloadOf(valuesWith(() => undefined)) ?? payloadOf(valuesWith((name) => device.reported(name))),
+  )
 }

@@ -56,18 +56,16 @@ const unusualShare = 0.05
 
 /** The devices of one group of one tenant, in one scan. */
 class Tally {
-  readonly group: string | undefined
-  readonly tenant: string | undefined
   readonly states = noDevices()
   /** Established devices that are not overdue. */
   reporting = 0
   /** Established silent devices, by the period in which they fell silent. The latest period is the first. */
   readonly silent = new Array<number>(1 + earlierPeriods).fill(0)
 
-  constructor(group?: string, tenant?: string) {
-    this.group = group
-    this.tenant = tenant
-  }
+  constructor(
+    readonly group?: string,
+    readonly tenant?: string,
+  ) {}
 
   add({ state, period }: Standing, count: number): void {
     this.states[state] += count

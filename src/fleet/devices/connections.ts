@@ -525,7 +525,7 @@ function isOfUser({ role }: Watched): boolean {
   return role === 'user' || role === 'shared'
 }
 
-function nameOfClient({ clientId, session, topicPrefix }: MqttClient): DeviceName {
+export function nameOfClient({ clientId, session, topicPrefix }: MqttClient): DeviceName {
   return { id: clientId, user: session!.username || undefined, tenant: topicPrefix?.tenant }
 }
 

@@ -1,3 +1,4 @@
+import { addCount } from '../../base/util/add-count.ts'
 import { type AttributeValue, type Device, noValues, type Standing } from './device.ts'
 
 /** Most devices with one value are silent. */
@@ -48,7 +49,7 @@ export class ValueCensus<Group> {
       if (period !== 'reporting') tally.silent += count
       if (period !== 0) continue
       const inGroups = (tally.inGroups ??= new Map<Group, number>())
-      for (const group of groups) inGroups.set(group, (inGroups.get(group) ?? 0) + count)
+      for (const group of groups) addCount(inGroups, group, count)
     }
   }
 
@@ -65,8 +66,7 @@ export class ValueCensus<Group> {
       const recent = tallies.filter(({ inGroups }) => inGroups !== undefined)
       if (recent.length > maxSeparateOutages) continue
       const sums = new Map<Group, number>()
-      for (const [group, count] of recent.flatMap(({ inGroups }) => [...inGroups!]))
-        sums.set(group, (sums.get(group) ?? 0) + count)
+      for (const [group, count] of recent.flatMap(({ inGroups }) => [...inGroups!])) addCount(sums, group, count)
       for (const [group, sum] of sums) explained.set(group, Math.max(sum, explained.get(group) ?? 0))
     }
     return { outages: failed, explained }

@@ -95,12 +95,10 @@ export class BridgeBatch implements Batch {
   /** Messages without an outcome. */
   unsettled = 0
   done: (result: SendResult) => void = () => {}
-  readonly context: BatchContext
   readonly #rewoundEnd: number
   #used = 0
 
-  constructor(context: BatchContext) {
-    this.context = context
+  constructor(readonly context: BatchContext) {
     this.#rewoundEnd = context.rewoundEnd()
   }
 

@@ -110,8 +110,7 @@ export class Echoes {
 
   #add(key: string, offset: number | undefined): void {
     const expected = offset === undefined ? this.#unqueued : this.#newer
-    if (expected.has(key)) expected.get(key)!.push(offset)
-    else expected.set(key, [offset])
+    expected.getOrInsert(key, []).push(offset)
   }
 
   #store(offset: number | undefined, key: string | undefined): void {

@@ -12,15 +12,13 @@ export type RefusalKind = 'invalid' | 'temporary' | 'denied'
 
 /** The first waiting message, while it fails. */
 class FailingMessage extends Suspect {
-  readonly offset: number
   /** The topics of the messages at which the remote broker has disconnected since this message is the first. */
   readonly topics = new Set<string>()
   /** Probes that had to use one of the refused topics. */
   sameTopicProbes = 0
 
-  constructor(offset: number) {
+  constructor(readonly offset: number) {
     super()
-    this.offset = offset
   }
 }
 

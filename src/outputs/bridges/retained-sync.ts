@@ -11,7 +11,7 @@ import { payloadChecksum } from './retained-memory.ts'
 import type { BridgeRule } from '../bridge-topics.ts'
 import { importedTopic, isTwoWay } from './settings.ts'
 import { BridgeKey } from './state.ts'
-import type { BridgeSubscriptions, SubscriptionEvents } from './subscriptions.ts'
+import type { BridgeSubscriptions } from './subscriptions.ts'
 import { TopicBudget } from './topic-budget.ts'
 import { MqttError } from '../../base/message/reason.ts'
 
@@ -58,7 +58,7 @@ const nothing = new Uint8Array(0)
  * The check is a short subscription to the topic itself. Mosquitto drops the retained messages that exceed its queue, and AWS sends none
  * for a wildcard.
  */
-export class RetainedSync implements SubscriptionEvents {
+export class RetainedSync {
   readonly #parts: SyncParts
   readonly #accepted: AcceptedLink
   /** The remote broker flags the retained messages that a subscription causes, so they need not be counted. */

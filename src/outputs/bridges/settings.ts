@@ -1,4 +1,5 @@
 import type { ByteStream, StreamEvents } from '../../base/host.ts'
+import { filterIntersection } from '../../base/message/filter-cover.ts'
 import { topicMatches } from '../../base/message/topic.ts'
 import type { BridgeRule, BridgeTopics } from '../bridge-topics.ts'
 
@@ -88,16 +89,5 @@ export function mayOverlap(one: string, other: string): boolean {
 
 /** As `mayOverlap`, but exact also for filters of different lengths, and for topics with `$`. */
 export function filtersOverlap(one: string, other: string): boolean {
-  if (one.startsWith('$') !== other.startsWith('$') || !mayOverlap(one, other)) return false
-  const [shorter, longer] = [one.split('/'), other.split('/')].sort((a, b) => a.length - b.length) as [
-    string[],
-    string[],
-  ]
-  return shorter.length === longer.length || shorter.at(-1) === '#' || longer[shorter.length] === '#'
-}
-
-/** Whether the filter `wide` matches each topic that `narrow` matches. */
-export function covers(wide: string, narrow: string): boolean {
-  if (!topicMatches(wide, narrow)) return false
-  return !narrow.endsWith('#') || (wide.endsWith('#') && wide.split('/').length <= narrow.split('/').length)
+  return filterIntersection(one, other) !== undefined
 }

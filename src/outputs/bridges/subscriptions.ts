@@ -1,4 +1,5 @@
 import type { Log } from '../../base/host.ts'
+import { filterCovers } from '../../base/message/filter-cover.ts'
 import { reasonName } from '../../base/message/reason.ts'
 import { type QoS, topicMatches } from '../../base/message/topic.ts'
 import { hideOwnRetainedFilter } from '../../routing/bridge-id.ts'
@@ -9,7 +10,8 @@ import type { AcceptedLink } from './connector.ts'
 import { CheckId, type FilterChanges } from './filter-changes.ts'
 import { noQos2 } from './in-flight.ts'
 import { type BridgeLink, maxMessageId } from './link.ts'
-import { type BridgeSettings, covers, mayOverlap } from './settings.ts'
+import type { RetainedSync } from './retained-sync.ts'
+import { type BridgeSettings, mayOverlap } from './settings.ts'
 import { BridgeKey } from './state.ts'
 
 /** The id before it is that of the state message. */
@@ -17,12 +19,6 @@ const packetId = maxMessageId + 2
 const retryMs = 30_000
 /** Most topics in one check. AWS allows 50 subscriptions. Each needs two packet ids, or four with `CheckId`. */
 const maxChecks = { godwit: 250, other: 32 }
-
-/** Told about the subscriptions that can cause retained messages. */
-export interface SubscriptionEvents {
-  subscribing(filter: string): void
-  subscribed(filter: string, isGranted: boolean, isCheck: boolean): void
-}
 
 interface CheckSubscription {
   readonly topic: string
@@ -57,8 +53,8 @@ interface Replacement {
  * is present: for the retained messages, and because the connection that created it may have ended before its SUBSCRIBE.
  */
 export class BridgeSubscriptions {
-  /** Set before the first `tick`. */
-  events!: SubscriptionEvents
+  /** Told about the subscriptions that can cause retained messages. Set before the first `tick`. */
+  events!: Pick<RetainedSync, 'subscribing' | 'subscribed'>
   readonly maxChecks: number
   readonly #link: BridgeLink
   /** The remote broker may send a message once for each subscription that matches, as Mosquitto does with MQTT 5. */
@@ -113,7 +109,7 @@ export class BridgeSubscriptions {
         this.#usesIds &&
         !this.#wanted.has(topic) &&
         !granted.includes(topic) &&
-        granted.some((filter) => covers(filter, topic)),
+        granted.some((filter) => filterCovers(filter, topic)),
     )
     // Old filters are removed last, so that a topic of an old and a new one always has a subscription.
     this.#todo = [...new Set([...checked, ...this.#wanted.keys(), ...old])]
@@ -314,7 +310,7 @@ export class BridgeSubscriptions {
     const wanted = this.#wanted
     const plain = (): string[] => [...wanted.keys()].filter((filter) => !filter.startsWith('$share/'))
     for (const narrow of plain()) {
-      const wide = plain().find((other) => other !== narrow && covers(other, narrow))
+      const wide = plain().find((other) => other !== narrow && filterCovers(other, narrow))
       if (wide === undefined) continue
       wanted.set(wide, Math.max(wanted.get(wide)!, wanted.get(narrow)!) as QoS)
       wanted.delete(narrow)

@@ -104,8 +104,7 @@ function linePoint(record: OutputRecord, settings: PointSettings, precision: Pre
     if (time !== undefined) return { time: String(time), repeats: 0 }
     // Lines with different fields are one point, as in a request without times.
     const { shared } = record.element!
-    const counts = (shared.get(`${series}\n`) as Map<string, number> | undefined) ?? new Map<string, number>()
-    shared.set(`${series}\n`, counts)
+    const counts = shared.getOrInsertComputed(`${series}\n`, () => new Map()) as Map<string, number>
     const repeats = Math.max(...[...fields.keys()].map((name) => counts.get(name) ?? 0))
     for (const name of fields.keys()) counts.set(name, repeats + 1)
     return {

@@ -65,9 +65,8 @@ export class RequestLanes<T extends LanePart> {
     const of: QueuedJob<T> = { job, number: this.#added++, unconfirmed: job.parts.length, failure: undefined }
     this.#jobs.push(of)
     for (const part of job.parts) {
-      const lane = this.#lanes.get(part.lane) ?? { name: part.lane, queue: [], isOpen: false }
+      const lane = this.#lanes.getOrInsertComputed(part.lane, (name) => ({ name, queue: [], isOpen: false }))
       lane.queue.push({ part, of })
-      this.#lanes.set(part.lane, lane)
       this.bytes += part.bytes
     }
     void Promise.resolve().then(() => this.#advance())

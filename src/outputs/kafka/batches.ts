@@ -1,12 +1,16 @@
+import { lz4Compress, snappyCompress } from '@platformatic/wasm-utils/bundled'
+import { gzip } from '../../base/platform/compression.ts'
 import { BatchField } from '../../protocols/kafka/records/batch-format.ts'
 import { Compression } from '../../protocols/kafka/records/compression.ts'
 import { BatchWriter, type RecordFields, sealBatch } from '../../protocols/kafka/records/write-batch.ts'
-import { compressors } from './compression.ts'
 import type { BatchNumbers } from './producer.ts'
 import { bytesOfRecords, type OutgoingRecord } from './records.ts'
 
 /** Records by partition, in order. No list is empty. */
 export type Batches = Map<number, OutgoingRecord[]>
+
+/** Snappy has no framing here, which Kafka does not require. The library's memory stays as large as its largest batch has needed. */
+export const compressors = { gzip, snappy: snappyCompress, lz4: lz4Compress }
 
 export type CompressionName = 'none' | keyof typeof compressors
 

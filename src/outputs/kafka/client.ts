@@ -1,4 +1,4 @@
-import type { HostPort } from '../../base/util/host-port.ts'
+import { type HostPort, hostPortText } from '../../base/util/host-port.ts'
 import type { Host } from '../../base/host.ts'
 import { initProducerId } from '../../protocols/kafka/tables/init-producer-id.ts'
 import { metadata } from '../../protocols/kafka/tables/metadata.ts'
@@ -6,7 +6,7 @@ import { type partitionAnswer, produce } from '../../protocols/kafka/tables/prod
 import { ErrorCode } from '../../protocols/kafka/wire/errors.ts'
 import type { Read } from '../../protocols/kafka/wire/fields.ts'
 import { type Batches, bytesOfBatches, type CompressionName, encodeBatch } from './batches.ts'
-import { BrokerConnection, type ConnectionSettings, nameOf } from './connection.ts'
+import { BrokerConnection, type ConnectionSettings } from './connection.ts'
 import {
   DroppedRequest,
   hasError,
@@ -107,7 +107,7 @@ export class KafkaClient {
 
   /** Call it before each `produce` and `fence`. */
   async whenReady(leader: HostPort): Promise<void> {
-    if (!this.#isClosed) await this.#known.throttles.wait(nameOf(leader))
+    if (!this.#isClosed) await this.#known.throttles.wait(hostPortText(leader))
     if (this.#isClosed) throw new Error('the output was closed')
   }
 
@@ -169,7 +169,7 @@ export class KafkaClient {
     try {
       // Without a connection, no request is under way, and the producer need not be fenced.
       await this.#connectionTo(leader).catch((error: unknown) => {
-        throw this.#known.reached.has(nameOf(leader)) ? error : withAddressAdvice(error, nameOf(leader))
+        throw this.#known.reached.has(hostPortText(leader)) ? error : withAddressAdvice(error, hostPortText(leader))
       })
       const encoded = Array.from(batches, ([index, records]) => ({
         index,
@@ -178,11 +178,11 @@ export class KafkaClient {
       answers = await this.#exchange(leader, encoded, bytes >= safeRequestBytes)
       if (answers === undefined) throw await this.#explainDrop(leader, batches, encoded[0]!.records)
     } catch (error) {
-      this.#known.failing = nameOf(leader)
-      if (!(error instanceof DroppedRequest)) sizeTrials.contradicted(nameOf(leader), bytes)
+      this.#known.failing = hostPortText(leader)
+      if (!(error instanceof DroppedRequest)) sizeTrials.contradicted(hostPortText(leader), bytes)
       throw error
     }
-    sizeTrials.contradicted(nameOf(leader), bytes)
+    sizeTrials.contradicted(hostPortText(leader), bytes)
     const refusals: Refusals = new Map()
     for (const partition of batches.keys()) {
       const answer = answers.get(partition)
@@ -202,7 +202,7 @@ export class KafkaClient {
       const request = { transactionalId: null, acks: allReplicas, timeoutMs, topics: [{ name, partitions }] }
       const { topics, throttleTimeMs } = await connection.request(produce, request)
       if (connection.versionOf(produce) >= clientThrottlesFrom)
-        this.#known.throttles.begin(nameOf(leader), throttleTimeMs)
+        this.#known.throttles.begin(hostPortText(leader), throttleTimeMs)
       return new Map(topics[0]?.partitions.map((answer) => [answer.index, answer]))
     } catch (error) {
       if (mayDrop && error instanceof LostConnection) return undefined
@@ -226,7 +226,7 @@ export class KafkaClient {
       const answers = await this.#exchange(leader, [{ index: absentPartition, records: probe }], probe === batch)
       if (probe === batch && answers !== undefined) return new Error('the broker has closed the connection')
     }
-    return new DroppedRequest(bytes, this.#known.sizeTrials.dropped(nameOf(leader), record.id, bytes))
+    return new DroppedRequest(bytes, this.#known.sizeTrials.dropped(hostPortText(leader), record.id, bytes))
   }
 
   async #metadata(): Promise<Metadata> {
@@ -253,7 +253,8 @@ export class KafkaClient {
   async #metadataFrom(broker: HostPort): Promise<Metadata> {
     const { topic: name } = this.#target
     // The broker does not read from a throttled connection.
-    if (this.#known.throttles.remainingMs(nameOf(broker)) > 0) this.#connections.get(nameOf(broker))?.close()
+    if (this.#known.throttles.remainingMs(hostPortText(broker)) > 0)
+      this.#connections.get(hostPortText(broker))?.close()
     const connection = await this.#connectionTo(broker)
     const answer = await connection.request(metadata, { topics: [{ name }], allowsCreation: true })
     const errorCode = answer.topics[0]?.errorCode ?? ErrorCode.unknownTopicOrPartition
@@ -263,14 +264,14 @@ export class KafkaClient {
 
   async #connectionTo(broker: HostPort): Promise<BrokerConnection> {
     if (this.#isClosed) throw new Error('the output was closed')
-    let connection = this.#connections.get(nameOf(broker))
+    let connection = this.#connections.get(hostPortText(broker))
     if (!connection?.isUsable) {
       connection?.close()
       connection = new BrokerConnection(broker, this.#target, this.#host)
-      this.#connections.set(nameOf(broker), connection)
+      this.#connections.set(hostPortText(broker), connection)
     }
     await connection.ready
-    this.#known.reached.add(nameOf(broker))
+    this.#known.reached.add(hostPortText(broker))
     return connection
   }
 }
@@ -279,16 +280,18 @@ export class KafkaClient {
 function askingOrder(configured: readonly HostPort[], known: KnownCluster): HostPort[] {
   const { answering, isDoubted, failing, brokers = [] } = known
   // Kafka shuffles the brokers in each answer.
-  const announced = brokers.toSorted((a, b) => (nameOf(a) < nameOf(b) ? -1 : 1))
+  const announced = brokers.toSorted((a, b) => (hostPortText(a) < hostPortText(b) ? -1 : 1))
   const all = distinct([...configured, ...announced])
-  const next = answering ? all.map(nameOf).indexOf(nameOf(answering)) + 1 : 0
+  const next = answering ? all.map(hostPortText).indexOf(hostPortText(answering)) + 1 : 0
   const first = isDoubted ? all.slice(next) : (answering ?? [])
   // A broker that has lost its power would cost another timeout.
-  return distinct([first, all].flat()).sort((a, b) => Number(nameOf(a) === failing) - Number(nameOf(b) === failing))
+  return distinct([first, all].flat()).sort(
+    (a, b) => Number(hostPortText(a) === failing) - Number(hostPortText(b) === failing),
+  )
 }
 
 function distinct(brokers: readonly HostPort[]): HostPort[] {
-  return [...new Map(brokers.map((each) => [nameOf(each), each])).values()]
+  return [...new Map(brokers.map((each) => [hostPortText(each), each])).values()]
 }
 
 async function newProducer(connection: BrokerConnection): Promise<IdempotentProducer | null> {

@@ -1,4 +1,4 @@
-import type { HostPort } from '../../base/util/host-port.ts'
+import { type HostPort, hostPortText } from '../../base/util/host-port.ts'
 import type { Bytes, ByteStream, Host, StreamEvents } from '../../base/host.ts'
 import type { NamedApi } from '../../protocols/kafka/api.ts'
 import { apiVersions } from '../../protocols/kafka/tables/api-versions.ts'
@@ -34,10 +34,6 @@ const keepAliveMs = 60_000
 /** A connection is replaced after this part of the lifetime of its log-in (KIP-368). */
 const lifetimeShare = 0.8
 
-export function nameOf({ host, port }: HostPort): string {
-  return host.includes(':') ? `[${host}]:${port}` : `${host}:${port}`
-}
-
 /** A connection to one Kafka broker. Each request has the highest version that both sides know. */
 export class BrokerConnection {
   /** Resolves after the log-in. Wait for it before the first request. */
@@ -58,7 +54,7 @@ export class BrokerConnection {
   #replaceAtMs = Infinity
 
   constructor(broker: HostPort, settings: ConnectionSettings, host: Host) {
-    this.#name = nameOf(broker)
+    this.#name = hostPortText(broker)
     this.#settings = settings
     this.#host = host
     this.#timer = new OneShotTimer(host.clock, () => this.#timeIsUp())
@@ -177,7 +173,7 @@ export class BrokerConnection {
   #exchange(writer: KafkaWriter): Promise<Buffer> {
     if (this.#failure) return Promise.reject(this.#failure)
     const answer = this.#nextFrame()
-    this.#stream?.write(Buffer.concat(writer.finish()), ignore)
+    this.#stream?.write(Buffer.concat(writer.finish()), () => {})
     return answer
   }
 
@@ -220,5 +216,3 @@ export class BrokerConnection {
     return error
   }
 }
-
-function ignore(): void {}

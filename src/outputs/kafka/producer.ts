@@ -18,16 +18,13 @@ export interface NumberedBatch extends BatchNumbers {
 export class IdempotentProducer {
   /** A new id is needed. */
   isSpent = false
-  readonly id: bigint
   /** A batch was confirmed, so the server has idempotent writes. */
   hasWritten = false
   /** The partitions for which a request without an answer may still arrive. */
   readonly unsettled = new Set<number>()
   readonly #next = new Map<number, { epoch: number; sequence: number }>()
 
-  constructor(id: bigint) {
-    this.id = id
-  }
+  constructor(readonly id: bigint) {}
 
   /** The batch counts as failed until `answered` is called, because the sink may be closed and opened before the answer. */
   number(partition: number, count: number): NumberedBatch {

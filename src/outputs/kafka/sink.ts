@@ -1,11 +1,10 @@
-import type { HostPort } from '../../base/util/host-port.ts'
+import { type HostPort, hostPortText } from '../../base/util/host-port.ts'
 import { partitionOfKey } from '../../destinations/partitions/murmur2.ts'
 import type { SinkContext } from '../definition.ts'
 import { convert, type ElementConversion } from '../../payloads/expressions/each.ts'
 import type { Batch, Blocked, FailureReason, OpenResult, Position, SendResult, Sink } from '../sink.ts'
 import { type Batches, bytesOfBatches, nextRequest } from './batches.ts'
 import { KafkaClient, type KafkaTarget, type KnownCluster } from './client.ts'
-import { nameOf } from './connection.ts'
 import {
   hasError,
   idempotenceErrors,
@@ -138,11 +137,8 @@ export class KafkaSink implements Sink {
         failures[0] ??= new Error(`partition ${partition} has no leader`)
         continue
       }
-      const name = nameOf(leader)
-      if (!leaders.has(name)) leaders.set(name, { leader, waiting: new Map() })
-      const { waiting } = leaders.get(name)!
-      if (!waiting.has(partition)) waiting.set(partition, [])
-      waiting.get(partition)!.push(record)
+      const { waiting } = leaders.getOrInsertComputed(hostPortText(leader), () => ({ leader, waiting: new Map() }))
+      waiting.getOrInsert(partition, []).push(record)
     }
     const fail = (error: unknown): void => void failures.push(error)
     await Promise.all(

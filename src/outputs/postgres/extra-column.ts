@@ -4,7 +4,7 @@ import { isMap } from '../../payloads/expressions/cel/types.ts'
 import { variables } from '../../payloads/expressions/cel/variables.ts'
 import type { Value } from '../../payloads/expressions/expression.ts'
 import { toJson } from '../../payloads/expressions/json.ts'
-import { type OutputRecord, RecordError } from '../../payloads/expressions/record.ts'
+import { type OutputRecord, unlessFailing } from '../../payloads/expressions/record.ts'
 import type { StoredFields, StoredPart } from './stored-fields.ts'
 
 /** The limit of JSON. It also keeps a binary format within the limits of a row and of `jsonb`. */
@@ -39,12 +39,7 @@ function hasStored(value: Value | undefined, stored: StoredPart): boolean {
 
 /** Null: it cannot be read. */
 export function payloadValue(record: OutputRecord): Value {
-  try {
-    return variables.get('payload')?.read(record) ?? null
-  } catch (error) {
-    if (error instanceof RecordError) return null
-    throw error
-  }
+  return unlessFailing(() => variables.get('payload')?.read(record)) ?? null
 }
 
 function restOfPayload(record: OutputRecord, stored: StoredPart): string | undefined {

@@ -64,24 +64,27 @@ export function isTooSlow(error: Error, isAlone: boolean): boolean {
 /** The result for each error that no message has caused. */
 export function failureOf(error: Error): Retry | Blocked {
   const reason = { why: reasonOf(error), summary: summaryOf(error) }
-  if (isOfSetup(error)) return { type: 'blocked', ...reason, maxDelayMs: setupDelayMs }
-  if (needsOperator(error)) return { type: 'blocked', ...reason }
-  const isAbsent = error instanceof NoPrimaryError && !isOverloaded(error)
+  const causes = causesOf(error)
+  if (causes.some(isOfSetup)) return { type: 'blocked', ...reason, maxDelayMs: setupDelayMs }
+  if (causes.some(needsOperator)) return { type: 'blocked', ...reason }
+  const isAbsent = error instanceof NoPrimaryError && !causes.some(isOverloaded)
   return { type: 'retry', ...reason, isBroken: true, ...(isAbsent && { maxDelayMs: absentDelayMs }) }
 }
 
 /** Frequent attempts would add to the load of such a server. Class 53 is "insufficient resources". */
 function isOverloaded(error: unknown): boolean {
-  if (error instanceof SilentServerError || isOverConnectionLimit(error)) return true
-  if (error instanceof pg.DatabaseError) return error.code?.startsWith('53') === true
-  if (error instanceof AggregateError) return error.errors.some(isOverloaded)
-  return error instanceof Error && isOverloaded(error.cause)
+  if (error instanceof pg.DatabaseError) return error.code?.startsWith('53') === true || isOverConnectionLimit(error)
+  return error instanceof SilentServerError
 }
 
 function isOfSetup(error: unknown): boolean {
-  if (error instanceof pg.DatabaseError) return setupCodes.test(error.code ?? '')
-  if (error instanceof AggregateError) return error.errors.some(isOfSetup)
-  return error instanceof TableSetupError || (error instanceof Error && isOfSetup(error.cause))
+  return error instanceof pg.DatabaseError ? setupCodes.test(error.code ?? '') : error instanceof TableSetupError
+}
+
+/** The error and all errors behind it. A failed connection has one for each server. */
+function causesOf(error: unknown): Error[] {
+  if (error instanceof AggregateError) return error.errors.flatMap(causesOf)
+  return error instanceof Error ? [error, ...causesOf(error.cause)] : []
 }
 
 /** An error with a context has occurred in a row, a parameter or a function such as a trigger, and may quote a value. */
@@ -94,23 +97,19 @@ const connectionLimit = /^(53300|08P01 (no more connections allowed|client conne
 
 /** The server, the database, the user or PgBouncer allows no further connection. */
 export function isOverConnectionLimit(error: unknown): boolean {
-  if (error instanceof pg.DatabaseError) return connectionLimit.test(`${error.code} ${error.message}`)
-  if (error instanceof AggregateError) return error.errors.some(isOverConnectionLimit)
-  return error instanceof Error && isOverConnectionLimit(error.cause)
+  return causesOf(error).some(
+    (one) => one instanceof pg.DatabaseError && connectionLimit.test(`${one.code} ${one.message}`),
+  )
 }
 
 /** PgBouncer has one code for all its errors. */
 const poolerRefusal =
   /^08P01 (\S+ authentication failed|no such (user|database)|unsupported startup|(SSL|TLS).* required|.*login rejected|.*not allowed)/
 
-function needsOperator(error: unknown): boolean {
-  if (error instanceof pg.DatabaseError && poolerRefusal.test(`${error.code} ${error.message}`)) return true
-  if (error instanceof pg.DatabaseError)
-    return !passingCodes.test(error.code ?? '') && error.code?.startsWith('XX') !== true
-  if (error instanceof AggregateError) return error.errors.some(needsOperator)
-  if (!(error instanceof Error)) return false
-  if (/CERT|CRL|UNABLE_TO_/.test((error as NodeJS.ErrnoException).code ?? '')) return true
-  return error.message.startsWith('SASL') || needsOperator(error.cause)
+function needsOperator(error: NodeJS.ErrnoException): boolean {
+  const { code = '', message } = error
+  if (!(error instanceof pg.DatabaseError)) return /CERT|CRL|UNABLE_TO_/.test(code) || message.startsWith('SASL')
+  return poolerRefusal.test(`${code} ${message}`) || !(passingCodes.test(code) || code.startsWith('XX'))
 }
 
 export function reasonOf(error: Error): string {

@@ -94,7 +94,7 @@ export class FieldWatcher {
     let field = this.#fields.get(id)
     if (field === undefined) {
       if (this.#fields.size >= maxNewFields) return
-      const schema = root === 'payload' ? record.decoded?.schemaFields : undefined
+      const schema = root === 'payload' ? record.decoded?.format.fields : undefined
       const kind = schema?.find((one) => JSON.stringify([root, one.path]) === id)?.kind
       field = { root, path: path.map(copyOfText), kind, values: new Map(), topic: '', seenMs: 0 }
       this.#fields.set(id, field)

@@ -4,6 +4,7 @@
 import type { Clock } from '../../base/host.ts'
 import { type PostgresAccess, PostgresPrimary, type PrimaryConnection } from '../../base/platform/postgres/primary.ts'
 import type { PostgresUrl } from '../../base/platform/postgres/url.ts'
+import { serial } from '../../base/util/steps.ts'
 import { isOverConnectionLimit } from './failures.ts'
 
 /** After the database has refused a connection, sinks share the remaining ones. It is longer than their delay before an attempt. */
@@ -58,7 +59,7 @@ class SharedConnection {
   readonly #primary: PostgresPrimary
   readonly #connection: PrimaryConnection
   readonly #refused: () => void
-  #last: Promise<unknown> = Promise.resolve()
+  readonly #inSequence = serial()
   /** The state of the latest socket. After a failed call, the other users connect again with their next one. */
   #socket: { closedBy?: PoolUser } = {}
 
@@ -89,7 +90,7 @@ class SharedConnection {
   }
 
   #inTurn<T>(user: PoolUser, call: () => Promise<T>): Promise<T> {
-    const result = this.#last.then(() => {
+    return this.#inSequence(() => {
       if (!this.users.has(user)) throw new Error('the connection to the database is closed')
       return call().catch((error: unknown) => {
         this.#socket.closedBy ??= user
@@ -100,7 +101,5 @@ class SharedConnection {
         throw error
       })
     })
-    this.#last = result.catch(() => {})
-    return result
   }
 }

@@ -10,12 +10,14 @@
 import pg from 'pg'
 import { inSlices, type SliceClock, type Steps } from '../../base/util/steps.ts'
 import { proofs, Suspect } from '../bad-message.ts'
+import type { Rejection } from '../sink.ts'
 import { arrayLiteral } from './array-literal.ts'
-import { isCausedByContent, passingCodes } from './failures.ts'
+import { conversionText, typeOfCell } from './conversion-text.ts'
+import { isCausedByContent, passingCodes, reasonOf, summaryOf } from './failures.ts'
 import { begin } from './insert.ts'
 import type { TargetTable } from './table.ts'
 import { upsertClause, variableOf } from './upsert.ts'
-import type { Cell } from './values.ts'
+import type { Cell, RowShape } from './values.ts'
 
 export interface MessageRows {
   readonly offset: number
@@ -276,6 +278,23 @@ const includes = (writes: number, needed: number): boolean => (writes & needed) 
 /** A hint only: a constraint or a trigger can refuse all rows. */
 export function isOfContent({ error, column }: RowFault): boolean {
   return column !== undefined || isCausedByContent(error)
+}
+
+/** PostgreSQL names only the type that has refused a value. This adds the column, its expression and the type of the value. */
+export function rejectionOf(
+  { message, error, column, cell }: RowFault,
+  table: TargetTable,
+  shape: RowShape,
+): Rejection {
+  const { offset } = message
+  const filled = column === undefined ? undefined : shape.columns[column]
+  const type = column === undefined ? undefined : table.types[column]
+  if (filled === undefined || type?.typeName === undefined)
+    return { offset, why: reasonOf(error), summary: summaryOf(error) }
+  const valueType = cell === null ? 'null' : typeOfCell(cell, type.isArray)
+  const conversion = conversionText(filled.expression?.source ?? filled.name, valueType, type.typeName)
+  const text = `column ${filled.name}: ${conversion}`
+  return { offset, why: `${text}: ${reasonOf(error)}`, summary: `${text} (SQLSTATE ${error.code})` }
 }
 
 function* encoded(messages: readonly MessageRows[]): Steps<string> {

@@ -8,9 +8,9 @@ import { type Instant, isInYearRange, parseTime } from '../../base/platform/text
 import type { TimeZone } from '../../base/platform/text/time-zone.ts'
 import type { Expression, Value } from '../../payloads/expressions/expression.ts'
 import { isList, toJson } from '../../payloads/expressions/json.ts'
-import { isNanText, Payload, type PayloadJson, payloadOf } from '../../payloads/expressions/payload.ts'
+import { isNanText, Payload, payloadOf } from '../../payloads/expressions/payload.ts'
 import { readPaths } from '../../payloads/expressions/read-paths.ts'
-import { type OutputRecord, RecordError } from '../../payloads/expressions/record.ts'
+import { type OutputRecord, RecordError, unlessFailing } from '../../payloads/expressions/record.ts'
 import { instantOf } from '../../payloads/expressions/time-value.ts'
 import { fixedType } from '../proposal/types.ts'
 import { extraColumn } from './alter-table.ts'
@@ -71,12 +71,7 @@ function decodedRow(record: OutputRecord, value: Value): Cell[] {
 
 /** JSON that needed a repair is also kept as it was published. @param bytes those of `payload`, if the message has others */
 export function defaultRow({ message, atMs }: OutputRecord, payload: Payload, bytes?: Uint8Array): Cell[] {
-  let found: PayloadJson | undefined
-  try {
-    found = payload.json('jsonb')
-  } catch (error) {
-    if (!(error instanceof RecordError)) throw error
-  }
+  const found = unlessFailing(() => payload.json('jsonb'))
   const json = found?.fits ? found.json : null
   return [
     timeOf(atMs),

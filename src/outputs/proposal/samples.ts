@@ -3,7 +3,7 @@
 import { contentBytesOf } from '../../payloads/expressions/decoded-payload.ts'
 import { type Splitter, withElement } from '../../payloads/expressions/each.ts'
 import type { Expression, Value } from '../../payloads/expressions/expression.ts'
-import { type OutputRecord, RecordError } from '../../payloads/expressions/record.ts'
+import { type OutputRecord, unlessFailing } from '../../payloads/expressions/record.ts'
 import type { Formats, PayloadFormat } from '../../payloads/formats/formats.ts'
 import type { WaitingSteps } from '../../base/util/steps.ts'
 import type { OutputSource } from '../source/source.ts'
@@ -73,13 +73,4 @@ function elementRecords(each: Splitter, record: OutputRecord): OutputRecord[] {
   const shared = new Map<unknown, unknown>()
   const entries = Iterator.from(each.entries(record)).take(maxElements)
   return entries.map(([key, item], index) => withElement(record, { key, item, index, shared })).toArray()
-}
-
-export function unlessFailing<T>(run: () => T): T | undefined {
-  try {
-    return run()
-  } catch (error) {
-    if (error instanceof RecordError) return undefined
-    throw error
-  }
 }

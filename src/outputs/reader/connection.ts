@@ -4,16 +4,13 @@ import type { BatchEnd, OpenResult, Position, PositionQuery, SendResult, Sink } 
 
 /** A sink from `open` to `close`, with the batches that wait for its answers. After `close`, the callbacks of the sink are ignored. */
 export class SinkConnection {
-  readonly sink: Sink
   /** The batches without an answer, the oldest first. */
   readonly sent: PlannedDraft[] = []
   /** When the last batch was sent. The duration of a batch matters only while no other batch is under way. */
   sentMs = 0
   #isClosed = false
 
-  constructor(sink: Sink) {
-    this.sink = sink
-  }
+  constructor(readonly sink: Sink) {}
 
   open(stream: string, query: PositionQuery, done: (result: OpenResult) => void, lost: (why: string) => void): void {
     this.sink.open(this.#whileOpen(done), this.#whileOpen(lost), stream, query)

@@ -7,13 +7,12 @@
 //                        └─ fails ─▶ the newest ─┬─ fails ─▶ back-off
 //                                                └─ accepted ─▶ the oldest gets a lane of its own, so that it holds up no other
 
-import type { Clock } from '../../base/host.ts'
 import type { OutputRecord } from '../../payloads/expressions/record.ts'
 import type { FailureReason, Rejection, Sink } from '../sink.ts'
-import type { OutputSource } from '../source/source.ts'
 import { OneShotTimer } from './attempts.ts'
 import type { PlannedDraft } from './planned-draft.ts'
-import { lettersPerStep, type ProgressWriter } from './progress.ts'
+import { lettersPerStep } from './progress.ts'
+import type { ReaderParts } from './reader.ts'
 
 /** A lane of which nothing was accepted for so long becomes dead letters. */
 export const deferredMs = 6 * 3_600_000
@@ -41,12 +40,7 @@ export interface DeferredRetry {
   readonly offsets: readonly number[]
 }
 
-interface DeferralParts {
-  readonly clock: Clock
-  readonly source: OutputSource
-  readonly progress: ProgressWriter
-  readonly wake: () => void
-}
+type DeferralParts = Pick<ReaderParts, 'clock' | 'source' | 'progress' | 'wake'>
 
 /** Decides when the deferred messages are retried. Only their offsets are stored, so a restart begins each lane anew. */
 export class Deferrals {

@@ -1,37 +1,21 @@
-import type { Clock } from '../../base/host.ts'
-import { type Attempts, OneShotTimer } from './attempts.ts'
-import type { BatchLimit } from './batch-size.ts'
+import { OneShotTimer } from './attempts.ts'
 import type { SinkConnection } from './connection.ts'
-import type { Deferrals } from './deferrals.ts'
 import type { BatchPlan } from './planned-draft.ts'
-import type { LetterGuard } from './letter-guard.ts'
-import type { Probes } from './probes.ts'
 import type { Sink } from '../sink.ts'
-import type { OutputSource } from '../source/source.ts'
+import type { ReaderParts } from './reader.ts'
 
 /** Least time between two batches that are not full. */
 const lingerMs = 5
 /** Bounds `OutputProgress.rejected`, which is stored with each batch. */
 const maxRejectedAhead = 1024
 
-interface PlannerParts {
-  readonly clock: Clock
-  readonly source: OutputSource
-  readonly attempts: Attempts
-  readonly limit: BatchLimit
-  readonly guard: LetterGuard
-  readonly probes: Probes
-  readonly deferrals: Deferrals
-  readonly wake: () => void
-}
-
 /** Decides when the next batch of an output begins, and which messages it has. */
 export class BatchPlanner {
-  readonly #parts: PlannerParts
+  readonly #parts: ReaderParts
   readonly #linger: OneShotTimer
   readonly #nextProbe: OneShotTimer
 
-  constructor(parts: PlannerParts) {
+  constructor(parts: ReaderParts) {
     this.#parts = parts
     this.#linger = new OneShotTimer(parts.clock, parts.wake)
     this.#nextProbe = new OneShotTimer(parts.clock, parts.wake)

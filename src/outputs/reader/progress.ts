@@ -1,22 +1,18 @@
 import type { Draft } from './draft.ts'
-import type { LetterGuard } from './letter-guard.ts'
-import type { RecentOutcomes } from './outcomes.ts'
 import type { Rejection } from '../sink.ts'
-import type { OutputProgress, OutputSource } from '../source/source.ts'
+import type { OutputProgress } from '../source/source.ts'
+import type { ReaderParts } from './reader.ts'
 
 /** Dead letters that are written in one step, which must be short. */
 export const lettersPerStep = 256
 
-interface ProgressParts {
-  readonly source: OutputSource
-  readonly guard: LetterGuard
-  readonly outcomes: RecentOutcomes
-  readonly wake: () => void
-}
+export const noCounts = () => ({ sent: 0, skipped: 0, undecided: 0, expired: 0, deadLetters: 0 })
+
+type ProgressParts = Pick<ReaderParts, 'source' | 'guard' | 'outcomes' | 'wake'>
 
 /** Stores and counts what has become of the messages of an output: its progress and its dead letters. */
 export class ProgressWriter {
-  readonly counts = { sent: 0, skipped: 0, undecided: 0, expired: 0, deadLetters: 0 }
+  readonly counts = noCounts()
   readonly #parts: ProgressParts
   #syncs = 0
   /** Bad messages whose dead letters are not written yet. */

@@ -1,5 +1,5 @@
 import type { StreamStart } from '../../destinations/consumer.ts'
-import type { Host } from '../../base/host.ts'
+import type { Clock, Host } from '../../base/host.ts'
 import { StateMachine } from '../../base/util/state-machine.ts'
 import type { Tasks } from '../../base/util/tasks.ts'
 import type { LoadedOutput } from '../definition.ts'
@@ -32,6 +32,21 @@ export interface ReaderContext {
   readonly tasks: Tasks
   readonly source: OutputSource
   readonly memory: ConversionMemory
+}
+
+/** What the parts of a reader share. */
+export interface ReaderParts {
+  readonly clock: Clock
+  readonly source: OutputSource
+  readonly attempts: Attempts
+  readonly outcomes: RecentOutcomes
+  readonly limit: BatchLimit
+  readonly guard: LetterGuard
+  readonly probes: Probes
+  readonly deferrals: Deferrals
+  readonly progress: ProgressWriter
+  readonly unconfirmed: UnconfirmedBatch
+  readonly wake: () => void
 }
 
 /** Where an output sends: the sink for that target, and the settings that belong to it. */
@@ -88,13 +103,14 @@ export class OutputReader {
     const unconfirmed = new UnconfirmedBatch(clock, source)
     const progress = new ProgressWriter({ source, guard, outcomes, wake })
     const deferrals = new Deferrals({ clock, source, progress, wake })
+    const parts = { clock, source, attempts, outcomes, limit, guard, probes, deferrals, progress, unconfirmed, wake }
     this.wake = wake
     this.deferrals = deferrals
     this.attempts = attempts
     this.outcomes = outcomes
     this.#context = context
-    this.#planner = new BatchPlanner({ clock, source, attempts, limit, guard, probes, deferrals, wake })
-    this.#results = new BatchResults({ source, attempts, limit, guard, probes, deferrals, progress, unconfirmed })
+    this.#planner = new BatchPlanner(parts)
+    this.#results = new BatchResults(parts)
     this.#progress = progress
     this.#unconfirmed = unconfirmed
     this.#grace = new OneShotTimer(clock, () => this.#applyChange())

@@ -1,13 +1,9 @@
-import type { Attempts } from './attempts.ts'
-import type { BatchLimit } from './batch-size.ts'
-import type { Deferrals, DeferredRetry } from './deferrals.ts'
+import type { DeferredRetry } from './deferrals.ts'
 import type { PlannedDraft } from './planned-draft.ts'
-import type { LetterGuard } from './letter-guard.ts'
-import type { Probes } from './probes.ts'
-import { lettersPerStep, type ProgressWriter } from './progress.ts'
+import { lettersPerStep } from './progress.ts'
 import type { Blocked, Rejection, Retry, SendResult, Sink } from '../sink.ts'
 import type { OutputSource } from '../source/source.ts'
-import type { UnconfirmedBatch } from './unconfirmed.ts'
+import type { ReaderParts } from './reader.ts'
 
 /** What the reader does after the answer to a batch. */
 export type Reaction =
@@ -20,17 +16,6 @@ export type Reaction =
 type Confirmed = Extract<SendResult, { type: 'confirmed' }>
 type Rejected = Extract<SendResult, { type: 'rejected' }>
 
-interface ResultParts {
-  readonly source: OutputSource
-  readonly attempts: Attempts
-  readonly limit: BatchLimit
-  readonly guard: LetterGuard
-  readonly probes: Probes
-  readonly deferrals: Deferrals
-  readonly progress: ProgressWriter
-  readonly unconfirmed: UnconfirmedBatch
-}
-
 const goOn: Reaction = { type: 'continue' }
 
 /**
@@ -38,11 +23,11 @@ const goOn: Reaction = { type: 'continue' }
  * the batch is halved until that message is alone. Then `Probes` chooses each request, until the message is accepted or found bad.
  */
 export class BatchResults {
-  readonly #parts: ResultParts
+  readonly #parts: ReaderParts
   /** Failures of the same batch in a row, which one of its messages may have caused. */
   #failures = 0
 
-  constructor(parts: ResultParts) {
+  constructor(parts: ReaderParts) {
     this.#parts = parts
   }
 

@@ -1,8 +1,7 @@
-import type { HostedDestination } from '../../destinations/hosted-destination.ts'
 import type { OutputRow } from '../../destinations/tables.ts'
 import type { OutputState } from '../states.ts'
 import { OffsetBits } from './offset-bits.ts'
-import type { DeferredStore } from './source.ts'
+import type { StoredSource } from './stored-source.ts'
 
 /** In the `OutputState`: the `OffsetBits` with the prefix `deferred/STREAM/`. */
 export const deferredKey = 'deferred/'
@@ -12,28 +11,23 @@ const maxMessages = 200_000
 /** The part of each limit of the source that the messages from the oldest deferred one on may use. The rest is time to react. */
 const limitShare = { buffer: 0.9, stream: 0.5 }
 
-interface DeferringSource {
-  readonly name: string
-  readonly hosted: HostedDestination
-  readonly state: OutputState
-  /** The output has changed to another source, which must not wait for hours. */
-  isLeft(): boolean
-  hasOlderNodes(): boolean
-}
+/**
+ * The messages that the progress has passed, and that are still to be sent. See `Deferrals`. They stay where they are in the source,
+ * and `OutputRow.deferred` keeps a buffer from removing them.
+ */
+export class DeferredOffsets {
+  readonly #source: StoredSource
 
-/** The deferred messages of an output. They stay where they are in the source, and `OutputRow.deferred` keeps a buffer from removing them. */
-export class DeferredOffsets implements DeferredStore {
-  readonly #source: DeferringSource
-
-  constructor(source: DeferringSource) {
+  constructor(source: StoredSource) {
     this.#source = source
   }
 
-  /** A node of release 0.9.0 that got the source would never send them. */
+  /** Whether a message may be deferred. A source that is left must not wait for hours, and a node of release 0.9.0 would never send it. */
   get isAvailable(): boolean {
     return !this.#source.isLeft() && !this.#source.hasOlderNodes()
   }
 
+  /** The oldest must become dead letters, because the source would soon remove them, or cannot keep them. */
   get mustShrink(): boolean {
     const { deferred } = this.#row
     if (deferred === undefined) return false
@@ -53,6 +47,7 @@ export class DeferredOffsets implements DeferredStore {
     return this.#bits.has(offset)
   }
 
+  /** In order. */
   all(): number[] {
     const { deferred } = this.#row
     if (deferred === undefined) return []
@@ -62,6 +57,7 @@ export class DeferredOffsets implements DeferredStore {
     return offsets
   }
 
+  /** @param also its changes are stored atomically with this one */
   add(given: readonly number[], also: () => void): void {
     const offsets = given.filter((offset) => !this.has(offset))
     const { from = Infinity, count = 0 } = this.#row.deferred ?? {}
@@ -90,6 +86,7 @@ export class DeferredOffsets implements DeferredStore {
     if (offsets.length > 0) this.remove(offsets)
   }
 
+  /** Removes and counts those that a limit has removed from the source. */
   lost(offsets: readonly number[]): void {
     const { hosted, name } = this.#source
     this.remove(offsets, () => hosted.destination.outputs.update(name, { dropped: this.#row.dropped + offsets.length }))

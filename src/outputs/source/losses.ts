@@ -5,7 +5,6 @@ import type { Log } from '../../base/host.ts'
 import { intervalsKey, type SourceInterval, type SentFromSource } from './intervals.ts'
 import { lostDataText, resumedWithout } from '../reader/resume.ts'
 import type { FoundPosition } from '../sink.ts'
-import type { OutputLosses } from './source.ts'
 import type { OutputState } from '../states.ts'
 
 /** In the `OutputState`, because the count outlasts a source: the messages that a target has lost and could not get again. */
@@ -21,17 +20,20 @@ export interface SourceLossesContext {
   exists(address: string): boolean
 }
 
-export class SourceLosses implements OutputLosses {
+/** What a target has lost of the messages of an output. */
+export class SourceLosses {
   readonly #context: SourceLossesContext
 
   constructor(context: SourceLossesContext) {
     this.#context = context
   }
 
+  /** The identities of the sources from which the output has read before. */
   get previousStreams(): string[] {
     return this.#intervals.flatMap(({ stream, sent }) => (sent && stream !== this.#context.stream ? [stream] : []))
   }
 
+  /** Compares the positions of those sources. True: one of them continues first, with what the target has lost. */
   checkPrevious(found: FoundPosition): boolean {
     const before = this.#intervals
     const intervals = before.map((interval) => {
@@ -42,6 +44,7 @@ export class SourceLosses implements OutputLosses {
     return intervals.some(({ sent }, at) => sent?.isDue === true && before[at]!.sent?.isDue !== true)
   }
 
+  /** So many of the lost messages are no longer stored. */
   countGap(messages: number): void {
     const { state } = this.#context
     if (messages > 0) state.set(gapsKey, (state.get<number>(gapsKey) ?? 0) + messages)

@@ -1,7 +1,9 @@
 import type { StreamStart } from '../../destinations/consumer.ts'
 import type { OffsetRange, OutputRow } from '../../destinations/tables.ts'
 import type { OutputRecord } from '../../payloads/expressions/record.ts'
-import type { FoundPosition, Position, Rejection } from '../sink.ts'
+import type { Position, Rejection } from '../sink.ts'
+import type { DeferredOffsets } from './deferred-offsets.ts'
+import type { SourceLosses } from './losses.ts'
 
 /** What is stored of the progress of an output. */
 export interface OutputProgress extends Position, Pick<OutputRow, 'periods' | 'rewind' | 'restore' | 'isSending'> {
@@ -12,31 +14,6 @@ export interface OutputProgress extends Position, Pick<OutputRow, 'periods' | 'r
 }
 
 export type { Rejection }
-
-/** What a target has lost of the messages of an output. */
-export interface OutputLosses {
-  /** The identities of the sources from which the output has read before. */
-  readonly previousStreams: readonly string[]
-  /** Compares the positions of those sources. True: one of them continues first, with what the target has lost. */
-  checkPrevious(found: FoundPosition): boolean
-  /** So many of the lost messages are no longer stored. */
-  countGap(messages: number): void
-}
-
-/** The messages that the progress has passed, and that are still to be sent. See `Deferrals`. */
-export interface DeferredStore {
-  /** False: no message may be deferred now. */
-  readonly isAvailable: boolean
-  /** The oldest must become dead letters, because the source would soon remove them, or cannot keep them. */
-  readonly mustShrink: boolean
-  /** In order. */
-  all(): number[]
-  /** @param also its changes are stored atomically with this one */
-  add(offsets: readonly number[], also: () => void): void
-  remove(offsets: readonly number[], also?: () => void): void
-  /** Removes and counts those that a limit has removed from the source. */
-  lost(offsets: readonly number[]): void
-}
 
 /** The offsets [from, end) of one run. */
 export interface SourceRun {
@@ -54,8 +31,8 @@ export interface OutputSource {
   readonly storedEnd: number
   /** Offsets that a restore has skipped. */
   readonly gaps?: readonly OffsetRange[]
-  readonly losses?: OutputLosses | undefined
-  readonly deferred?: DeferredStore | undefined
+  readonly losses?: SourceLosses | undefined
+  readonly deferred?: DeferredOffsets | undefined
   /** The runs with offsets in [from, to), cut to that range. In all copies of a store, a run and an offset name the same message. */
   runsBetween?(from: number, to: number): SourceRun[]
   /** At least the offsets in [from, to) that have become dead letters or were dropped. */

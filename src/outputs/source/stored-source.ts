@@ -9,7 +9,7 @@ import type { PositionHolder } from '../../destinations/output/positions.ts'
 import { offsetOf } from '../../destinations/stream/start.ts'
 import type { MessageStream } from '../../destinations/stream/stream.ts'
 import type { OffsetRange, OutputRow } from '../../destinations/tables.ts'
-import { Message } from '../../base/message/message.ts'
+import type { Message } from '../../base/message/message.ts'
 import { originInStream, samePublisher } from '../../base/message/origin.ts'
 import type { OutputStats } from '../control.ts'
 import { outputOfInstance } from '../instances.ts'
@@ -18,9 +18,10 @@ import { LetterOffsets } from './letter-offsets.ts'
 import { nextWanted, periodStart } from '../reader/resume.ts'
 import type { SharedTarget } from '../shared-target.ts'
 import type { OutputRecord } from '../../payloads/expressions/record.ts'
-import type { OutputLosses, OutputSource, OutputProgress, Rejection, SourceRun } from './source.ts'
+import type { SourceLosses } from './losses.ts'
+import type { OutputSource, OutputProgress, Rejection, SourceRun } from './source.ts'
 import type { OutputState } from '../states.ts'
-import { RetainedOrigins, withoutRetain } from '../superseded.ts'
+import { copyWith, RetainedOrigins, withoutRetain } from '../superseded.ts'
 import type { LogEntry } from '../../destinations/log/tail.ts'
 import { decodedPayload } from '../../payloads/expressions/decoded-payload.ts'
 
@@ -28,8 +29,6 @@ import { decodedPayload } from '../../payloads/expressions/decoded-payload.ts'
 const letterBytes = 512
 
 export interface SourceFigures extends Pick<OutputStats, 'lagMessages' | 'lagBytes' | 'lagMs' | 'maxBytes' | 'isFull'> {
-  /** With the confirmed messages that are kept. */
-  readonly storedBytes: number
   /** Messages that a limit has kept out, or has removed before they were confirmed, or before the target has lost them. */
   readonly dropped: number
 }
@@ -38,7 +37,7 @@ export interface SourceFigures extends Pick<OutputStats, 'lagMessages' | 'lagByt
 export interface OtherSources {
   /** Whether one of them gives this message of a stream. */
   give(record: OutputRecord): boolean
-  /** The sum of `OutputLosses.countGap`. */
+  /** The sum of `SourceLosses.countGap`. */
   gaps(): number
   /** Why the output cannot change to its configured source. */
   obstacle(): string | undefined
@@ -74,7 +73,7 @@ export class StoredSource implements OutputSource, PositionHolder {
   limit = Infinity
   /** Set when the output starts. */
   state!: OutputState
-  losses: OutputLosses | undefined = undefined
+  losses: SourceLosses | undefined = undefined
   readonly others: OtherSources
   /** The output has never run from this buffer. Set when it starts. */
   isFirstRun = false
@@ -282,7 +281,7 @@ export class StoredSource implements OutputSource, PositionHolder {
     // The record of a replay has the time of its original.
     const oldest = next && this.#entryAt(next.offset)
     const lagMs = oldest ? Math.max(0, Math.round(arrivals.nowMs - arrivals.storeMs(oldest.offset, oldest.atMs))) : 0
-    const sizes = { storedBytes: log.bytes, maxBytes: definition.maxBytes, isFull: this.hosted.isFull }
+    const sizes = { maxBytes: definition.maxBytes, isFull: this.hosted.isFull }
     return {
       lagMessages: messages + (deferred?.count ?? 0),
       lagBytes: bytes,
@@ -337,12 +336,11 @@ export class StoredSource implements OutputSource, PositionHolder {
     const stored = this.#entryAt(offset)
     if (stored === undefined) return undefined
     const { atMs, firstOffset = offset, message } = this.#record(stored)
-    const { topic, qos, retain, source, payloadStart, payloadEnd, properties, expiresAtMs } = message
-    const copy = new Message(topic, qos, retain, source, payloadStart, payloadEnd, properties, expiresAtMs)
-    const { sparkplug, isDeletion } = message.origin
+    const { origin, retain } = message
+    const { sparkplug, isDeletion } = origin
     const firstArrival = { atMs, offset: firstOffset }
-    copy.origin = { ...samePublisher(message.origin), sparkplug, isDeletion, firstArrival, wasRetained: retain }
-    return copy.keep()
+    const restored = { ...samePublisher(origin), sparkplug, isDeletion, firstArrival, wasRetained: retain }
+    return copyWith(message, retain, restored).keep()
   }
 
   #entryAt(offset: number): LogEntry | undefined {
@@ -351,16 +349,11 @@ export class StoredSource implements OutputSource, PositionHolder {
 
   /** A named stream does not know the publisher of every message, so an output gets none of them. */
   #record({ offset, atMs, message: stored }: LogEntry): StoredRecord {
-    const { topic, qos, source, payloadStart, payloadEnd, properties, expiresAtMs } = stored
     const { keepsSenders } = this.#stream
     const origin = keepsSenders ? stored.origin : originInStream(stored)
     const retain = keepsSenders && (stored.retain || origin.wasRetained)
-    let message = stored
     // The store gives the same object to all recipients, so it must not be changed.
-    if (retain !== stored.retain || origin !== stored.origin) {
-      message = new Message(topic, qos, retain, source, payloadStart, payloadEnd, properties, expiresAtMs)
-      message.origin = origin
-    }
+    const message = retain === stored.retain && origin === stored.origin ? stored : copyWith(stored, retain, origin)
     const { formats } = this.#stream.context
     const decoded = decodedPayload(formats, message)
     return new StoredRecord(message, offset, atMs, this.#idPrefix, this.partition, decoded, formats.worker)
@@ -368,28 +361,22 @@ export class StoredSource implements OutputSource, PositionHolder {
 }
 
 class StoredRecord implements OutputRecord {
-  message: Message
-  readonly offset: number
   readonly atMs: number
-  readonly storedMs: number
   readonly firstOffset: number | undefined
   isDone = false
   readonly #idPrefix: string
 
   constructor(
-    message: Message,
-    offset: number,
-    storedMs: number,
+    public message: Message,
+    readonly offset: number,
+    readonly storedMs: number,
     idPrefix: string,
     readonly partition: number,
     readonly decoded: OutputRecord['decoded'],
     readonly worker: OutputRecord['worker'],
   ) {
     const first = message.origin.firstArrival
-    this.message = message
-    this.offset = offset
     this.atMs = first?.atMs ?? storedMs
-    this.storedMs = storedMs
     this.firstOffset = first?.offset
     this.#idPrefix = idPrefix
   }

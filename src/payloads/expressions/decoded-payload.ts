@@ -5,18 +5,10 @@ import { isDeletion, type OutputRecord, RecordError } from './record.ts'
 
 /** Decodes a payload once for all expressions and elements of its record. */
 export class DecodedPayload {
-  readonly format: PayloadFormat
   #outcome: Value | RecordError | undefined = undefined
   #contentBytes: number | undefined = undefined
 
-  constructor(format: PayloadFormat) {
-    this.format = format
-  }
-
-  /** Undefined: the format has no schema. */
-  get schemaFields(): PayloadFormat['fields'] {
-    return this.format.fields
-  }
+  constructor(readonly format: PayloadFormat) {}
 
   contentBytes({ message }: OutputRecord): number {
     this.#contentBytes ??= this.format.contentBytes?.(message.payload(), message.origin.sparkplug?.birth)

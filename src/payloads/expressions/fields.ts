@@ -41,22 +41,26 @@ export interface MissingField {
   readonly suggestion: string | undefined
 }
 
-interface FieldCount extends WatchedField {
-  readonly path: string
-  isOptional: boolean
-  mayBeAbsent: boolean
-  missing: number
-  missingInRow: number
-  readonly arrivals: FieldArrivals
+class FieldCount implements WatchedField {
+  missing = 0
+  missingInRow = 0
+  renamedTopics = 0
+  readonly arrivals = new FieldArrivals()
   /** The number of the last message that was counted in `arrivals`. */
-  foundMessage: number
+  foundMessage = 0
   /** The number of the last message that was counted in `missing`. */
-  message: number
-  suggestion: string | undefined
+  message = 0
+  suggestion: string | undefined = undefined
   /** The similar field that its topics have had since it stopped. */
-  successor: string | undefined
+  successor: string | undefined = undefined
   /** `onAbsent` was called since the field last arrived. */
-  isReported: boolean
+  isReported = false
+
+  constructor(
+    readonly path: string,
+    public isOptional: boolean,
+    public mayBeAbsent: boolean,
+  ) {}
 }
 
 /** Paths come from the configuration, not from payloads. The limit bounds the size of an answer. */
@@ -157,22 +161,7 @@ export class FieldCounts implements FieldObserver {
 
   #add({ path, isOptional, mayBeAbsent }: FieldAccess): FieldCount | undefined {
     if (this.#counts.size >= maxFields) return undefined
-    const count = {
-      path,
-      isOptional,
-      mayBeAbsent,
-      missing: 0,
-      missingInRow: 0,
-      arrivals: new FieldArrivals(),
-      foundMessage: 0,
-      message: 0,
-      suggestion: undefined,
-      successor: undefined,
-      isReported: false,
-      renamedTopics: 0,
-    }
-    this.#counts.set(path, count)
-    return count
+    return this.#counts.getOrInsert(path, new FieldCount(path, isOptional, mayBeAbsent))
   }
 
   #isAbsent(count: FieldCount): boolean {

@@ -1,5 +1,6 @@
 import { isUtf8 } from 'node:buffer'
 import { getBOMEncoding } from '@exodus/bytes/encoding-lite.js'
+import { withoutFinalZeros } from '../formats/decoded.ts'
 
 export interface PayloadText {
   /** Without a byte order mark. Undefined: it is not UTF-8. */
@@ -26,13 +27,6 @@ export function decodePayload(bytes: Buffer): PayloadText {
   // After other control characters, the zero bytes are probably data.
   const isString = content.length < text.length && content !== '' && !/[\0-\x08\x0e-\x1f]/.test(content)
   return { text, plainText: isString ? content : text, content, isAsPublished: content.length === whole.length }
-}
-
-/** Firmware may send the whole buffer of a string. */
-function withoutFinalZeros(text: string): string {
-  let end = text.length
-  while (end > 0 && text.charCodeAt(end - 1) === 0) end--
-  return text.slice(0, end)
 }
 
 /** UTF-16 with a byte order mark, or Latin-1. Undefined: it does not begin like an object or array. */

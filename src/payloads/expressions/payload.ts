@@ -26,7 +26,7 @@ export const isNanText = (value: unknown): boolean =>
   typeof value === 'string' && value.length < 100 && /^\s*[+-]?nan\s*$/i.test(value)
 
 /** A payload that is JSON, as valid JSON in which numbers keep their digits. */
-export interface PayloadJson {
+interface PayloadJson {
   readonly json: string
   /** As it was published, it is not valid JSON in UTF-8. */
   readonly isRepaired: boolean

@@ -53,6 +53,16 @@ export class NothingToSend extends RecordError {}
 /** An expression reads a field of a payload that has none, such as the text `online`. */
 export class NoFields extends RecordError {}
 
+/** The result of `run`; undefined if it throws a `RecordError`. */
+export function unlessFailing<T>(run: () => T): T | undefined {
+  try {
+    return run()
+  } catch (error) {
+    if (error instanceof RecordError) return undefined
+    throw error
+  }
+}
+
 /** Whether the message deletes a retained message, or a key of a compacted stream. */
 export function isDeletion(message: Message): boolean {
   return message.payloadLength === 0 && (deletesRetained(message) || isTombstone(message))

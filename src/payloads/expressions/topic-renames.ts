@@ -11,22 +11,25 @@ export interface WatchedField {
   renamedTopics: number
 }
 
-interface TopicField {
-  arrivals: number
-  readonly firstMs: number
-  lastMs: number
+class TopicField {
+  arrivals = 0
+  lastMs = 0
   /** The number of the last message that had it. */
-  lastMessage: number
-  /** The `typeof` of its first value. */
-  readonly type: string
+  lastMessage = 0
   /** Messages without it, since it last arrived. */
-  misses: number
+  misses = 0
   /** The most misses that were followed by an arrival. */
-  longestGap: number
+  longestGap = 0
   /** The misses since it has become late, or overdue. */
-  lateMisses: number
-  isOverdue: boolean
-  isRenamed: boolean
+  lateMisses = 0
+  isOverdue = false
+  isRenamed = false
+
+  /** @param type the `typeof` of its first value */
+  constructor(
+    readonly type: string,
+    readonly firstMs: number,
+  ) {}
 }
 
 interface TopicHistory {
@@ -138,18 +141,7 @@ export class TopicRenames {
   }
 
   #addField(history: TopicHistory, field: WatchedField, type: string): TopicField {
-    const known: TopicField = {
-      arrivals: 0,
-      firstMs: this.#nowMs,
-      lastMs: this.#nowMs,
-      lastMessage: this.#message,
-      type,
-      misses: 0,
-      longestGap: 0,
-      lateMisses: 0,
-      isOverdue: false,
-      isRenamed: false,
-    }
+    const known = new TopicField(type, this.#nowMs)
     history.fields.set(field, known)
     this.#count(history, 1)
     return known

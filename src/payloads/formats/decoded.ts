@@ -133,3 +133,10 @@ export function utf8Of(bytes: Buffer, start = 0, end = bytes.length): string {
     throw new FormatError('a string is not valid UTF-8')
   return text
 }
+
+/** Firmware and PLCs may send the whole buffer of a string. */
+export function withoutFinalZeros(text: string): string {
+  let end = text.length
+  while (end > 0 && text.charCodeAt(end - 1) === 0) end--
+  return text.slice(0, end)
+}

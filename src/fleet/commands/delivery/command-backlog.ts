@@ -111,9 +111,8 @@ export class CommandBacklog {
   hold(reason: RecipientReason, answerKey = ''): void {
     this.block(reason)
     const line = this.#ready.take()
-    line.heap = this.#held.get(answerKey) ?? newHeap()
+    line.heap = this.#held.getOrInsertComputed(answerKey, newHeap)
     line.heap.add(0, line)
-    this.#held.set(answerKey, line.heap)
   }
 
   resume(): void {

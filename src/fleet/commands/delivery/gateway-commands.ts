@@ -1,17 +1,11 @@
-import type { Clock } from '../../../base/host.ts'
 import type { Steps } from '../../../base/util/steps.ts'
 import type { Command, Recipient, RecipientName } from '../command.ts'
-import type { Commands } from '../commands.ts'
 import { deviceIn, namesDevice } from '../topic-template.ts'
 import { AnswerTopics } from './answer-topics.ts'
+import type { DeliveryParts } from './delivery.ts'
 
 /** The pause after a round grows with its size, so that rounds take a small part of the time. */
 const pause = { msPerRecipient: 0.2, idleMs: 5000, cleanUpMs: 60_000 } as const
-
-interface GatewayCommandParts {
-  readonly clock: Pick<Clock, 'now' | 'wall'>
-  readonly commands: Commands
-}
 
 /**
  * The open commands for devices behind gateways. A client that connects does not say for which devices it speaks, and the rows of
@@ -19,7 +13,7 @@ interface GatewayCommandParts {
  */
 export class GatewayCommands {
   readonly answerTopics = new AnswerTopics()
-  readonly #parts: GatewayCommandParts
+  readonly #parts: DeliveryParts
   readonly #offer: (name: RecipientName, recipient: Recipient) => void
   // By their topic: those with placeholders, and the others.
   readonly #byTemplate = new Map<string, Set<Command>>()
@@ -30,7 +24,7 @@ export class GatewayCommands {
   #cleanUpMs = Infinity
   #haveClientsChanged = false
 
-  constructor(parts: GatewayCommandParts, offer: (name: RecipientName, recipient: Recipient) => void) {
+  constructor(parts: DeliveryParts, offer: (name: RecipientName, recipient: Recipient) => void) {
     this.#parts = parts
     this.#offer = offer
   }

@@ -1,18 +1,13 @@
 import type { Message } from '../../../base/message/message.ts'
 import { maxAheadMs } from '../../../coordination/collections/hybrid-clock.ts'
-import type { BrokerServices } from '../../../clients/broker-services.ts'
 import type { Command } from '../command.ts'
-import type { Commands } from '../commands.ts'
 import { timeOfId } from '../rows.ts'
 import { topicFor } from '../topic-template.ts'
+import type { DeliveryParts } from './delivery.ts'
 
 /** With more templates, each topic counts as that of a command, so that the time for a message stays bounded. */
 const maxComparedTemplates = 32
 const mark = '\u0001'
-
-interface NewerMessageParts extends Pick<BrokerServices, 'clock' | 'retained'> {
-  readonly commands: Pick<Commands, 'whenFinished' | 'writeSoon'>
-}
 
 /** The open commands with one topic, which has this text before its first placeholder and after its last one. */
 interface TopicUse {
@@ -26,13 +21,13 @@ interface TopicUse {
  * `Origin.command.latestMs`. That stays with the message, so the order holds after a restart and on other nodes, whatever their clocks say.
  */
 export class NewerMessages {
-  readonly #parts: NewerMessageParts
+  readonly #parts: DeliveryParts
   // The topics without placeholders, and the others.
   readonly #topics = new Map<string, TopicUse>()
   readonly #templates = new Map<string, TopicUse>()
   #latestMs = 0
 
-  constructor(parts: NewerMessageParts) {
+  constructor(parts: DeliveryParts) {
     this.#parts = parts
   }
 
@@ -40,9 +35,8 @@ export class NewerMessages {
     const topic = topicFor(command.topic, mark, mark, mark)!
     const texts = topic.split(mark)
     const uses = texts.length === 1 ? this.#topics : this.#templates
-    const use = uses.get(topic) ?? { start: texts[0]!, end: texts.at(-1)!, commands: 0 }
+    const use = uses.getOrInsert(topic, { start: texts[0]!, end: texts.at(-1)!, commands: 0 })
     use.commands++
-    uses.set(topic, use)
     this.#latestMs = Math.max(this.#latestMs, timeOfId(command.id))
     const { commands } = this.#parts
     const release = (): void => {

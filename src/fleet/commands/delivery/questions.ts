@@ -2,6 +2,7 @@ import type { Clock } from '../../../base/host.ts'
 import type { Progress, Recipient } from '../command.ts'
 import type { Commands } from '../commands.ts'
 import { answerWaitMs, isDelivered, isLate } from '../outcomes.ts'
+import type { ClientSenders } from './client-senders.ts'
 
 /** A message that a command takes as its answer. */
 export interface Answer {
@@ -16,10 +17,7 @@ export interface Answer {
   readonly mayBeCopy?: boolean
 }
 
-interface Connection {
-  readonly isBridge: boolean
-  readonly connectedMs: number
-}
+type Connection = Pick<ClientSenders, 'isBridge' | 'connectedMs'>
 
 interface Outstanding {
   readonly recipient: Recipient

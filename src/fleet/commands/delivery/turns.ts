@@ -1,17 +1,11 @@
-import type { Clock } from '../../../base/host.ts'
 import type { MqttClient } from '../../../clients/connections/mqtt-client.ts'
 import { type Turn, turnMs } from '../admissions.ts'
 import type { Command, Recipient } from '../command.ts'
-import type { Commands } from '../commands.ts'
 import { isPaced } from '../drafts.ts'
+import type { DeliveryParts } from './delivery.ts'
 
 /** The most recipients in one request. */
 const batchSize = 256
-
-interface TurnParts {
-  readonly clock: Pick<Clock, 'now' | 'endOfTurn'>
-  readonly commands: Commands
-}
 
 /** @param deviceId of a device behind the client */
 type Wake = (client: MqttClient, deviceId: string | undefined) => void
@@ -32,11 +26,11 @@ class Line {
 
 /** Asks `Admissions` for the turns of the devices that could get a command with a rate or stages now, and holds a paused one back. */
 export class Turns {
-  readonly #parts: TurnParts
+  readonly #parts: DeliveryParts
   readonly #wake: Wake
   readonly #lines = new Map<Command, Line>()
 
-  constructor(parts: TurnParts, wake: Wake) {
+  constructor(parts: DeliveryParts, wake: Wake) {
     this.#parts = parts
     this.#wake = wake
   }

@@ -99,18 +99,7 @@ export class CelCompiler {
         return this.#call(node.args[0], false, node.args[1], node.start)
       case 'rcall':
         return this.#method(...node.args, node.start)
-      case '==':
-      case '!=':
-      case 'in':
-      case '<':
-      case '<=':
-      case '>':
-      case '>=':
-      case '+':
-      case '-':
-      case '*':
-      case '/':
-      case '%':
+      default:
         return this.#binary(node.args, binaryOperator(node.op, this.#budget))
     }
   }

@@ -19,7 +19,6 @@ export class ExpressionError extends Error {
 }
 
 interface LibraryError extends Error {
-  readonly code?: string
   readonly summary?: string
   readonly range?: { readonly start: number }
 }

@@ -16,12 +16,9 @@ export function checkedInt(value: bigint): bigint {
 }
 
 export class Uint {
-  readonly value: bigint
-
   /** @throws RecordError */
-  constructor(value: bigint) {
+  constructor(readonly value: bigint) {
     if (!isUint(value)) throw new RecordError('unsigned integer overflow')
-    this.value = value
   }
 }
 
@@ -29,12 +26,9 @@ export class Uint {
 export const withoutUint = (value: unknown): unknown => (value instanceof Uint ? value.value : value)
 
 export class CelDuration {
-  readonly nanos: bigint
-
   /** @throws RecordError */
-  constructor(nanos: bigint) {
+  constructor(readonly nanos: bigint) {
     if (!isInt(nanos)) throw new RecordError('a duration must be shorter than 292 years')
-    this.nanos = nanos
   }
 
   toString(): string {

@@ -80,8 +80,7 @@ export class Birth {
       const { name = '', alias, type = 0, template } = sent
       const key = `${template?.isDefinition === true} ${type} ${name}`
       const isNamed = name !== '' && name.length <= maxNameLength
-      if (isNamed && groups.has(key)) groups.get(key)!.push(sent)
-      else if (isNamed) groups.set(key, [sent])
+      if (isNamed) groups.getOrInsert(key, []).push(sent)
       else if (alias !== undefined) this.#byAlias.set(`#${alias}`, null)
       this.bytes += bytesPerMetric + 2 * name.length
     }

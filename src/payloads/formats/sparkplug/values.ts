@@ -1,4 +1,4 @@
-import { type Decoded, exactInteger, FormatError, shortFloat, type ValueBudget } from '../decoded.ts'
+import { type Decoded, exactInteger, FormatError, shortFloat, type ValueBudget, withoutFinalZeros } from '../decoded.ts'
 import { signed64 } from '../protobuf/wire.ts'
 import type { SentValue } from './schema.ts'
 import { textOf } from './texts.ts'
@@ -35,7 +35,7 @@ export function plainValue(type: string, sent: SentValue): Decoded | undefined {
     case 'String':
     case 'Text':
     case 'UUID':
-      return sent.string && withoutPadding(sent.string)
+      return sent.string && withoutFinalZeros(sent.string)
     case 'Bytes':
     case 'File':
       return sent.bytes
@@ -62,13 +62,6 @@ export function typeMismatch(type: string, sent: SentValue): FormatError {
   const [, found = 'another value'] = valueFields.find(([field]) => sent[field] !== undefined) ?? []
   const text = `the data type is ${type}, but the payload has ${found}`
   return new FormatError(text, text)
-}
-
-/** A PLC sends the whole buffer of a text. */
-function withoutPadding(text: string): string {
-  let end = text.length
-  while (text[end - 1] === '\0') end--
-  return text.slice(0, end)
 }
 
 /** Libraries send a negative number as its two's complement in its own width, or in that of the field. */
