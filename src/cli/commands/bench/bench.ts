@@ -1,21 +1,12 @@
 import { toolClientId } from '../../../mqtt/tool-declaration.ts'
-import type { HostPort } from '../../../base/util/host-port.ts'
 import type { ClientRole } from './client.ts'
 import { Fleet } from './fleet.ts'
 import { connectFrame } from './frames.ts'
 import { type CommonOptions, defaultPrefix } from './options.ts'
-import type { Dial } from './socket.ts'
-import { BenchCounters } from './counters.ts'
+import { type Dial, tcpDial } from './socket.ts'
+import { BenchCounters, nowUs } from './counters.ts'
 import { type RunEnd, RunMonitor } from './monitor.ts'
-
-export interface BenchHost {
-  readonly dial: (address: HostPort, flushed: () => void) => Dial
-  readonly nowUs: () => number
-  /** CPU time of this process so far. */
-  readonly cpuUs: () => number
-  /** Called at the start of a run with a function that returns its status. */
-  readonly onStart: (status: () => string) => void
-}
+import type { Progress } from '../../support/progress.ts'
 
 export interface BenchOutcome {
   readonly ending: RunEnd
@@ -32,28 +23,26 @@ export class Bench {
   readonly monitor: RunMonitor
   readonly fleet: Fleet
   readonly problems: string[] = []
-  readonly #startUs: number
+  readonly #startUs = nowUs()
   readonly #keepAliveSeconds: number
 
   constructor(
     readonly options: CommonOptions,
-    readonly host: BenchHost,
+    progress: Progress,
     timeoutSeconds: number,
   ) {
-    this.#startUs = host.nowUs()
     this.#keepAliveSeconds = Math.min(65_535, Math.ceil(timeoutSeconds) * 2)
-    this.monitor = new RunMonitor(host.nowUs, timeoutSeconds)
+    this.monitor = new RunMonitor(nowUs, timeoutSeconds)
     const login = { version: options.protocolVersion, username: options.username, password: options.pw }
     this.fleet = new Fleet(login, this.dial(options.port), this.counters, this.monitor)
-
-    host.onStart(
+    progress.poll(
       () => `${this.fleet.connected} connected, ${this.counters.sent} sent, ${this.counters.received} received`,
     )
   }
 
   /** Connects to a port of the broker's host. */
   dial(port: number): Dial {
-    return this.host.dial({ host: this.options.host, port }, () => this.fleet.onActivity())
+    return tcpDial({ host: this.options.host, port }, () => this.fleet.onActivity())
   }
 
   role(name: string, persistent = false): ClientRole {
@@ -65,7 +54,7 @@ export class Bench {
 
   /** Seconds since the start of the run. */
   seconds(): number {
-    return (this.host.nowUs() - this.#startUs) / 1e6
+    return (nowUs() - this.#startUs) / 1e6
   }
 
   addProblem(count: number, what: string): void {

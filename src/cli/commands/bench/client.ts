@@ -2,13 +2,12 @@ import { parser } from 'mqtt-packet'
 import { type BenchVersion, disconnectFrame, type Login } from './frames.ts'
 import type { PayloadChecker } from './payload-checker.ts'
 import type { BenchSender, BenchSocket } from './sender.ts'
-import type { BenchCounters } from './counters.ts'
+import { type BenchCounters, nowUs } from './counters.ts'
 
 /** What the clients of a run share, and their events. */
 export interface ClientContext {
   readonly login: Login
   readonly counters: BenchCounters
-  nowUs(): number
   /** The client is connected and subscribed, or has disconnected if that is its role. */
   ready(): void
   /** The client could not connect, or lost its connection. */
@@ -75,7 +74,7 @@ export class BenchClient {
 
   /** Processes the complete frames in bytes[from … to). @returns the position of the first incomplete one */
   receive(bytes: Buffer, from: number, to: number): number {
-    this.#counters.lastUs = this.context.nowUs()
+    this.#counters.lastUs = nowUs()
     if (acks.length < to - from) acks = Buffer.allocUnsafeSlow(to - from)
     let at = from
     while (to - at >= 2) {

@@ -4,7 +4,7 @@ import { CliError, Exit, note, silenced, usageError, type Io } from '../../suppo
 import { csvOption, jsonLines, isForScreen, pairColumns, rowsText, type ShowFlags } from '../../support/output.ts'
 import { Progress } from '../../support/progress.ts'
 import { countText } from '../../support/text.ts'
-import type { BenchHost, BenchOutcome } from './bench.ts'
+import type { BenchOutcome } from './bench.ts'
 import type { BenchVersion } from './frames.ts'
 import {
   faultOf,
@@ -15,7 +15,6 @@ import {
   type SubscribeOptions,
   defaultPrefix,
 } from './options.ts'
-import { tcpDial } from './socket.ts'
 import { table } from '../../support/table.ts'
 
 const maxClients = 1_000_000
@@ -70,7 +69,7 @@ function subCommand(io: Io): Command {
       'resume the sessions of an earlier bench pub --persistent, with their queues; needs the same --prefix',
     )
     .action((options: SubscribeOptions) =>
-      runAndReport('sub', io, options, async (host) => (await import('./run.ts')).runSubscribe(options, host)),
+      runAndReport('sub', io, options, async (progress) => (await import('./run.ts')).runSubscribe(options, progress)),
     )
 }
 
@@ -79,7 +78,7 @@ function connCommand(io: Io): Command {
     .option('-n, --connections <n>', 'number of clients', integer(1, maxClients), 1000)
     .option('--hold <s>', 'how long to hold the connections open', decimal(0, maxSeconds), 5)
     .action((options: ConnectOptions) =>
-      runAndReport('conn', io, options, async (host) => (await import('./run.ts')).runConnect(options, host)),
+      runAndReport('conn', io, options, async (progress) => (await import('./run.ts')).runConnect(options, progress)),
     )
 }
 
@@ -137,26 +136,20 @@ async function publish(name: string, io: Io, flags: PublishFlags): Promise<void>
   const options = { ...flags, subscribers, subQos }
   const error = faultOf(options)
   if (error !== undefined) throw usageError(error)
-  await runAndReport(name, io, options, async (host) => new (await import('./run.ts')).PublishRun(options, host).run())
+  await runAndReport(name, io, options, async (progress) =>
+    new (await import('./run.ts')).PublishRun(options, progress).run(),
+  )
 }
 
 async function runAndReport(
   name: string,
   given: Io,
   options: CommonOptions,
-  run: (host: BenchHost) => Promise<BenchOutcome>,
+  run: (progress: Progress) => Promise<BenchOutcome>,
 ): Promise<void> {
   const io = options.quiet ? silenced(given) : given
   const progress = new Progress(io)
-  const outcome = await run({
-    dial: tcpDial,
-    nowUs: () => performance.now() * 1000,
-    cpuUs: () => {
-      const { user, system } = process.cpuUsage()
-      return user + system
-    },
-    onStart: (status) => progress.poll(status),
-  }).finally(() => progress.end())
+  const outcome = await run(progress).finally(() => progress.end())
   io.stdout.write(render(name, outcome, options, io))
   for (const problem of outcome.problems) note(io, `godwit bench: ${problem}`)
   if (!outcome.ok) throw new CliError(outcome.ending === 'timeout' ? Exit.timeout : Exit.failure, '')

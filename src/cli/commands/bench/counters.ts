@@ -1,3 +1,8 @@
+/** The clock of a run. */
+export function nowUs(): number {
+  return performance.now() * 1000
+}
+
 /** Counters of a run, over all clients. */
 export class BenchCounters {
   sent = 0

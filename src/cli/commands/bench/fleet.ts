@@ -66,10 +66,6 @@ export class Fleet implements ClientContext {
     for (const client of this.#clients) client.end()
   }
 
-  nowUs(): number {
-    return this.monitor.nowUs()
-  }
-
   ready(): void {
     this.connected++
     this.#dialNext()

@@ -1,6 +1,6 @@
 import { pingFrame } from './frames.ts'
 import type { BenchSender } from './sender.ts'
-import type { BenchCounters } from './counters.ts'
+import { type BenchCounters, nowUs } from './counters.ts'
 
 /** Most messages of one publisher in one turn of the event loop: brokers read 64 KiB at a time. */
 const perTurn = 500
@@ -76,19 +76,18 @@ export class ConstantRateLoad {
     readonly senders: readonly BenchSender[],
     readonly messages: number,
     readonly perSecond: number,
-    readonly nowUs: () => number,
   ) {}
 
   readonly wake = (): void => {
     if (this.#running) return
     this.#running = true
-    const startUs = this.nowUs()
+    const startUs = nowUs()
     const intervalUs = 1e6 / this.perSecond
     const turn = (): void => {
-      const nowUs = this.nowUs()
+      const turnUs = nowUs()
       for (let dueUs; this.#sent < this.messages; this.#sent++) {
         dueUs = startUs + this.#sent * intervalUs
-        if (dueUs > nowUs || this.senders[this.#sent % this.senders.length]!.send(1, dueUs) === 0) break
+        if (dueUs > turnUs || this.senders[this.#sent % this.senders.length]!.send(1, dueUs) === 0) break
       }
       if (this.#running) setImmediate(turn)
     }

@@ -6,10 +6,10 @@ import { type ShowFlags } from '../../support/output.ts'
 export const modes = ['pairs', 'fanin', 'fanout', 'shared'] as const
 export type Mode = (typeof modes)[number]
 
-/** Options of all subcommands. */
 /** With this prefix, the clients declare themselves as tools. */
 export const defaultPrefix = 'bench'
 
+/** Options of all subcommands. */
 export interface CommonOptions extends HostPort, ShowFlags {
   readonly protocolVersion: BenchVersion
   readonly username?: string

@@ -1,5 +1,5 @@
 import { createHistogram, type Histogram, type RecordableHistogram } from 'node:perf_hooks'
-import { Bench, type BenchHost, type BenchOutcome, round } from './bench.ts'
+import { Bench, type BenchOutcome, round } from './bench.ts'
 import type { BenchClient, ClientRole } from './client.ts'
 import { FrameBatch, subscribeFrame } from './frames.ts'
 import { ConstantRateLoad, WindowedLoad } from './load.ts'
@@ -14,6 +14,8 @@ import {
 } from './options.ts'
 import { PayloadChecker } from './payload-checker.ts'
 import { BenchSender } from './sender.ts'
+import { nowUs } from './counters.ts'
+import type { Progress } from '../../support/progress.ts'
 
 const batchBytes = 65_536
 
@@ -40,9 +42,9 @@ export class PublishRun {
   /** How many of them receive it during the run. */
   readonly #deliveries: number
 
-  constructor(options: BenchPublishOptions, host: BenchHost) {
+  constructor(options: BenchPublishOptions, progress: Progress) {
     this.#options = options
-    this.#bench = new Bench(options, host, options.timeout)
+    this.#bench = new Bench(options, progress, options.timeout)
     this.#latency = options.rate === undefined ? undefined : { delivery: createHistogram(), ack: createHistogram() }
     this.#copies = deliveriesOf(options.mode, options.subscribers, options.publishers)
     this.#deliveries = options.offline ? 0 : this.#copies
@@ -101,13 +103,13 @@ export class PublishRun {
 
   async #load(senders: readonly BenchSender[], perSender: number): Promise<Phase> {
     const { rate, settle } = this.#options
-    const { counters, monitor, fleet, host } = this.#bench
+    const { counters, monitor, fleet } = this.#bench
     const messages = perSender * senders.length
-    const [startUs, startCpuUs] = [host.nowUs(), host.cpuUs()]
+    const [startUs, startCpuUs] = [nowUs(), cpuUs()]
     const load =
       rate === undefined
         ? new WindowedLoad(senders, perSender, this.#deliveries, counters)
-        : new ConstantRateLoad(senders, messages, rate, host.nowUs)
+        : new ConstantRateLoad(senders, messages, rate)
     fleet.onActivity = (client) => {
       load.wake(client?.sender)
       monitor.check()
@@ -117,8 +119,8 @@ export class PublishRun {
     const ending = await monitor.until(() => this.#isDone(messages), progress, settle)
     fleet.onActivity = () => {}
     if (load instanceof ConstantRateLoad) load.stop()
-    const seconds = Math.max(1, (counters.lastUs || host.nowUs()) - startUs) / 1e6
-    return { ending, messages, seconds, cpuShare: (host.cpuUs() - startCpuUs) / Math.max(1, host.nowUs() - startUs) }
+    const seconds = Math.max(1, (counters.lastUs || nowUs()) - startUs) / 1e6
+    return { ending, messages, seconds, cpuShare: (cpuUs() - startCpuUs) / Math.max(1, nowUs() - startUs) }
   }
 
   #isDone(messages: number): boolean {
@@ -183,30 +185,35 @@ export class PublishRun {
   }
 }
 
+/** CPU time of this process so far. */
+function cpuUs(): number {
+  const { user, system } = process.cpuUsage()
+  return user + system
+}
+
 function quantilesOf(histogram: Histogram) {
   return [histogram.percentile(50), histogram.percentile(99), histogram.percentile(99.9), histogram.max] as const
 }
 
 /** Subscribes or resumes sessions, and counts received messages. */
-export async function runSubscribe(options: SubscribeOptions, host: BenchHost): Promise<BenchOutcome> {
+export async function runSubscribe(options: SubscribeOptions, progress: Progress): Promise<BenchOutcome> {
   const { subscribers, seconds, count, persistent = false } = options
-  const bench = new Bench(options, host, options.timeout + (count === undefined ? seconds : 0))
+  const bench = new Bench(options, progress, options.timeout + (count === undefined ? seconds : 0))
   const { counters, fleet, monitor } = bench
   // The first queued messages arrive together with CONNACK, before any client is ready.
-  let [startUs, startCpuUs] = [host.nowUs(), host.cpuUs()]
+  let [startUs, startCpuUs] = [nowUs(), cpuUs()]
   await fleet.connect(subscribers, options.atOnce, (index) => ({
     ...bench.role(`s${index}`, persistent),
     resumes: persistent,
     subscribe: subscribeFrame(options.filter, options.qos, options.protocolVersion),
   }))
   if (fleet.connected < subscribers) return bench.connectFailure()
-  if (!persistent) [startUs, startCpuUs] = [host.nowUs(), host.cpuUs()]
-  const isDone = (): boolean =>
-    count === undefined ? host.nowUs() - startUs >= seconds * 1e6 : counters.received >= count
+  if (!persistent) [startUs, startCpuUs] = [nowUs(), cpuUs()]
+  const isDone = (): boolean => (count === undefined ? nowUs() - startUs >= seconds * 1e6 : counters.received >= count)
   fleet.onActivity = () => monitor.check()
   const ending = await monitor.until(isDone, () => counters.received, Number.POSITIVE_INFINITY)
-  const took = (host.nowUs() - startUs) / 1e6
-  const generatorCpu = (host.cpuUs() - startCpuUs) / 1e6 / took
+  const took = (nowUs() - startUs) / 1e6
+  const generatorCpu = (cpuUs() - startCpuUs) / 1e6 / took
   return bench.outcome(ending, {
     subscribers,
     qos: options.qos,
@@ -220,16 +227,16 @@ export async function runSubscribe(options: SubscribeOptions, host: BenchHost): 
 }
 
 /** Connects idle clients, and holds them. */
-export async function runConnect(options: ConnectOptions, host: BenchHost): Promise<BenchOutcome> {
+export async function runConnect(options: ConnectOptions, progress: Progress): Promise<BenchOutcome> {
   const { connections, hold } = options
-  const bench = new Bench(options, host, options.timeout + hold)
+  const bench = new Bench(options, progress, options.timeout + hold)
   const { fleet, monitor } = bench
   await fleet.connect(connections, options.atOnce, (index) => bench.role(`i${index}`))
   const seconds = bench.seconds()
   if (fleet.connected === 0) return bench.connectFailure()
-  const heldUs = host.nowUs() + hold * 1e6
+  const heldUs = nowUs() + hold * 1e6
   const ending = await monitor.until(
-    () => host.nowUs() >= heldUs,
+    () => nowUs() >= heldUs,
     () => 0,
     Number.POSITIVE_INFINITY,
   )
