@@ -97,6 +97,7 @@ async function isStored(flags: FileFlags, { env }: Io): Promise<boolean> {
 }
 
 // argon2 and YAML are slow to load, so only the actions load them.
+const inFile = () => import('./users/actions.ts')
 const stored = () => import('./users/stored.ts')
 const place = () => import('./users/place.ts')
 const affiliation = () => import('./users/affiliation.ts')
@@ -136,7 +137,7 @@ function addCommand(io: Io): Command {
 
 async function addUser(name: string, flags: AddUserFlags, io: Io): Promise<void> {
   if (await isStored(flags, io)) return (await stored()).add(name, flags, io)
-  await (await import('./users/actions.ts')).add(name, flags, io)
+  await (await inFile()).add(name, flags, io)
   // Only a warning, because scripts may add users before they configure the tenant.
   for (const { message } of (await import('./users/file.ts')).tenantProblems([[name, flags]], flags, io))
     warn(io, message)
@@ -271,7 +272,7 @@ async function removeUser(name: string, given: FileFlags, io: Io): Promise<void>
   }
   if (hides)
     note(io, `the built-in database has a user ${escapeControls(name)}, which is not removed: --stored selects it`)
-  await (await import('./users/actions.ts')).remove(name, flags, io)
+  await (await inFile()).remove(name, flags, io)
 }
 
 function listCommand(io: Io): Command {
@@ -284,11 +285,9 @@ function listCommand(io: Io): Command {
       'maximum number of rows (default: all, but 100 stored users on a terminal)',
       integer(1, 1e9),
     )
-    .action((flags: ListUsersFlags) => listUsers(flags, io))
-}
-
-async function listUsers(flags: ListUsersFlags, io: Io): Promise<void> {
-  await (await ((await isStored(flags, io)) ? stored() : import('./users/actions.ts'))).list(flags, io)
+    .action(async (flags: ListUsersFlags) =>
+      (await ((await isStored(flags, io)) ? stored() : inFile())).list(flags, io),
+    )
 }
 
 async function changeUser(
@@ -300,7 +299,7 @@ async function changeUser(
   const { placeOf, isAlsoStored } = await place()
   const { isStored: isInStore, flags } = await placeOf([name], given, io)
   if (isInStore) return (await stored())[action](name, flags, io)
-  await (await import('./users/actions.ts'))[action](name, flags, io)
+  await (await inFile())[action](name, flags, io)
   if (await isAlsoStored(name, flags, io))
     note(io, `the built-in database has another user ${escapeControls(name)}, which is unchanged: --stored selects it`)
 }
@@ -379,7 +378,7 @@ async function importUsers(path: string, flags: ImportUsersFlags, io: Io): Promi
       throw usageError(`${path} is a users file: import it with --stored, and without --keep-old`)
     return (await import('./users/import-users-file.ts')).importUsersFile(file, flags, io)
   }
-  const actions = await import('./users/actions.ts')
+  const actions = await inFile()
   const found = await (await place()).placeOf(actions.namesIn(file), flags, io)
   return (found.isStored ? await stored() : actions).importUsers(file, found.flags, io)
 }

@@ -13,7 +13,6 @@ import { CliError, Exit, type Io, note } from '../../support/io.ts'
 import { Progress } from '../../support/progress.ts'
 import { escapeControls } from '../../support/terminal.ts'
 import { countText } from '../../support/text.ts'
-import { readDeclaredQueues } from './declared-queues.ts'
 import type { DefinitionChange, DefinitionsFile } from './definitions.ts'
 
 /** What is not durable belongs to running applications, and is left out. So is an empty section. */
@@ -25,6 +24,17 @@ export async function readExchanges(call: ApiCall): Promise<DefinitionsFile> {
   const bindings = await durableBindings(call, new Set(all.filter(({ durable }) => !durable).map(exchangeName)))
   const sections = { declaredQueues: await readDeclaredQueues(call), exchanges, bindings }
   return Object.fromEntries(Object.entries(sections).filter(([, entries]) => entries.length > 0))
+}
+
+/** The durable queues and streams of AMQP clients. Nobody can declare one that the broker has named. */
+async function readDeclaredQueues(call: ApiCall): Promise<DeclaredQueue[]> {
+  const queues = await allOf((page) => call(api.queues.list, page))
+  const streams = await allOf((page) => call(api.streams.list, page))
+  return [...queues, ...streams].flatMap(({ name: nameWithTenant, amqp }) => {
+    if (!amqp?.durable || amqp.name.startsWith('amq.')) return []
+    const { name, autoDelete, policy = {} } = amqp
+    return { tenant: nameWithTenant.split('@')[1], name, autoDelete, arguments: amqp.arguments, policy }
+  })
 }
 
 async function durableBindings(call: ApiCall, transientExchanges: ReadonlySet<string>): Promise<BindingDefinition[]> {
@@ -91,7 +101,7 @@ export async function changeExchanges(
     await apply(call, change, dryRun).catch((error: unknown) => {
       if (!(error instanceof CliError)) throw error
       const why = `${change.section}: ${escapeControls(change.name!)}: ${error.message}`
-      if (dryRun || !isNotFound(error)) throw new CliError(error.exit, why)
+      if (dryRun || error.exit !== Exit.notFound) throw new CliError(error.exit, why)
       // An auto-delete exchange has ended with its last binding.
       if (change.action !== 'remove') warnings.push(why)
     })
@@ -110,8 +120,4 @@ function apply(call: ApiCall, { section, before, after }: DefinitionChange, dryR
   if (after) return call(api.exchanges.add, { ...(after as ExchangeDefinition), dryRun })
   const { tenant, name } = before as ExchangeDefinition
   return call(api.exchanges.delete, { tenant, name })
-}
-
-function isNotFound(error: unknown): boolean {
-  return error instanceof CliError && error.exit === Exit.notFound
 }

@@ -70,12 +70,8 @@ export async function compare(file: string, flags: DefsFlags, io: Io): Promise<C
   if (!files && (given.tenants ?? given.queues ?? given.streams) !== undefined)
     note(io, 'tenants, queues and streams are skipped: they need a configuration file')
   if (sections.length === 0) return { files, ofFiles, call: undefined, ofStore: [] }
-  if (!namesStore(flags) && !(await findsBroker(flags, io.env)))
-    throw new CliError(
-      Exit.failure,
-      `${sections.join(', ')}: these sections need a running broker with the REST API enabled`,
-    )
-  const call = await storeCalls(flags, io)
+  const fault = `${sections.join(', ')}: these sections need a running broker with the REST API enabled`
+  const call = await requireBroker(fault, flags, io)
   // An export of a store without outputs lacks their section.
   const isWhole = [given.storedUsers, given.storedRules, given.bans].every(Boolean)
   const stored = await readStored(call)
@@ -112,11 +108,14 @@ async function compareRabbitmq(
   if (flags.prune)
     throw usageError('--prune cannot be used with RabbitMQ definitions, because that import never removes anything')
   const file = parseRabbitmq(source, json, flags.virtualHost)
-  if (!namesStore(flags) && !(await findsBroker(flags, io.env)))
-    throw new CliError(
-      Exit.failure,
-      'RabbitMQ definitions need a running broker with an AMQP listener and the REST API: run godwit start first',
-    )
-  const call = await storeCalls(flags, io)
+  const fault =
+    'RabbitMQ definitions need a running broker with an AMQP listener and the REST API: run godwit start first'
+  const call = await requireBroker(fault, flags, io)
   return { files, call, ...(await planImport(file, files, call)) }
+}
+
+/** @throws CliError with `fault` if none is found */
+async function requireBroker(fault: string, flags: DefsFlags, io: Io): Promise<ApiCall> {
+  if (!namesStore(flags) && !(await findsBroker(flags, io.env))) throw new CliError(Exit.failure, fault)
+  return storeCalls(flags, io)
 }

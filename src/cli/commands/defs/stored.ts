@@ -121,6 +121,20 @@ export async function changeStored(
   // Between two batches, no denial is missing that either the old or the new rules have.
   const rank = (rule: Rule | undefined): number => (rule ? Number(rule.effect === 'allow') : 2)
   rules.sort((a, b) => rank(a.rule) - rank(b.rule))
+  const preview = await changeAccess(call, { users, rules, dryRun }, io)
+  for (const { before, after } of dryRun ? [] : of('bans'))
+    if (after) await call(api.bans.add, { reason: '', ...(after as ExportedBan), force: true })
+    else await call(api.bans.delete, { ...targetOf(before as ExportedBan), exact: true })
+  await changeOutputs(call, of('storedOutputs'), dryRun, io)
+  return preview
+}
+
+/** Changes users and rules in batches, or only checks the changes. */
+export async function changeAccess(
+  call: ApiCall,
+  { users = [], rules = [], dryRun }: InputOf<typeof api.access.apply>,
+  io: Io,
+): Promise<AccessPreview> {
   const count = Math.max(users.length, rules.length)
   let preview = sumOfPreviews([])
   using progress = new Progress(io)
@@ -129,10 +143,5 @@ export async function changeStored(
     preview = sumOfPreviews([preview, (await call(api.access.apply, batch)).preview])
     progress.show(() => `${dryRun ? 'check' : 'import'}: ${countText(at)} of ${countText(count)}`)
   }
-  progress.end()
-  for (const { before, after } of dryRun ? [] : of('bans'))
-    if (after) await call(api.bans.add, { reason: '', ...(after as ExportedBan), force: true })
-    else await call(api.bans.delete, { ...targetOf(before as ExportedBan), exact: true })
-  await changeOutputs(call, of('storedOutputs'), dryRun, io)
   return preview
 }

@@ -21,9 +21,9 @@ import { escapeControls } from '../../support/terminal.ts'
 import { firstNames, plural } from '../../support/text.ts'
 import type { AddUserFlags, FileFlags, ImportUsersFlags, ListUsersFlags, PasswdFlags } from '../users.ts'
 import { changeUser, changeUsers, checkName, fileOf, owningConfig, readUser, readUsers } from './file.ts'
-import { checkNotStored } from './hidden.ts'
+import { checkNewUsers } from './hidden.ts'
 import { type ImportedFile, importQuestion, reportLines } from './import.ts'
-import { checkNoneMissing, deleteRemoved, noteDelayedOf } from './missing.ts'
+import { deleteRemoved, noteDelayedOf } from './missing.ts'
 import { checkKeepOld, noOldPassword, noteKept, untilOf, withValidOldPasswords } from './old-passwords.ts'
 import { askOwner } from './place.ts'
 import { getsPassword, newPassword, showBeforeRotation, showGenerated, warnOfNoCertificates } from './password.ts'
@@ -73,8 +73,7 @@ export async function add(name: string, flags: AddUserFlags, io: Io): Promise<vo
   groups?.forEach((group) => checkName(group, 'group'))
   // Checked before the user types a password, and again when the file is written.
   if (readUsers(file, true).has(name)) throw userExists(name, file)
-  await checkNotStored([name], flags, io)
-  await checkNoneMissing([[name, getsPassword(flags) ? {} : { certificate: true }]], flags, io)
+  await checkNewUsers([[name, getsPassword(flags) ? {} : { certificate: true }]], flags, io)
   const generated = flags.generate && generatePassword(random)
   const secrets =
     getsPassword(flags) &&
@@ -203,13 +202,8 @@ export async function importUsers(from: ImportedFile, flags: ImportUsersFlags, i
   }
   const before = readUsers(file, true)
   let changed = changedIn(before)
-  const added = changed.filter((name) => !before.has(name))
-  await checkNotStored(added, flags, io)
-  await checkNoneMissing(
-    added.map((name) => [name, { password: found.get(name)!.password.text }]),
-    flags,
-    io,
-  )
+  const newUser = (name: string) => [name, { password: found.get(name)!.password.text }] as const
+  await checkNewUsers(changed.filter((name) => !before.has(name)).map(newUser), flags, io)
   const replacedUsers = new Map(changed.flatMap((name) => (before.has(name) ? [[name, before.get(name)!]] : [])))
   if (flags.keepOld !== undefined) checkKeepOld(await withValidOldPasswords(replacedUsers, flags, io))
   const until = untilOf(flags)

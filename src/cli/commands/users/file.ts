@@ -92,7 +92,6 @@ export async function changeUsers(file: string, change: (users: UsersText) => vo
   })
 }
 
-/** @throws ConfigError when there are any */
 /** @throws CliError when the file has no such user */
 export function readUser(file: string, name: string): FileUser {
   const user = readUsers(file).get(name)
@@ -113,6 +112,7 @@ export function changeUser(
   })
 }
 
+/** @throws ConfigError when there are any */
 function throwIfFaults(source: string, faults: readonly LineError[]): void {
   if (faults.length > 0) throw new ConfigError(faults.map((error) => ({ source, ...error })))
 }

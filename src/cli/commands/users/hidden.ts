@@ -1,6 +1,5 @@
 import { existsSync } from 'node:fs'
 import { join } from 'node:path'
-import { allOf, api, type ApiCall } from '../../../admin/api/index.ts'
 import { attempt } from '../../../base/util/attempt.ts'
 import { nodeOf } from '../../support/admin/apply.ts'
 import { AdminClient } from '../../support/admin/client.ts'
@@ -9,12 +8,19 @@ import { firstNames, plural } from '../../support/text.ts'
 import type { FileFlags } from '../users.ts'
 import { fileOf, owningConfig } from './file.ts'
 import { brokerOf } from './broker.ts'
+import { storedAmong } from './place.ts'
+import { checkNoneMissing } from './missing.ts'
+import type { NewUser } from '../../../admin/access/missing-users.ts'
 
-/**
- * Call it before the users file gets new users. Each would hide a stored user with its name, and so lock out the clients of that user.
- * @throws CliError
- */
-export async function checkNotStored(names: readonly string[], flags: FileFlags, io: Io): Promise<void> {
+/** Call it before the users file gets new users. @throws CliError */
+export async function checkNewUsers(users: readonly NewUser[], flags: FileFlags, io: Io): Promise<void> {
+  const names = users.map(([name]) => name)
+  await checkNotStored(names, flags, io)
+  await checkNoneMissing(users, flags, io)
+}
+
+/** A new user would hide a stored user with its name, and so lock out the clients of that user. */
+async function checkNotStored(names: readonly string[], flags: FileFlags, io: Io): Promise<void> {
   // A faulty configuration is reported when the change is applied.
   const node = attempt(() => nodeOf(flags, io.env))
   if (names.length === 0 || !node) return
@@ -30,20 +36,13 @@ export async function checkNotStored(names: readonly string[], flags: FileFlags,
       )
     return
   }
-  if (hidden.length === 0) return
+  if (hidden.size === 0) return
   const file = fileOf(flags, io)
-  const effect = `would override ${plural(hidden.length, 'stored user')} (${firstNames(hidden)})`
+  const effect = `would override ${plural(hidden.size, 'stored user')} (${firstNames([...hidden.keys()])})`
   const usesFile = owningConfig(flags, io) ?? (await brokerOf(file, flags, io).catch(() => undefined))
   if (!usesFile) return note(io, `warning: if the broker uses ${file}, this ${effect}`)
   throw new CliError(
     Exit.refused,
     `${file} ${effect}: change such a user with godwit users passwd, or import into the built-in database with --stored`,
   )
-}
-
-async function storedAmong(names: readonly string[], call: ApiCall): Promise<string[]> {
-  const search = names.length === 1 ? names[0] : undefined
-  const stored = await allOf((page) => call(api.access.users, { ...page, search, stored: true }))
-  const wanted = new Set(names)
-  return stored.filter(({ name, readOnly }) => !readOnly && wanted.has(name)).map(({ name }) => name)
 }

@@ -12,13 +12,13 @@ import { showPreview, storeCalls } from '../../support/access/store.ts'
 import { applyChanges, nodeOf, usersChange } from '../../support/admin/apply.ts'
 import { AdminClient } from '../../support/admin/client.ts'
 import { confirm, confirmOnTerminal } from '../../support/confirm.ts'
-import { changeStored } from '../defs/stored.ts'
+import { changeAccess } from '../defs/stored.ts'
 import { CliError, Exit, type Io, usageError } from '../../support/io.ts'
 import { plural } from '../../support/text.ts'
-import { checkNoneMissing, warnOfMissing } from './missing.ts'
+import { warnOfMissing } from './missing.ts'
 import type { ImportUsersFlags } from '../users.ts'
 import { changeUsers, fileOf, readUsers, tenantProblems } from './file.ts'
-import { checkNotStored } from './hidden.ts'
+import { checkNewUsers } from './hidden.ts'
 import { importQuestion } from './import.ts'
 import type { UsersTarget, UsersByName } from './import-csv.ts'
 import { noOldPassword, withValidOldPasswords } from './old-passwords.ts'
@@ -40,13 +40,8 @@ export async function fileTarget(names: ReadonlySet<string>, flags: ImportUsersF
     async check(users) {
       const problems = tenantProblems(users, flags, io)
       if (problems.length > 0) throw new ConfigError(problems)
-      const added = [...users.keys()].filter((name) => !before.has(name))
-      await checkNotStored(added, flags, io)
-      await checkNoneMissing(
-        [...users].filter(([name]) => !before.has(name)),
-        flags,
-        io,
-      )
+      const added = [...users].filter(([name]) => !before.has(name))
+      await checkNewUsers(added, flags, io)
       await confirmReplacing(users, before, flags, io)
     },
     store: (users) =>
@@ -97,12 +92,8 @@ export async function storeTarget(
     const all = await allOf((page) => call(api.access.exportUsers, page))
     return new Map(all.filter(({ name }) => names.has(name)).map(({ name, user }) => [name, definedOnly(user)]))
   }
-  const change = (users: UsersByName, dryRun: boolean) => {
-    const changes = [...users].map(
-      ([name, after]) => ({ action: 'add', section: 'storedUsers', name, before: undefined, after }) as const,
-    )
-    return changeStored(call, changes, dryRun, io)
-  }
+  const change = (users: UsersByName, dryRun: boolean) =>
+    changeAccess(call, { users: Array.from(users, ([name, user]) => ({ name, user })), dryRun }, io)
   let hasScram = flags.scram === true
   // The users of files come first in this list.
   const listed = await allOf(async (page) => {

@@ -8,7 +8,7 @@ import { applyChanges, nodeOf, usersChange } from '../../support/admin/apply.ts'
 import { confirm } from '../../support/confirm.ts'
 import { CliError, Exit, type Io, note } from '../../support/io.ts'
 import { firstNames, plural } from '../../support/text.ts'
-import { changeStored } from '../defs/stored.ts'
+import { changeAccess } from '../defs/stored.ts'
 import type { FileFlags } from '../users.ts'
 import { brokerOf, limitMs } from './broker.ts'
 import { changeUsers, fileOf, readUsers } from './file.ts'
@@ -146,17 +146,12 @@ async function fileTarget(flags: FileFlags, io: Io): Promise<Target> {
 
 async function storeTarget(flags: FileFlags, io: Io): Promise<Target> {
   const call = await storeCalls(flags, io)
-  const change = (users: readonly User[], dryRun: boolean) => {
-    const changes = users.map(({ name, tenant, groups }) => {
-      const after = definedOnly({
-        certificate: true,
-        tenant: tenant ?? undefined,
-        groups: groups.length > 0 ? groups : undefined,
-      })
-      return { action: 'change', section: 'storedUsers', name, before: undefined, after } as const
-    })
-    return changeStored(call, changes, dryRun, io)
+  const withoutPassword = ({ name, tenant, groups }: User) => {
+    const affiliation = definedOnly({ tenant: tenant ?? undefined, groups: groups.length > 0 ? groups : undefined })
+    return { name, user: { certificate: true, ...affiliation } }
   }
+  const change = (users: readonly User[], dryRun: boolean) =>
+    changeAccess(call, { users: users.map(withoutPassword), dryRun }, io)
   return {
     name: 'the built-in database',
     call,

@@ -32,9 +32,8 @@ export async function placeOf<Flags extends FileFlags>(
   }
   const inFile = readUsers(fileOf(flags, io), true)
   if (names.some((name) => inFile.has(name))) return { isStored, flags }
-  const search = names.length === 1 ? names[0] : undefined
   const stored = await askOwner(flags, io, async (call, node) => {
-    const known = await storedNames(call, search)
+    const known = await storedAmong(names, call)
     return names.every((name) => known.has(name)) ? node : undefined
   })
   return stored ? { isStored: true, flags: { ...flags, ...stored, stored: true } } : { isStored, flags }
@@ -42,13 +41,16 @@ export async function placeOf<Flags extends FileFlags>(
 
 /** Whether a user in the file has the name of a stored one. */
 export async function isAlsoStored(name: string, flags: FileFlags, io: Io): Promise<boolean> {
-  const stored = await askOwner(flags, io, (call) => storedNames(call, name))
+  const stored = await askOwner(flags, io, (call) => storedAmong([name], call))
   return stored?.has(name) === true
 }
 
-async function storedNames(call: ApiCall, search: string | undefined): Promise<Set<string>> {
+/** The stored users with these names. */
+export async function storedAmong(names: readonly string[], call: ApiCall) {
+  const search = names.length === 1 ? names[0] : undefined
   const users = await allOf((page) => call(api.access.users, { ...page, search, stored: true }))
-  return new Set(users.map(({ name }) => name))
+  const wanted = new Set(names)
+  return new Map(users.filter(({ name }) => wanted.has(name)).map((user) => [user.name, user]))
 }
 
 /** Asks the running broker that has the users file. A failure is a warning, because the file can be used without it. */

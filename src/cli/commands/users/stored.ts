@@ -1,5 +1,5 @@
 import { affectsClients, importPasswordFile } from '../../../admin/api/access-changes.ts'
-import { allOf, api, type InputOf } from '../../../admin/api/index.ts'
+import { api, type InputOf } from '../../../admin/api/index.ts'
 import { random } from '../../../base/platform/host.ts'
 import { generatePassword } from '../../../clients/access/login/generated-password.ts'
 import { located, previewed, showPreview, storeCalls } from '../../support/access/store.ts'
@@ -17,6 +17,7 @@ import type { ImportedFile } from './import.ts'
 import { noteKept, untilOf } from './old-passwords.ts'
 import { getsPassword, newPassword, showBeforeRotation, showGenerated, warnOfNoCertificates } from './password.ts'
 import { noteFingerprints, proofsOfBroker, warnOfProofs } from './proofs.ts'
+import { storedAmong } from './place.ts'
 
 // The commands of `godwit users` for the store of a running broker.
 
@@ -86,9 +87,7 @@ export async function endOld(name: string, flags: FileFlags, io: Io): Promise<vo
 }
 
 async function listed(name: string, flags: FileFlags, io: Io) {
-  const call = await storeCalls(flags, io)
-  const users = await allOf((page) => call(api.access.users, { ...page, search: name, stored: true }))
-  return users.find((user) => user.name === name)
+  return (await storedAmong([name], await storeCalls(flags, io))).get(name)
 }
 
 function withEndOldHint(error: unknown): never {

@@ -122,10 +122,7 @@ export function parseRabbitmq(
   virtualHost: string | undefined,
 ): RabbitmqFile {
   const only = onlyVirtualHost(source, json, virtualHost)
-  const { data: file, error } = schemaFor(only)
-    .superRefine(checkRepetitions, whenTyped)
-
-    .safeParse(json)
+  const { data: file, error } = schemaFor(only).superRefine(checkRepetitions, whenTyped).safeParse(json)
   if (error)
     throw new ConfigError(
       error.issues.map(({ path, message }) => ({ source, key: path.join('.'), message: escapeControls(message) })),
