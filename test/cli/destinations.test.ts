@@ -1,6 +1,6 @@
 import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { expect, onTestFinished, test } from 'vitest'
+import { expect, onTestFinished, test, vi } from 'vitest'
 import { parsePosition } from '../../src/cli/support/destinations/position.ts'
 import { createBroker } from '../../src/index.ts'
 import { temporaryFolder } from '../support/broker.ts'
@@ -136,7 +136,8 @@ test('store and backup count the messages in the segments of a stream', async ()
 })
 
 test('positions without a zone are in local time', () => {
-  const now = new Date(2030, 0, 31, 15)
+  vi.setSystemTime(new Date(2030, 0, 31, 15))
+  onTestFinished(() => void vi.useRealTimers())
   for (const [text, day, hour] of [
     ['14:00', 31, 14],
     ['16:00', 30, 16],
@@ -144,7 +145,7 @@ test('positions without a zone are in local time', () => {
     ['2030-01-05', 5, 0],
     ['2030-01-05 09:00', 5, 9],
   ] as const)
-    expect(parsePosition(text, now)).toBe(new Date(2030, 0, day, hour).toISOString())
+    expect(parsePosition(text)).toBe(new Date(2030, 0, day, hour).toISOString())
   for (const text of ['25:00', '2030-02-30', '99999999d', '-1', ''])
     expect(() => parsePosition(text)).toThrow('It must be')
 })

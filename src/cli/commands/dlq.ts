@@ -69,7 +69,9 @@ export function dlqCommand(io: Io): Command {
         .addHelpText('after', listHelp)
         .action((flags: ListFlags & LetterFilterFlags & MessageFilters) => {
           const filters = { ...filtersOf(flags), ...searchFiltersOf(flags) }
-          return showList(api.deadLetters.list, filters, listColumns(flags), flags, io)
+          // An output has no worker.
+          const shown = flags.output === undefined ? [...columns, worker, detail] : [...columns, detail]
+          return showList(api.deadLetters.list, filters, shown, flags, io)
         }),
     )
     .addCommand(
@@ -108,11 +110,6 @@ export function dlqCommand(io: Io): Command {
     )
 }
 
-/** An output has no worker. */
-function listColumns({ output }: LetterFilterFlags): readonly Column<DeadLetterItem>[] {
-  return output === undefined ? [...columns, worker, detail] : [...columns, detail]
-}
-
 function letterCommand(name: string, description: string): Command {
   return bulkFlags(
     filterFlags(
@@ -122,7 +119,6 @@ function letterCommand(name: string, description: string): Command {
 }
 
 function filterFlags(command: Command): Command {
-  const moment = (text: string): string => parseMoment(text)
   return command
     .option('--queue <name>', 'only messages from this queue')
     .option('--stream <name>', "only messages from this stream's consumer groups")
@@ -135,8 +131,8 @@ function filterFlags(command: Command): Command {
     .addOption(new Option('--reason <reason>', 'only messages with this reason').choices(letterReasons))
     .option('--client <client>', 'only messages for this client, queue or consumer group, as shown by `dlq ls`')
     .option('--tenant <name>', 'only messages of this tenant')
-    .option('--since <time>', `only dead letters since this time: ${timeRule}`, moment)
-    .option('--until <time>', 'only dead letters from before this time', moment)
+    .option('--since <time>', `only dead letters since this time: ${timeRule}`, parseMoment)
+    .option('--until <time>', 'only dead letters from before this time', parseMoment)
     .option('--older-than <time>', 'only dead letters at least this old, such as 7d', duration())
     .option('--newer-than <time>', 'only dead letters at most this old', duration())
 }

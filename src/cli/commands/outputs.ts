@@ -102,7 +102,7 @@ function stateCommand(verb: 'pause' | 'resume', description: string, io: Io): Co
 function rewindCommand(io: Io): Command {
   const description = 'move to another position, to resend or skip stored messages'
   return outputCommand('rewind', description, 'readings --to 10m', 'readings --to latest --yes')
-    .requiredOption('--to <position>', positionRule, (text: string) => parsePosition(text))
+    .requiredOption('--to <position>', positionRule, parsePosition)
     .option('--yes', 'do not ask for confirmation')
     .action(async (name: string, { to, ...flags }: AdminFlags & { readonly to: string }) => {
       const client = await AdminClient.of(flags, io.env)

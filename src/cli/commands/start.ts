@@ -185,18 +185,16 @@ const repeatedSigintMs = 500
 // The first signal stops the broker in order, the second one at once.
 function untilSignal(io: Io, log: Log): { readonly first: Promise<void>; off(): void } {
   let firstSignal: { readonly signal: Signal; readonly atMs: number } | undefined
-  let offs: (() => void)[] = []
-  const first = new Promise<void>((done) => {
-    const stop = (signal: Signal): void => {
-      const atMs = performance.now()
-      if (firstSignal?.signal === 'SIGINT' && signal === 'SIGINT' && atMs - firstSignal.atMs < repeatedSigintMs) return
-      if (firstSignal) return io.exit(signal === 'SIGINT' ? Exit.interrupted : Exit.failure)
-      firstSignal = { signal, atMs }
-      log.info({ signal }, 'disconnecting the clients; a second signal stops the broker immediately')
-      done()
-    }
-    offs = [io.onSignal('SIGINT', () => stop('SIGINT')), io.onSignal('SIGTERM', () => stop('SIGTERM'))]
-  })
+  const { promise: first, resolve: done } = Promise.withResolvers<void>()
+  const stop = (signal: Signal): void => {
+    const atMs = performance.now()
+    if (firstSignal?.signal === 'SIGINT' && signal === 'SIGINT' && atMs - firstSignal.atMs < repeatedSigintMs) return
+    if (firstSignal) return io.exit(signal === 'SIGINT' ? Exit.interrupted : Exit.failure)
+    firstSignal = { signal, atMs }
+    log.info({ signal }, 'disconnecting the clients; a second signal stops the broker immediately')
+    done()
+  }
+  const offs = [io.onSignal('SIGINT', () => stop('SIGINT')), io.onSignal('SIGTERM', () => stop('SIGTERM'))]
   return { first, off: () => offs.forEach((off) => off()) }
 }
 

@@ -54,9 +54,6 @@ function groupsText(groups: readonly GroupSummary[], flags: ShowFlags, io: Io): 
   )
 }
 
-// Commander passes the previous value as a second argument.
-const position = (text: string): string => parsePosition(text)
-
 /** `godwit streams`. */
 export function streamsCommand(io: Io): Command {
   return commandGroup('streams', 'create, show, replay and delete streams, and move their consumer groups')
@@ -66,7 +63,7 @@ export function streamsCommand(io: Io): Command {
     .addCommand(partitionFlag(removeCommand(io)))
     .addCommand(
       peekCommand('stream', io)
-        .option('--from <position>', positionRule, position)
+        .option('--from <position>', positionRule, parsePosition)
         .addOption(
           new Option('--last <count>', 'only the last N messages').argParser(integer(1, 1e9)).conflicts('from'),
         ),
@@ -95,7 +92,7 @@ function removeCommand(io: Io): Command {
 function trimCommand(io: Io): Command {
   const examples = ['history --before 7d', 'history --before latest --yes']
   return removalFlags(destinationCommand('stream', 'trim', 'delete the messages before a position', ...examples))
-    .requiredOption('--before <position>', positionRule, position)
+    .requiredOption('--before <position>', positionRule, parsePosition)
     .action(async (name: string, { before, ...flags }: PartitionFlags & { readonly before: string }) => {
       const question = `Delete the messages in stream ${name} before ${before}?`
       const client = await confirmedClient('stream', name, question, flags, io)
@@ -129,7 +126,7 @@ function resetCommand(io: Io): Command {
   const description = 'set the offset of a consumer group, or create the group'
   return partFlag(destinationCommand('stream', 'reset', description, 'history billing --to earliest'))
     .argument('<group>', 'consumer group')
-    .requiredOption('--to <position>', positionRule, position)
+    .requiredOption('--to <position>', positionRule, parsePosition)
     .action((name: string, group: string, flags: AdminFlags & { readonly to: string }) =>
       moveGroup(api.streams.resetGroup, { name, group, to: flags.to }, flags, io),
     )
@@ -169,7 +166,7 @@ function replayCommand(io: Io): Command {
   const description = 'resend to a client the messages that match its subscriptions'
   return destinationCommand('stream', 'replay', description, 'history lamp-7 --since 14:00')
     .argument('<client>', 'client ID')
-    .requiredOption('--since <position>', positionRule, position)
+    .requiredOption('--since <position>', positionRule, parsePosition)
     .option('--user <name>', 'user name, if client IDs are scoped per user')
     .action(
       async (name: string, id: string, flags: AdminFlags & { readonly since: string; readonly user?: string }) => {

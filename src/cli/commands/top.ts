@@ -79,15 +79,13 @@ export function topCommand(io: Io): Command {
 
 /** `ended` resolves at q, and rejects at Ctrl-C, for which a terminal in raw mode sends no signal. */
 function readKeys({ stdin }: Io): { readonly ended: Promise<true>; stop(): void } {
-  let onKeys: (keys: Buffer) => void
-  const ended = new Promise<true>((resolve, reject) => {
-    onKeys = (keys) => {
-      if (keys.includes('\x03')) reject(new CliError(Exit.interrupted, ''))
-      else if (keys.includes('q') || keys.includes('Q')) resolve(true)
-    }
-    stdin.setRawMode?.(true)
-    stdin.on('data', onKeys)
-  })
+  const { promise: ended, resolve, reject } = Promise.withResolvers<true>()
+  const onKeys = (keys: Buffer): void => {
+    if (keys.includes('\x03')) reject(new CliError(Exit.interrupted, ''))
+    else if (keys.includes('q') || keys.includes('Q')) resolve(true)
+  }
+  stdin.setRawMode?.(true)
+  stdin.on('data', onKeys)
   const stop = (): void => {
     stdin.off('data', onKeys).pause()
     stdin.setRawMode?.(false)

@@ -1,16 +1,15 @@
 import type { Command } from 'commander'
 import type { Explanation } from '../../admin/methods.ts'
 import type { Check } from '../../admin/api/diagnostics.ts'
-import { api } from '../../admin/api/index.ts'
+import { api, type InputOf } from '../../admin/api/index.ts'
 import { type Verdict, verdictOf } from '../../admin/api/verdict.ts'
 import type { QoS } from '../../base/message/topic.ts'
 import { missingExpiry } from '../../mqtt/session-expiry.ts'
-import { AdminClient, adminCommand, type AdminFlags, AdminRefusal } from '../support/admin/client.ts'
+import { AdminClient, adminCommand, type AdminFlags, AdminRefusal, callAdmin } from '../support/admin/client.ts'
 import { integer, qos, topicName } from '../support/flags.ts'
-import { CliError, Exit, type Io, usageError } from '../support/io.ts'
+import { CliError, Exit, type Io, note, usageError } from '../support/io.ts'
 import { sampleFlags, type SampleFlags, sampleOf } from './outputs/sample.ts'
-import { explainOutputs } from './outputs/why.ts'
-import { jsonLine } from '../support/output.ts'
+import { jsonLine, printJson, rowsText } from '../support/output.ts'
 import { clockText } from '../support/text.ts'
 import { escapeControls } from '../support/terminal.ts'
 import { table, widthOf } from '../support/table.ts'
@@ -82,6 +81,15 @@ export function whyCommand(io: Io): Command {
       io.stdout.write(flags.json ? jsonLine(answer) : textOf({ node, checks, recent }, verdict, io))
       if (node === undefined || (publisher && publisher.node === undefined)) throw new CliError(Exit.notFound, '')
     })
+}
+
+/** `godwit why --outputs`: a line for each output and bridge. */
+async function explainOutputs(message: InputOf<typeof api.outputs.why>, flags: AdminFlags, io: Io): Promise<void> {
+  const answer = await callAdmin(flags, io, api.outputs.why, message)
+  if (flags.json) return printJson(io, answer)
+  io.stdout.write(rowsText(answer.outputs, ['name', 'answer', 'text', 'node'], { headers: false }, io))
+  if (answer.outputs.length === 0) note(io, 'no output or bridge is configured')
+  for (const node of answer.unreachable ?? []) note(io, `node ${escapeControls(node)} is not responding`)
 }
 
 /** A missing session is reported as a failed check, not as an error. */

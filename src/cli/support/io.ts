@@ -123,11 +123,9 @@ export function onInterrupt(io: Io, run: (error: CliError) => void): Disposable 
 
 /** Listens for Ctrl-C and SIGTERM until the result is disposed of. */
 export function interruption(io: Io): Interruption {
-  let removers: (() => void)[] = []
-  const signalled = new Promise<never>((_resolve, reject) => {
-    const interrupt = (): void => reject(new CliError(Exit.interrupted, ''))
-    removers = [io.onSignal('SIGINT', interrupt), io.onSignal('SIGTERM', interrupt)]
-  })
+  const { promise: signalled, reject } = Promise.withResolvers<never>()
+  const interrupt = (): void => reject(new CliError(Exit.interrupted, ''))
+  const removers = [io.onSignal('SIGINT', interrupt), io.onSignal('SIGTERM', interrupt)]
   signalled.catch(() => {})
   return { signalled, [Symbol.dispose]: () => removers.forEach((off) => off()) }
 }

@@ -80,14 +80,14 @@ export class AedesQueue implements QueueView {
   identify(item: AedesQueueItem, identity: string): void {
     if (item.identity !== undefined) return
     item.identity = identity
-    if (item.messageId === undefined) add(this.#unsent, identity, item)
+    if (item.messageId === undefined) this.#unsent.getOrInsert(identity, []).push(item)
   }
 
   /** Sets or replaces the packet id. */
   assign(item: AedesQueueItem, messageId: number): void {
     this.#forget(item)
     item.messageId = messageId
-    add(this.#sent, messageId, item)
+    this.#sent.getOrInsert(messageId, []).push(item)
   }
 
   /** The first message with this packet id. */
@@ -123,10 +123,6 @@ export class AedesQueue implements QueueView {
   #trim(): void {
     while (this.head < this.next && !this.#items.has(this.head)) this.head++
   }
-}
-
-function add<K>(lists: Map<K, AedesQueueItem[]>, key: K, item: AedesQueueItem): void {
-  lists.getOrInsert(key, []).push(item)
 }
 
 function drop<K>(lists: Map<K, AedesQueueItem[]>, key: K, item: AedesQueueItem): void {

@@ -84,7 +84,7 @@ export async function queue(flags: AdminFlags & { readonly client?: string }, io
   const { client: id } = flags
   if (id === undefined) {
     const samples = await scraped(flags, io)
-    const value = valueOf(samples, 'godwit_queued_messages', 'this node does not report the metric for this check')
+    const value = valueOf(samples, 'godwit_queued_messages')
     return { text: `${plural(value, 'message')} queued`, name: 'queued', value, unit: '' }
   }
   const { queued } = await callAdmin(flags, io, api.sessions.showByPath, { id, node: flags.node })
@@ -103,11 +103,7 @@ export async function cert(flags: AdminFlags, io: Io): Promise<CheckMeasurement>
 }
 
 export async function lag(flags: AdminFlags, io: Io): Promise<CheckMeasurement> {
-  const value = valueOf(
-    await scraped(flags, io),
-    'godwit_event_loop_delay_p99_seconds',
-    'this node does not report the metric for this check',
-  )
+  const value = valueOf(await scraped(flags, io), 'godwit_event_loop_delay_p99_seconds')
   const text = `the event loop delay was at most ${(value * 1000).toFixed(1)} ms for 99% of the last minute`
   return { text, name: 'delay', value, unit: 's' }
 }
@@ -118,7 +114,11 @@ async function scraped(flags: AdminFlags, io: Io): Promise<readonly Sample[]> {
 }
 
 /** The sum over all labels. */
-function valueOf(samples: readonly Sample[], name: string, missing: string): number {
+function valueOf(
+  samples: readonly Sample[],
+  name: string,
+  missing = 'this node does not report the metric for this check',
+): number {
   const found = samples.filter((sample) => sample.name === name)
   if (found.length === 0) throw new CliError(Exit.notFound, missing)
   return sum(found, ({ value }) => value)

@@ -14,17 +14,29 @@ import { escapeControls, escapeControlsInLines } from '../../support/terminal.ts
 import { bytesText, countText, plural } from '../../support/text.ts'
 import { emptyValueWarnings, type FilterFlags, filterFlags, filterOf, withChoiceFlags } from '../devices/filter.ts'
 import { progressText, reasonLines, statusText } from './text.ts'
+import { flagName } from '../../../admin/api/units.ts'
 
 type SendRequest = InputOf<typeof api.commands.send>
 
 /** The fields of a request that have a flag of the same name. */
-type Settings = Omit<
-  SendRequest,
-  'node' | 'to' | 'payload' | 'encoding' | 'wait' | 'devicesPerMinute' | 'idempotencyKey'
->
+const settings = [
+  'name',
+  'topic',
+  'expires',
+  'answerTopic',
+  'anyAnswer',
+  'answerIf',
+  'succeedsIf',
+  'failsIf',
+  'answerWithin',
+  'stopAfterFailures',
+  'maxInProgress',
+] as const
+type Settings = Pick<SendRequest, (typeof settings)[number]>
 
 interface SendFlags
   extends FilterFlags, PayloadFlags, Settings, Pick<SendRequest['to'], 'all' | 'failedIn' | 'remainingIn'> {
+  readonly answer?: true
   readonly rate?: number
   readonly key?: string
   readonly wait?: true
@@ -150,8 +162,7 @@ function recipientsText({ total, connected, example }: CommandPreview): string {
 
 /** @throws CliError */
 async function requestOf(ids: readonly string[], flags: SendFlags, io: Io): Promise<SendRequest> {
-  const { all, failedIn, topic, expires, answer, answerTopic, rate: devicesPerMinute, key: idempotencyKey } = flags
-  const { remainingIn, answerIf, succeedsIf, answerWithin, stopAfterFailures } = flags
+  const { all, failedIn, remainingIn, answer, rate: devicesPerMinute, key: idempotencyKey } = flags
   const to = { ...filterOf(flags), devices: ids.length > 0 ? ids : undefined, failedIn, remainingIn, all }
   if (Object.values(to).every((value) => value === undefined))
     throw usageError('select devices by ID, with conditions such as --group, or with --all')
@@ -163,25 +174,8 @@ async function requestOf(ids: readonly string[], flags: SendFlags, io: Io): Prom
       `the message is ${bytes.length} bytes, but the limit for a command is ${commandLimits.payloadBytes}`,
     )
   const payload = bytes.toString('base64')
-  return {
-    name: flags.name,
-    to,
-    topic,
-    payload,
-    encoding: 'base64',
-    expires,
-    answer,
-    answerTopic,
-    anyAnswer: flags.anyAnswer,
-    answerIf,
-    succeedsIf,
-    failsIf: flags.failsIf,
-    answerWithin,
-    stopAfterFailures,
-    maxInProgress: flags.maxInProgress,
-    devicesPerMinute,
-    idempotencyKey,
-  }
+  const given = Object.fromEntries(settings.map((field) => [field, flags[field]])) as Settings
+  return { ...given, to, payload, encoding: 'base64', answer, devicesPerMinute, idempotencyKey }
 }
 
 const flagsByField: ReadonlyMap<string, string> = new Map([
@@ -190,17 +184,7 @@ const flagsByField: ReadonlyMap<string, string> = new Map([
   ['to.failedIn', '--failed-in: '],
   ['to.remainingIn', '--remaining-in: '],
   ['to.where', '--where: '],
-  ['name', '--name: '],
-  ['topic', '--topic: '],
-  ['answerTopic', '--answer-topic: '],
-  ['anyAnswer', '--any-answer: '],
-  ['answerIf', '--answer-if: '],
-  ['succeedsIf', '--succeeds-if: '],
-  ['failsIf', '--fails-if: '],
-  ['maxInProgress', '--max-in-progress: '],
-  ['answerWithin', '--answer-within: '],
-  ['stopAfterFailures', '--stop-after-failures: '],
-  ['expires', '--expires: '],
+  ...settings.map((field) => [field, `--${flagName(field)}: `] as const),
   ['devicesPerMinute', '--rate: '],
   ['idempotencyKey', '--key: '],
 ])
@@ -263,36 +247,22 @@ async function report(client: AdminClient, command: SentCommand, flags: SendFlag
     note(io, `the command stopped automatically; to resume it, run ${io.invocation} commands resume ${id}`)
   else if (command.stopped)
     note(io, `the command stopped automatically; --remaining-in ${id} selects the devices that did not receive it`)
-  const { restored } = command.reasons
-  if (results.failed === 0 && restored)
-    throw new CliError(Exit.failure, `the outcome for ${plural(restored, 'device')} is unknown after a restore`)
-  const ambiguous = command.reasons['ambiguous-answer']
-  if (results.failed === 0 && ambiguous)
-    throw new CliError(
-      Exit.failure,
-      `the response of ${plural(ambiguous, 'device')} may be older than the command, or belong to another command: ` +
-        'include an ID in the command, and test it with --answer-if',
-    )
-  const nameless = command.reasons['nameless-client']
-  if (results.failed === 0 && nameless)
-    throw new CliError(
-      Exit.failure,
-      `the delivery to ${plural(nameless, 'device')} without a fixed client ID is not confirmed: if each user is one device, ` +
-        'set devices.identifyBy: user; otherwise give each device a fixed client ID',
-    )
-  const behindGateways = command.reasons['gateway-acknowledged']
-  if (results.failed === 0 && behindGateways)
-    throw new CliError(
-      Exit.failure,
-      `the delivery to ${plural(behindGateways, 'device')} behind a gateway is not confirmed: use --answer-topic`,
-    )
-  if (results.failed === 0)
-    throw new CliError(
-      Exit.failure,
-      `the delivery to ${plural(results.unconfirmed, 'device')} is not confirmed: a QoS 0 subscriber cannot acknowledge ` +
-        'a command; subscribe with QoS 1, or use --answer-topic',
-    )
-  throw new CliError(Exit.failure, failureText(command, `${io.invocation} commands show ${id}`))
+  const why = results.failed > 0 ? failureText(command, `${io.invocation} commands show ${id}`) : doubtText(command)
+  throw new CliError(Exit.failure, why)
+}
+
+/** Why the outcome is not confirmed, although no device has failed. */
+function doubtText({ reasons, results }: CommandItem): string {
+  const { restored, 'ambiguous-answer': ambiguous, 'nameless-client': nameless } = reasons
+  const behindGateways = reasons['gateway-acknowledged']
+  if (restored) return `the outcome for ${plural(restored, 'device')} is unknown after a restore`
+  if (ambiguous)
+    return `the response of ${plural(ambiguous, 'device')} may be older than the command, or belong to another command: include an ID in the command, and test it with --answer-if`
+  if (nameless)
+    return `the delivery to ${plural(nameless, 'device')} without a fixed client ID is not confirmed: if each user is one device, set devices.identifyBy: user; otherwise give each device a fixed client ID`
+  if (behindGateways)
+    return `the delivery to ${plural(behindGateways, 'device')} behind a gateway is not confirmed: use --answer-topic`
+  return `the delivery to ${plural(results.unconfirmed, 'device')} is not confirmed: a QoS 0 subscriber cannot acknowledge a command; subscribe with QoS 1, or use --answer-topic`
 }
 
 /** @param show the command line that shows the command */

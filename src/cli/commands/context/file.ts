@@ -1,8 +1,8 @@
-import { mkdirSync, renameSync, writeFileSync } from 'node:fs'
+import { mkdirSync } from 'node:fs'
 import { dirname, join } from 'node:path'
 import { hostPortText, parseHostPort } from '../../../base/util/host-port.ts'
 import { parseJson } from '../../../base/util/attempt.ts'
-import { ifPresent } from '../../../base/platform/files/file-system.ts'
+import { ifPresent, writeAtomically } from '../../../base/platform/files/file-system.ts'
 import type { AdminFlags } from '../../support/admin/client.ts'
 import { CliError, Exit, usageError, type Io } from '../../support/io.ts'
 import { expandHome } from '../../../base/platform/files/home.ts'
@@ -73,8 +73,7 @@ export function writeContexts(contexts: ContextsFile, env: Io['env']): void {
   if (file === undefined) throw new CliError(Exit.failure, 'set HOME or XDG_CONFIG_HOME: contexts are stored there')
   try {
     mkdirSync(dirname(file), { recursive: true, mode: 0o700 })
-    writeFileSync(`${file}.new`, `${JSON.stringify(contexts, undefined, 2)}\n`, { mode: 0o600 })
-    renameSync(`${file}.new`, file)
+    writeAtomically(file, `${JSON.stringify(contexts, undefined, 2)}\n`, false)
   } catch (error) {
     throw new CliError(Exit.failure, `cannot write ${file}: ${(error as Error).message}`)
   }

@@ -1,32 +1,24 @@
 import { type Command, InvalidArgumentError, Option } from 'commander'
 import { ambiguityOf, conditionTexts, parseCondition } from '../../../admin/api/attribute-conditions.ts'
 import type { DeviceFilter } from '../../../admin/api/devices.ts'
-import {
-  type AuthenticationMethod,
-  authenticationMethods,
-  type DeviceState,
-  deviceStates,
-} from '../../../fleet/devices/states.ts'
+import { authenticationMethods, deviceStates } from '../../../fleet/devices/states.ts'
 import { type AdminFlags, AdminRefusal } from '../../support/admin/client.ts'
 import { duration, onlyOnce, repeatedly } from '../../support/flags.ts'
 
+/** The filters that have a flag of the same name and value. */
+type SameFilters = Pick<
+  DeviceFilter,
+  'state' | 'id' | 'user' | 'group' | 'authentication' | 'oldPassword' | 'certificateExpiring' | 'drifted' | 'change'
+>
+
 /** Flags that select devices. */
-export interface FilterFlags extends AdminFlags {
-  readonly state?: DeviceState
-  readonly id?: string
-  readonly user?: string
-  readonly group?: string
+export interface FilterFlags extends AdminFlags, SameFilters {
   readonly connected?: true
   readonly disconnected?: true
   readonly silentFor?: number
   readonly reportedWithin?: number
-  readonly authentication?: AuthenticationMethod
-  readonly oldPassword?: true
-  readonly certificateExpiring?: true
   readonly certificateExpiresWithin?: number
-  readonly drifted?: true
   readonly stuck?: true
-  readonly change?: string
   readonly where?: readonly string[]
 }
 
@@ -92,24 +84,16 @@ export function condition(text: string): string {
 }
 
 export function filterOf(flags: FilterFlags): DeviceFilter {
-  const { state, id, user, group, tenant, silentFor: silentSeconds, reportedWithin: reportedSeconds } = flags
-  const connected = flags.disconnected ? false : flags.connected
-  const [oldPassword, where] = [flags.oldPassword, flags.where?.join(',')]
-  const { authentication, certificateExpiring, certificateExpiresWithin: certificateExpiresSeconds } = flags
-  const ofCredentials = { authentication, oldPassword, certificateExpiring, certificateExpiresSeconds }
-  const ofDesired = { drifted: flags.drifted, desired: flags.stuck && ('stuck' as const), change: flags.change }
+  const { state, id, user, group, tenant, authentication, oldPassword, certificateExpiring, drifted, change } = flags
+  const same = { state, id, user, group, tenant, authentication, oldPassword, certificateExpiring, drifted, change }
   return {
-    state,
-    id,
-    user,
-    group,
-    tenant,
-    connected,
-    silentSeconds,
-    reportedSeconds,
-    ...ofCredentials,
-    ...ofDesired,
-    where,
+    ...same,
+    connected: flags.disconnected ? false : flags.connected,
+    silentSeconds: flags.silentFor,
+    reportedSeconds: flags.reportedWithin,
+    certificateExpiresSeconds: flags.certificateExpiresWithin,
+    desired: flags.stuck && 'stuck',
+    where: flags.where?.join(','),
   }
 }
 

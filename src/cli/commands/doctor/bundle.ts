@@ -7,9 +7,10 @@ import { settingsOf } from '../../../node/config/settings.ts'
 import { availableMemory } from '../../../base/platform/process/memory.ts'
 import { version } from '../../../base/version.ts'
 import type { AdminClient } from '../../support/admin/client.ts'
-import { CliError, Exit, type Io } from '../../support/io.ts'
+import type { Io } from '../../support/io.ts'
 import { bundledFinding, bundledSample, bundledSetting, type Hash } from './bundle-fields.ts'
 import type { Finding } from './checks.ts'
+import { withFileFaults } from '../../support/errors.ts'
 
 interface Contents {
   readonly findings: readonly Finding[]
@@ -38,11 +39,8 @@ export async function writeBundle(file: string, contents: Contents): Promise<str
     variables: Object.keys(env).filter((name) => variables.has(name)),
     ...(client && { metrics: await metrics(client, hash), sessions: await sessions(client, hash) }),
   }
-  try {
-    writeFileSync(file, `${JSON.stringify(bundle, undefined, 2)}\n`, { mode: 0o600 })
-  } catch (error) {
-    throw new CliError(Exit.failure, `cannot write ${file}: ${(error as Error).message}`)
-  }
+  const text = `${JSON.stringify(bundle, undefined, 2)}\n`
+  await withFileFaults(`write ${file}`, () => writeFileSync(file, text, { mode: 0o600 }))
   return key
 }
 

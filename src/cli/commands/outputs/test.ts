@@ -42,7 +42,7 @@ export function testCommand(io: Io): Command {
     .option('--retain', 'the message has the retain flag')
     .addOption(
       stored('--from <position>', `first stored message (default: the next to send): ${positionRule}`).argParser(
-        (text) => parsePosition(text),
+        parsePosition,
       ),
     )
     .addOption(stored('--limit <count>', 'maximum number of stored messages (default: 10)').argParser(integer(1, 1000)))

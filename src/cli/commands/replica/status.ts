@@ -1,7 +1,7 @@
 import type { Command } from 'commander'
 import { type AnswerOf, api } from '../../../admin/api/index.ts'
 import type { ReplicaReport } from '../../../admin/api/replica.ts'
-import { AdminClient, adminCommand, type AdminFlags } from '../../support/admin/client.ts'
+import { adminCommand, type AdminFlags, callAdmin } from '../../support/admin/client.ts'
 import { numbers, printJson, rowsText, showFlags, type Column, type ShowFlags } from '../../support/output.ts'
 import { CliError, Exit, type Io, note } from '../../support/io.ts'
 import { bytesText } from '../../support/text.ts'
@@ -29,7 +29,7 @@ export function statusCommand(io: Io): Command {
   return showFlags(adminCommand('status', "show each node's replica state and lag"))
     .addHelpText('after', help)
     .action(async (flags: AdminFlags & ShowFlags) => {
-      const answer = await (await AdminClient.of(flags, io.env)).call(api.replica.status, {})
+      const answer = await callAdmin(flags, io, api.replica.status, {})
       if (flags.json) return printJson(io, answer)
       for (const node of answer.unreachable ?? []) note(io, `node ${escapeControls(node)} is not responding`)
       if (!answer.nodes.some(({ replica }) => replica))

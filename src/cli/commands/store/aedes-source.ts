@@ -120,12 +120,8 @@ export class AedesModule implements AedesSource {
   }
 }
 
-async function reading<T>(read: () => Promise<T>): Promise<T> {
-  try {
-    return await read()
-  } catch (error) {
-    throw refusalOf(error)
-  }
+function reading<T>(read: () => Promise<T>): Promise<T> {
+  return Promise.try(read).catch((error: unknown) => Promise.reject(refusalOf(error)))
 }
 
 async function* streaming<T>(open: () => AsyncIterable<T>): AsyncGenerator<T> {

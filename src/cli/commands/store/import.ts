@@ -18,6 +18,7 @@ import { countText, plural } from '../../support/text.ts'
 import { loadAsStart } from '../config/load.ts'
 import type { StoreImportFlags } from '../store.ts'
 import { AedesModule } from './aedes-source.ts'
+import { silentLog } from '../../../admin/api/log-level.ts'
 
 const notListed = [
   'sessions without subscriptions, unless they have a queue in LevelDB or Redis, or the module exports them in clientIds',
@@ -25,8 +26,6 @@ const notListed = [
 ]
 const claimNote =
   'Aedes does not record which user owns a session, so each belongs to the first client that connects with its client ID.'
-/** The store logs only failures, which end the import with an error. */
-const log = { debug(): void {}, info(): void {}, warn(): void {}, error(): void {} }
 
 /** Gives a new data directory the content of an Aedes persistence. @throws CliError; nothing is imported then */
 export async function importStore({ aedes, config: file, data, json }: StoreImportFlags, io: Io): Promise<void> {
@@ -56,12 +55,7 @@ function obstacleIn({ store, replica, cluster, auth }: Config): string | undefin
   return undefined
 }
 
-interface ImportReport {
-  readonly counts: AedesTransfer['counts']
-  readonly warnings: readonly string[]
-}
-
-async function importInto(config: Config, file: string, io: Io): Promise<ImportReport> {
+async function importInto(config: Config, file: string, io: Io) {
   using progress = new Progress(io)
   const draft = new ImportFolder(config.data)
   const requireNoStore = (): void => {
@@ -94,11 +88,12 @@ async function transferAll(
   storeId: number,
   config: Config,
   progress: Progress,
-): Promise<ImportReport> {
+) {
   let status = (): string => `listing sessions: ${countText(source.size)} found`
   progress.poll(() => status())
   await source.open()
-  const { store } = openDiskStore({ ...config.store, disk, clock, log, storeId, topics: new TopicTable() })
+  // The store logs only failures, which end the import with an error.
+  const { store } = openDiskStore({ ...config.store, disk, clock, log: silentLog, storeId, topics: new TopicTable() })
   const transfer = new AedesTransfer(source, store, config.limits, clock)
   const { counts } = transfer
   status = () => `importing: ${countText(counts.sessions)} of ${countsText({ ...counts, sessions: source.size })}`

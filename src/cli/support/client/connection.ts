@@ -33,12 +33,10 @@ export async function withConnection(
   let link = new ClientLink(settings, io, receive, reconnect)
   const interrupted = interruption(io)
   const ended = new AbortController()
-  let timer: NodeJS.Timeout | undefined
-  const timeout = new Promise<never>((_resolve, reject) => {
-    const timeOut = (): void => reject(new CliError(Exit.timeout, 'timed out'))
-    if (waitSeconds !== undefined) timer = setTimeout(timeOut, waitSeconds * 1000)
-  })
-  const ends = [interrupted.signalled, timeout, ...(closed ? [closed] : [])]
+  const timeout = Promise.withResolvers<never>()
+  const timeOut = (): void => timeout.reject(new CliError(Exit.timeout, 'timed out'))
+  const timer = waitSeconds === undefined ? undefined : setTimeout(timeOut, waitSeconds * 1000)
+  const ends = [interrupted.signalled, timeout.promise, ...(closed ? [closed] : [])]
   let forceClose = true
   let error: Error | undefined
   try {

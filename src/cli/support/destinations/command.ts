@@ -40,10 +40,7 @@ export function partitionFlag(command: Command): Command {
 }
 
 /** The fields of a request that select a part of a queue or stream. */
-export function partOf({ node, partition }: PartitionFlags): {
-  node: string | undefined
-  partition: number | undefined
-} {
+export function partOf({ node, partition }: PartitionFlags) {
   return { node, partition }
 }
 

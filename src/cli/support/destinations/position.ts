@@ -10,8 +10,8 @@ export const positionRule =
 const localZone: TimeZone = { offsetMs: (unixMs) => Math.round(-60_000 * new Date(unixMs).getTimezoneOffset()) }
 
 /** Converts a position in a stream to the form that the admin API takes. */
-export function parsePosition(text: string, now: Date = new Date()): string {
-  const time = recentTime(text, now)
+export function parsePosition(text: string): string {
+  const time = recentTime(text)
   const start = parseStart(time === undefined ? text : (time.toJSON() ?? ''), localZone)
   if (start === undefined) throw new InvalidArgumentError(`It must be ${positionRule}.`)
   return typeof start === 'object' && 'atMs' in start ? new Date(start.atMs).toISOString() : text
@@ -21,15 +21,16 @@ export const timeRule =
   'an age such as 10m, a Unix time, a local time such as 14:00 or "2030-01-31 14:00", or ISO 8601 with a time zone'
 
 /** Converts a time to the form that the admin API takes. */
-export function parseMoment(text: string, now: Date = new Date()): string {
-  const ms = recentTime(text, now)?.getTime() ?? parseTime(text, localZone)?.ms
+export function parseMoment(text: string): string {
+  const ms = recentTime(text)?.getTime() ?? parseTime(text, localZone)?.ms
   // A small number is more likely an age without its unit than a time in 1970.
   if (ms === undefined || !(ms >= 1e11) || !isInYearRange(ms)) throw new InvalidArgumentError(`It must be ${timeRule}.`)
   return new Date(ms).toISOString()
 }
 
 /** An age, or a time of day. */
-function recentTime(text: string, now: Date): Date | undefined {
+function recentTime(text: string): Date | undefined {
+  const now = new Date()
   const ageSeconds = parseDuration(text.trim())
   return ageSeconds >= 0 ? new Date(now.getTime() - ageSeconds * 1000) : timeOfDay(text.trim(), now)
 }

@@ -102,25 +102,17 @@ export function listCommand(kind: DestinationKind, io: Io): Command {
     .addHelpText('after', `\nExample:\n  godwit ${kind}s ls`)
     .option('--partitions', 'print one line per partition, with its node and lag')
     .action((flags: ListFlags & { readonly partitions?: true }) => {
+      let withOneCopy = 0
       const text = (all: readonly SourceSummary[], how: ShowFlags): string => {
+        withOneCopy += all.filter(({ hasOneCopy }) => hasOneCopy).length
+        const showsAmqp = isForScreen(how, io) && all.some(({ amqp }) => amqp)
+        if (!flags.partitions) return rowsText(all, showsAmqp ? [...columns, amqpColumn] : columns, how, io)
         const rows = all.flatMap((one) =>
           partitionRows(one, flags.node === undefined).map((row) => ({ name: one.name, ...row })),
         )
         return rowsText<PartitionRow & { name: string }>(rows, ['name', ...partitionColumns], how, io)
       }
-      const plain = (all: readonly SourceSummary[], how: ShowFlags): string =>
-        rowsText(
-          all,
-          isForScreen(how, io) && all.some(({ amqp }) => amqp) ? [...columns, amqpColumn] : columns,
-          how,
-          io,
-        )
-      let withOneCopy = 0
-      const counting = (all: readonly SourceSummary[], how: ShowFlags): string => {
-        withOneCopy += all.filter(({ hasOneCopy }) => hasOneCopy).length
-        return flags.partitions ? text(all, how) : plain(all, how)
-      }
-      return showList(api[`${kind}s`].list, {}, counting, flags, io, (rows) => {
+      return showList(api[`${kind}s`].list, {}, text, flags, io, (rows) => {
         noteUncounted(rows, io)
         if (withOneCopy > 0)
           note(io, `without a replica, there is only one copy of ${plural(withOneCopy, 'quorum queue')}`)
@@ -162,11 +154,10 @@ export function peekCommand(kind: DestinationKind, io: Io): Command {
     "--where 'payload.order == 17' --since 2h",
   ].map((flags) => `${exampleNames[kind]} ${flags}`)
   const command = destinationCommand(kind, 'peek', 'list or search messages without consuming them', ...examples)
-  const moment = (text: string): string => parseMoment(text)
   return searchFlags(listFlags(partitionFlag(command)))
     .option('-t, --topic <filter>', 'only messages that match this topic filter', topicFilter)
-    .option('--since <time>', `only messages since this time: ${timeRule}`, moment)
-    .option('--until <time>', 'only messages from before this time', moment)
+    .option('--since <time>', `only messages since this time: ${timeRule}`, parseMoment)
+    .option('--until <time>', 'only messages from before this time', parseMoment)
     .addOption(new Option('--newest', 'newest first').conflicts(['from', 'last']))
     .option('--payload', 'also show the payloads')
     .action((name: string, flags: PeekMessageFlags) => {
@@ -175,17 +166,11 @@ export function peekCommand(kind: DestinationKind, io: Io): Command {
       const shown = [...messageColumns, ...(kind === 'queue' ? deliveryColumns : [])]
       if (payload) shown.push(shortened('PAYLOAD', (item) => item.payload))
       const query = { name, payload, partition: flags.partition, ...filters }
-      const text = (items: readonly DestinationItem[], how: ShowFlags): string =>
-        rowsText(
-          items,
-          [
-            ...(items[0]?.partition === undefined ? [] : ['partition' as const]),
-            ...shown,
-            ...(isForScreen(how, io) && items.some(({ amqp }) => amqp?.properties) ? [amqpProperties] : []),
-          ],
-          how,
-          io,
-        )
+      const text = (items: readonly DestinationItem[], how: ShowFlags): string => {
+        const first = items[0]?.partition === undefined ? [] : ['partition' as const]
+        const ofAmqp = isForScreen(how, io) && items.some(({ amqp }) => amqp?.properties) ? [amqpProperties] : []
+        return rowsText(items, [...first, ...shown, ...ofAmqp], how, io)
+      }
       const route = api[`${kind}s`].peek
       // Only a search from the end can tell where the last matches begin.
       if (last !== undefined && Object.values(filters).some((value) => value !== undefined))

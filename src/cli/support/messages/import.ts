@@ -64,15 +64,15 @@ export async function importLines(file: LineFile, target: ImportTarget, flags: I
     throw new CliError(Exit.refused, `stopped before ${file.place(stopped.line)}: ${escapeControls(stopped.message)}`)
 }
 
-interface ImportTotals {
-  accepted: number
-  expired: number
-  skipped: number
-  noRecipient: number
+class ImportTotals {
+  accepted = 0
+  expired = 0
+  skipped = 0
+  noRecipient = 0
   /** The first `maxFaults` of `faultCount`. */
-  readonly faults: LineError[]
-  faultCount: number
-  stopped: LineError | undefined
+  readonly faults: LineError[] = []
+  faultCount = 0
+  stopped: LineError | undefined = undefined
 }
 
 /** Invalid lines that are listed. A file may have millions. */
@@ -84,15 +84,7 @@ async function send(
   options: AcceptOptions,
   progress: Progress,
 ): Promise<ImportTotals> {
-  const totals: ImportTotals = {
-    accepted: 0,
-    expired: 0,
-    skipped: 0,
-    noRecipient: 0,
-    faults: [],
-    faultCount: 0,
-    stopped: undefined,
-  }
+  const totals = new ImportTotals()
   for (const { messages, lines, faults, skipped } of batches(file, target)) {
     const answer = messages.length === 0 ? emptyAnswer : await target.send(messages, options).catch(stoppedAnswer)
     const { accepted, expired, refused, stopped } = answer
@@ -105,7 +97,7 @@ async function send(
     totals.faults.push(...all.slice(0, maxFaults - totals.faults.length))
     totals.faultCount += all.length
     progress.show(() => `${options.dryRun ? 'checked' : 'imported'}: ${countText(totals.accepted)}`)
-    if (stopped !== undefined) return { ...totals, stopped: faultOf(stopped) }
+    if (stopped !== undefined) return Object.assign(totals, { stopped: faultOf(stopped) })
   }
   return totals
 }
