@@ -9,7 +9,6 @@ import { canAsk, confirm } from '../support/confirm.ts'
 import { commandGroup, duration } from '../support/flags.ts'
 import { type Io, note, usageError } from '../support/io.ts'
 import { type Column, numbers } from '../support/output.ts'
-import { escapeControls } from '../support/terminal.ts'
 import { plural } from '../support/text.ts'
 
 const banColumns: readonly Column<BanItem>[] = [
@@ -70,9 +69,9 @@ export function bansCommand(io: Io): Command {
             force: flags.force,
           })
           await warnOfUnknownTenant(client, target.tenant, io)
-          note(io, `banned ${escapeControls(banTargetText(ban))} until ${ban.expiresAt ?? 'the ban is removed'}`)
+          note(io, `banned ${banTargetText(ban)} until ${ban.expiresAt ?? 'the ban is removed'}`)
           if (ban.delayedMessages) note(io, `withdrew ${plural(ban.delayedMessages, 'delayed message')}`)
-          if (ban.note) note(io, escapeControls(ban.note))
+          if (ban.note) note(io, ban.note)
         }),
     )
     .addCommand(

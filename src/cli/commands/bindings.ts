@@ -8,7 +8,6 @@ import { confirm } from '../support/confirm.ts'
 import { commandGroup, onlyOnce } from '../support/flags.ts'
 import { type Io, note } from '../support/io.ts'
 import type { Column } from '../support/output.ts'
-import { escapeControls } from '../support/terminal.ts'
 
 interface BindingFlags extends AdminFlags {
   readonly routingKey?: string
@@ -78,5 +77,5 @@ function bindingOf(exchange: string, destination: string, flags: BindingFlags): 
 }
 
 function bindingText({ exchange, destination, routingKey }: BindingDefinition): string {
-  return escapeControls(`the binding from ${exchange} to ${destination} with the key "${routingKey}"`)
+  return `the binding from ${exchange} to ${destination} with the key "${routingKey}"`
 }

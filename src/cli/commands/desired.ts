@@ -187,7 +187,7 @@ function resumeCommand(io: Io): Command {
           : { wasPaused: true, ...(await callAdmin(flags, io, api.desired.resumeChange, { id })) }
       warner(io)(result.warnings)
       if (flags.json) return printJson(io, result)
-      if (id !== undefined) note(io, `change ${escapeControls(id)} continues`)
+      if (id !== undefined) note(io, `change ${id} continues`)
       else
         note(
           io,

@@ -135,15 +135,10 @@ function setCommand(io: Io): Command {
       const attributes = Object.fromEntries(pairs.map(attributeOf))
       const device = await callAdmin(flags, io, api.devices.set, { id, user, tenant, attributes }).catch(explainChoice)
       if (flags.json) return printJson(io, device)
-      note(io, `${escapeControls(id)} was changed`)
+      note(io, `${id} was changed`)
       for (const [name, value] of Object.entries(attributes))
         if (value === null && Object.hasOwn(device.attributes, name))
-          note(
-            io,
-            escapeControls(
-              `${name} is still ${device.attributes[name]}, inherited from its user, which has this attribute`,
-            ),
-          )
+          note(io, `${name} is still ${device.attributes[name]}, inherited from its user, which has this attribute`)
     })
 }
 
@@ -171,21 +166,15 @@ async function remove(id: string, flags: OneDeviceFlags, io: Io): Promise<void> 
   const choice = { id, user: flags.user, tenant: flags.tenant }
   if (!flags.yes) {
     const { state, attributes } = await client.call(api.devices.show, choice)
-    await confirm(
-      io,
-      `Forget ${escapeControls(id)} (${state}, ${plural(Object.keys(attributes).length, 'attribute')})?`,
-    )
+    await confirm(io, `Forget ${id} (${state}, ${plural(Object.keys(attributes).length, 'attribute')})?`)
   }
   const removed = await client.call(api.devices.delete, choice)
   if (flags.json) return printJson(io, removed)
   if (removed.gateway)
-    return note(
-      io,
-      `${escapeControls(id)} was removed from the registry, and will belong to the next user that reports for it`,
-    )
+    return note(io, `${id} was removed from the registry, and will belong to the next user that reports for it`)
   note(
     io,
-    `${escapeControls(id)} was removed from the registry${removed.connected ? ', but is listed again because it is connected' : ''}`,
+    `${id} was removed from the registry${removed.connected ? ', but is listed again because it is connected' : ''}`,
   )
 }
 
@@ -215,12 +204,11 @@ async function revoke(id: string, flags: RevokeFlags, io: Io): Promise<void> {
   const client = await AdminClient.of(flags, io.env)
   const { user, tenant, reason, dryRun } = flags
   const request = { id, user, tenant, reason, dryRun, fingerprint: flags.fingerprint }
-  const name = escapeControls(id)
   const asks = !flags.yes && !dryRun && canAsk(io)
   const planned = asks ? await client.call(api.devices.revoke, { ...request, dryRun: true }) : undefined
   const warn = warner(io)
   warn(planned?.warnings ?? [])
-  if (planned) await confirm(io, `Revoke certificate ${planned.fingerprint} of ${name}?`)
+  if (planned) await confirm(io, `Revoke certificate ${planned.fingerprint} of ${id}?`)
   const result = await client.call(
     api.devices.revoke,
     planned ? { ...request, fingerprint: planned.fingerprint } : request,
@@ -228,7 +216,7 @@ async function revoke(id: string, flags: RevokeFlags, io: Io): Promise<void> {
   if (flags.json) return printJson(io, result)
   const { fingerprint, nodes, warnings } = result
   const where = nodes.length > 1 ? ` on nodes ${nodes.join(', ')}` : ''
-  note(io, `certificate ${fingerprint} of ${name} ${dryRun ? 'would be revoked' : `was revoked${where}`}`)
+  note(io, `certificate ${fingerprint} of ${id} ${dryRun ? 'would be revoked' : `was revoked${where}`}`)
   if (!dryRun) note(io, `to undo this, run: godwit bans rm --fingerprint ${fingerprint}`)
   warn(warnings)
 }

@@ -166,5 +166,5 @@ async function replay(client: AdminClient, id: number, { node, toClient }: Lette
   const { recipient, problem } = await replayOne(client.call, { id, node }, toClient)
   if (problem !== undefined)
     throw new CliError(Exit.refused, escapeControls(`message ${id} was not sent to ${recipient}: ${problem}`))
-  note(io, `message ${id} was sent to ${escapeControls(recipient)}`)
+  note(io, `message ${id} was sent to ${recipient}`)
 }

@@ -9,7 +9,6 @@ import { confirm } from '../support/confirm.ts'
 import { commandGroup } from '../support/flags.ts'
 import { type Io, note } from '../support/io.ts'
 import { type Column, numbers } from '../support/output.ts'
-import { escapeControls } from '../support/terminal.ts'
 import { plural } from '../support/text.ts'
 
 interface AddFlags extends AdminFlags {
@@ -63,14 +62,14 @@ async function addExchange(name: string, flags: AddFlags, io: Io): Promise<void>
   const exchange = { tenant, name, type, durable, autoDelete, internal, arguments: flags.argument }
   const { created } = await client.call(api.exchanges.add, exchange)
   await warnOfUnknownTenant(client, tenant, io)
-  note(io, `exchange ${escapeControls(name)} ${created ? 'was created' : 'already exists'}`)
+  note(io, `exchange ${name} ${created ? 'was created' : 'already exists'}`)
 }
 
 async function deleteExchange(name: string, flags: AdminFlags, io: Io): Promise<void> {
   const client = await AdminClient.of(flags, io.env)
   const exchange = { tenant: flags.tenant, name }
   const found = await client.call(api.exchanges.delete, { ...exchange, dryRun: true })
-  await confirm(io, `Delete exchange ${escapeControls(name)} with ${plural(found.bindings, 'binding')}?`, flags.yes)
+  await confirm(io, `Delete exchange ${name} with ${plural(found.bindings, 'binding')}?`, flags.yes)
   const { bindings } = await client.call(api.exchanges.delete, exchange)
-  note(io, `exchange ${escapeControls(name)} was deleted with ${plural(bindings, 'binding')}`)
+  note(io, `exchange ${name} was deleted with ${plural(bindings, 'binding')}`)
 }

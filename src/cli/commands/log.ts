@@ -7,7 +7,6 @@ import { noAnswer } from '../support/admin/list.ts'
 import { type Column, printRows, type ShowFlags, showFlags } from '../support/output.ts'
 import { commandGroup, duration } from '../support/flags.ts'
 import { note, usageError, type Io } from '../support/io.ts'
-import { escapeControls } from '../support/terminal.ts'
 
 /** `godwit log`: shows and changes what a running node logs. */
 export function logCommand(io: Io): Command {
@@ -49,7 +48,7 @@ async function changeLevel(level: LogLevel | 'configured' | undefined, flags: Le
   )
   printRows(rows, columns, flags, io)
   const unchanged = level === undefined ? '' : ': its level is unchanged'
-  for (const name of unreachable) note(io, `node ${escapeControls(name)} is not responding${unchanged}`)
+  for (const name of unreachable) note(io, `node ${name} is not responding${unchanged}`)
 }
 
 const columns: readonly Column<LevelReport & { readonly node: string }>[] = ['node', 'component', 'level', 'until']

@@ -14,7 +14,6 @@ import { outputCommand } from './outputs/command.ts'
 import { newFieldRows } from './outputs/new-fields.ts'
 import { addCommand, changeLimitMs, connectorsCommand, definitionCommand, updateCommand } from './outputs/stored.ts'
 import { testCommand } from './outputs/test.ts'
-import { escapeControls } from '../support/terminal.ts'
 import { bytesText, durationText, plural } from '../support/text.ts'
 
 const columns: readonly Column<OutputSummary>[] = [
@@ -44,8 +43,7 @@ function lettersCommand({ name, deadLetters, waitingLetters = deadLetters }: Out
 function listOutputs(flags: ListFlags, io: Io): Promise<void> {
   return showList(api.outputs.list, {}, columns, flags, io, (outputs) => {
     noteUncounted(outputs, io)
-    for (const output of outputs)
-      if (output.state === 'degraded') note(io, escapeControls(`${output.name}: ${lastErrorOf(output)!}`))
+    for (const output of outputs) if (output.state === 'degraded') note(io, `${output.name}: ${lastErrorOf(output)!}`)
   })
 }
 
@@ -123,10 +121,7 @@ function rewindCommand(io: Io): Command {
         )
       note(io, `output ${name} resumes at offset ${offset}, with a lag of ${plural(lagMessages, 'message')}`)
       if (skippedUnsent)
-        note(
-          io,
-          `warning: skipped ${plural(skippedUnsent, 'unsent message')}; --to ${before} sends those that are still stored`,
-        )
+        warn(io, `skipped ${plural(skippedUnsent, 'unsent message')}; --to ${before} sends those that are still stored`)
     })
 }
 

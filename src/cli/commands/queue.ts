@@ -16,7 +16,6 @@ import {
 } from '../support/messages/import.ts'
 import { withTemporaryFile } from '../support/messages/source.ts'
 import { type Column, numbers, printRows, shortened, type ShowFlags, showFlags } from '../support/output.ts'
-import { escapeControls } from '../support/terminal.ts'
 import { bytesText, durationText, plural } from '../support/text.ts'
 
 /** `godwit sessions queue`: shows and changes the messages that wait for a client. */
@@ -247,8 +246,7 @@ async function purge(id: string, flags: PurgeFlags, io: Io): Promise<void> {
   }
   const found = flags.yes && !flags.dryRun ? undefined : await run(true)
   if (flags.dryRun) return report(found!, 'would be', io)
-  if (found && found.purged > 0)
-    await confirm(io, `Delete ${plural(found.purged, 'message')} for ${escapeControls(id)}?`)
+  if (found && found.purged > 0) await confirm(io, `Delete ${plural(found.purged, 'message')} for ${id}?`)
   const purged = found?.purged === 0 ? found : await run(false)
   report(purged, purged.purged === 1 ? 'was' : 'were', io)
 }

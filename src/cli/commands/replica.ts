@@ -5,7 +5,6 @@ import { anyOf, ConfigOption, locatingOption } from '../support/config-option.ts
 import { commandGroup, type CommonFlags } from '../support/flags.ts'
 import { type Io, note } from '../support/io.ts'
 import { statusCommand } from './replica/status.ts'
-import { escapeControls } from '../support/terminal.ts'
 
 /** `godwit replica`: the copies of stores in PostgreSQL. */
 export function replicaCommand(io: Io): Command {
@@ -51,10 +50,7 @@ function rebuildCommand(io: Io): Command {
     .addHelpText('after', rebuildHelp)
     .action(async (flags: AdminFlags) => {
       const { copy } = await callAdmin(flags, io, api.replica.rebuild, { node: flags.node })
-      note(
-        io,
-        `rebuilding the replica of ${escapeControls(copy)}; it is complete when godwit replica status shows replicating`,
-      )
+      note(io, `rebuilding the replica of ${copy}; it is complete when godwit replica status shows replicating`)
     })
 }
 

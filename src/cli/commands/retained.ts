@@ -142,7 +142,7 @@ function setCommand(io: Io): Command {
         properties,
       })
       await warnOfUnknownTenant(client, tenant, io)
-      note(io, `${escapeControls(topic)} was set`)
+      note(io, `${topic} was set`)
     })
 }
 

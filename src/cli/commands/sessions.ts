@@ -243,14 +243,14 @@ async function changeOne(
   if (flags.dryRun || asks) {
     const found = await client.call(api.sessions.show, name)
     const messages = plural(found.queued + found.inflight, 'message')
-    const text = `the session of ${escapeControls(found.client)} (${found.state}, ${messages})`
+    const text = `the session of ${found.client} (${found.state}, ${messages})`
     if (flags.dryRun) return note(io, `${text} would be ${done}`)
     await confirm(io, `${verb} ${text}?`)
   }
   const changed = await client.call(api.sessions[action], { ...name, ...options })
   if (flags.json) return printJson(io, changed)
   const messages = action === 'delete' ? changed.queued + changed.inflight : 0
-  note(io, `${escapeControls(changed.client)} was ${done}${messages > 0 ? ` with ${plural(messages, 'message')}` : ''}`)
+  note(io, `${changed.client} was ${done}${messages > 0 ? ` with ${plural(messages, 'message')}` : ''}`)
 }
 
 async function changeMany(

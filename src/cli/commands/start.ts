@@ -23,7 +23,7 @@ import {
 import { announceNode } from '../../base/platform/process/runtime-directory.ts'
 import { notifyServiceManager } from '../../base/platform/process/service-manager.ts'
 import { configFlags } from '../support/config-flags.ts'
-import { CliError, Exit, type Io, note, type Signal, warn } from '../support/io.ts'
+import { CliError, Exit, type Io, type Signal, warn } from '../support/io.ts'
 import { isSameFile, readTextFile, readTextPieces, recordingReaders } from '../support/read-file.ts'
 import { startLine, type StartWith } from './start/command-line.ts'
 import { startFault } from './start/errors.ts'
@@ -105,7 +105,7 @@ async function openNode(
   // Before the start, which may fail, and not in the log, which may be a file.
   for (const line of notesOf(config)) io.stdout.write(`${escapeControls(line)}\n`)
   const skipped = config.logTo && skippedImport(config)
-  if (skipped) note(io, `warning: ${skipped.message}; ${escapeControls(skipped.advice)}`)
+  if (skipped) warn(io, `${skipped.message}; ${skipped.advice}`)
   if (config.dataWarning) warn(io, config.dataWarning)
   // The other user may not be allowed to read the program's files.
   if (config.user !== undefined) await loadAdminRoutes()

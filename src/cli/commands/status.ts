@@ -54,7 +54,7 @@ export function statusCommand(io: Io): Command {
         io.stdout.write(rowsText(answer.nodes, columns, flags, io))
         for (const text of answer.nodes.flatMap(standInNote)) note(io, text)
       }
-      for (const node of answer.unreachable ?? []) note(io, `node ${escapeControls(node)} is not responding`)
+      for (const node of answer.unreachable ?? []) note(io, `node ${node} is not responding`)
     })
 }
 

@@ -83,9 +83,9 @@ function removeCommand(io: Io): Command {
     .option('--group <name>', 'delete only this consumer group')
     .action(async (name: string, { group, ...flags }: PartitionFlags & { readonly group?: string }) => {
       if (group === undefined) return removeDestination('stream', name, flags, io)
-      const client = await confirmedClient('stream', name, `Delete the group ${escapeControls(group)}?`, flags, io)
+      const client = await confirmedClient('stream', name, `Delete the group ${group}?`, flags, io)
       await client.call(api.streams.deleteGroup, { name, ...partOf(flags), group })
-      note(io, `group ${escapeControls(group)} was deleted`)
+      note(io, `group ${group} was deleted`)
     })
 }
 
@@ -159,7 +159,7 @@ async function moveGroup<Input extends object>(
 ): Promise<void> {
   const { group, offset, lag, partitions = [] } = await callAdmin(flags, io, route, { ...input, ...partOf(flags) })
   const place = partitions.length > 1 ? `in ${partitions.length} partitions` : `at offset ${offset}`
-  note(io, `group ${escapeControls(group)} resumes ${place}, with a lag of ${plural(lag, 'message')}`)
+  note(io, `group ${group} resumes ${place}, with a lag of ${plural(lag, 'message')}`)
 }
 
 function replayCommand(io: Io): Command {
@@ -173,7 +173,7 @@ function replayCommand(io: Io): Command {
         const client = await AdminClient.of(flags, io.env)
         const request = { name, node: flags.node, client: id, user: flags.user, since: flags.since }
         const { messages, problem } = await client.call(api.streams.replay, request, Infinity)
-        note(io, `${plural(messages, 'message was', 'messages were')} replayed to ${escapeControls(id)}`)
+        note(io, `${plural(messages, 'message was', 'messages were')} replayed to ${id}`)
         if (problem !== undefined)
           throw new CliError(Exit.failure, `the replay is incomplete: ${escapeControls(problem)}`)
       },

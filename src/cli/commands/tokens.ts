@@ -10,7 +10,6 @@ import { confirm } from '../support/confirm.ts'
 import { commandGroup, duration, onlyOnce, repeated, repeatedly, topicFilter } from '../support/flags.ts'
 import { type Io, note, usageError } from '../support/io.ts'
 import { type Column, jsonLines } from '../support/output.ts'
-import { escapeControls } from '../support/terminal.ts'
 import { condition } from './devices/filter.ts'
 
 interface AddFlags extends AdminFlags {
@@ -90,7 +89,7 @@ async function add(name: string, flags: AddFlags, io: Io): Promise<void> {
 
 async function remove(name: string, flags: AdminFlags, io: Io): Promise<void> {
   const client = await AdminClient.of(flags, io.env)
-  await confirm(io, `Revoke the token ${escapeControls(name)}? Applications that use it lose access.`, flags.yes)
+  await confirm(io, `Revoke the token ${name}? Applications that use it lose access.`, flags.yes)
   await client.call(api.tokens.delete, { name })
   note(io, `revoked the token ${name}`)
 }

@@ -42,7 +42,7 @@ async function trace(target: TraceTarget, flags: TraceFlags, io: Io): Promise<vo
     reader.begin(await client.call(api.traces.start, { ...target, seconds, payloads: flags.payload === true }))
   }
   await start()
-  note(io, `tracing ${target.kind} ${escapeControls(target.value)} for ${flags.for} s; press Ctrl-C to stop`)
+  note(io, `tracing ${target.kind} ${target.value} for ${flags.for} s; press Ctrl-C to stop`)
   await follow(io, flags.interval * 1000, async () => {
     const answer = await client.call(api.traces.read, { ...target, after: reader.after })
     const steps = reader.read(answer, (part) => part.steps)

@@ -270,8 +270,7 @@ async function removeUser(name: string, given: FileFlags, io: Io): Promise<void>
     const text = `both ${file} and the built-in database have a user ${name}: select one with --file FILE or --stored`
     throw new CliError(Exit.refused, escapeControls(text))
   }
-  if (hides)
-    note(io, `the built-in database has a user ${escapeControls(name)}, which is not removed: --stored selects it`)
+  if (hides) note(io, `the built-in database has a user ${name}, which is not removed: --stored selects it`)
   await (await inFile()).remove(name, flags, io)
 }
 
@@ -301,7 +300,7 @@ async function changeUser(
   if (isInStore) return (await stored())[action](name, flags, io)
   await (await inFile())[action](name, flags, io)
   if (await isAlsoStored(name, flags, io))
-    note(io, `the built-in database has another user ${escapeControls(name)}, which is unchanged: --stored selects it`)
+    note(io, `the built-in database has another user ${name}, which is unchanged: --stored selects it`)
 }
 
 const importHelp = `

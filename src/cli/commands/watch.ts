@@ -6,7 +6,6 @@ import { jsonLines, type ShowFlags, showFlags } from '../support/output.ts'
 import { decimal, integer } from '../support/flags.ts'
 import { follow } from '../support/follow.ts'
 import { type Io, note } from '../support/io.ts'
-import { escapeControls } from '../support/terminal.ts'
 import { clockText, sum } from '../support/text.ts'
 import { csvLine } from '../../admin/api/csv-text.ts'
 import { runningCount } from './status.ts'
@@ -45,7 +44,7 @@ async function watch(flags: WatchFlags, io: Io): Promise<void> {
   await follow(io, flags.interval * 1000, async () => {
     const now = { ...(await client.call(api.diagnostics.status, {})), atMs: performance.now() }
     for (const node of now.unreachable ?? [])
-      if (!before?.unreachable?.includes(node)) note(io, `node ${escapeControls(node)} is not responding`)
+      if (!before?.unreachable?.includes(node)) note(io, `node ${node} is not responding`)
     if (before) print(statsBetween(before.nodes, now.nodes, (now.atMs - before.atMs) / 1000), lines++, flags, io)
     before = now
     return lines === flags.count

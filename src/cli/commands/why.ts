@@ -89,7 +89,7 @@ async function explainOutputs(message: InputOf<typeof api.outputs.why>, flags: A
   if (flags.json) return printJson(io, answer)
   io.stdout.write(rowsText(answer.outputs, ['name', 'answer', 'text', 'node'], { headers: false }, io))
   if (answer.outputs.length === 0) note(io, 'no output or bridge is configured')
-  for (const node of answer.unreachable ?? []) note(io, `node ${escapeControls(node)} is not responding`)
+  for (const node of answer.unreachable ?? []) note(io, `node ${node} is not responding`)
 }
 
 /** A missing session is reported as a failed check, not as an error. */

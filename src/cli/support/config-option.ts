@@ -2,7 +2,7 @@ import { lstatSync, readdirSync } from 'node:fs'
 import { basename, resolve } from 'node:path'
 import { type Command, Option } from 'commander'
 import { attempt } from '../../base/util/attempt.ts'
-import { type Io, note } from './io.ts'
+import { type Io, note, warn } from './io.ts'
 
 const usualName = 'godwit.yaml'
 
@@ -87,14 +87,14 @@ export async function chooseConfig(command: Command, io: Io): Promise<void> {
     const cause = alternative ?? (flags.config === undefined ? 'GODWIT_CONFIG' : '--config')
     const advice = named === undefined ? `; to use it, add --config ${basename(localFile)}` : ''
     const onlyLocates = option.locates || option.locatesWith(flags)
-    if (!onlyLocates) note(io, `warning: ${localFile} is not used, because ${cause} is set${advice}`)
+    if (!onlyLocates) warn(io, `${localFile} is not used, because ${cause} is set${advice}`)
     // A flag shows which broker is meant, but a variable or a context is easily forgotten.
-    else if (!cause.startsWith('--')) note(io, `warning: ${cause} selects the broker, not ${localFile}${advice}`)
+    else if (!cause.startsWith('--')) warn(io, `${cause} selects the broker, not ${localFile}${advice}`)
   }
   if (alternative !== undefined) return
   if (named === undefined) {
     note(io, `using ${localFile}`)
-    for (const other of others) note(io, `warning: ${other} is not used, because ${localFile} exists`)
+    for (const other of others) warn(io, `${other} is not used, because ${localFile} exists`)
   }
 
   if (option.locates) {

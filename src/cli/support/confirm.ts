@@ -1,11 +1,14 @@
 import { CliError, Exit, interruptible, usageError, type Io } from './io.ts'
+import { escapeControls } from './terminal.ts'
 
 /**
  * Asks for confirmation, unless `--yes` was given.
+ * @param text the question, whose control characters are escaped
  * @throws CliError when the answer is no, or without a terminal
  */
-export async function confirm(io: Io, question: string, yes = false): Promise<void> {
+export async function confirm(io: Io, text: string, yes = false): Promise<void> {
   if (yes) return
+  const question = escapeControls(text)
   const { stdin, stderr } = io
   if (!canAsk(io)) throw usageError(`${question} There is no terminal to prompt on: confirm with --yes`)
   stderr.write(`${question} [y/N] `)

@@ -1,6 +1,5 @@
 import { type LiveAnswer, LivePositions } from '../../admin/api/live-positions.ts'
 import { interruption, type Io, note, whenClosed } from './io.ts'
-import { escapeControls } from './terminal.ts'
 
 /**
  * Repeats `poll` until it returns true or nobody reads stdout any more.
@@ -42,16 +41,14 @@ export class LiveReader extends LivePositions {
   ): (Item & { readonly node: string })[] {
     this.#recordUnreachable(answer.unreachable ?? [])
     for (const { node, missed } of answer.nodes)
-      if (missed)
-        note(this.#io, `node ${escapeControls(node)}: some ${this.#itemsName} arrived too fast and were skipped`)
+      if (missed) note(this.#io, `node ${node}: some ${this.#itemsName} arrived too fast and were skipped`)
     return super.read(answer, itemsOf)
   }
 
   #recordUnreachable(now: readonly string[]): void {
     const before = this.#unreachable
     this.#unreachable = now
-    for (const node of now) if (!before.includes(node)) note(this.#io, `node ${escapeControls(node)} is not responding`)
-    for (const node of before)
-      if (!now.includes(node)) note(this.#io, `node ${escapeControls(node)} is responding again`)
+    for (const node of now) if (!before.includes(node)) note(this.#io, `node ${node} is not responding`)
+    for (const node of before) if (!now.includes(node)) note(this.#io, `node ${node} is responding again`)
   }
 }

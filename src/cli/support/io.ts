@@ -61,14 +61,18 @@ export class CliError extends Error {
   }
 }
 
-/** Prints a line on stderr, with control characters escaped. */
+/** Prints one line on stderr. Control characters are escaped, so the text may come from a client. */
 export function note(io: Io, text: string): void {
+  noteLines(io, escapeControls(text))
+}
+
+/** Like `note`, but keeps line breaks and tabs. */
+export function noteLines(io: Io, text: string): void {
   printLines(io, text.startsWith('warning: ') ? severities.warn : severities.info, text)
 }
 
-/** Prints a warning on one line, whatever control characters its text has. */
 export function warn(io: Io, text: string): void {
-  note(io, `warning: ${escapeControls(text)}`)
+  note(io, `warning: ${text}`)
 }
 
 /** Like `warn` for several texts, but prints each text only once. */
@@ -79,7 +83,7 @@ export function warner(io: Io): (warnings: readonly string[]) => void {
   }
 }
 
-/** `note` for the error that ends a command. */
+/** `noteLines` for the error that ends a command. */
 export function noteError(io: Io, text: string): void {
   printLines(io, severities.error, text)
 }

@@ -31,8 +31,8 @@ export function showAnswer(answer: RuleVerdict, { json }: AclTestFlags, io: Io):
     ...(receiving ? [`  receive: ${receiving.delivered} of the messages: ${receiving.why}`] : []),
   ]
   io.stdout.write(lines.map((line) => `${escapeControls(line)}\n`).join(''))
-  if (session !== undefined) note(io, `note: tested with the rules of the client ${escapeControls(session)}`)
-  for (const line of unusable) note(io, `note: ${escapeControls(line)}`)
-  if (remedy !== undefined) note(io, `remedy: ${escapeControls(remedy)}`)
+  if (session !== undefined) note(io, `note: tested with the rules of the client ${session}`)
+  for (const line of unusable) note(io, `note: ${line}`)
+  if (remedy !== undefined) note(io, `remedy: ${remedy}`)
   return allowed
 }

@@ -12,7 +12,7 @@ import type { AclFlags, AclSetFlags } from '../acl.ts'
 import { applyChanges, definitionsChange } from '../../support/admin/apply.ts'
 import { type ConfigFile, checkEditable, readConfigFile } from '../config/load.ts'
 import { canAsk, confirm } from '../../support/confirm.ts'
-import { CliError, Exit, note, usageError, type Io } from '../../support/io.ts'
+import { CliError, Exit, note, usageError, type Io, warn } from '../../support/io.ts'
 import { escapeControls } from '../../support/terminal.ts'
 import { notesOf, rankingOf } from './priority.ts'
 import { fileContextOf, warnOfRule } from './review.ts'
@@ -45,17 +45,17 @@ export async function setRule({ effect, ...rest }: RuleArguments, flags: AclSetF
   const text = withRule(file.text, at, { ...written, ...refinementsOf({ priority }) })
   const rules = file.rules.toSpliced(at, 1, rule)
   verify(file, text, rules)
-  for (const line of notesOf(ranking)) note(io, escapeControls(line))
+  for (const line of notesOf(ranking)) note(io, line)
   warnOfRule(contextOf(rules), at, io)
   const mode = permissionsModeOf(file)
   const isFirst = mode === undefined ? file.rules.length === 0 && !hasOtherRules(file) : mode === 'allow-all'
-  if (isFirst) note(io, 'warning: this is the first ACL rule: anything that no rule allows will be denied')
+  if (isFirst) warn(io, 'this is the first ACL rule: anything that no rule allows will be denied')
   if (flags.dryRun) return void io.stdout.write(text)
   // Scripts that set up a broker add their first rule without --yes.
   if (isFirst && canAsk(io)) await confirm(io, 'Add the rule, and deny everything else to all clients?', flags.yes)
   await save(file, text)
   if (old) note(io, `removed ${old}`)
-  note(io, `added rule ${at + 1} (${escapeControls(ruleText(rule))})`)
+  note(io, `added rule ${at + 1} (${ruleText(rule)})`)
   await applyChanges([definitionsChange(file, ['permissions'])], flags, io)
 }
 
@@ -115,7 +115,7 @@ function hasOtherRules({ values }: RulesFile): boolean {
 function describeRule({ rules, source }: RulesFile, number: number): string {
   const rule = rules[number - 1]
   if (!rule) throw new CliError(Exit.notFound, `${source} has no rule ${number}; godwit acl ls shows the numbers`)
-  return `rule ${number} (${escapeControls(ruleText(rule))})`
+  return `rule ${number} (${ruleText(rule)})`
 }
 
 /** Checks that the new text has these rules, and all other settings as before. */

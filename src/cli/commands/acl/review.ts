@@ -7,8 +7,7 @@ import { type ReviewContext, RuleReview } from '../../../node/config/rule-review
 import { attempt } from '../../../base/util/attempt.ts'
 import { ImportFolder } from '../../../base/platform/files/import-files.ts'
 import { AdminClient } from '../../support/admin/client.ts'
-import { type Io, note } from '../../support/io.ts'
-import { escapeControls } from '../../support/terminal.ts'
+import { type Io, warn } from '../../support/io.ts'
 import { defaultsFrom } from '../config/location.ts'
 import { loadAsStart } from '../config/load.ts'
 
@@ -89,7 +88,7 @@ export function warnOfRule(context: ReviewContext, index: number, io: Io): void 
   const review = new RuleReview(context)
   for (const policy of context.policies.slice(0, 1))
     for (const [, , [key, message]] of review.mistakesIn(policy, (_, at) => at === index))
-      note(io, `warning: ${key}: ${escapeControls(message)}`)
+      warn(io, `${key}: ${message}`)
 }
 
 async function usersIn(call: ApiCall, stored: boolean) {

@@ -9,7 +9,6 @@ import type { AclFlags, AclListFlags, AclSetFlags, AclTestFlags } from '../acl.t
 import { showList } from '../../support/admin/list.ts'
 import { type Io, note, usageError } from '../../support/io.ts'
 import type { Column } from '../../support/output.ts'
-import { escapeControls } from '../../support/terminal.ts'
 import { parseRule, type RuleArguments, whoOf } from './change.ts'
 import { askBroker, showAnswer } from './answer.ts'
 import { warnOfStoredRule } from './review.ts'
@@ -40,7 +39,7 @@ export async function setRule(given: RuleArguments, flags: AclSetFlags, io: Io):
   const question = replaces === undefined ? 'Add the rule?' : `Replace rule ${replaces}?`
   const done = await previewed(change, { question, asks: replaces === undefined ? 'if-affected' : 'always' }, flags, io)
   if (done?.changed === 0) note(io, `rule ${done.id} is identical, so nothing was changed`)
-  else if (done) note(io, `stored rule ${done.id} (${escapeControls(ruleText(rule))})`)
+  else if (done) note(io, `stored rule ${done.id} (${ruleText(rule)})`)
 }
 
 export async function removeRule(rule: number | string, flags: AclFlags, io: Io): Promise<void> {
@@ -51,7 +50,7 @@ export async function removeRule(rule: number | string, flags: AclFlags, io: Io)
     found && `rule ${id} (${found.effect} ${found.actions.join(', ')} on ${found.topics.join(', ')} for ${found.who})`
   const change = (dryRun: boolean) => call(api.access.deleteRule, { id, dryRun })
   if (await previewed(change, { question: `Remove ${text ?? id}?`, asks: 'always' }, flags, io))
-    note(io, `removed ${escapeControls(text ?? id)}`)
+    note(io, `removed ${text ?? id}`)
 }
 
 export async function testAccess(question: Question, flags: AclTestFlags, io: Io): Promise<boolean> {
@@ -62,7 +61,7 @@ export async function testAccess(question: Question, flags: AclTestFlags, io: Io
 export async function configFileOf(flags: AclFlags, io: Io): Promise<string | undefined> {
   if (!isLocal(flags, io)) return undefined
   const { file } = await (await storeCalls(flags, io))(api.access.rules, { limit: 1 })
-  if (file !== undefined) note(io, `using ${escapeControls(file)}`)
+  if (file !== undefined) note(io, `using ${file}`)
   return file
 }
 

@@ -10,7 +10,6 @@ import { withFileFaults } from '../../support/errors.ts'
 import { dataDirectory, type CommonFlags } from '../../support/flags.ts'
 import { CliError, Exit, note, usageError, type Io } from '../../support/io.ts'
 import { jsonLines } from '../../support/output.ts'
-import { escapeControls } from '../../support/terminal.ts'
 import { type FileCopier, timeName, withCopier } from './files.ts'
 import {
   type BackupFile,
@@ -52,7 +51,7 @@ export function create(directory: string, flags: CommonFlags, io: Io): Promise<v
       sync(partial)
       rename(partial, backup)
       sync(directory)
-      for (const line of damage) note(io, escapeControls(line))
+      for (const line of damage) note(io, line)
       report(backup, manifest, flags, io)
     } finally {
       rmSync(partial, { recursive: true, force: true })
@@ -73,7 +72,7 @@ function createPartial(directory: string, partial: string): void {
 function report(backup: string, manifest: Manifest, { json }: CommonFlags, io: Io): void {
   io.stdout.write(json ? jsonLines([summaryOf(backup, manifest)]) : `${backup}\n`)
   note(io, `backed up ${contentText(manifest)}`)
-  for (const line of configurationLines(manifest)) note(io, escapeControls(line))
+  for (const line of configurationLines(manifest)) note(io, line)
   if (!manifest.sound) throw new CliError(Exit.failure, `${manifest.source} is damaged; the backup has the same damage`)
 }
 

@@ -4,7 +4,6 @@ import { withFileFaults } from '../../support/errors.ts'
 import { type Column, numbers, printRows, type ShowFlags } from '../../support/output.ts'
 import { CliError, Exit, type Io, note } from '../../support/io.ts'
 import { bytesText } from '../../support/text.ts'
-import { escapeControls } from '../../support/terminal.ts'
 import { type BackupSummary, manifestName, readManifest, summaryOf } from './manifest.ts'
 
 /** `godwit backup ls`. Reads only the manifests. */
@@ -15,11 +14,11 @@ export async function list(directory: string, flags: ShowFlags, io: Io): Promise
   let unreadable = 0
   for (const backup of [directory, ...names.map((name) => join(directory, name))])
     try {
-      if (backup.endsWith('.partial')) note(io, `${escapeControls(backup)} is incomplete`)
+      if (backup.endsWith('.partial')) note(io, `${backup} is incomplete`)
       else if (existsSync(join(backup, manifestName))) rows.push(summaryOf(backup, readManifest(backup)))
     } catch (error) {
       unreadable++
-      note(io, escapeControls((error as Error).message))
+      note(io, (error as Error).message)
     }
   rows.sort((a, b) => Date.parse(a.created) - Date.parse(b.created))
   printRows(rows, columns, flags, io)

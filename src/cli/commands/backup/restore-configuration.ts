@@ -6,7 +6,7 @@ import { isSameDirectory } from '../../../base/platform/files/same-path.ts'
 import { attempt } from '../../../base/util/attempt.ts'
 import { canAsk, confirm } from '../../support/confirm.ts'
 import { withFileFaults } from '../../support/errors.ts'
-import { CliError, Exit, type Io, note } from '../../support/io.ts'
+import { CliError, Exit, type Io, note, warn } from '../../support/io.ts'
 import { escapeControls } from '../../support/terminal.ts'
 import type { RestoreFlags } from '../backup.ts'
 import { defaultsFrom } from '../config/location.ts'
@@ -32,35 +32,34 @@ export async function restoreConfiguration(
   flags: RestoreFlags,
   io: Io,
 ): Promise<void> {
-  const say = (line: string): void => note(io, escapeControls(line))
   const placements = (manifest.configuration?.files ?? []).map((file) => placementOf(file, flags.configTo))
   const absent: Placement[] = []
   for (const placement of placements) {
     const { file, target } = placement
     const copy = copyOf(backup, file)
     if (hasContent(target, file)) continue
-    if (!hasContent(copy, file)) say(`warning: cannot restore ${target}, because ${copy} is damaged`)
-    else if (attempt(() => lstatSync(target))) say(`kept ${target}, which differs from ${copy}`)
+    if (!hasContent(copy, file)) warn(io, `cannot restore ${target}, because ${copy} is damaged`)
+    else if (attempt(() => lstatSync(target))) note(io, `kept ${target}, which differs from ${copy}`)
     else absent.push(placement)
   }
   const install = async ({ file, target }: Placement): Promise<void> => {
-    if (flags.dryRun) return say(`would restore ${target}`)
+    if (flags.dryRun) return note(io, `would restore ${target}`)
     const content = readFileSync(copyOf(backup, file))
     await withFileFaults(escapeControls(`restore ${target}`), () => createFile(target, content, data))
-    say(`restored ${target}`)
+    note(io, `restored ${target}`)
   }
   for (const placement of absent.filter(({ isRequested }) => isRequested)) await install(placement)
   const offered = absent.filter(({ isRequested }) => !isRequested)
-  for (const { file, target } of offered) say(`${target} does not exist; its copy is ${copyOf(backup, file)}`)
+  for (const { file, target } of offered) note(io, `${target} does not exist; its copy is ${copyOf(backup, file)}`)
   if (offered.length > 0) {
     if (await agrees(flags, io)) for (const placement of offered) await install(placement)
-    else say('warning: copy these files into place before you start the broker')
+    else warn(io, 'copy these files into place before you start the broker')
   }
-  for (const line of gapLines(manifest)) say(line)
+  for (const line of gapLines(manifest)) note(io, line)
   const [main] = placements
   const used = main && attempt(() => hasContent(main.target, main.file) && defaultsFrom(main.target, {}, io.env).data)
   if (used && !isSameDirectory(used, data))
-    say(`warning: ${main.target} uses the data directory ${used}; start the broker with --data ${data}`)
+    warn(io, `${main.target} uses the data directory ${used}; start the broker with --data ${data}`)
 }
 
 /** The copies in a backup that differ from its manifest. */

@@ -13,7 +13,7 @@ import type { RestoreFlags } from '../backup.ts'
 import { confirm } from '../../support/confirm.ts'
 import { withFileFaults } from '../../support/errors.ts'
 import { dataDirectory } from '../../support/flags.ts'
-import { CliError, Exit, note, usageError, type Io } from '../../support/io.ts'
+import { CliError, Exit, note, usageError, type Io, warn } from '../../support/io.ts'
 import { escapeControls } from '../../support/terminal.ts'
 import { plural } from '../../support/text.ts'
 import { timeName, withCopier } from './files.ts'
@@ -42,7 +42,7 @@ export function restore(backup: string, flags: RestoreFlags, io: Io): Promise<vo
     if ((data + sep).startsWith(resolve(backup) + sep)) throw usageError(`--data: ${data} is inside the backup`)
     await FolderLock.assertFree(join(data, 'lock')).catch(inUse)
     const replaces = checkTarget(data, flags.replace ?? false)
-    if (!manifest.sound) note(io, 'warning: this is a backup of a damaged data directory; see godwit backup verify')
+    if (!manifest.sound) warn(io, 'this is a backup of a damaged data directory; see godwit backup verify')
     if (manifest.commands) note(io, commandsWarning(manifest.commands))
     if ((manifest.streamed ?? manifest.queued) > 0) note(io, outputsWarning)
     const content = `${contentText(manifest)} from ${manifest.created} to ${data}`
@@ -69,17 +69,17 @@ export function restore(backup: string, flags: RestoreFlags, io: Io): Promise<vo
 /** Lists the revocations that the restore does not undo. */
 async function keptAccess(backup: string, data: string, { exact }: RestoreFlags, io: Io): Promise<readonly KeptRow[]> {
   if (exact) {
-    note(io, 'warning: stored users, passwords, rules and bans all revert to the time of the backup')
+    warn(io, 'stored users, passwords, rules and bans all revert to the time of the backup')
     return []
   }
   const { rows, lines, doubt } = await laterAccess(backup, data)
   if (doubt !== undefined)
-    note(
+    warn(
       io,
-      `warning: repeat any user removals, password changes and bans since the backup, because the current data cannot be read completely: ${escapeControls(doubt)}`,
+      `repeat any user removals, password changes and bans since the backup, because the current data cannot be read completely: ${doubt}`,
     )
   if (lines.length > 0) note(io, 'these changes since the backup stay in effect; add --exact to undo them too:')
-  for (const line of lines) note(io, `  ${escapeControls(line)}`)
+  for (const line of lines) note(io, `  ${line}`)
   note(
     io,
     'stored users and allow rules that were added since the backup are removed, and bans that were lifted return',
@@ -112,7 +112,7 @@ function checkTarget(data: string, mayReplace: boolean): boolean {
 
 async function readBackup(backup: string, manifest: Manifest, target: string | undefined, io: Io): Promise<void> {
   const problems = await withCopier(io, (copier) => copier.check(backup, manifest, target))
-  for (const problem of problems) note(io, escapeControls(problem))
+  for (const problem of problems) note(io, problem)
   if (problems.length > 0) throw new CliError(Exit.failure, `${backup} is damaged; nothing was restored`)
   // Refuses a format that this version cannot start with.
   identityOf(join(backup, 'data'))

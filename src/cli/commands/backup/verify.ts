@@ -29,7 +29,7 @@ export function verify(backup: string, { json }: CommonFlags, io: Io): Promise<v
     if (json) printRecord(io, { ...summaryOf(backup, manifest), sound, damage })
     else if (sound) io.stdout.write(`no damage found: ${contentText(manifest)}\n`)
     else io.stdout.write(damage.map((line) => `${escapeControls(line)}\n`).join(''))
-    if (!json) for (const line of configurationLines(manifest)) note(io, escapeControls(line))
+    if (!json) for (const line of configurationLines(manifest)) note(io, line)
     if (!sound) throw new CliError(Exit.failure, `${backup} is damaged`)
   })
 }

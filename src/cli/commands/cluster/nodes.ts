@@ -8,7 +8,7 @@ import type { BrokerStatus } from '../../../admin/api/status.ts'
 import { AdminClient, adminCommand, AdminRefusal, type AdminFlags } from '../../support/admin/client.ts'
 import { confirm } from '../../support/confirm.ts'
 import { decimal } from '../../support/flags.ts'
-import { CliError, Exit, interruptible, note, type Io } from '../../support/io.ts'
+import { CliError, Exit, interruptible, note, type Io, noteLines } from '../../support/io.ts'
 import {
   type Column,
   isForScreen,
@@ -37,7 +37,7 @@ export function statusCommand(io: Io): Command {
       const client = await AdminClient.of(flags, io.env)
       const status = await client.call(api.cluster.status, {})
       if (flags.json) return printJson(io, status)
-      const notes = [...statusNotes(status)].map(escapeControls)
+      const notes = [...statusNotes(status)]
       if (!isForScreen(flags, io)) {
         io.stdout.write(rowsText(status.nodes, allColumns(status), flags, io))
         for (const line of notes) note(io, line)
@@ -49,7 +49,7 @@ export function statusCommand(io: Io): Command {
         throw error
       })
       io.stdout.write(clusterScreen(status, overview, flags, io))
-      for (const line of notes) note(io, wrapped(`${line}\n`, io).trimEnd())
+      for (const line of notes) noteLines(io, wrapped(`${escapeControls(line)}\n`, io).trimEnd())
     })
 }
 
@@ -244,13 +244,9 @@ export function leaveCommand(io: Io): Command {
       if (answer.moved !== undefined) note(io, rejoinNote)
       if (answer.givenUp) return recordGivenUp(io, 'given up:', answer.givenUp)
       for (const address of answer.sources ?? [])
-        note(
-          io,
-          `${escapeControls(address)} stays on the node: its messages are unavailable until the node is restarted`,
-        )
+        note(io, `${address} stays on the node: its messages are unavailable until the node is restarted`)
       if (sessions > 0) note(io, `${plural(sessions, 'session')} with ${plural(messages, 'message')} remain on it`)
-      for (const { node, messages } of waiting)
-        note(io, `${plural(messages, 'message')} for ${escapeControls(node)} remain on it`)
+      for (const { node, messages } of waiting) note(io, `${plural(messages, 'message')} for ${node} remain on it`)
     })
 }
 
@@ -262,7 +258,7 @@ stream is defined in the configuration. When that time is up, the messages becom
 
 function recordGivenUp(io: Io, head: string, items: readonly GivenUp[]): void {
   if (items.length > 0) note(io, head)
-  for (const { text } of items) note(io, `  ${escapeControls(text)}`)
+  for (const { text } of items) note(io, `  ${text}`)
 }
 
 /** `godwit cluster evict NODE`: removes a lost node. */
@@ -285,13 +281,13 @@ export function evictCommand(io: Io): Command {
       const stored = items.filter((item) => item.node === node)
       if (!(flags.json && flags.yes)) recordGivenUp(io, `evicting ${name} gives up:`, stored)
       const copy = copies?.find((one) => one.node === node)
-      if (copy) note(io, `${escapeControls(copy.text)}\n${escapeControls(copy.remedy)}`)
+      for (const line of copy ? [copy.text, copy.remedy] : []) note(io, line)
       await confirm(io, copy ? `An eviction does not use the replica. ${question}` : question, flags.yes)
       const lossesElsewhere = await watchLosses(client, nodes, node)
       const answer = await client.call(api.cluster.evict, { node })
       const lostElsewhere = await lossesElsewhere()
       if (flags.json) return printJson(io, { ...answer, lostElsewhere })
-      for (const line of evictionLines(answer, nodes[0]?.node ?? '', lostElsewhere)) note(io, escapeControls(line))
+      for (const line of evictionLines(answer, nodes[0]?.node ?? '', lostElsewhere)) note(io, line)
       note(io, 'if it is still running, restart it: it may not know that it was evicted')
       note(io, 'to add a replacement node, set --join or cluster.join to the address of a running node')
     })
@@ -331,9 +327,9 @@ async function verified(client: AdminClient): Promise<AnswerOf<typeof api.cluste
 function checkTables({ asked, silent, differences }: Verified, io: Io): void {
   for (const { owner, peer, behind } of differences) {
     const how = behind ? 'has not caught up' : 'has different entries for the same version'
-    note(io, `subscription table of ${escapeControls(owner)}: ${escapeControls(peer)} ${how}`)
+    note(io, `subscription table of ${owner}: ${peer} ${how}`)
   }
-  for (const node of silent) note(io, `${escapeControls(node)} is not responding`)
+  for (const node of silent) note(io, `${node} is not responding`)
   if (differences.length > 0) throw new CliError(Exit.failure, `${plural(differences.length, 'table')} differ`)
   if (silent.length > 0) throw new CliError(Exit.failure, `${plural(silent.length, 'node')} did not respond`)
   note(io, `all tables match on this node and ${plural(asked.length, 'other')}`)

@@ -236,7 +236,7 @@ async function report(client: AdminClient, command: SentCommand, flags: SendFlag
   if (flags.json) printJson(io, { ...command, devices })
   else if (answer) printAnswer(answer, io)
   else io.stdout.write(`${statusText(command)}\n`)
-  for (const sentence of command.incomplete) note(io, `warning: ${escapeControls(sentence)}`)
+  for (const sentence of command.incomplete) note(io, `warning: ${sentence}`)
   if (results.succeeded === total) {
     if (command.isMissingDevices)
       throw new CliError(Exit.failure, 'all recipients have succeeded, but the selection is incomplete')

@@ -61,7 +61,7 @@ export async function check(flags: Flags & { readonly json?: true }, io: Io): Pr
   }
   for (const line of firstProblems(warnings, maxWarnings)) warn(io, line)
   if (problems.length > 0) throw new ConfigError(problems)
-  if (name === undefined) note(io, 'warning: no configuration file was read; specify one with godwit config check FILE')
+  if (name === undefined) warn(io, 'no configuration file was read; specify one with godwit config check FILE')
   note(io, `${name ?? 'the configuration from flags and variables'} is valid`)
 }
 
@@ -177,7 +177,7 @@ function recordOf({ source, line, option, result, note }: ConfLine): object {
 }
 
 function report(lines: readonly ConfLine[], warnings: readonly string[], io: Io): void {
-  for (const line of lines) note(io, escapeControls(`${line.place}: ${line.option}: ${line.result}: ${line.note}`))
+  for (const line of lines) note(io, `${line.place}: ${line.option}: ${line.result}: ${line.note}`)
   for (const warning of warnings) warn(io, warning)
   note(io, results.map((name) => `${lines.filter(({ result }) => result === name).length} ${name}`).join(', '))
 }

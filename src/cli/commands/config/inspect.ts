@@ -12,7 +12,6 @@ import { AdminClient, AdminRefusal, callAdmin, type AdminFlags } from '../../sup
 import { canAsk, confirm } from '../../support/confirm.ts'
 import { CliError, Exit, type Io, note, warn } from '../../support/io.ts'
 import { printJson, printRows, rowsText, type Column, type ShowFlags } from '../../support/output.ts'
-import { escapeControls } from '../../support/terminal.ts'
 import { plural } from '../../support/text.ts'
 import { loadAsStart } from './load.ts'
 
@@ -100,7 +99,7 @@ export async function reload(flags: AdminFlags & ShowFlags, io: Io): Promise<voi
     ...restart.map((change) => ({ ...change, restart: true })),
   ]
   if (rows.length > 0) io.stdout.write(rowsText<ChangeRow>(rows, changeColumns, flags, io))
-  for (const file of report.files ?? []) note(io, `read ${escapeControls(file)}`)
+  for (const file of report.files ?? []) note(io, `read ${file}`)
   const would = dryRun ? 'would ' : ''
   if (rows.length === 0) note(io, `no setting ${dryRun ? 'would change' : 'has changed'}`)
   if (!dryRun && changes.length > 0)
@@ -126,5 +125,5 @@ export async function reload(flags: AdminFlags & ShowFlags, io: Io): Promise<voi
 }
 
 function someOf(names: readonly string[], total = names.length): string {
-  return `  ${names.map(escapeControls).join(', ')}${names.length < total ? ' and others' : ''}`
+  return `  ${names.join(', ')}${names.length < total ? ' and others' : ''}`
 }

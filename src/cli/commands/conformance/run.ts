@@ -4,7 +4,6 @@ import type { ClientSettings } from '../../support/client/settings.ts'
 import type { ConformanceFlags } from '../conformance.ts'
 import { CliError, Exit, note, onInterrupt, usageError, type Io } from '../../support/io.ts'
 import { Progress } from '../../support/progress.ts'
-import { escapeControls } from '../../support/terminal.ts'
 import { UnsupportedFeature } from './client.ts'
 import { connectionChecks, messageChecks, mqtt5Checks } from './checks.ts'
 import { type BrokerFeatures, CheckScope, type ConformanceCheck } from './scope.ts'
@@ -101,7 +100,7 @@ async function runCheck(
     return { result: error instanceof UnsupportedFeature ? 'skip' : 'fail', detail: (error as Error).message }
   } finally {
     await scope.cleanUp().catch(({ message }: Error) => {
-      note(io, escapeControls(`the session ${scope.id} or the retained message ${scope.topic} may remain: ${message}`))
+      note(io, `the session ${scope.id} or the retained message ${scope.topic} may remain: ${message}`)
     })
   }
 }

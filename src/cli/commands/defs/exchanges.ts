@@ -9,7 +9,7 @@ import {
 import { allOf, api, type ApiCall } from '../../../admin/api/index.ts'
 import { definedOnly } from '../../../base/util/defined-only.ts'
 import { fieldsText } from '../../support/amqp-fields.ts'
-import { CliError, Exit, type Io, note } from '../../support/io.ts'
+import { CliError, Exit, type Io, warn } from '../../support/io.ts'
 import { Progress } from '../../support/progress.ts'
 import { escapeControls } from '../../support/terminal.ts'
 import { countText } from '../../support/text.ts'
@@ -107,7 +107,7 @@ export async function changeExchanges(
     })
   }
   progress.end()
-  for (const why of warnings) note(io, `warning: ${why}; create it, and import the file again`)
+  for (const why of warnings) warn(io, `${why}; create it, and import the file again`)
   return warnings.length
 }
 

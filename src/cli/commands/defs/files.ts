@@ -17,7 +17,7 @@ import { changeOwned } from '../../../base/platform/files/owned-file.ts'
 import { ArchiveError, decodeText, EncodingError, readText } from '../../../base/platform/files/read-file.ts'
 import { type ConfigFile, checkEditable, readConfigFile } from '../config/load.ts'
 import { wholeInput } from '../../support/input.ts'
-import { CliError, Exit, note, usageError, type Io } from '../../support/io.ts'
+import { CliError, Exit, usageError, type Io, warn } from '../../support/io.ts'
 import { importReadError } from '../../support/read-file.ts'
 import { escapeControls } from '../../support/terminal.ts'
 import { changeUsers, readUsers } from '../users/file.ts'
@@ -102,7 +102,7 @@ function fromDynamicSecurity(source: string, text: string, target: Installation 
   const file = parseDynamicSecurity(source, text)
   const takesCertificates = takesCertificateUsers(target.config)
   const { users, permissions, differences } = pluginDefinitions(file, !usesCertificates, takesCertificates)
-  for (const difference of differences) note(io, `warning: ${escapeControls(`${source}: ${difference}`)}`)
+  for (const difference of differences) warn(io, `${source}: ${difference}`)
   return { ...target.definitions, users, permissions }
 }
 

@@ -1,7 +1,6 @@
 import { api, type ApiCall } from '../../../admin/api/index.ts'
 import type { StoredDefinition } from '../../../admin/api/stored-outputs.ts'
-import { type Io, note } from '../../support/io.ts'
-import { escapeControls } from '../../support/terminal.ts'
+import { type Io, note, warn } from '../../support/io.ts'
 import { plural } from '../../support/text.ts'
 import type { DefinitionChange, DefinitionsFile } from './definitions.ts'
 
@@ -22,10 +21,10 @@ export async function changeOutputs(
     const change = { name, definition: after as StoredDefinition, dryRun }
     if (action === 'add' || action === 'change') {
       const { warnings = [] } = await (action === 'add' ? call(create, change) : call(update, change))
-      if (dryRun) for (const warning of warnings) note(io, `warning: output ${name}: ${escapeControls(warning)}`)
+      if (dryRun) for (const warning of warnings) warn(io, `output ${name}: ${warning}`)
     } else if (!dryRun) {
       const { unsent, warning } = await call(remove, { name })
-      if (warning !== undefined) note(io, `warning: output ${name}: ${escapeControls(warning)}`)
+      if (warning !== undefined) warn(io, `output ${name}: ${warning}`)
       if (unsent > 0)
         note(
           io,

@@ -4,7 +4,6 @@ import { namesStore } from '../../support/access/flags.ts'
 import { configOf, findsBroker, located, storeCalls, usesStore } from '../../support/access/store.ts'
 import type { DefsFlags } from '../defs.ts'
 import { CliError, Exit, type Io, note, usageError } from '../../support/io.ts'
-import { escapeControls } from '../../support/terminal.ts'
 import { changesBetween, type DefinitionChange, type DefinitionsFile, storedSections } from './definitions.ts'
 import { importAcl, isEmqxAcl } from './emqx/acl.ts'
 import { namedExchanges } from './exchanges.ts'
@@ -24,7 +23,7 @@ export async function filesOf(flags: DefsFlags, usersOptional: boolean, io: Io):
 /** What an export of files includes of the store. The files can also be exported without access to the broker. */
 export async function storedBesideFiles(flags: DefsFlags, io: Io): Promise<DefinitionsFile> {
   const leftOut = (why: string): DefinitionsFile => {
-    note(io, `exchanges, bindings and stored users, rules and bans are not included: ${escapeControls(why)}`)
+    note(io, `exchanges, bindings and stored users, rules and bans are not included: ${why}`)
     return {}
   }
   if (!(await findsBroker(flags, io.env))) {

@@ -104,8 +104,7 @@ async function addColumns(name: string, wanted: readonly string[], flags: SaveFl
   })
   if (!flags.dryRun) await client.call(update, { ...draft, revision }, changeLimitMs)
   const stores = flags.dryRun ? 'would store' : 'now stores'
-  for (const { field, column } of fields)
-    note(io, escapeControls(`output ${name} ${stores} ${field} in the column ${column}`))
+  for (const { field, column } of fields) note(io, `output ${name} ${stores} ${field} in the column ${column}`)
 }
 
 /** Creates the table, or adds the columns that it lacks. @param announce gets the statement before it is run */
@@ -125,10 +124,9 @@ async function setUpTable(
     await setTimeout(1000)
     report = await client.call(checkTable, request)
   }
-  if (report.untyped?.length)
-    note(io, `warning: no message shows the type of ${escapeControls(report.untyped.join(', '))}, so it is jsonb`)
-  if (report.statement !== undefined) {
-    const statement = escapeControls(report.statement)
+  if (report.untyped?.length) warn(io, `no message shows the type of ${report.untyped.join(', ')}, so it is jsonb`)
+  const { statement } = report
+  if (statement !== undefined) {
     if (dryRun) return note(io, `would run: ${statement}`)
     await announce(statement)
     // A message that arrives now must not change the types that were shown.

@@ -8,7 +8,7 @@ import { parsePosition, positionRule } from '../../support/destinations/position
 import { integer, qos, topicName } from '../../support/flags.ts'
 import { CliError, Exit, type Io, note, usageError } from '../../support/io.ts'
 import { printRecord } from '../../support/output.ts'
-import { escapeControls, escapeControlsInLines } from '../../support/terminal.ts'
+import { escapeControlsInLines } from '../../support/terminal.ts'
 import { plural } from '../../support/text.ts'
 import { outputCommand } from './command.ts'
 import { sampleFlags, type SampleFlags, sampleOf } from './sample.ts'
@@ -74,9 +74,8 @@ function print({ messages, preview }: OutputPreview, io: Io): void {
   for (const text of preview) io.stdout.write(`${escapeControlsInLines(text).replace(/\n$/, '')}\n`)
   for (const { offset, topic, result, why = '', missingFields = [] } of messages) {
     const what = offset === undefined ? topic : `offset ${offset} (${topic})`
-    for (const field of missingFields) note(io, escapeControls(`${what} has no ${withSuggestion(field)}`))
-    if (result !== 'sent')
-      note(io, escapeControls(`${what} would ${result === 'skipped' ? 'be skipped' : 'be a dead letter'}: ${why}`))
+    for (const field of missingFields) note(io, `${what} has no ${withSuggestion(field)}`)
+    if (result !== 'sent') note(io, `${what} would ${result === 'skipped' ? 'be skipped' : 'be a dead letter'}: ${why}`)
   }
   const sent = messages.filter(({ result }) => result === 'sent').length
   if (messages.length === 0)

@@ -3,9 +3,8 @@ import { type AnswerOf, api } from '../../../admin/api/index.ts'
 import type { ReplicaReport } from '../../../admin/api/replica.ts'
 import { adminCommand, type AdminFlags, callAdmin } from '../../support/admin/client.ts'
 import { numbers, printJson, rowsText, showFlags, type Column, type ShowFlags } from '../../support/output.ts'
-import { CliError, Exit, type Io, note } from '../../support/io.ts'
+import { CliError, Exit, type Io, note, warn } from '../../support/io.ts'
 import { bytesText } from '../../support/text.ts'
-import { escapeControls } from '../../support/terminal.ts'
 
 type ReplicaResponse = AnswerOf<typeof api.replica.status>
 
@@ -31,7 +30,7 @@ export function statusCommand(io: Io): Command {
     .action(async (flags: AdminFlags & ShowFlags) => {
       const answer = await callAdmin(flags, io, api.replica.status, {})
       if (flags.json) return printJson(io, answer)
-      for (const node of answer.unreachable ?? []) note(io, `node ${escapeControls(node)} is not responding`)
+      for (const node of answer.unreachable ?? []) note(io, `node ${node} is not responding`)
       if (!answer.nodes.some(({ replica }) => replica))
         throw new CliError(
           Exit.notFound,
@@ -39,9 +38,8 @@ export function statusCommand(io: Io): Command {
         )
       const rows = rowsOf(answer)
       io.stdout.write(rowsText(rows, columns, flags, io))
-      for (const { copy, lastFault } of rows)
-        if (lastFault) note(io, escapeControls(`last error on ${copy}: ${lastFault}`))
-      for (const { message, advice } of warningsOf(answer)) note(io, escapeControls(`warning: ${message}; ${advice}`))
+      for (const { copy, lastFault } of rows) if (lastFault) note(io, `last error on ${copy}: ${lastFault}`)
+      for (const { message, advice } of warningsOf(answer)) warn(io, `${message}; ${advice}`)
     })
 }
 

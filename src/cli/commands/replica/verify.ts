@@ -45,7 +45,7 @@ async function verifyIn(folder: string, open: OpenCopy, { json }: CommonFlags, i
   const { node, epoch, isCurrent: current } = copy
   const sound = damage.length === 0
   if (json) printRecord(io, { node, epoch, sound, current, ...content, comparedBytes, damage })
-  else for (const line of damage) note(io, escapeControls(line))
+  else for (const line of damage) note(io, line)
   if (!sound)
     throw new CliError(
       Exit.failure,

@@ -1,7 +1,7 @@
 import { api } from '../../../admin/api/index.ts'
 import { parseDuration } from '../../../admin/api/units.ts'
 import { AdminClient, AdminRefusal } from '../../support/admin/client.ts'
-import { CliError, Exit, note, type Io } from '../../support/io.ts'
+import { CliError, Exit, note, type Io, warn } from '../../support/io.ts'
 import type { SimulateFlags } from '../simulate.ts'
 
 const group = 'simulate'
@@ -28,9 +28,9 @@ export class SimulatedUsers {
     note(io, `adding ${flags.devices} users to group ${group} at ${admin.origin}, until the simulation ends`)
     const silentAfter = await silentAfterAt(admin)
     if (silentAfter !== undefined && parseDuration(silentAfter) >= flags.seconds)
-      note(
+      warn(
         io,
-        `warning: no device will be listed as silent, because that takes ${silentAfter}. Run for longer, or add this to ` +
+        `no device will be listed as silent, because that takes ${silentAfter}. Run for longer, or add this to ` +
           `the configuration and reload it: devices: { groups: { ${group}: { silentAfter: 10s } } }`,
       )
     return new SimulatedUsers(admin)

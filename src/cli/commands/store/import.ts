@@ -10,7 +10,7 @@ import type { Config } from '../../../node/config/config.ts'
 import { ImportRefusal, writeAll } from '../../../node/mosquitto-db/import.ts'
 import { openDiskStore } from '../../../store/disk-store.ts'
 import { dataFault } from '../../support/errors.ts'
-import { CliError, Exit, type Io, note } from '../../support/io.ts'
+import { CliError, Exit, type Io, noteLines, warn } from '../../support/io.ts'
 import { printRecord } from '../../support/output.ts'
 import { Progress } from '../../support/progress.ts'
 import { escapeControls } from '../../support/terminal.ts'
@@ -41,8 +41,8 @@ export async function importStore({ aedes, config: file, data, json }: StoreImpo
   const directory = resolve(config.data)
   if (json) return printRecord(io, { directory, ...counts, warnings, notListed })
   io.stdout.write(`Imported ${countsText(counts)} into ${escapeControls(directory)}.\n`)
-  for (const warning of warnings) note(io, `warning: ${warning}`)
-  note(io, `${claimNote}\nAedes cannot list these, so they are not imported:\n- ${notListed.join('\n- ')}`)
+  for (const warning of warnings) warn(io, warning)
+  noteLines(io, `${claimNote}\nAedes cannot list these, so they are not imported:\n- ${notListed.join('\n- ')}`)
 }
 
 function obstacleIn({ store, replica, cluster, auth }: Config): string | undefined {

@@ -4,7 +4,7 @@ import type { Message } from '../../../base/message/message.ts'
 import { neverExpires } from '../../../mqtt/session-expiry.ts'
 import type { OfflineQueue, OfflineStore } from '../../../store/inspect/offline.ts'
 import { Entry } from '../../../store/port.ts'
-import { type Io, note, usageError, CliError, Exit } from '../../support/io.ts'
+import { type Io, noteLines, usageError, CliError, Exit } from '../../support/io.ts'
 import { printRecord } from '../../support/output.ts'
 import type { StoreListFlags } from '../store.ts'
 import { escapeControls } from '../../support/terminal.ts'
@@ -75,7 +75,7 @@ function printListing({ summary, sessions, moreSessions, retained, damage }: Sto
   io.stdout.write(more(moreSessions, 'session'))
   if (retained && retained.length > 0) io.stdout.write(`\n${retainedTable(retained, widthOf(io.stdout))}`)
   if (retained) io.stdout.write(more(summary.retained.messages - retained.length, 'retained message'))
-  if (damage.length > 0) note(io, `\n${damageText(damage)}\nfor a complete check, run godwit store verify`)
+  if (damage.length > 0) noteLines(io, `\n${damageText(damage)}\nfor a complete check, run godwit store verify`)
 }
 
 const sessionHeads = ['CLIENT', 'EPOCH', 'CONNECTED', 'ENDS', 'QUEUED', 'BYTES', 'QOS 2', 'WILL', 'SUBSCRIPTIONS']
@@ -95,7 +95,7 @@ function printCsv({ sessions, retained = [], damage }: StoreListing, io: Io): vo
       subscriptions.map(({ filter }) => filter).join(' '),
     ]) ?? retained.map(({ topic, qos, bytes, expires }) => [topic, qos, bytes, expires ?? ''])
   io.stdout.write([sessions ? sessionHeads : retainedHeads, ...records].map(csvLine).join(''))
-  if (damage.length > 0) note(io, damageText(damage))
+  if (damage.length > 0) noteLines(io, damageText(damage))
 }
 
 type SessionRow = ReturnType<typeof sessionRow>

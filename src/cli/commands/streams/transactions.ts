@@ -6,7 +6,6 @@ import { listFlags, type ListFlags, showList } from '../../support/admin/list.ts
 import { confirm } from '../../support/confirm.ts'
 import { type Io, note } from '../../support/io.ts'
 import type { Column } from '../../support/output.ts'
-import { escapeControls } from '../../support/terminal.ts'
 
 interface OwnerFlags {
   readonly user?: string
@@ -63,8 +62,8 @@ export function abortCommand(io: Io): Command {
     .addHelpText('after', abortHelp)
     .action(async (id: string, flags: AdminFlags & OwnerFlags & { readonly yes?: boolean }) => {
       const client = await AdminClient.of(flags, io.env)
-      await confirm(io, `Abort the transaction ${escapeControls(id)}, and discard its records?`, flags.yes)
+      await confirm(io, `Abort the transaction ${id}, and discard its records?`, flags.yes)
       await client.call(api.kafkaTransactions.abort, { id, user: flags.user, tenant: flags.tenant })
-      note(io, `transaction ${escapeControls(id)} was aborted`)
+      note(io, `transaction ${id} was aborted`)
     })
 }

@@ -82,7 +82,7 @@ export async function add(name: string, flags: AddUserFlags, io: Io): Promise<vo
     if (users.users.has(name)) throw userExists(name, file)
     users.set(name, { ...secrets, ...definedOnly({ certificate, tenant, groups }) })
   })
-  note(io, `${escapeControls(name)} was added`)
+  note(io, `${name} was added`)
   if (!secrets) checkCertificates(flags, io)
   showGenerated(generated, io)
   await applyChanges([usersChange(file, [name])], flags, io)
@@ -98,7 +98,7 @@ export async function passwd(name: string, flags: PasswdFlags, io: Io): Promise<
   if (flags.keepOld !== undefined) {
     // A repeated rotation must not replace the old password with the new one.
     if (user.oldPassword && (await isPasswordOf(blockingHasher, password, user.password?.text))) {
-      note(io, `${escapeControls(name)} already has this password`)
+      note(io, `${name} already has this password`)
       return void (await applyChanges([usersChange(file, [name])], flags, io))
     }
     checkKeepOld(await withValidOldPasswords(new Map([[name, user]]), flags, io))
@@ -112,7 +112,7 @@ export async function passwd(name: string, flags: PasswdFlags, io: Io): Promise<
     if (until !== undefined) checkSameRotation(name, user, current)
     users.set(name, { scram: null, ...secrets, ...noOldPassword, ...keptPassword(current, until) })
   })
-  note(io, `the password of ${escapeControls(name)} was changed`)
+  note(io, `the password of ${name} was changed`)
   noteKept('the', until, user.scram !== undefined, io)
   if (until === undefined) showGenerated(generated, io)
   await applyChanges([usersChange(file, [name])], flags, io)
@@ -126,7 +126,7 @@ export async function dropPassword(name: string, flags: FileFlags, io: Io): Prom
   await changeUser(file, name, (users) =>
     users.set(name, { certificate: true, password: null, scram: null, ...noOldPassword }),
   )
-  note(io, `${escapeControls(name)} now authenticates only with a certificate`)
+  note(io, `${name} now authenticates only with a certificate`)
   checkCertificates(flags, io)
   await applyChanges([usersChange(file, [name])], flags, io)
 }
@@ -145,9 +145,9 @@ function checkSameRotation(name: string, before: FileUser | undefined, now: File
 export async function endOld(name: string, flags: FileFlags, io: Io): Promise<void> {
   const file = fileOf(flags, io)
   const user = readUser(file, name)
-  if (!user.oldPassword) return note(io, `${escapeControls(name)} has no old password`)
+  if (!user.oldPassword) return note(io, `${name} has no old password`)
   await changeUser(file, name, (users) => users.set(name, noOldPassword))
-  note(io, `the old password of ${escapeControls(name)} was revoked`)
+  note(io, `the old password of ${name} was revoked`)
   await applyChanges([usersChange(file, [name])], flags, io)
 }
 
@@ -159,10 +159,10 @@ export async function remove(name: string, flags: FileFlags, io: Io): Promise<vo
   const proofs = await proofsOfFile(flags, io)
   warnOfProofs(proofs, 'removed', [name], io)
   if (proofs.includes('certificate')) await noteFingerprintsOfFile(name, flags, io)
-  if (flags.dryRun) return note(io, `would remove ${escapeControls(name)} from ${file}`)
-  await confirm(io, `Remove ${escapeControls(name)} from ${file}?`, flags.yes)
+  if (flags.dryRun) return note(io, `would remove ${name} from ${file}`)
+  await confirm(io, `Remove ${name} from ${file}?`, flags.yes)
   await changeUser(file, name, (users) => users.remove(name))
-  note(io, `${escapeControls(name)} was removed`)
+  note(io, `${name} was removed`)
   await deleteRemoved(name, await applyChanges([usersChange(file, [name])], flags, io), io)
 }
 

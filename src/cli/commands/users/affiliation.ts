@@ -29,13 +29,13 @@ export async function edit(name: string, { tenant: newTenant, group, ...given }:
     throw usageError(`"${escapeControls(tenant)}" is not a valid tenant name: ${tenantNameRule}`)
   const problems = tenant ? tenantProblems([[name, { tenant }]], flags, io) : []
   if (problems.length > 0) throw new ConfigError(problems)
-  if (flags.dryRun) return note(io, `would change ${escapeControls(name)} in ${file}`)
+  if (flags.dryRun) return note(io, `would change ${name} in ${file}`)
   // A file has no preview of the clients that this affects.
-  await confirm(io, `Change ${escapeControls(name)} in ${file}?`, flags.yes)
+  await confirm(io, `Change ${name} in ${file}?`, flags.yes)
   await changeUser(file, name, (users) =>
     users.set(name, definedOnly({ tenant, groups: groups?.length === 0 ? null : groups })),
   )
-  note(io, `${escapeControls(name)} was changed`)
+  note(io, `${name} was changed`)
   await applyChanges([usersChange(file, [name])], flags, io)
 }
 
@@ -70,11 +70,7 @@ export async function changeMembers(
   const [verb, preposition] = isAdding ? ['Add', 'to'] : ['Remove', 'from']
   const question = (count: number): string => `${verb} ${plural(count, 'user')} ${preposition} ${group}?`
   const done = await previewed(change, { question, asks: isAdding ? 'if-affected' : 'always' }, flags, io)
-  if (done)
-    note(
-      io,
-      `${plural(done.changed, 'user')} ${isAdding ? 'added' : 'removed'} ${preposition} ${escapeControls(group)}`,
-    )
+  if (done) note(io, `${plural(done.changed, 'user')} ${isAdding ? 'added' : 'removed'} ${preposition} ${group}`)
 }
 
 async function changeInFile(

@@ -3,7 +3,7 @@ import { join } from 'node:path'
 import { attempt } from '../../../base/util/attempt.ts'
 import { nodeOf } from '../../support/admin/apply.ts'
 import { AdminClient } from '../../support/admin/client.ts'
-import { CliError, Exit, type Io, note } from '../../support/io.ts'
+import { CliError, Exit, type Io, warn } from '../../support/io.ts'
 import { firstNames, plural } from '../../support/text.ts'
 import type { FileFlags } from '../users.ts'
 import { fileOf, owningConfig } from './file.ts'
@@ -30,9 +30,9 @@ async function checkNotStored(names: readonly string[], flags: FileFlags, io: Io
   if (!hidden) {
     // A broker that has never started has no stored users.
     if (node.admin !== undefined || existsSync(join(node.data, 'store.json')))
-      note(
+      warn(
         io,
-        'warning: cannot check the built-in database because no broker responded; a user in the file overrides a stored user with the same name',
+        'cannot check the built-in database because no broker responded; a user in the file overrides a stored user with the same name',
       )
     return
   }
@@ -40,7 +40,7 @@ async function checkNotStored(names: readonly string[], flags: FileFlags, io: Io
   const file = fileOf(flags, io)
   const effect = `would override ${plural(hidden.size, 'stored user')} (${firstNames([...hidden.keys()])})`
   const usesFile = owningConfig(flags, io) ?? (await brokerOf(file, flags, io).catch(() => undefined))
-  if (!usesFile) return note(io, `warning: if the broker uses ${file}, this ${effect}`)
+  if (!usesFile) return warn(io, `if the broker uses ${file}, this ${effect}`)
   throw new CliError(
     Exit.refused,
     `${file} ${effect}: change such a user with godwit users passwd, or import into the built-in database with --stored`,

@@ -22,7 +22,6 @@ import { digests } from '../../../base/platform/passwords/digests.ts'
 import { blockingHasher, parallelHasher } from '../../../base/platform/passwords/password-work.ts'
 import { CliError, Exit, type Io, note, warn } from '../../support/io.ts'
 import { Progress } from '../../support/progress.ts'
-import { escapeControls } from '../../support/terminal.ts'
 import { countText, firstNames, plural } from '../../support/text.ts'
 import type { ImportUsersFlags } from '../users.ts'
 import { type ImportedFile, reportLines } from './import.ts'
@@ -115,7 +114,7 @@ export async function importUsers(
   const generated = planned.filter(({ row, keepsPassword }) => row.password === undefined && !keepsPassword)
   if (generated.length > 0) file!.checkWritable()
   const lockedOut = until === undefined ? planned.filter(replacesPassword).length : 0
-  if (lockedOut > 0) note(io, `warning: ${lockOutLine(lockedOut)}; --keep-old avoids that`)
+  if (lockedOut > 0) warn(io, `${lockOutLine(lockedOut)}; --keep-old avoids that`)
   // For a plain password, the check needs only some new hash, and real ones can take minutes.
   const placeholder = { password: await hashGeneratedPassword(blockingHasher, random, random.bytes(16)) }
   await target.check(
@@ -143,7 +142,7 @@ export async function importUsers(
       io,
     )
   const withBoth = rows.filter((row) => keepsPasswordBesideCertificate(row, target.users.get(row.name)))
-  if (withBoth.length > 0) note(io, `warning: the passwords of ${plural(withBoth.length, 'user')} ${stayValid}`)
+  if (withBoth.length > 0) warn(io, `the passwords of ${plural(withBoth.length, 'user')} ${stayValid}`)
   if (flags.endOld) note(io, `${plural(rows.filter(endsOld).length, 'old password')} ${dryRun ? 'would end' : 'ended'}`)
   const changed = new Set([...planned.map(({ row }) => row.name), ...compared.changed])
   if (changed.size < rows.length)
@@ -167,7 +166,7 @@ export async function importUsers(
     const changedRows = rows.filter(({ name }) => changed.has(name))
     const isDone = dryRun || compared.obstacle !== undefined
     const result = isDone ? compared : await importAttributes(changedRows, target.attributes, false)
-    note(io, escapeControls(attributesText(attributes, result, dryRun)))
+    note(io, attributesText(attributes, result, dryRun))
   }
   if (!dryRun) file?.finish()
 }

@@ -2,7 +2,6 @@ import { type EmqxUser, parseEmqxUsers } from '../../../fleet/devices/csv/emqx.t
 import { type EmqxScheme, schemeFault, superusersGroup } from '../../../clients/access/login/emqx-scheme.ts'
 import type { LineError } from '../../../clients/access/login/mosquitto-passwords.ts'
 import { type Io, note, usageError } from '../../support/io.ts'
-import { escapeControls } from '../../support/terminal.ts'
 import { firstNames, plural } from '../../support/text.ts'
 import type { ImportUsersFlags } from '../users.ts'
 import { type ImportedFile, reportLines } from './import.ts'
@@ -36,7 +35,7 @@ export async function importEmqx(
   })
   await importUsers(path, { users: rows, attributes: [], faults, warnings }, target, flags, io)
   const superusers = users.filter(({ isSuperuser }) => isSuperuser).map(({ name }) => name)
-  if (superusers.length > 0) note(io, escapeControls(superusersText(superusers)))
+  if (superusers.length > 0) note(io, superusersText(superusers))
   if (scheme.algorithm !== 'plain' && scheme.algorithm !== 'bcrypt')
     note(io, 'a hash does not reveal how it was salted: test one known password before you migrate the devices')
 }

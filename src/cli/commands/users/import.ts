@@ -5,7 +5,6 @@ import { firstProblems } from '../../../node/config/problem.ts'
 import { hasCsvHeader, needsHashFlags } from '../../../fleet/devices/csv/reader.ts'
 import { CliError, Exit, type Io, note } from '../../support/io.ts'
 import { importReadError } from '../../support/read-file.ts'
-import { escapeControls } from '../../support/terminal.ts'
 import { plural } from '../../support/text.ts'
 
 /** The file of `godwit users import`. It is read once, because it may be a pipe. */
@@ -45,7 +44,7 @@ export function rejectEmqxJson({ path, text }: ImportedFile): void {
 /** Prints the faults of a file, or else its warnings. @throws CliError if it has faults */
 export function reportLines(source: string, faults: readonly LineError[], warnings: readonly LineError[], io: Io) {
   const problems = (faults.length > 0 ? faults : warnings).map((problem) => ({ source, ...problem }))
-  for (const line of firstProblems(problems)) note(io, escapeControls(line))
+  for (const line of firstProblems(problems)) note(io, line)
   const lines = new Set(faults.map(({ line }) => line)).size
   if (lines > 0)
     throw new CliError(Exit.config, `nothing was imported because ${plural(lines, 'line')} could not be used`)

@@ -5,7 +5,7 @@ import { messagesOfMissing, type NewUser } from '../../../admin/access/missing-u
 import { sum } from '../../../admin/api/units.ts'
 import { type AdminClient, AdminRefusal } from '../../support/admin/client.ts'
 import { confirm, confirmOnTerminal } from '../../support/confirm.ts'
-import { CliError, Exit, type Io, note } from '../../support/io.ts'
+import { CliError, Exit, type Io, note, warn } from '../../support/io.ts'
 import { escapeControls } from '../../support/terminal.ts'
 import { firstNames, plural } from '../../support/text.ts'
 import type { FileFlags } from '../users.ts'
@@ -70,7 +70,7 @@ async function noteDelayed(
   }
   if (count > 0) note(io, delayedLine(count, lost))
   if (users > names.length) note(io, `the delayed messages of only ${names.length} of the users were counted`)
-  for (const node of silent) note(io, `the delayed messages on node ${escapeControls(node)} are not counted`)
+  for (const node of silent) note(io, `the delayed messages on node ${node} are not counted`)
 }
 
 /** Call it before users are imported into the store. */
@@ -84,9 +84,9 @@ export async function warnOfMissing(
   if (!found) return
   const listsAll = found.names.length === found.users
   if (listsAll && !found.names.some((name) => names.has(name))) return
-  note(
+  warn(
     io,
-    `warning: the broker has ${summaryText(found)}. A stored user with the same name counts as a new user, and its first authentication deletes these sessions. To keep them, import the original entries from the users file instead`,
+    `the broker has ${summaryText(found)}. A stored user with the same name counts as a new user, and its first authentication deletes these sessions. To keep them, import the original entries from the users file instead`,
   )
   if (!flags.dryRun) await confirmOnTerminal(io, 'Import them as new users?', flags.yes)
 }

@@ -10,8 +10,7 @@ import {
 import { api, pagesOf } from '../../../admin/api/index.ts'
 import { keepOldSeconds } from '../../../admin/api/keep-old.ts'
 import { AdminClient } from '../../support/admin/client.ts'
-import { CliError, Exit, type Io, note } from '../../support/io.ts'
-import { escapeControls } from '../../support/terminal.ts'
+import { CliError, Exit, type Io, note, warn } from '../../support/io.ts'
 import { nodeOf } from '../../support/admin/apply.ts'
 import type { FileFlags, KeepOldFlags } from '../users.ts'
 
@@ -37,7 +36,7 @@ export function noteKept(what: 'the' | 'each', until: string | undefined, hasScr
   note(io, `${what} old password is valid until ${untilText(until)}`)
   if (until === untilUsed)
     note(io, 'if several devices share a user, the first one with the new password locks the others out')
-  if (hasScram) note(io, 'warning: SCRAM accepts only the new password, so clients that use it must switch now')
+  if (hasScram) warn(io, 'SCRAM accepts only the new password, so clients that use it must switch now')
 }
 
 /** Users of a file, without the old passwords that are known to have ended. */
@@ -72,7 +71,7 @@ async function usersWithUsedPassword(flags: FileFlags, io: Io): Promise<Readonly
       if (items.at(-1)?.source !== 'users') break
     }
   } catch (error) {
-    note(io, `cannot ask the broker which new passwords have been used: ${escapeControls((error as Error).message)}`)
+    note(io, `cannot ask the broker which new passwords have been used: ${(error as Error).message}`)
   }
   return names
 }

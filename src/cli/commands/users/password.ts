@@ -1,6 +1,6 @@
 import { isUtf8 } from 'node:buffer'
 import { wholeInput } from '../../support/input.ts'
-import { CliError, Exit, note, usageError, type Io } from '../../support/io.ts'
+import { CliError, Exit, note, usageError, type Io, warn } from '../../support/io.ts'
 import { readFile } from '../../support/read-file.ts'
 import type { AddUserFlags, PasswordFlags } from '../users.ts'
 
@@ -29,7 +29,7 @@ export function getsPassword({ certificate, generate, passwordFile, scram }: Add
 
 /** For a user without a password. It is no error, because users may be prepared before the broker is. */
 export function warnOfNoCertificates(io: Io): void {
-  note(io, 'warning: auth.certificate is not set, and this user can authenticate only with a certificate')
+  warn(io, 'auth.certificate is not set, and this user can authenticate only with a certificate')
 }
 
 /** On stdout, so that a script can take it. */

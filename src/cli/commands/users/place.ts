@@ -4,8 +4,7 @@ import { namesStore } from '../../support/access/flags.ts'
 import { askRunning, isLocal } from '../../support/access/running.ts'
 import { storeCalls, usesStore } from '../../support/access/store.ts'
 import type { AdminFlags } from '../../support/admin/client.ts'
-import { CliError, type Io, note } from '../../support/io.ts'
-import { escapeControls } from '../../support/terminal.ts'
+import { CliError, type Io, warn } from '../../support/io.ts'
 import type { FileFlags } from '../users.ts'
 import { fileOf, hasUsersFile, owningConfig, readUsers } from './file.ts'
 
@@ -70,7 +69,7 @@ export async function askOwner<Answer>(
   } catch (error) {
     if (!isConfigured) return undefined
     if (!(error instanceof CliError)) throw error
-    return void note(io, `warning: the built-in database was not searched: ${escapeControls(error.message)}`)
+    return void warn(io, `the built-in database was not searched: ${error.message}`)
   }
 }
 

@@ -1,7 +1,6 @@
 import { api, type ApiCall } from '../../../admin/api/index.ts'
 import { type NameProof, nameProofsOf, proofWarning, type UserChangeKind } from '../../../admin/api/name-proofs.ts'
 import { type Io, note, warn } from '../../support/io.ts'
-import { escapeControls } from '../../support/terminal.ts'
 import type { ConfigFile } from '../config/load.ts'
 import type { FileFlags } from '../users.ts'
 import { brokerOf } from './broker.ts'
@@ -40,7 +39,7 @@ export async function noteFingerprints(call: ApiCall, name: string, io: Io): Pro
   const { items } = await call(api.devices.list, { user: name, limit: 20 })
   for (const { id, user, certificateFingerprint: fingerprint } of items)
     if (user === name && fingerprint !== undefined)
-      note(io, `to restore the certificate of ${escapeControls(id)} later: godwit bans rm --fingerprint ${fingerprint}`)
+      note(io, `to restore the certificate of ${id} later: godwit bans rm --fingerprint ${fingerprint}`)
 }
 
 /** As `noteFingerprints`, if a running broker uses the users file. */

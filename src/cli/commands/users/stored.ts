@@ -9,7 +9,6 @@ import { confirm, confirmOnTerminal } from '../../support/confirm.ts'
 import { type Io, note } from '../../support/io.ts'
 import { numbers } from '../../support/output.ts'
 import { Progress } from '../../support/progress.ts'
-import { escapeControls } from '../../support/terminal.ts'
 import { plural } from '../../support/text.ts'
 import type { AddUserFlags, FileFlags, ImportUsersFlags, ListUsersFlags, PasswdFlags } from '../users.ts'
 import { columns, passwordFileUsers } from './actions.ts'
@@ -42,7 +41,7 @@ export async function add(name: string, flags: AddUserFlags, io: Io): Promise<vo
     tenant,
     groups,
   })
-  note(io, `${escapeControls(name)} was added to the built-in database`)
+  note(io, `${name} was added to the built-in database`)
   showGenerated(added.password, io)
   // An enrol token cannot read the methods, and the command must not fail because of a warning.
   const proofs = await proofsOfBroker(call).catch(() => undefined)
@@ -56,7 +55,7 @@ export async function passwd(name: string, flags: PasswdFlags, io: Io): Promise<
   const { keepOld } = flags
   const hasScram = keepOld !== undefined && (await listed(name, flags, io))?.scram === true
   const changed = await update({ name, ...secret, keepOld }, `the password of ${name}`, flags, io).catch(withEndOldHint)
-  if (changed === 0) return note(io, `${escapeControls(name)} already has this password`)
+  if (changed === 0) return note(io, `${name} already has this password`)
   noteKept('the', untilOf(flags), hasScram, io)
   warnOfProofs(await proofsOfBroker(await storeCalls(flags, io)), 'password', [name], io)
 }
@@ -74,16 +73,16 @@ export async function dropPassword(name: string, flags: FileFlags, io: Io): Prom
   const change = (dryRun: boolean) => call(api.access.updateUser, { name, certificate: true, password: null, dryRun })
   if (!(await proofsOfBroker(call)).includes('certificate')) warnOfNoCertificates(io)
   if (await previewed(change, { question: `Remove the password of ${name}?`, asks: 'if-affected' }, flags, io))
-    note(io, `${escapeControls(name)} now authenticates only with a certificate`)
+    note(io, `${name} now authenticates only with a certificate`)
 }
 
 export async function endOld(name: string, flags: FileFlags, io: Io): Promise<void> {
   const user = await listed(name, flags, io)
-  if (user && !user.oldPassword) return note(io, `${escapeControls(name)} has no old password`)
+  if (user && !user.oldPassword) return note(io, `${name} has no old password`)
   const call = await storeCalls(flags, io)
   const change = (dryRun: boolean) => call(api.access.updateUser, { name, endOld: true, dryRun })
   if (await previewed(change, { question: `Revoke the old password of ${name}?`, asks: 'if-affected' }, flags, io))
-    note(io, `the old password of ${escapeControls(name)} was revoked`)
+    note(io, `the old password of ${name} was revoked`)
 }
 
 async function listed(name: string, flags: FileFlags, io: Io) {
@@ -103,7 +102,7 @@ export async function update(fields: InputOf<typeof api.access.updateUser>, what
     return call(api.access.updateUser, { ...fields, dryRun })
   }
   const done = await previewed(change, { question: `Change ${what}?`, asks: 'if-affected' }, flags, io)
-  if (done?.changed) note(io, `${escapeControls(what)} was changed`)
+  if (done?.changed) note(io, `${what} was changed`)
   showGenerated(done?.password, io)
   return done?.changed
 }
@@ -121,7 +120,7 @@ export async function remove(name: string, flags: FileFlags, io: Io): Promise<vo
   const question = `Remove ${name} with its sessions and pending messages?`
   const done = await previewed(change, { question, asks: 'always' }, flags, io)
   const messages = done?.deletedMessages ? ` with ${plural(done.deletedMessages, 'queued message')}` : ''
-  if (done) note(io, `${escapeControls(name)} was removed${messages}`)
+  if (done) note(io, `${name} was removed${messages}`)
 }
 
 export async function importUsers(from: ImportedFile, flags: ImportUsersFlags, io: Io): Promise<void> {

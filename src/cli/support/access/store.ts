@@ -8,7 +8,6 @@ import { confirm, confirmOnTerminal } from '../confirm.ts'
 import { withContext } from '../../commands/context/file.ts'
 import { dataDirectory } from '../flags.ts'
 import { type Io, note } from '../io.ts'
-import { escapeControls } from '../terminal.ts'
 import { plural } from '../text.ts'
 import { namesStore, otherBroker, type StoreFlags } from './flags.ts'
 
@@ -43,7 +42,7 @@ export async function storeCalls(flags: StoreFlags, io: Io): Promise<ApiCall> {
 }
 
 export function showPreview(preview: AccessPreview, io: Io): void {
-  for (const line of previewLines(preview)) note(io, escapeControls(line))
+  for (const line of previewLines(preview)) note(io, line)
 }
 
 /**
@@ -61,7 +60,7 @@ export async function previewed<Answer extends { readonly changed: number; reado
   const tried = await change(true)
   const [{ changed }, preview] = [tried, tried.preview!]
   const isBulk = typeof question !== 'string'
-  const text = escapeControls(isBulk ? question(changed) : question)
+  const text = isBulk ? question(changed) : question
   const needsConfirmation = asks === 'always' || affectsClients(preview)
   if (needsConfirmation || flags.dryRun) showPreview(preview, io)
   if (flags.dryRun && isBulk) note(io, `would change ${plural(changed, 'user')}`)

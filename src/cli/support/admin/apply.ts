@@ -8,8 +8,7 @@ import { readAdminUrl } from '../../../base/platform/files/admin-files.ts'
 import { localFiles } from '../config-option.ts'
 import { defaultsFrom } from '../../commands/config/location.ts'
 import { dataDirectory, type CommonFlags } from '../flags.ts'
-import { CliError, note, type Io } from '../io.ts'
-import { escapeControls } from '../terminal.ts'
+import { CliError, note, type Io, warn } from '../io.ts'
 import { plural } from '../text.ts'
 import { AdminClient, type AdminFlags } from './client.ts'
 
@@ -48,7 +47,7 @@ export async function applyChanges(
     if (node.admin === undefined && (await readAdminUrl(node.data)) === undefined)
       return void note(
         io,
-        `not applied yet: no broker with a REST API is running on ${escapeControls(node.data)}. It takes effect at the next start, or after ${advice}`,
+        `not applied yet: no broker with a REST API is running on ${node.data}. It takes effect at the next start, or after ${advice}`,
       )
     const client = await AdminClient.of(node, io.env)
     const { disconnected, subscriptions, inCluster, warnings } = await client.call(
@@ -63,11 +62,11 @@ export async function applyChanges(
       ...(inCluster ? ['the other nodes of its cluster are unchanged'] : []),
     ]
     note(io, effects.join('; '))
-    for (const warning of warnings ?? []) note(io, `warning: in the running broker, ${escapeControls(warning)}`)
+    for (const warning of warnings ?? []) warn(io, `in the running broker, ${warning}`)
     return client
   } catch (error) {
     if (!(error instanceof CliError || error instanceof ConfigError || 'code' in Object(error))) throw error
-    note(io, `warning: saved, but not applied: ${escapeControls((error as Error).message)}`)
+    warn(io, `saved, but not applied: ${(error as Error).message}`)
     note(io, `a broker that uses the file rereads the whole file after ${advice}`)
     return undefined
   }

@@ -1,7 +1,6 @@
 import type { Command } from 'commander'
 import type { SearchReport } from '../../../admin/api/pages.ts'
 import type { MessageFilters } from '../../../admin/api/search.ts'
-import { escapeControls } from '../terminal.ts'
 import { plural } from '../text.ts'
 
 /** The filters that queues, streams and dead letters have in common. */
@@ -22,7 +21,7 @@ export function searchFiltersOf({ publisher, user, key, messageId, where }: Mess
 export function untestedNotes(reports: readonly SearchReport[]): string[] {
   const unknown = reports.reduce((most, { unknownPublisher }) => Math.max(most, unknownPublisher), 0)
   const unreadable = reports.reduce((most, report) => Math.max(most, report.unreadable), 0)
-  const problem = escapeControls(reports.find((report) => report.problem !== undefined)?.problem ?? '')
+  const problem = reports.find((report) => report.problem !== undefined)?.problem ?? ''
   const notes: string[] = []
   if (unknown > 0)
     notes.push(

@@ -1,6 +1,5 @@
 import { api } from '../../../admin/api/index.ts'
-import { type Io, note } from '../io.ts'
-import { escapeControls } from '../terminal.ts'
+import { type Io, warn } from '../io.ts'
 import type { AdminClient } from './client.ts'
 
 /**
@@ -14,5 +13,5 @@ export async function warnOfUnknownTenant(client: AdminClient, name: string | un
   if (answer?.acceptsAll) return
   if (answer?.configured === undefined || answer.configured.some((one) => one === name || one === '*')) return
   const fault = `tenant "${name}" is not in the configuration, so its clients cannot authenticate`
-  note(io, escapeControls(`warning: ${fault}; correct the name, or add tenants: { ${name}: {} }, and reload`))
+  warn(io, `${fault}; correct the name, or add tenants: { ${name}: {} }, and reload`)
 }

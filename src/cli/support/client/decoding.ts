@@ -7,7 +7,6 @@ import { topicMatches } from '../../../base/message/topic.ts'
 import { toJson } from '../../../payloads/expressions/json.ts'
 import { type Io, note, usageError } from '../io.ts'
 import { readFile } from '../read-file.ts'
-import { escapeControls } from '../terminal.ts'
 import type { Receive } from './link.ts'
 import type { Printer } from './output.ts'
 
@@ -64,7 +63,7 @@ export class Decoding {
       } catch (error) {
         if (!(error instanceof FormatError)) throw error
         const advice = this.#birthNote === undefined ? '' : filterAdvice(topic, this.#filters)
-        note(io, escapeControls(`${topic}: ${error.message}${advice}`))
+        note(io, `${topic}: ${error.message}${advice}`)
         return print(message)
       }
     }

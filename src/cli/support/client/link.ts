@@ -2,7 +2,6 @@ import type { Duplex } from 'node:stream'
 import { MqttClient, UniqueMessageIdProvider, type IClientOptions, type IPublishPacket } from 'mqtt'
 import { connackCodes, Reason } from '../../../base/message/reason.ts'
 import { CliError, Exit, note, type Io } from '../io.ts'
-import { escapeControls } from '../terminal.ts'
 import { endpointUrl } from './endpoint.ts'
 import { causeOf, codeOf, connectFault, isNotMqtt, reasonWords } from './fault.ts'
 import { receivedText, sentText } from './packet-text.ts'
@@ -139,7 +138,7 @@ export class ClientLink {
       }
     })
     if (!this.#settings.debug) return
-    const id = escapeControls(this.#settings.options.clientId ?? '')
+    const id = this.#settings.options.clientId ?? ''
     // The first CONNECT was sent before this listener was added.
     note(io, `Client ${id} sending CONNECT`)
     client.on('packetsend', (packet) => {

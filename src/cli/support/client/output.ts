@@ -60,8 +60,7 @@ export function printerFor(flags: OutputFlags, io: Io): Printer {
         const formatted = formatPart(message)
         const value =
           pretty && formatted !== undefined && /[jJ]/.test(field) ? prettyJson(formatted.toString()) : formatted
-        if (value === undefined)
-          note(io, `the message on ${escapeControls(message.topic)} is not ${payloadNeeds[field]}`)
+        if (value === undefined) note(io, `the message on ${message.topic} is not ${payloadNeeds[field]}`)
         else pieces.push(isFromClient ? show(value) : value)
       }
       return joined([...pieces, newline])

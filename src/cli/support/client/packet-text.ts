@@ -1,5 +1,4 @@
 import type { IPublishPacket, Packet } from 'mqtt-packet'
-import { escapeControls } from '../terminal.ts'
 
 // The lines of `--debug`, which are those of Mosquitto's clients.
 
@@ -13,10 +12,10 @@ export function sentText(packet: Packet): readonly string[] {
       return packet.subscriptions.map(({ topic, qos, nl, rap, rh = 0 }) => {
         // Bits of the subscription options (MQTT 5.0, 3.8.3.1).
         const options = (nl ? 4 : 0) | (rap ? 8 : 0) | (rh << 4)
-        return `SUBSCRIBE (Mid: ${id}, Topic: ${escapeControls(topic)}, QoS: ${qos}, Options: 0x${hex(options)})`
+        return `SUBSCRIBE (Mid: ${id}, Topic: ${topic}, QoS: ${qos}, Options: 0x${hex(options)})`
       })
     case 'unsubscribe':
-      return packet.unsubscriptions.map((topic) => `UNSUBSCRIBE (Mid: ${id}, Topic: ${escapeControls(topic)})`)
+      return packet.unsubscriptions.map((topic) => `UNSUBSCRIBE (Mid: ${id}, Topic: ${topic})`)
     case 'puback':
     case 'pubrec':
       return [`${packet.cmd.toUpperCase()} (m${id}, rc${packet.reasonCode ?? 0})`]
@@ -50,7 +49,7 @@ export function receivedText(packet: Packet): string {
 
 function publishText({ dup, qos, retain, messageId = 0, topic, payload }: IPublishPacket): string {
   const flags = `d${dup ? 1 : 0}, q${qos}, r${retain ? 1 : 0}, m${messageId}`
-  return `PUBLISH (${flags}, '${escapeControls(topic)}', ... (${Buffer.byteLength(payload)} bytes))`
+  return `PUBLISH (${flags}, '${topic}', ... (${Buffer.byteLength(payload)} bytes))`
 }
 
 function hex(byte: number): string {

@@ -12,7 +12,7 @@ import { flagName, unitOfKey } from '../../../admin/api/units.ts'
 import { filterWarnings } from '../../../node/config/filter-warnings.ts'
 import { AdminClient, type AdminFlags, AdminRefusal } from '../admin/client.ts'
 import { warnOfUnknownTenant } from '../admin/unknown-tenant.ts'
-import { note, usageError, type Io } from '../io.ts'
+import { note, usageError, type Io, warn } from '../io.ts'
 import { escapeControls } from '../terminal.ts'
 import { plural } from '../text.ts'
 import { destinationCommand } from './command.ts'
@@ -57,7 +57,7 @@ async function add(kind: DestinationKind, name: string, flags: AddDestinationFla
   const issue = definitionSchemas[kind].safeParse(settings).error?.issues[0]
   if (issue) throw usageError(`--${flagName(String(issue.path[0]))}: ${escapeControls(issue.message)}`)
   for (const [[, , key], warning] of filterWarnings({ [`${kind}s`]: { settings } }, 'repeat the flag'))
-    note(io, `warning: --${String(key)}: ${escapeControls(warning)}`)
+    warn(io, `--${String(key)}: ${warning}`)
   const {
     name: stored,
     node,
@@ -75,9 +75,9 @@ async function add(kind: DestinationKind, name: string, flags: AddDestinationFla
   if (kind === 'queue' && !before?.amqp && flags.overflow === undefined && settings.overflow === 'drop-oldest')
     note(io, 'it still drops its oldest messages when it is full; --unset overflow max-bytes restores the defaults')
   if (before && !partitions && before.node !== node)
-    note(io, `new messages go to node ${escapeControls(node)}; the earlier ones stay on ${escapeControls(before.node)}`)
+    note(io, `new messages go to node ${node}; the earlier ones stay on ${before.node}`)
   else if (typeof settings.node === 'string' && settings.node !== node)
-    note(io, `it is moving with its messages from node ${escapeControls(node)} to ${escapeControls(settings.node)}`)
+    note(io, `it is moving with its messages from node ${node} to ${settings.node}`)
 }
 
 /** Without defaults for commander, because a flag that is left out keeps the current value. */

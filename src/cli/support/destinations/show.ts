@@ -28,7 +28,6 @@ import {
 } from '../output.ts'
 import { type Io, note } from '../io.ts'
 import { lettersColumn, noteUncounted } from '../letters.ts'
-import { escapeControls } from '../terminal.ts'
 import { bytesText, plural } from '../text.ts'
 import { exampleNames, partFlag, partitionFlag, type PartitionFlags, partOf, destinationCommand } from './command.ts'
 
@@ -207,7 +206,7 @@ function partitionRows(summary: SourceSummary, isOfAllNodes: boolean): Partition
 }
 
 function earlierPartText({ partition, node, messages }: EarlierPart): string {
-  const part = `an earlier part${partition === undefined ? '' : ` of partition ${partition}`} on node ${escapeControls(node)}`
+  const part = `an earlier part${partition === undefined ? '' : ` of partition ${partition}`} on node ${node}`
   return messages === undefined ? `${part}, which is not responding` : `${plural(messages, 'message')} in ${part}`
 }
 
