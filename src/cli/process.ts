@@ -1,6 +1,6 @@
 import { basename, relative } from 'node:path'
 import type { Io, Signal } from './support/io.ts'
-import { shellWord } from './support/terminal.ts'
+import { shellWord } from './support/text.ts'
 import { expandHome } from '../base/platform/files/home.ts'
 
 /** The real process, for `main.ts`. */

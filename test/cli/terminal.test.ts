@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import { escapeControls, escapeControlsInLines } from '../../src/cli/support/terminal.ts'
+import { escapeControls, escapeControlsInLines } from '../../src/cli/support/text.ts'
 
 for (const [text, one, lines] of [
   ['plain, ünïcödé, 日本 🚀', 'plain, ünïcödé, 日本 🚀', undefined],

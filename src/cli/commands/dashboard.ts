@@ -4,7 +4,7 @@ import { api } from '../../admin/api/index.ts'
 import { machine } from '../../base/platform/machine.ts'
 import { AdminClient, adminCommand, type AdminFlags } from '../support/admin/client.ts'
 import type { Io } from '../support/io.ts'
-import { escapeControls } from '../support/terminal.ts'
+import { escapeControls } from '../support/text.ts'
 
 /** `godwit dashboard`: prints a new log-in link. */
 export function dashboardCommand(io: Io): Command {

@@ -9,8 +9,7 @@ import { canAsk, confirm } from '../support/confirm.ts'
 import { commandGroup, duration, integer } from '../support/flags.ts'
 import { type Io, note, usageError, warner } from '../support/io.ts'
 import { type Column, numbers, printJson } from '../support/output.ts'
-import { escapeControls } from '../support/terminal.ts'
-import { countText, plural } from '../support/text.ts'
+import { countText, escapeControls, plural } from '../support/text.ts'
 import { descriptionFlags, emptyValueWarnings, explainChoice, type FilterFlags, filterOf } from './devices/filter.ts'
 
 /** `godwit desired`: keeps the settings of devices at the values that an operator wants. */

@@ -8,8 +8,7 @@ import { canAsk, confirm } from '../support/confirm.ts'
 import { commandGroup } from '../support/flags.ts'
 import { type Io, note, usageError, warner } from '../support/io.ts'
 import { isForScreen, printFields, printJson, rowsText, type ShowFlags, showFlags } from '../support/output.ts'
-import { escapeControls } from '../support/terminal.ts'
-import { plural } from '../support/text.ts'
+import { escapeControls, plural } from '../support/text.ts'
 import { explainChoice, filterFlags, type FilterFlags, filterOf } from './devices/filter.ts'
 import {
   certificateColumn,

@@ -15,8 +15,7 @@ import { confirm } from '../support/confirm.ts'
 import { parseMoment, timeRule } from '../support/destinations/position.ts'
 import { commandGroup, duration, integer, repeatedly, topicFilter } from '../support/flags.ts'
 import { CliError, Exit, type Io, note } from '../support/io.ts'
-import { plural } from '../support/text.ts'
-import { escapeControls, escapeControlsInLines } from '../support/terminal.ts'
+import { escapeControls, escapeControlsInLines, plural } from '../support/text.ts'
 
 interface LetterFilterFlags extends AdminFlags {
   readonly queue?: string

@@ -8,8 +8,7 @@ import { type Column, csvOption, isForScreen, jsonLines, rowsText, type ShowFlag
 import { decimal, integer } from '../support/flags.ts'
 import { follow, LiveReader } from '../support/follow.ts'
 import type { Io } from '../support/io.ts'
-import { escapeControls } from '../support/terminal.ts'
-import { clockText } from '../support/text.ts'
+import { clockText, escapeControls } from '../support/text.ts'
 
 interface EventFlags extends AdminFlags, ShowFlags {
   readonly type?: EventRecord['type']

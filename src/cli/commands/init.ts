@@ -4,7 +4,7 @@ import { Command } from 'commander'
 import { configNamesIn } from '../support/config-option.ts'
 import { withFileFaults } from '../support/errors.ts'
 import { CliError, Exit, note, usageError, type Io } from '../support/io.ts'
-import { shellWord } from '../support/terminal.ts'
+import { shellWord } from '../support/text.ts'
 import type { PasswordFlags } from './users.ts'
 
 interface InitFlags extends PasswordFlags {

@@ -5,7 +5,7 @@ import { AdminClient, adminCommand, type AdminFlags } from '../support/admin/cli
 import { type Sample, samplesOf } from '../support/admin/samples.ts'
 import { type Column, numbers, printRows, type ShowFlags, showFlags } from '../support/output.ts'
 import { CliError, Exit, type Io } from '../support/io.ts'
-import { escapeControls, escapeControlsInLines } from '../support/terminal.ts'
+import { escapeControls, escapeControlsInLines } from '../support/text.ts'
 
 interface MetricsFlags extends AdminFlags, ShowFlags {
   readonly prometheus?: true

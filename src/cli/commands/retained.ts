@@ -14,8 +14,7 @@ import { exportMessages } from '../support/messages/export.ts'
 import { importFlags, type ImportFlags, importMessages, type ImportTarget } from '../support/messages/import.ts'
 import { type Column, numbers, printJson, shortened } from '../support/output.ts'
 import { Progress } from '../support/progress.ts'
-import { escapeControls, escapeControlsInLines } from '../support/terminal.ts'
-import { bytesText, countText, durationText, plural } from '../support/text.ts'
+import { bytesText, countText, durationText, escapeControls, escapeControlsInLines, plural } from '../support/text.ts'
 
 /** `godwit retained`: shows and changes retained messages. */
 export function retainedCommand(io: Io): Command {

@@ -21,8 +21,7 @@ import { commandGroup, decimal, duration, flagParser, integer } from '../support
 import { CliError, Exit, interruptible, note, usageError, type Io } from '../support/io.ts'
 import { type Column, numbers, printFields, printJson, printRecord, shortened } from '../support/output.ts'
 import { Progress } from '../support/progress.ts'
-import { escapeControls } from '../support/terminal.ts'
-import { bytesText, countText, durationText, plural, sum } from '../support/text.ts'
+import { bytesText, countText, durationText, escapeControls, plural, sum } from '../support/text.ts'
 import { queueCommand } from './queue.ts'
 
 /** `godwit sessions`: shows and changes the sessions of clients. */

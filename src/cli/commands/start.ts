@@ -28,7 +28,7 @@ import { isSameFile, readTextFile, readTextPieces, recordingReaders } from '../s
 import { startLine, type StartWith } from './start/command-line.ts'
 import { startFault } from './start/errors.ts'
 import { startScreen } from './start/screen.ts'
-import { escapeControls } from '../support/terminal.ts'
+import { escapeControls } from '../support/text.ts'
 import { rootWarning } from '../../base/platform/files/remedy.ts'
 
 type StartFlags = Flags & { readonly importDamaged?: boolean }

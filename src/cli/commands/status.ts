@@ -14,8 +14,7 @@ import {
   type ShowFlags,
 } from '../support/output.ts'
 import { type Io, note } from '../support/io.ts'
-import { bytesText, countText, durationText, plural, sum } from '../support/text.ts'
-import { escapeControls } from '../support/terminal.ts'
+import { bytesText, countText, durationText, escapeControls, plural, sum } from '../support/text.ts'
 import { table, widthOf } from '../support/table.ts'
 
 type Overview = BrokerStatus['nodes'][number]

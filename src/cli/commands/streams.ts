@@ -21,8 +21,7 @@ import {
 } from '../support/destinations/command.ts'
 import { parsePosition, positionRule } from '../support/destinations/position.ts'
 import { listCommand, peekCommand, showCommand } from '../support/destinations/show.ts'
-import { plural } from '../support/text.ts'
-import { escapeControls } from '../support/terminal.ts'
+import { escapeControls, plural } from '../support/text.ts'
 import { abortCommand, transactionsCommand } from './streams/transactions.ts'
 
 /** A partition that is not counted has no figures, and a total has no offset. */

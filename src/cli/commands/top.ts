@@ -11,8 +11,7 @@ import { decimal } from '../support/flags.ts'
 import { follow } from '../support/follow.ts'
 import { CliError, Exit, type Io } from '../support/io.ts'
 import { runningCount, screenOf } from './status.ts'
-import { bytesText, countText, plural, sum } from '../support/text.ts'
-import { escapeControls } from '../support/terminal.ts'
+import { bytesText, countText, escapeControls, plural, sum } from '../support/text.ts'
 import { table, widthOf } from '../support/table.ts'
 
 interface TopFlags extends AdminFlags {

@@ -7,7 +7,7 @@ import { decimal, duration } from '../support/flags.ts'
 import { follow, LiveReader } from '../support/follow.ts'
 import { type Io, note } from '../support/io.ts'
 import { jsonLines } from '../support/output.ts'
-import { escapeControls } from '../support/terminal.ts'
+import { escapeControls } from '../support/text.ts'
 
 interface TraceFlags extends AdminFlags {
   readonly for: number

@@ -8,7 +8,7 @@ import { ConfigOption } from '../support/config-option.ts'
 import { applyHelp, commandGroup, integer, repeated } from '../support/flags.ts'
 import { CliError, Exit, type Io, note, usageError, warn } from '../support/io.ts'
 import { type ShowFlags, showFlags } from '../support/output.ts'
-import { escapeControls } from '../support/terminal.ts'
+import { escapeControls } from '../support/text.ts'
 
 /** `godwit users`: manages the users in the users file or the store of a broker. */
 export function usersCommand(io: Io): Command {

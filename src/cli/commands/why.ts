@@ -10,8 +10,7 @@ import { integer, qos, topicName } from '../support/flags.ts'
 import { CliError, Exit, type Io, note, usageError } from '../support/io.ts'
 import { sampleFlags, type SampleFlags, sampleOf } from './outputs/sample.ts'
 import { jsonLine, printJson, rowsText } from '../support/output.ts'
-import { clockText } from '../support/text.ts'
-import { escapeControls } from '../support/terminal.ts'
+import { clockText, escapeControls } from '../support/text.ts'
 import { table, widthOf } from '../support/table.ts'
 
 interface WhyFlags extends AdminFlags, SampleFlags {

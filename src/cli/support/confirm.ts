@@ -1,5 +1,5 @@
 import { CliError, Exit, interruptible, usageError, type Io } from './io.ts'
-import { escapeControls } from './terminal.ts'
+import { escapeControls } from './text.ts'
 
 /**
  * Asks for confirmation, unless `--yes` was given.

@@ -1,6 +1,6 @@
 import { Writable, type Readable } from 'node:stream'
 import { isJournal, severities, withPriority } from './journal.ts'
-import { escapeControls, escapeControlsInLines } from './terminal.ts'
+import { escapeControls, escapeControlsInLines } from './text.ts'
 
 /** The parts of the process that commands use. Tests replace them. */
 export interface Io {

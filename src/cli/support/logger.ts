@@ -3,8 +3,7 @@ import { LogLevels } from '../../admin/log-levels.ts'
 import type { LogLevel } from '../../admin/api/log-level.ts'
 import { clock } from '../../base/platform/host.ts'
 import type { OutputStream } from './io.ts'
-import { escapeControls, escapeControlsInLines } from './terminal.ts'
-import { clockText } from './text.ts'
+import { clockText, escapeControls, escapeControlsInLines } from './text.ts'
 
 /** Takes the JSON lines of a log. */
 export interface LogSink {

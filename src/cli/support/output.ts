@@ -2,8 +2,7 @@ import { type Command, Option } from 'commander'
 import { csvLine } from '../../admin/api/csv-text.ts'
 import type { Io } from './io.ts'
 import { table, widthOf } from './table.ts'
-import { countText } from './text.ts'
-import { escapeControls } from './terminal.ts'
+import { countText, escapeControls } from './text.ts'
 
 /** Output flags. */
 export interface ShowFlags {

@@ -4,7 +4,7 @@ import { api, type ApiCall } from '../../../admin/api/index.ts'
 import type { Question } from '../../../broker/publish/admission/rule-test.ts'
 import { type Io, note } from '../../support/io.ts'
 import { printRecord } from '../../support/output.ts'
-import { escapeControls } from '../../support/terminal.ts'
+import { escapeControls } from '../../support/text.ts'
 import type { AclTestFlags } from '../acl.ts'
 
 export type RuleVerdict = z.output<typeof ruleVerdict>

@@ -1,5 +1,5 @@
 import { CliError, type Io } from '../../support/io.ts'
-import { escapeControls } from '../../support/terminal.ts'
+import { escapeControls } from '../../support/text.ts'
 
 /** A measured value with its thresholds. */
 export interface CheckMeasurement {

@@ -14,7 +14,7 @@ import { anyOf, localFiles, locatingOption } from '../../support/config-option.t
 import { dataOfEnvironment, duration, flagParser, repeatedly, type CommonFlags } from '../../support/flags.ts'
 import { note, usageError, type Io } from '../../support/io.ts'
 import { printRecord } from '../../support/output.ts'
-import { shellWord } from '../../support/terminal.ts'
+import { shellWord } from '../../support/text.ts'
 import { printRotation } from './rotation-report.ts'
 
 function directoryOption(): Option {

@@ -20,8 +20,7 @@ import {
   type ShowFlags,
 } from '../../support/output.ts'
 import { Progress } from '../../support/progress.ts'
-import { escapeControls } from '../../support/terminal.ts'
-import { bytesText, countText, plural } from '../../support/text.ts'
+import { bytesText, countText, escapeControls, plural } from '../../support/text.ts'
 import { alarmLines, statusFlags, type StatusFlags, wrapped } from '../status.ts'
 import { evictionLines, watchLosses } from './eviction-losses.ts'
 

@@ -7,8 +7,7 @@ import { shownState } from '../../../admin/api/node-state.ts'
 import { AdminClient, adminCommand, type AdminFlags } from '../../support/admin/client.ts'
 import { decimal } from '../../support/flags.ts'
 import { CliError, Exit, interruptible, note, type Io } from '../../support/io.ts'
-import { escapeControls } from '../../support/terminal.ts'
-import { countText, plural } from '../../support/text.ts'
+import { countText, escapeControls, plural } from '../../support/text.ts'
 import { balanceClients, type BalanceReport, type Distribution, type Obstacle } from './client-balance.ts'
 
 interface RebalanceFlags extends AdminFlags {

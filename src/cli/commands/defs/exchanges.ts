@@ -11,8 +11,7 @@ import { definedOnly } from '../../../base/util/defined-only.ts'
 import { fieldsText } from '../../support/amqp-fields.ts'
 import { CliError, Exit, type Io, warn } from '../../support/io.ts'
 import { Progress } from '../../support/progress.ts'
-import { escapeControls } from '../../support/terminal.ts'
-import { countText } from '../../support/text.ts'
+import { countText, escapeControls } from '../../support/text.ts'
 import type { DefinitionChange, DefinitionsFile } from './definitions.ts'
 
 /** What is not durable belongs to running applications, and is left out. So is an empty section. */

@@ -19,7 +19,7 @@ import { type ConfigFile, checkEditable, readConfigFile } from '../config/load.t
 import { wholeInput } from '../../support/input.ts'
 import { CliError, Exit, usageError, type Io, warn } from '../../support/io.ts'
 import { importReadError } from '../../support/read-file.ts'
-import { escapeControls } from '../../support/terminal.ts'
+import { escapeControls } from '../../support/text.ts'
 import { changeUsers, readUsers } from '../users/file.ts'
 import { isRecord, sections, type DefinitionChange, type DefinitionsFile } from './definitions.ts'
 import { bindingProblems } from './binding-problems.ts'

@@ -2,7 +2,7 @@ import { api } from '../../../admin/api/index.ts'
 import { columnLine, columnStatement, type NewField } from '../../../admin/api/new-fields.ts'
 import type { AdminClient } from '../../support/admin/client.ts'
 import { CliError, Exit } from '../../support/io.ts'
-import { escapeControls } from '../../support/terminal.ts'
+import { escapeControls } from '../../support/text.ts'
 
 /** For `outputs show`: each field, and how to store it. */
 export function newFieldRows(output: string, isStored: boolean, fields: readonly NewField[]): [string, string][] {

@@ -7,7 +7,7 @@ import { AdminClient, adminCommand, type AdminFlags, callAdmin } from '../../sup
 import { confirm } from '../../support/confirm.ts'
 import { CliError, Exit, type Io, note, usageError, warn } from '../../support/io.ts'
 import { printJson, printRows, showFlags, type ShowFlags } from '../../support/output.ts'
-import { escapeControls } from '../../support/terminal.ts'
+import { escapeControls } from '../../support/text.ts'
 import { outputCommand } from './command.ts'
 import { chooseNewFields } from './new-fields.ts'
 

@@ -8,8 +8,7 @@ import { parsePosition, positionRule } from '../../support/destinations/position
 import { integer, qos, topicName } from '../../support/flags.ts'
 import { CliError, Exit, type Io, note, usageError } from '../../support/io.ts'
 import { printRecord } from '../../support/output.ts'
-import { escapeControlsInLines } from '../../support/terminal.ts'
-import { plural } from '../../support/text.ts'
+import { escapeControlsInLines, plural } from '../../support/text.ts'
 import { outputCommand } from './command.ts'
 import { sampleFlags, type SampleFlags, sampleOf } from './sample.ts'
 

@@ -11,8 +11,7 @@ import { confirm } from '../../support/confirm.ts'
 import type { CommonFlags } from '../../support/flags.ts'
 import { CliError, Exit, note, type Io } from '../../support/io.ts'
 import { readTextFile } from '../../support/read-file.ts'
-import { escapeControls } from '../../support/terminal.ts'
-import { bytesText } from '../../support/text.ts'
+import { bytesText, escapeControls } from '../../support/text.ts'
 import { silentLog } from '../../../admin/api/log-level.ts'
 
 /** The copy that a command works on. */

@@ -16,8 +16,7 @@ import { withFileFaults } from '../../support/errors.ts'
 import { CliError, Exit, interruptible, note, type Io } from '../../support/io.ts'
 import { printRecord } from '../../support/output.ts'
 import { createTemporaryFolder } from '../../support/temporary-folder.ts'
-import { bytesText, plural } from '../../support/text.ts'
-import { escapeControls } from '../../support/terminal.ts'
+import { bytesText, escapeControls, plural } from '../../support/text.ts'
 import { ask, type OpenCopy, withCopy } from './copy.ts'
 
 const maxAttempts = 10

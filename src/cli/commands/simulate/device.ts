@@ -3,7 +3,7 @@ import { ClientLink } from '../../support/client/link.ts'
 import type { ClientSettings } from '../../support/client/settings.ts'
 import { CliError, Exit, type Io } from '../../support/io.ts'
 import type { SimulateFlags } from '../simulate.ts'
-import { escapeControls } from '../../support/terminal.ts'
+import { escapeControls } from '../../support/text.ts'
 import type { DeviceReading } from './readings.ts'
 import type { SimulatedUsers } from './users.ts'
 

@@ -1,7 +1,7 @@
 import { Command } from 'commander'
 import type { Flags } from '../../../node/config/overrides.ts'
 import { configFlags } from '../../support/config-flags.ts'
-import { shellWord } from '../../support/terminal.ts'
+import { shellWord } from '../../support/text.ts'
 
 /** The command that starts a node with these flags. Output may be recorded, so it does not have the join token. */
 export function startLine(invocation: string, flags: Flags): string {

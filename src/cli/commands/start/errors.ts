@@ -3,7 +3,7 @@ import type { Config } from '../../../node/config/config.ts'
 import { addressUrl } from '../../../node/config/listener.ts'
 import { dataFault } from '../../support/errors.ts'
 import { CliError, Exit } from '../../support/io.ts'
-import { escapeControls } from '../../support/terminal.ts'
+import { escapeControls } from '../../support/text.ts'
 import type { StartWith } from './command-line.ts'
 
 /** Converts an error of `startNode` to a message that says what to do. Other errors are returned unchanged. */

@@ -14,7 +14,7 @@ import type { LogDestination } from '../../../node/config/log.ts'
 import { CliError, Exit, type Io, type OutputStream, warn } from '../../support/io.ts'
 import { isJournal, severityOf, withPriority } from '../../support/journal.ts'
 import { logStream, type LogSink } from '../../support/logger.ts'
-import { escapeControls } from '../../support/terminal.ts'
+import { escapeControls } from '../../support/text.ts'
 
 interface OpenLog extends LogSink {
   /** For logrotate: further lines go to new files at the paths. */

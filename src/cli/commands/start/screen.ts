@@ -8,7 +8,7 @@ import { protocolNameOf } from '../../../node/config/protocols.ts'
 import type { RunningNode } from '../../../node/node.ts'
 import { version } from '../../../base/version.ts'
 import type { Io } from '../../support/io.ts'
-import { shellWord } from '../../support/terminal.ts'
+import { shellWord } from '../../support/text.ts'
 import type { StartWith } from './command-line.ts'
 
 /** Text after the start of a node: addresses, data directory, and two commands to paste. */

@@ -1,7 +1,6 @@
 import { internalSessionText } from '../../../sessions/stored/stored-sessions.ts'
 import type { Damage } from '../../../store/inspect/offline.ts'
-import { escapeControls } from '../../support/terminal.ts'
-import { plural, sum } from '../../support/text.ts'
+import { escapeControls, plural, sum } from '../../support/text.ts'
 
 /** Damage in the JSON output. */
 export interface PlainDamage {

@@ -1,8 +1,7 @@
 import { outputOfAddress } from '../../../destinations/address.ts'
 import { internalQueues } from '../../../sessions/stored/stored-sessions.ts'
 import type { OfflineStore } from '../../../store/inspect/offline.ts'
-import { escapeControls } from '../../support/terminal.ts'
-import { plural, sum } from '../../support/text.ts'
+import { escapeControls, plural, sum } from '../../support/text.ts'
 import { filesIn, type OpenedData } from './open.ts'
 import { type ListedSession, listedSessions } from './sessions.ts'
 

@@ -1,11 +1,10 @@
 import { verifyStore } from '../../../store/inspect/verify.ts'
 import { type Io, CliError, Exit } from '../../support/io.ts'
 import { printRecord } from '../../support/output.ts'
-import { escapeControls } from '../../support/terminal.ts'
 import { damageText, plainDamage } from './damages.ts'
 import { statsOf, indexStats, tableStats, tablesText, timeOf } from './stats.ts'
 import { filesIn, withStore, type OpenedData } from './open.ts'
-import { bytesText, countText, plural, sum } from '../../support/text.ts'
+import { bytesText, countText, escapeControls, plural, sum } from '../../support/text.ts'
 import { table, widthOf } from '../../support/table.ts'
 
 /** Reads a whole data directory, and prints its figures. @throws CliError when something is damaged */

@@ -13,7 +13,7 @@ import { nodeHost } from '../../../base/platform/host.ts'
 import { connectSql } from '../../../base/platform/sql/drivers.ts'
 import { CliError, Exit, type Io, usageError, warn } from '../../support/io.ts'
 import { readTextFile } from '../../support/read-file.ts'
-import { escapeControls } from '../../support/terminal.ts'
+import { escapeControls } from '../../support/text.ts'
 
 export interface CheckFlags {
   readonly config?: string

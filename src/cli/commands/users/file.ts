@@ -14,7 +14,7 @@ import { localFiles } from '../../support/config-option.ts'
 import { type ConfigFile, readConfigFile } from '../config/load.ts'
 import { CliError, Exit, usageError, type Io } from '../../support/io.ts'
 import { readError } from '../../support/read-file.ts'
-import { escapeControls } from '../../support/terminal.ts'
+import { escapeControls } from '../../support/text.ts'
 import type { FileFlags } from '../users.ts'
 
 /** The users file from the flags or the environment. @throws CliError when there is none, ConfigError */

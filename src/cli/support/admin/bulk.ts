@@ -3,8 +3,7 @@ import type { ApiRoute } from '../../../admin/api/index.ts'
 import type { Affected } from '../../../admin/api/stored-messages.ts'
 import { confirm } from '../confirm.ts'
 import { CliError, Exit, type Io, note, usageError } from '../io.ts'
-import { escapeControls } from '../terminal.ts'
-import { plural } from '../text.ts'
+import { escapeControls, plural } from '../text.ts'
 import { AdminClient, type AdminFlags } from './client.ts'
 
 // Commands that change stored messages, which are selected by ids, by filters or with --all.

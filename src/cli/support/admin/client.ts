@@ -10,7 +10,7 @@ import { adminAddress, readContexts, withContext } from '../../commands/context/
 import { dataFault, userFault } from '../errors.ts'
 import { dataDirectory, dataHelp, type CommonFlags } from '../flags.ts'
 import { CliError, Exit, type Io } from '../io.ts'
-import { escapeControls } from '../terminal.ts'
+import { escapeControls } from '../text.ts'
 
 /** Also the flags that select the admin listener. */
 export interface AdminFlags extends CommonFlags {

@@ -1,7 +1,7 @@
 import { reasonName } from '../../../base/message/reason.ts'
 import { tlsErrorText } from '../../../base/platform/tls/error-text.ts'
 import { CliError, Exit } from '../io.ts'
-import { escapeControls } from '../terminal.ts'
+import { escapeControls } from '../text.ts'
 import { endpointUrl, type Endpoint } from './endpoint.ts'
 
 const unknownAuthority =

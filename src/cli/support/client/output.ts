@@ -1,7 +1,7 @@
 import { Option, type Command } from 'commander'
 import { flagParser } from '../flags.ts'
 import { type Io, note } from '../io.ts'
-import { escapeControls, escapeControlsInLines } from '../terminal.ts'
+import { escapeControls, escapeControlsInLines } from '../text.ts'
 import { endpointUrl, type Endpoint } from './endpoint.ts'
 import { parseFormat, payloadNeeds, type Format } from './format.ts'
 import { prettyJson } from './json-text.ts'

@@ -13,8 +13,7 @@ import { filterWarnings } from '../../../node/config/filter-warnings.ts'
 import { AdminClient, type AdminFlags, AdminRefusal } from '../admin/client.ts'
 import { warnOfUnknownTenant } from '../admin/unknown-tenant.ts'
 import { note, usageError, type Io, warn } from '../io.ts'
-import { escapeControls } from '../terminal.ts'
-import { plural } from '../text.ts'
+import { escapeControls, plural } from '../text.ts'
 import { destinationCommand } from './command.ts'
 
 type AddDestinationFlags = AdminFlags &

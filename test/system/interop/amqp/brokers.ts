@@ -2,7 +2,7 @@ import { mkdtempSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { dirname, join } from 'node:path'
 import { onTestFinished } from 'vitest'
-import { shellWord } from '../../../../src/cli/support/terminal.ts'
+import { shellWord } from '../../../../src/cli/support/text.ts'
 import { freePort, Program, root, startGodwit } from '../../../support/program.ts'
 
 const prefix = join(root, '.peers/rabbitmq')

@@ -1,7 +1,7 @@
 import { ConfigError, type Problem } from '../../../../node/config/problem.ts'
 import { hasPlaceholder, levelsOf } from '../../../../clients/access/rules/placeholders.ts'
 import { Act, actionsOf, everyAction, refinementsOf, type Rule } from '../../../../clients/access/rules/rules.ts'
-import { escapeControls } from '../../../support/terminal.ts'
+import { escapeControls } from '../../../support/text.ts'
 import { entriesOf, type Entry, type EntryTopic, subscribing } from './entries.ts'
 import { parseTerms, type Position, TermError } from './terms.ts'
 

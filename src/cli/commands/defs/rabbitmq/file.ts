@@ -3,7 +3,7 @@ import { z } from 'zod'
 import { ConfigError } from '../../../../node/config/problem.ts'
 import { parseHash } from '../../../../clients/access/login/password-hash.ts'
 import { usageError } from '../../../support/io.ts'
-import { escapeControls } from '../../../support/terminal.ts'
+import { escapeControls } from '../../../support/text.ts'
 
 /** Reports something that does not fit, and what the operator can do. */
 export type Warn = (subject: string, text: string) => void

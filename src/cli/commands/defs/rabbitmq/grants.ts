@@ -9,7 +9,7 @@
 // Each operation that RabbitMQ allowed and these grants do not gets a warning.
 import { encodeName, exchangePrefix, halvesOf, mqttExchange } from '../../../../base/message/amqp/names.ts'
 import { generatedPrefix } from '../../../../base/message/amqp/server-names.ts'
-import { shellWord } from '../../../support/terminal.ts'
+import { shellWord } from '../../../support/text.ts'
 import type { RabbitmqFile } from './file.ts'
 import { matchesEverything, matching } from './patterns.ts'
 
