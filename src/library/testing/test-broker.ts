@@ -4,7 +4,7 @@ import { silentLog } from '../../admin/api/log-level.ts'
 import { givenLimits, type LimitOptions } from '../../node/config/options.ts'
 import type { Observer } from '../../clients/monitoring/observer.ts'
 import type { Log } from '../../base/host.ts'
-import type { PublishOptions } from '../../index.ts'
+import { ownMessageOf, type PublishOptions } from '../client/publish-options.ts'
 import { disconnectReasons, Reason } from '../../base/message/reason.ts'
 import { parseFilter } from '../../base/message/topic.ts'
 import { clientIdOf } from '../../sessions/client-key.ts'
@@ -124,8 +124,8 @@ export class TestBroker {
   // ── what the test does ─────────────────────────────────────────────────────────────────────────────────────────
 
   /** Publishes a message to the clients. */
-  publish({ topic, payload, qos = 0, retain = false }: PublishOptions): void {
-    this.#broker.inject({ topic, payload: typeof payload === 'string' ? Buffer.from(payload) : payload, qos, retain })
+  publish(message: PublishOptions): void {
+    this.#broker.inject(ownMessageOf(message, 0))
   }
 
   /**

@@ -225,6 +225,13 @@ test('a slow broker delays all packets', async () => {
   expect(await got).toHaveLength(100_000)
 })
 
+test('publish keeps the properties of a message', async () => {
+  const broker = await start()
+  const properties = { responseTopic: 'reply', userProperties: { site: 'north' } }
+  broker.publish({ topic: 'a', payload: 'x', retain: true, properties })
+  expect(broker.retained()).toMatchObject([{ text: 'x', properties }])
+})
+
 test('a restart keeps the data, or loses it', async () => {
   const broker = await start()
   const { url, wsUrl } = broker
