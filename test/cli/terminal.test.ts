@@ -1,5 +1,7 @@
 import { expect, test } from 'vitest'
 import { escapeControls, escapeControlsInLines } from '../../src/cli/support/text.ts'
+import { confirm } from '../../src/cli/support/confirm.ts'
+import { type Io, note, noteLines } from '../../src/cli/support/io.ts'
 
 for (const [text, one, lines] of [
   ['plain, ünïcödé, 日本 🚀', 'plain, ünïcödé, 日本 🚀', undefined],
@@ -13,3 +15,12 @@ for (const [text, one, lines] of [
     expect(escapeControls(text)).toBe(one)
     expect(escapeControlsInLines(text)).toBe(lines ?? one)
   })
+
+test('a name with a line break cannot add a line to a note or a question', async () => {
+  let written = ''
+  const io = { stdin: {}, stderr: { write: (text: string) => (written += text) }, env: {} } as unknown as Io
+  note(io, 'a\nb was removed')
+  noteLines(io, 'two\nlines')
+  expect(written).toBe('a\\u000ab was removed\ntwo\nlines\n')
+  await expect(confirm(io, 'Remove a\nb?')).rejects.toThrow('Remove a\\u000ab?')
+})
