@@ -22,8 +22,8 @@ import type { FormatRule } from '../payloads/formats/formats.ts'
 import type { SharedSettings } from '../routing/shared-strategy.ts'
 import type { JobWorker } from '../base/util/steps.ts'
 
-export interface BrokerCoreOptions extends RewriteSettings {
-  readonly host: Host
+/** What a reload of the configuration changes besides log-ins, permissions and the memory limit. */
+interface ReloadableOptions extends RewriteSettings {
   readonly limits: Limits
   /** The window of a fast client may grow beyond `limits.inflightMessages`. Default: false. */
   readonly growsWindow?: boolean | undefined
@@ -35,6 +35,23 @@ export interface BrokerCoreOptions extends RewriteSettings {
   readonly rates?: Rates | undefined
   /** Default: clients with a tenant are refused. */
   readonly tenants?: ConfiguredTenants
+  /** Default: lost messages are only counted. */
+  readonly deadLetters?: DeadLetterPolicy | undefined
+  /** Publishes events when clients connect and disconnect. Default: false. */
+  readonly presence?: boolean | undefined
+  /** Default: `auto`. */
+  readonly temporaryRefusals?: TemporaryRefusals | undefined
+  /** Default: loops are only listed. */
+  readonly reconnectLoops?: ReconnectLoopSettings | undefined
+  /** Default: all groups are `balanced`. */
+  readonly sharedSubscriptions?: SharedSettings | undefined
+  /** The queues and streams of the configuration. */
+  readonly destinations?: Definitions | undefined
+  readonly formats?: readonly FormatRule[] | undefined
+}
+
+export interface BrokerCoreOptions extends ReloadableOptions {
+  readonly host: Host
   readonly store: Store
   /** Shared with the store, so that each topic is one object. Default: a new table. */
   readonly topics?: TopicTable
@@ -49,19 +66,6 @@ export interface BrokerCoreOptions extends RewriteSettings {
   /** Default: every client may do everything. */
   readonly policySet?: PolicySet
   readonly observer: Observer
-  /** Default: lost messages are only counted. */
-  readonly deadLetters?: DeadLetterPolicy | undefined
-  /** Publishes events when clients connect and disconnect. Default: false. */
-  readonly presence?: boolean | undefined
-  /** Default: `auto`. */
-  readonly temporaryRefusals?: TemporaryRefusals | undefined
-  /** Default: loops are only listed. */
-  readonly reconnectLoops?: ReconnectLoopSettings | undefined
-  /** Default: all groups are `balanced`. */
-  readonly sharedSubscriptions?: SharedSettings | undefined
-  /** The queues and streams of the configuration. */
-  readonly destinations?: Definitions | undefined
-  readonly formats?: readonly FormatRule[] | undefined
   /** Decodes and converts large payloads. Default: this thread does, and clients wait. */
   readonly payloadWorker?: JobWorker | undefined
   /** For tracing and the faults of tests. Default: creates an `MqttHandler`. */
@@ -75,25 +79,7 @@ export interface BrokerCoreOptions extends RewriteSettings {
   readonly connectionsRefused?: () => number
 }
 
-/** What a reload of the configuration changes besides log-ins and permissions. */
-export interface BrokerSettings extends Pick<
-  BrokerCoreOptions,
-  | 'limits'
-  | 'growsWindow'
-  | 'queueQos0Messages'
-  | 'durabilityPolicy'
-  | 'rates'
-  | 'tenants'
-  | 'deadLetters'
-  | 'presence'
-  | 'temporaryRefusals'
-  | 'reconnectLoops'
-  | 'sharedSubscriptions'
-  | 'rewrite'
-  | 'autoSubscribe'
-  | 'destinations'
-  | 'formats'
-> {
+export interface BrokerSettings extends ReloadableOptions {
   /** Default: unlimited. */
   readonly memoryLimitBytes?: number | undefined
 }

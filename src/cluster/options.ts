@@ -4,35 +4,27 @@ import type { RecoveredSession, Store } from '../store/port.ts'
 import type { LinkLimits } from './transport/links.ts'
 import type { NodeId } from './transport/peers.ts'
 
-/** The `cluster` section of the configuration. */
-export interface ClusterSettings {
+export const defaultClusterSettings = {
   /** When the node of a client's session is unreachable: refuse the client for now, or give it an empty session. */
-  readonly absentOwner: 'wait' | 'fresh'
+  absentOwner: 'wait' as 'wait' | 'fresh',
   /** `fresh` applies only when the node has been unreachable for this long. */
-  readonly freshAfterSeconds: number
+  freshAfterSeconds: 0,
   /** Limits of the queue for one unreachable node. */
-  readonly handoffMessages: number
-  readonly handoffBytes: number
+  handoffMessages: 1_000_000,
+  handoffBytes: 1024 * 1024 * 1024,
   /** Messages for a node without a link are stored here after this time. */
-  readonly handoffAfterMs: number
+  handoffAfterMs: 2000,
   /** Longest time that SUBACK waits for a node that neither answers nor is suspected. */
-  readonly barrierMs: number
+  barrierMs: 60_000,
   /** Shortest time that the removal of a retained message is remembered. */
-  readonly tombstoneSeconds: number
+  tombstoneSeconds: 86_400,
 }
+
+/** The `cluster` section of the configuration. */
+export type ClusterSettings = Readonly<typeof defaultClusterSettings>
 
 /** The settings that a reload can change. */
 export type AbsentOwnerPolicy = Pick<ClusterSettings, 'absentOwner' | 'freshAfterSeconds'>
-
-export const defaultClusterSettings: ClusterSettings = {
-  absentOwner: 'wait',
-  freshAfterSeconds: 0,
-  handoffMessages: 1_000_000,
-  handoffBytes: 1024 * 1024 * 1024,
-  handoffAfterMs: 2000,
-  barrierMs: 60_000,
-  tombstoneSeconds: 86_400,
-}
 
 export interface ClusterOptions {
   /** Unique in the cluster, and the same at each start. */

@@ -1,7 +1,6 @@
 import type { Store } from '../store/port.ts'
 import { jsonCodec, numberCodec } from '../store/tables/codecs.ts'
 import type { NodeTable } from '../store/tables/node-rows.ts'
-import type { Table } from '../store/tables/table.ts'
 import type { TableVersion } from './gossip/remote-tables.ts'
 import type { LastReceived, SerialRange } from './handover/snapshot-frame.ts'
 import type { NodeId } from './transport/peers.ts'
@@ -27,42 +26,30 @@ export interface ExportRow {
 }
 
 /** The state of the cluster in the store, apart from its queues. */
-export interface ClusterTables {
-  /** The incarnations, the name and the settings of this node, and the rows of `EvictedSenders`, `Resumptions`, `ReroutedMessages`, `Departures`, `LostRelays` and `LostNodes`. */
-  readonly node: Table<number>
-  /** By node: all its messages for this node, up to this serial, were received. */
-  readonly serials: Table<number>
-  /** By node and stream id: the seq of the last received message that its sender has stored, or that has entered a queue or stream. */
-  readonly incomingStreams: Table<number>
-  /** By the key in `incomingStreams` and seq: the groups of a message that had no recipient here. */
-  readonly unserved: Table<readonly string[]>
-  /** By node. */
-  readonly addresses: Table<string>
-  /** By node and key of its gossip table. */
-  readonly peerValues: NodeTable
-  /** By node. */
-  readonly peerVersions: Table<TableVersion>
-  /** By session number and index, see `SessionRows`. */
-  readonly received: Table<ReceivedRow>
-  readonly exports: Table<ExportRow>
-  /** By session number and packet id, see `HeldPacketIds`. */
-  readonly heldIds: Table<number>
-  /** By key in this node's gossip table, see `EndedSessions`. */
-  readonly ended: Table<number>
-}
+export type ClusterTables = Readonly<ReturnType<typeof clusterTables>>
 
-export function clusterTables(store: Store): ClusterTables {
+export function clusterTables(store: Store) {
   return {
+    /** The incarnations, the name and the settings of this node, and the rows of `EvictedSenders`, `Resumptions`, `ReroutedMessages`, `Departures`, `LostRelays` and `LostNodes`. */
     node: store.table('cluster-node', numberCodec),
+    /** By node: all its messages for this node, up to this serial, were received. */
     serials: store.table('received-serials', numberCodec),
+    /** By node and stream id: the seq of the last received message that its sender has stored, or that has entered a queue or stream. */
     incomingStreams: store.table('incoming-streams', numberCodec),
-    unserved: store.table('unserved-recipients', jsonCodec()),
-    addresses: store.table('peer-addresses', jsonCodec()),
+    /** By the key in `incomingStreams` and seq: the groups of a message that had no recipient here. */
+    unserved: store.table('unserved-recipients', jsonCodec<readonly string[]>()),
+    /** By node. */
+    addresses: store.table('peer-addresses', jsonCodec<string>()),
+    /** By node and key of its gossip table. */
     peerValues: store.table('peer-tables', numberCodec) as NodeTable,
-    peerVersions: store.table('peer-versions', jsonCodec()),
-    received: store.table('session-notes', jsonCodec()),
-    exports: store.table('session-exports', jsonCodec()),
+    /** By node. */
+    peerVersions: store.table('peer-versions', jsonCodec<TableVersion>()),
+    /** By session number and index, see `SessionRows`. */
+    received: store.table('session-notes', jsonCodec<ReceivedRow>()),
+    exports: store.table('session-exports', jsonCodec<ExportRow>()),
+    /** By session number and packet id, see `HeldPacketIds`. */
     heldIds: store.table('held-packet-ids', numberCodec),
+    /** By key in this node's gossip table, see `EndedSessions`. */
     ended: store.table('ended-sessions', numberCodec),
   }
 }

@@ -9,37 +9,30 @@ import { gossipFrames } from './frames.ts'
 import { KeyedHash } from '../../base/util/keyed-hash.ts'
 import { type GossipCounts, type GossipListener, GossipReceiver } from './receiver.ts'
 import { compareReplicas, RemoteTables, RemoteTable, type ReplicaView, type TableVersion } from './remote-tables.ts'
-import { GossipSender, type GossipSenderSettings } from './sender.ts'
+import { GossipSender } from './sender.ts'
 import { RecentChanges, GossipTable } from './table.ts'
 import { TimeSlice } from '../../base/util/time-slice.ts'
 import type { TableComparison } from './verification.ts'
 
-export interface GossipSettings extends GossipSenderSettings {
-  /** Number of recent changes that are kept of our own table, and of each other one. Nodes that lack older ones get a snapshot. */
-  readonly ownChanges: number
-  readonly otherChanges: number
-  /** Tables with more keys are sharded. */
-  readonly shardAtKeys: number
-  /** Longest time in a turn of the event loop. */
-  readonly sliceMs: number
-  /** Limit for received frames that wait for the next turn. */
-  readonly pendingBytes: number
-  readonly digestMs: number
-  /** Limit for the number of tables, including our own. */
-  readonly maxOwners: number
-}
-
-const defaultSettings: GossipSettings = {
+const defaultSettings = {
+  /** A frame is sent when it has reached this size. The last key may exceed it. */
   frameBytes: 8192,
+  /** Limit of unconfirmed frames for each node and table. */
   windowFrames: 64,
+  /** Number of recent changes that are kept of our own table, and of each other one. Nodes that lack older ones get a snapshot. */
   ownChanges: 65_536,
   otherChanges: 4096,
+  /** Tables with more keys are sharded. */
   shardAtKeys: 8192,
+  /** Longest time in a turn of the event loop. */
   sliceMs: 2.5,
+  /** Limit for received frames that wait for the next turn. */
   pendingBytes: 64 * 1024 * 1024,
   digestMs: 1000,
+  /** Limit for the number of tables, including our own. */
   maxOwners: 10_000,
 }
+export type GossipSettings = Readonly<typeof defaultSettings>
 
 export interface GossipOptions extends Pick<MembershipOptions, 'self' | 'incarnation' | 'clock' | 'random' | 'peers'> {
   /** For hashes; the same on all nodes of the cluster. */
@@ -89,8 +82,7 @@ export class Gossip implements ClusterModule {
       sender: this.#sender,
       timeSlice: this.#timeSlice,
       now: () => clock.now(),
-      maxPendingBytes: settings.pendingBytes,
-      maxOwners: settings.maxOwners,
+      settings,
       listeners: this.#listeners,
     })
     this.#antiEntropy = new AntiEntropy(options, this.#replicas, this.#receiver)

@@ -6,6 +6,7 @@ import type { IncomingSnapshot, FrameConfirmation, RemoteTable, RemoteTables, Se
 import type { GossipSender } from './sender.ts'
 import { positions } from './table.ts'
 import type { TimeSlice } from '../../base/util/time-slice.ts'
+import type { GossipSettings } from './gossip.ts'
 
 export interface GossipListener {
   /** A key in the table of another node has changed. A value of 0 means that it is absent. */
@@ -24,8 +25,7 @@ interface GossipReceiverParts {
   readonly sender: GossipSender
   readonly timeSlice: TimeSlice
   readonly now: () => number
-  readonly maxPendingBytes: number
-  readonly maxOwners: number
+  readonly settings: GossipSettings
   readonly listeners: readonly GossipListener[]
 }
 
@@ -88,7 +88,7 @@ export class GossipReceiver {
     }
     this.#parts.timeSlice.begin()
     if (!isBusy(replica) && !this.#parts.timeSlice.isOver) return this.#apply(from, replica, header, reader)
-    if (this.#pendingBytes > 0 && this.#pendingBytes + reader.end - start > this.#parts.maxPendingBytes) {
+    if (this.#pendingBytes > 0 && this.#pendingBytes + reader.end - start > this.#parts.settings.pendingBytes) {
       this.counts.overruns++
       return this.#confirm(from, replica)
     }
@@ -231,7 +231,7 @@ export class GossipReceiver {
 
   /** No more tables are accepted. */
   get isFull(): boolean {
-    return this.#parts.replicas.size >= this.#parts.maxOwners
+    return this.#parts.replicas.size >= this.#parts.settings.maxOwners
   }
 
   // ── applying frames ────────────────────────────────────────────────────────────────────────────────────────────

@@ -4,6 +4,7 @@ import { gossipFrames, tableEntry, type TableRequest } from './frames.ts'
 import type { RemoteTable, RemoteTables } from './remote-tables.ts'
 import { positions, type GossipTable } from './table.ts'
 import type { TimeSlice } from '../../base/util/time-slice.ts'
+import type { GossipSettings } from './gossip.ts'
 
 /** How far a snapshot has been sent. */
 interface SnapshotCursor {
@@ -30,13 +31,6 @@ interface ReplicaFeed {
   isQueued: boolean
 }
 
-export interface GossipSenderSettings {
-  /** A frame is sent when it has reached this size. The last key may exceed it. */
-  readonly frameBytes: number
-  /** Limit of unconfirmed frames for each node and table. */
-  readonly windowFrames: number
-}
-
 /**
  * Sends tables to the nodes that have requested them.
  *
@@ -50,7 +44,7 @@ export class GossipSender {
   readonly #peers: Peers
   readonly #replicas: RemoteTables
   readonly #timeSlice: TimeSlice
-  readonly #settings: GossipSenderSettings
+  readonly #settings: GossipSettings
   readonly #ownFeeds = new Map<NodeId, ReplicaFeed>()
   readonly #otherFeeds = new Map<RemoteTable, Map<NodeId, ReplicaFeed>>()
   #queue: ReplicaFeed[] = []
@@ -61,7 +55,7 @@ export class GossipSender {
   #bodyUntil = -1
   #bodyIncarnation = -1
 
-  constructor(peers: Peers, replicas: RemoteTables, timeSlice: TimeSlice, settings: GossipSenderSettings) {
+  constructor(peers: Peers, replicas: RemoteTables, timeSlice: TimeSlice, settings: GossipSettings) {
     this.#peers = peers
     this.#replicas = replicas
     this.#timeSlice = timeSlice

@@ -3,7 +3,7 @@ import { packetIdCount } from '../../sessions/ring.ts'
 import type { Session } from '../../sessions/session.ts'
 import { Entry, type Lsn, type StoredCopy } from '../../store/port.ts'
 import { emptyMessage, EntryWriter, groupOf, noOptions } from './entry-frame.ts'
-import { handoverFrames } from './frames.ts'
+import { type ExportProgress, handoverFrames } from './frames.ts'
 import { ExportStatus } from './states.ts'
 import type { NodeId } from '../transport/peers.ts'
 import { FrameType } from '../transport/wire.ts'
@@ -13,18 +13,6 @@ import { longQueueBytes } from './disk-space.ts'
 /** Limits of what was sent and not yet reported as received. */
 const windowEntries = 2048
 const windowBytes = 4 * 1024 * 1024
-
-/** The fields of a `progress` frame. */
-export interface ExportProgress {
-  readonly entries: number
-  readonly bytes: number
-  /** All nodes that the receiver can reach know the subscriptions of its new session. */
-  readonly confirmed: boolean
-  /** Nodes that the receiver could not reach, and so may not know them. */
-  readonly uninformed: readonly NodeId[]
-  /** In a merge: the receiver has space for so many more bytes. */
-  readonly spaceBytes: number
-}
 
 /**
  * The queue of a session that is sent to another node, with what is added meanwhile. The queue stays here until the other node has all of it

@@ -9,8 +9,9 @@ import {
   struct,
   text,
   trailing,
-  u8,
   u16,
+  u8,
+  type ValueOf,
   varint,
 } from '../../coordination/port/wire/fields.ts'
 import type { Codec } from '../../store/tables/table.ts'
@@ -33,7 +34,7 @@ const heldIds = checked(list(row(u16, varint)), (ids) => {
   if (ids.some(([packetId]) => packetId === 0)) throw new WireError('a session holds the packet id 0')
 })
 
-/** Only the progress of a merge has this field. */
+/** The receiver has space for so many more bytes. Only the progress of a merge has this field. */
 const spaceBytes = converted(
   trailing(varint, undefined),
   (bytes: number) => (bytes === Infinity ? undefined : bytes),
@@ -50,15 +51,29 @@ const unreachable = trailing(
   undefined,
 )
 
-/** `OfferedState` explains the fields. */
+/** What a session brings into a merge besides its queue. */
 const offeredState = struct({
   subscriptions: subscriptionList,
   expirySeconds: f64,
   endLeftMs: f64,
   heldIds,
+  /** The epoch of the session, and those that it has inherited. */
   epochs: list(f64),
   conditions: conditionList,
 })
+export type OfferedState = ValueOf<typeof offeredState>
+
+const progress = struct({
+  id,
+  entries: varint,
+  bytes: varint,
+  /** All nodes that the receiver can reach know the subscriptions of its new session. */
+  confirmed: flag,
+  /** Nodes that the receiver could not reach, and so may not know them. */
+  uninformed: list(text),
+  spaceBytes,
+})
+export type ExportProgress = ValueOf<typeof progress>
 
 export const handoverFrames = {
   invite: new LinkFrame(FrameType.invite, struct({ id, clientId: text })),
@@ -68,11 +83,7 @@ export const handoverFrames = {
   snapshot: new LinkFrame(FrameType.snapshot, struct({ id, snapshot: snapshotFields })),
   heldIds: new LinkFrame(FrameType.heldIds, struct({ id, heldIds })),
   offeredState: new LinkFrame(FrameType.offeredState, struct({ id, state: offeredState })),
-  /** See `ExportProgress`. */
-  progress: new LinkFrame(
-    FrameType.progress,
-    struct({ id, entries: varint, bytes: varint, confirmed: flag, uninformed: list(text), spaceBytes }),
-  ),
+  progress: new LinkFrame(FrameType.progress, progress),
   complete: new LinkFrame(FrameType.complete, struct({ id, unreachable })),
   /** `isKnown`: all nodes know the claim of the new owner. */
   committed: new LinkFrame(FrameType.committed, struct({ id, isKnown: flag })),

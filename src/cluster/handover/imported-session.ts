@@ -182,7 +182,7 @@ export class ImportedSession {
 
   /** All messages that the session has certainly received on earlier nodes. */
   receivedBefore(): ReceivedSummary {
-    const { receivedUpTo, directSince, runs, ranges, inherited = [], recordsDirect = false } = this.#snapshot
+    const { receivedUpTo, directSince, runs, ranges, inherited, recordsDirect } = this.#snapshot
     const upTo = new Map(receivedUpTo)
     const direct = directSince.map(([node, after]) => [node, after, upTo.get(node) ?? after] as const)
     return { ranges: [...ranges, ...direct], runs, inherited, recordsDirect }

@@ -11,11 +11,11 @@ import { delayMs } from '../forwarding/delayed-unsubscribes.ts'
 import { isUndecided, needsLateMessage } from './late-recipients.ts'
 import { longQueueBytes, mergeSpaceBytes } from './disk-space.ts'
 import { mergeEntry } from './merged-entries.ts'
-import { mergeOfferedState, type OfferedState, offeredStateOf } from './offered-state.ts'
+import { mergeOfferedState, offeredStateOf } from './offered-state.ts'
 import { isForeign, type RequiredOwner } from './owner-field.ts'
 import { TransferProgress } from './transfer-progress.ts'
 import type { NodeId } from '../transport/peers.ts'
-import { handoverFrames } from './frames.ts'
+import { handoverFrames, type OfferedState } from './frames.ts'
 import { continuesTarget, type RelayTarget } from './relay-target.ts'
 
 /** More than the window of an export. */

@@ -4,19 +4,9 @@ import type { Session } from '../../sessions/session.ts'
 import type { Lsn } from '../../store/port.ts'
 import type { HandoverContext } from './context.ts'
 import { movedEpoch } from './epochs.ts'
-import type { HeldId } from './held-packet-ids.ts'
 import { mergedConditions } from '../../sessions/property-filters.ts'
-import { conditionsOf, type SessionSnapshot } from './snapshot-frame.ts'
-
-/** What a session brings into a merge besides its queue. */
-export interface OfferedState extends Pick<
-  SessionSnapshot,
-  'subscriptions' | 'conditions' | 'expirySeconds' | 'endLeftMs'
-> {
-  readonly heldIds: readonly HeldId[]
-  /** The epoch of the session, and those that it has inherited. */
-  readonly epochs: readonly number[]
-}
+import { conditionsOf } from './snapshot-frame.ts'
+import type { OfferedState } from './frames.ts'
 
 export function offeredStateOf(session: Session, { duplicates, heldIds, now }: HandoverContext): OfferedState {
   return {

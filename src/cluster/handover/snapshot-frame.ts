@@ -16,7 +16,6 @@ import { withSourcesAsField, withSourcesAsPair } from '../../sessions/property-e
 import type { Conditions } from '../../sessions/property-filters.ts'
 import type { Session } from '../../sessions/session.ts'
 import type { FeedProgress } from '../../sessions/stored-feeds.ts'
-import type { SessionHead } from '../../store/port.ts'
 import { readWill, writeWill } from '../../store/records/records.ts'
 import type { Codec } from '../../store/tables/table.ts'
 import { longQueueBytes } from './disk-space.ts'
@@ -40,33 +39,6 @@ export interface ReceivedSummary {
   readonly inherited?: readonly number[]
   /** See `ReceivedMessages.recordsDirect`. The next node may not know of the other session or its relay. */
   readonly recordsDirect?: boolean
-}
-
-/** A session without its queue, as the exporting node sends it first. */
-export interface SessionSnapshot
-  extends ReceivedSummary, Pick<SessionHead, 'epoch' | 'expirySeconds' | 'username' | 'authName' | 'account' | 'will'> {
-  readonly subscriptions: readonly (readonly [filter: string, grant: number])[]
-  /** By the filter of their subscription. */
-  readonly conditions: ReadonlyMap<string, Conditions>
-  /** Undefined: no retained messages are left to send. */
-  readonly feeds?: FeedProgress | undefined
-  /** The size of a long queue. 0: the queue is short. */
-  readonly queueBytes: number
-  /** QoS 2 packet ids that the client has sent and not released. */
-  readonly incoming: readonly number[]
-  /** The sequence number after the last entry of the queue. */
-  readonly queueNext: number
-  /** Entries before this one may have been sent to the client. */
-  readonly perhapsSent: number
-  /** Time until the session ends, and until its will is published; Infinity: never. */
-  readonly endLeftMs: number
-  readonly willLeftMs: number
-  /** For how long its client has been offline. */
-  readonly offlineMs: number
-  /** The session has received everything of these nodes up to these messages. */
-  readonly receivedUpTo: readonly LastReceived[]
-  /** After these messages, everything of these nodes came directly to the exporting node. */
-  readonly directSince: readonly LastReceived[]
 }
 
 const noConditions: ReadonlyMap<string, Conditions> = new Map()
@@ -103,33 +75,42 @@ const feeds = converted(
   (progress) => (progress.positions.length > 0 ? (progress as FeedProgress) : undefined),
 )
 
-/** `SessionSnapshot` explains the fields. */
+/** A session without its queue, as the exporting node sends it first. It includes a `ReceivedSummary`. */
 export const snapshotFields = struct({
   epoch: varint,
   expirySeconds: f64,
   username: flagged(text),
   subscriptions: subscriptionList,
+  /** QoS 2 packet ids that the client has sent and not released. */
   incoming: list(varint),
+  /** The sequence number after the last entry of the queue. */
   queueNext: varint,
+  /** Entries before this one may have been sent to the client. */
   perhapsSent: varint,
+  /** Time until the session ends, and until its will is published; Infinity: never. */
   endLeftMs: f64,
   willLeftMs: f64,
   will: flagged(will),
+  /** The session has received everything of these nodes up to these messages. */
   receivedUpTo: list(row(text, varint)),
+  /** After these messages, everything of these nodes came directly to the exporting node. */
   directSince: list(row(text, varint)),
   ranges: list(row(text, varint, varint)),
   authName: textUnlessEmpty,
   account: textUnlessEmpty,
+  /** Undefined: no retained messages are left to send. */
   feeds,
+  /** The size of a long queue. 0: the queue is short. */
   queueBytes: varint,
   runs: list(row(text, text)),
   recordsDirect: flag,
   inherited: list(f64),
+  /** For how long its client has been offline. */
   offlineMs: f64,
   conditions: conditionList,
 })
 
-type SnapshotFields = ValueOf<typeof snapshotFields>
+export type SessionSnapshot = ValueOf<typeof snapshotFields>
 
 /** Due times are sent as the time left, since the clocks of two nodes differ. */
 export function snapshotOf(
@@ -138,7 +119,7 @@ export function snapshotOf(
   directSince: Iterable<LastReceived>,
   { ranges, runs, inherited = [], recordsDirect = false }: ReceivedSummary,
   nowMs: number,
-): SnapshotFields {
+): SessionSnapshot {
   const { outbox } = session
   return {
     epoch: session.epoch,

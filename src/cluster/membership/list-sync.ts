@@ -1,12 +1,6 @@
 import type { NodeId } from '../transport/peers.ts'
 import type { MemberTable } from './member-table.ts'
-
-export interface ListSyncSettings {
-  /** Lists that still differ after this time without updates are sent in full. */
-  readonly settleMs: number
-  /** Limit for the entries of full lists. */
-  readonly listedPerSecond: number
-}
+import type { MembershipSettings } from './membership.ts'
 
 /** A node's member list, as each membership frame describes it. */
 export interface MemberListDigest {
@@ -26,14 +20,14 @@ const shortList = 32
  */
 export class MemberListSync {
   readonly #table: MemberTable
-  readonly #settings: ListSyncSettings
+  readonly #settings: MembershipSettings
   /** Nodes with a new link that have neither had the same list as we, nor received ours. */
   readonly #unsynced = new Set<NodeId>()
   readonly #sentMs = new Map<NodeId, number>()
   /** Entries that may be sent now. */
   #allowance: number
 
-  constructor(table: MemberTable, settings: ListSyncSettings) {
+  constructor(table: MemberTable, settings: MembershipSettings) {
     this.#table = table
     this.#settings = settings
     this.#allowance = settings.listedPerSecond

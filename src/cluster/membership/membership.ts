@@ -4,58 +4,50 @@ import type { NodeId, ClusterModule, Peers } from '../transport/peers.ts'
 import { FrameType } from '../transport/wire.ts'
 import { BroadcastQueue } from './broadcast-queue.ts'
 import { type MembershipBody, membershipFrames } from './frames.ts'
-import { MemberListSync, type ListSyncSettings } from './list-sync.ts'
+import { MemberListSync } from './list-sync.ts'
 import { RunningTime, LocalHealth } from './local-health.ts'
 import { MemberTable } from './member-table.ts'
 import { type MemberUpdate, MemberRecord, type NodeMember, maxAccusers } from './member.ts'
-import { Prober, type ProberSettings } from './prober.ts'
-import type { SuspicionTimeouts } from './suspicion.ts'
-
-export interface MembershipSettings extends ProberSettings, ListSyncSettings {
-  /** Resolution of all timeouts. */
-  readonly tickMs: number
-  /** After a tick that is later than this, the process counts as suspended. */
-  readonly lateMs: number
-  /** One member is probed in each interval. */
-  readonly probeIntervalMs: number
-  /** Pending updates are sent to `fanout` members in each interval. */
-  readonly broadcastIntervalMs: number
-  readonly fanout: number
-  readonly updatesPerFrame: number
-  /** Each update is sent this often, times log10 of the number of members. */
-  readonly transmitFactor: number
-  readonly suspicion: SuspicionTimeouts
-  /** See `LocalHealth`. */
-  readonly maxHealthScore: number
-  /** Further members are ignored. */
-  readonly maxMembers: number
-  /** How long nodes that left or were evicted are remembered. */
-  readonly forgetSeconds: number
-}
+import { Prober } from './prober.ts'
 
 /**
  * With up to ten nodes, a killed node is declared dead after 0.6 s and a silent one after 3.5 to 5.2 s. A node that was suspended for
  * 2 s has another second to refute. An idle node sends 6.7 frames of about 20 bytes per second, in a cluster of any size.
  */
-export const defaultMembershipSettings: MembershipSettings = {
+export const defaultMembershipSettings = {
+  /** Resolution of all timeouts. */
   tickMs: 100,
+  /** After a tick that is later than this, the process counts as suspended. */
   lateMs: 250,
+  /** One member is probed in each interval. */
   probeIntervalMs: 300,
+  /** Time for the ack of a direct ping. After that, other nodes are asked to ping. */
   ackMs: 200,
+  /** Time for the whole probe. */
   probeMs: 500,
+  /** Number of nodes that are asked to ping. */
   helpers: 3,
+  /** Time for a new member to get a link. */
   linkMs: 3000,
+  /** Pending updates are sent to `fanout` members in each interval. */
   broadcastIntervalMs: 200,
   fanout: 3,
   updatesPerFrame: 64,
+  /** Each update is sent this often, times log10 of the number of members. */
   transmitFactor: 4,
   suspicion: { minMs: 3000, maxMs: 6000, confirmations: maxAccusers - 1, refusedMs: 500 },
+  /** See `LocalHealth`. */
   maxHealthScore: 8,
+  /** Member lists that still differ after this time without updates are sent in full. */
   settleMs: 5000,
+  /** Limit for the entries of full lists. */
   listedPerSecond: 20_000,
+  /** Further members are ignored. */
   maxMembers: 10_000,
+  /** How long nodes that left or were evicted are remembered. */
   forgetSeconds: 7 * 86_400,
 }
+export type MembershipSettings = Readonly<typeof defaultMembershipSettings>
 
 export interface MembershipOptions {
   readonly self: NodeId

@@ -3,23 +3,13 @@ import type { NodeId } from '../transport/peers.ts'
 import type { LocalHealth } from './local-health.ts'
 import type { MemberTable } from './member-table.ts'
 import type { MemberRecord } from './member.ts'
-
-export interface ProberSettings {
-  /** Time for the ack of a direct ping. After that, other nodes are asked to ping. */
-  readonly ackMs: number
-  /** Time for the whole probe. */
-  readonly probeMs: number
-  /** Number of nodes that are asked to ping. */
-  readonly helpers: number
-  /** Time for a new member to get a link. */
-  readonly linkMs: number
-}
+import type { MembershipSettings } from './membership.ts'
 
 export interface ProberParts {
   readonly table: MemberTable
   readonly random: Random
   readonly health: LocalHealth
-  readonly settings: ProberSettings
+  readonly settings: MembershipSettings
 }
 
 export interface ProberEffects {

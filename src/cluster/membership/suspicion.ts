@@ -2,7 +2,7 @@ import type { NodeId } from '../transport/peers.ts'
 import { maxAccusers } from './member.ts'
 
 /** How long a node that does not answer stays suspect before it is declared dead. */
-export interface SuspicionTimeouts {
+interface SuspicionTimeouts {
   /** When `confirmations` other nodes suspect it too. */
   readonly minMs: number
   /** When no other node does: then the fault may be our own. */

@@ -1,6 +1,7 @@
 import type { Net, ByteStream, StreamEvents, Host } from '../../base/host.ts'
 import { type LinkFault, LinkFaultError } from '../../base/util/link-fault.ts'
 import type { NodeId } from './peers.ts'
+import type { LinkLimits } from './links.ts'
 
 /** A node or an address to keep a link to. */
 export interface DialTarget {
@@ -21,14 +22,6 @@ export interface DialTarget {
   fault: LinkFault | undefined
 }
 
-export interface DialSettings {
-  /** First and longest delay between two attempts. Half of each delay is random. */
-  readonly dialMinMs: number
-  readonly dialMaxMs: number
-  /** Delay after a node was refused, because its configuration must change first. */
-  readonly refusedMs: number
-}
-
 export interface DialerOwner {
   /** A connection was established. `node` may be another node than the target. */
   opened(target: DialTarget, stream: ByteStream, node: NodeId): StreamEvents
@@ -47,12 +40,12 @@ export class Dialer {
   readonly #targets = new Map<NodeId, DialTarget>()
   /** By address. */
   readonly #seeds = new Map<string, DialTarget>()
-  readonly #settings: DialSettings
+  readonly #settings: LinkLimits
   readonly #host: Host
   readonly #net: Net
   readonly #owner: DialerOwner
 
-  constructor(settings: DialSettings, host: Host, net: Net, owner: DialerOwner) {
+  constructor(settings: LinkLimits, host: Host, net: Net, owner: DialerOwner) {
     this.#settings = settings
     this.#host = host
     this.#net = net

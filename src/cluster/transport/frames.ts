@@ -5,20 +5,24 @@ import { FrameType, WireError } from './wire.ts'
 /** Distinguishes a hello from all other frames and from other protocols. */
 export const helloMagic = 0x7469_77d6
 
-/** The first frame in each direction, which has no type. `Hello` explains the fields. */
+/** The first frame in each direction, which has no type. */
 export const helloFrame = checked(
   struct({
     magic: checked(u32, (magic) => {
       if (magic !== helloMagic) throw new WireError('not a hello of a node')
     }),
     clusterId: text,
+    /** The supported wire versions. */
     oldest: varint,
     newest: varint,
     /** Reserved for optional features. */
     features: list(text),
     node: text,
+    /** Increases with each start of the node. */
     incarnation: varint,
+    /** Where other nodes dial the node. */
     address: text,
+    /** Window for publish frames to this node, in bytes. */
     creditBytes: varint,
   }),
   ({ oldest, newest, creditBytes }) => {

@@ -1,22 +1,9 @@
 import { CorruptRecordError, type RecordReader, RecordWriter } from '../../store/records/codec.ts'
 import { helloFrame, helloMagic } from './frames.ts'
-import type { NodeId } from './peers.ts'
 import { WireError } from './wire.ts'
+import type { ValueOf } from '../../coordination/port/wire/fields.ts'
 
-/** The first frame in each direction. */
-export interface Hello {
-  readonly clusterId: string
-  /** The supported wire versions. */
-  readonly oldest: number
-  readonly newest: number
-  readonly node: NodeId
-  /** Increases with each start of the node. */
-  readonly incarnation: number
-  /** Where other nodes dial the node. */
-  readonly address: string
-  /** Window for publish frames to this node, in bytes. */
-  readonly creditBytes: number
-}
+export type Hello = Omit<ValueOf<typeof helloFrame>, 'magic' | 'features'>
 
 export const maxHelloBytes = 4096
 

@@ -2,39 +2,38 @@ import { type ByteStream, type Clock, destroyed, type Log, type Net, type Stream
 import { type LinkFault, linkFault } from '../../base/util/link-fault.ts'
 import type { RecordReader, RecordWriter } from '../../store/records/codec.ts'
 import type { ClusterOptions } from '../options.ts'
-import { Dialer, type DialTarget, type DialSettings } from './dialer.ts'
+import { Dialer, type DialTarget } from './dialer.ts'
 import { FramePagePool } from './frame-encoder.ts'
 import { type Hello, writeHello } from './hello.ts'
 import { Link, type LinkEnd, linkEnds, type LinkOwner } from './link.ts'
 import type { NodeId, ClusterModule, Peers } from './peers.ts'
 import { type FrameType, isRelease070, releaseRefusal } from './wire.ts'
 
-export interface LinkLimits extends DialSettings {
-  /** Longest frame that is accepted. */
-  readonly frameBytes: number
-  /** Window for publish frames to this node. */
-  readonly creditBytes: number
-  /** The link is closed when more bytes wait for the peer, besides one large frame. */
-  readonly unsentBytes: number
-  /** Time for the exchange of hello and welcome. */
-  readonly helloMs: number
-  /** The link is closed when nothing was received for this time. */
-  readonly silenceMs: number
-}
-
-export const defaultLinkLimits: LinkLimits = {
-  // The largest MQTT packet and the fields that a frame adds, whatever the packet limit of this node is. The limit of the peer may be
-  // higher, and a message that closes the link would be sent again on each new one. Memory is allocated for received bytes only.
+export const defaultLinkLimits = {
+  /**
+   * Longest frame that is accepted: the largest MQTT packet and the fields that a frame adds, whatever the packet limit of this node
+   * is. The limit of the peer may be higher, and a message that closes the link would be sent again on each new one. Memory is
+   * allocated for received bytes only.
+   */
   frameBytes: 268_435_460 + 16 * 1024 * 1024,
+  /** Window for publish frames to this node. */
   creditBytes: 4 * 1024 * 1024,
-  // Frames without credit, such as the snapshot of a table with a million filters.
+  /**
+   * The link is closed when more bytes wait for the peer, besides one large frame. It leaves room for frames without credit, such as
+   * the snapshot of a table with a million filters.
+   */
   unsentBytes: 256 * 1024 * 1024,
+  /** Time for the exchange of hello and welcome. */
   helloMs: 5000,
+  /** The link is closed when nothing was received for this time. */
   silenceMs: 6000,
+  /** First and longest delay between two attempts to dial. Half of each delay is random. */
   dialMinMs: 100,
   dialMaxMs: 1000,
+  /** Delay after a node was refused, because its configuration must change first. */
   refusedMs: 5000,
 }
+export type LinkLimits = Readonly<typeof defaultLinkLimits>
 
 export interface LinksOptions extends Pick<ClusterOptions, 'address' | 'clusterId' | 'host' | 'net' | 'limits'> {
   readonly self: NodeId

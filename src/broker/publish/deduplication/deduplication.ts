@@ -8,7 +8,7 @@ import { convertMessageIds } from '../older-formats/message-ids-and-transactions
 import { NodeCalls, type NodeCallsContext, type WriteCall } from '../../../coordination/port/node-calls.ts'
 import { MovableKeys } from './movable-keys.ts'
 import type { BridgeMesh, MeshKey } from './bridge-mesh.ts'
-import { type DeduplicationFrame, readFrame, type SharedId, writeFrame } from './frames.ts'
+import { type DeduplicationFrame, readFrame, type SharedId, writerOf } from './frames.ts'
 import { ProducerOffsets } from './producer-offsets.ts'
 import { type RecentKey, RecentKeys, type RecentKeysContext } from './recent-keys.ts'
 import type { ScopeAliases } from './scopes.ts'
@@ -60,7 +60,7 @@ export class Deduplication {
       },
     })
     this.#calls.channel.announce(memberKey, 1)
-    this.offsets = new ProducerOffsets(context.store, this.#calls, writerOf, context.limits)
+    this.offsets = new ProducerOffsets(context.store, this.#calls, context.limits)
     if (this.#calls.channel.self !== '') context.mesh.share = (keys) => this.#shareMeshKeys(keys)
     context.stored.onRestore('\0dedup/', (sessions) => {
       this.#known.restore()
@@ -178,8 +178,4 @@ export class Deduplication {
       if (seconds > 0 && !this.#known.includes(key)) this.#known.add(key, nowSeconds + seconds, scope)
     }
   }
-}
-
-function writerOf(frame: DeduplicationFrame): WriteCall {
-  return (writer) => writeFrame(writer, frame)
 }

@@ -1,8 +1,16 @@
 import { CorruptRecordError, type RecordReader, type RecordWriter } from '../../../store/records/codec.ts'
-import type { MeshKey } from './bridge-mesh.ts'
-import { acceptedOffsetShape, type OffsetFrame } from './producer-offsets.ts'
 import { json } from '../../../coordination/port/wire/fields.ts'
-import { array, byType, number, object, oneOf, string, tuple } from '../../../coordination/port/wire/shapes.ts'
+import {
+  array,
+  number,
+  objectWith,
+  oneOf,
+  string,
+  tuple,
+  type TypeOf,
+  unionByType,
+} from '../../../coordination/port/wire/shapes.ts'
+import type { WriteCall } from '../../../coordination/port/node-calls.ts'
 
 // The content of a call between nodes:
 //
@@ -12,26 +20,39 @@ import { array, byType, number, object, oneOf, string, tuple } from '../../../co
 /** The time is relative, because the clocks of nodes differ. The scope is the tenant and the user. */
 export type SharedId = readonly [key: string, secondsLeft: number, scope: string]
 
-export type DeduplicationFrame =
-  | { readonly type: 'messageIds'; readonly ids: readonly SharedId[] }
-  | { readonly type: 'meshKeys'; readonly keys: readonly MeshKey[] }
-  | OffsetFrame
+/** How far the messages of one producer were accepted. */
+export type AcceptedOffset = TypeOf<typeof acceptedOffsetShape>
+const acceptedOffsetShape = objectWith({
+  offset: number,
+  /** The range of their times. After a restore from a backup, the producer has messages of other times at the same offsets. */
+  fromMs: number,
+  toMs: number,
+  /** How often the offset has gone back for that reason. */
+  restores: number,
+  /** Tenant and user. */
+  scope: string,
+})
+
+const frameShape = unionByType('ignored', {
+  messageIds: objectWith({ ids: array(tuple(string, number, string)) }),
+  meshKeys: objectWith({ keys: array(tuple(string, oneOf('id', 'origin'))) }),
+  offset: objectWith({ key: string, accepted: acceptedOffsetShape }),
+  offsetRequest: objectWith({ key: string, by: string }),
+})
+export type DeduplicationFrame = TypeOf<typeof frameShape>
+
+/** An accepted offset for another node, or a request for one. */
+export type OffsetFrame = Extract<DeduplicationFrame, { type: 'offset' | 'offsetRequest' }>
 
 const Encoding = { messageIds: 0, json: 1 } as const
 
-const jsonFrame = json(
-  byType<DeduplicationFrame>({
-    messageIds: object({ ids: array(tuple(string, number, string)) }),
-    meshKeys: object({ keys: array(tuple(string, oneOf('id', 'origin'))) }),
-    offset: object({
-      key: string,
-      accepted: acceptedOffsetShape,
-    }),
-    offsetRequest: object({ key: string, by: string }),
-  }),
-)
+const jsonFrame = json(frameShape)
 
-export function writeFrame(writer: RecordWriter, frame: DeduplicationFrame): void {
+export function writerOf(frame: DeduplicationFrame): WriteCall {
+  return (writer) => writeFrame(writer, frame)
+}
+
+function writeFrame(writer: RecordWriter, frame: DeduplicationFrame): void {
   if (frame.type !== 'messageIds') {
     writer.u8(Encoding.json)
     return jsonFrame.write(writer, frame)

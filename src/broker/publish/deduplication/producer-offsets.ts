@@ -1,30 +1,13 @@
-import { number, objectWith, string, type TypeOf } from '../../../coordination/port/wire/shapes.ts'
 import type { Lsn, Store } from '../../../store/port.ts'
 import type { Codec, Table } from '../../../store/tables/table.ts'
-import type { NodeCalls, WriteCall } from '../../../coordination/port/node-calls.ts'
-
-/** How far the messages of one producer were accepted. */
-export type AcceptedOffset = TypeOf<typeof acceptedOffsetShape>
-export const acceptedOffsetShape = objectWith({
-  offset: number,
-  /** The range of their times. After a restore from a backup, the producer has messages of other times at the same offsets. */
-  fromMs: number,
-  toMs: number,
-  /** How often the offset has gone back for that reason. */
-  restores: number,
-  /** Tenant and user. */
-  scope: string,
-})
+import type { NodeCalls } from '../../../coordination/port/node-calls.ts'
+import { f64, struct, text, varint } from '../../../coordination/port/wire/fields.ts'
+import { type AcceptedOffset, type OffsetFrame, writerOf } from './frames.ts'
 
 interface ProducerPosition {
   readonly offset: number
   readonly atMs: number
 }
-
-/** An accepted offset for another node, or a request for one. */
-export type OffsetFrame =
-  | { readonly type: 'offset'; readonly key: string; readonly accepted: AcceptedOffset }
-  | { readonly type: 'offsetRequest'; readonly key: string; readonly by: string }
 
 const maxOffsets = 100_000
 /** Longest time for which the first message of a connection waits for the offsets of other nodes. */
@@ -37,7 +20,6 @@ const askMs = 2000
 export class ProducerOffsets {
   readonly #store: Store
   readonly #calls: NodeCalls
-  readonly #writerOf: (frame: OffsetFrame) => WriteCall
   readonly #offsets: Table<AcceptedOffset>
   readonly #capacity: () => number
   /** The keys of each scope, the least recently used first. */
@@ -46,15 +28,9 @@ export class ProducerOffsets {
   /** Offsets that other nodes will get, in the order of the log. */
   readonly #pending: { readonly key: string; readonly accepted: AcceptedOffset; readonly lsn: Lsn }[] = []
 
-  constructor(
-    store: Store,
-    calls: NodeCalls,
-    writerOf: (frame: OffsetFrame) => WriteCall,
-    limits: { readonly deduplicationIds: number },
-  ) {
+  constructor(store: Store, calls: NodeCalls, limits: { readonly deduplicationIds: number }) {
     this.#store = store
     this.#calls = calls
-    this.#writerOf = writerOf
     this.#capacity = () => Math.min(maxOffsets, limits.deduplicationIds)
     this.#offsets = store.table('producer-marks', offsetCodec)
     for (const [key, { scope }] of [...this.#offsets].sort((a, b) => a[1].toMs - b[1].toMs)) this.#use(key, scope)
@@ -101,7 +77,7 @@ export class ProducerOffsets {
     let left = keys.length
     const done = (): void => void (--left === 0 && then())
     for (const key of keys) {
-      const write = this.#writerOf({ type: 'offsetRequest', key, by: channel.self })
+      const write = writerOf({ type: 'offsetRequest', key, by: channel.self })
       this.#calls.callAll(channel.nodes(), askMs, write, done)
     }
   }
@@ -115,7 +91,7 @@ export class ProducerOffsets {
     const accepted = this.#offsets.get(call.key)
     if (accepted === undefined) return answer()
     this.#store.whenDurable(this.#store.sync(), () => {
-      this.#calls.call(call.by, 0, this.#writerOf({ type: 'offset', key: call.key, accepted }), () => {})
+      this.#calls.call(call.by, 0, writerOf({ type: 'offset', key: call.key, accepted }), () => {})
       answer()
     })
   }
@@ -128,7 +104,7 @@ export class ProducerOffsets {
     for (const { key, accepted } of this.#pending.splice(0, waiting < 0 ? Infinity : waiting))
       offsets.set(key, accepted)
     for (const [key, accepted] of offsets) {
-      const write = this.#writerOf({ type: 'offset', key, accepted })
+      const write = writerOf({ type: 'offset', key, accepted })
       for (const node of this.#calls.linked()) this.#calls.call(node, 0, write, () => {})
     }
   }
@@ -173,19 +149,10 @@ function isLater(accepted: AcceptedOffset, than: AcceptedOffset | undefined): bo
   )
 }
 
-const offsetCodec: Codec<AcceptedOffset> = {
-  write(writer, { offset, fromMs, toMs, restores, scope }) {
-    writer.varint(offset)
-    writer.f64(fromMs)
-    writer.f64(toMs)
-    writer.varint(restores)
-    writer.text(scope)
-  },
-  read: (reader) => ({
-    offset: reader.varint(),
-    fromMs: reader.f64(),
-    toMs: reader.f64(),
-    restores: reader.varint(),
-    scope: reader.text(),
-  }),
-}
+const offsetCodec: Codec<AcceptedOffset> = struct({
+  offset: varint,
+  fromMs: f64,
+  toMs: f64,
+  restores: varint,
+  scope: text,
+})
