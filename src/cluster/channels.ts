@@ -1,13 +1,12 @@
 import { gather } from '../coordination/port/node-calls.ts'
 import type { Channel, ChannelKind, ChannelListener, ChannelMember } from '../coordination/port/channel.ts'
 import type { RecordReader } from '../store/records/codec.ts'
-import type { Forwarding } from './forwarding/forwarding.ts'
-import type { Gossip } from './gossip/gossip.ts'
 import { channelKey, channelKindOf } from './gossip/keys.ts'
-import type { KnownNodes } from './known-nodes.ts'
-import type { Links } from './transport/links.ts'
 import type { ClusterModule, NodeId } from './transport/peers.ts'
 import { FrameType } from './transport/wire.ts'
+import type { ClusterNode } from './cluster.ts'
+
+type ChannelParts = Pick<ClusterNode, 'links' | 'gossip' | 'nodes' | 'forwarding'>
 
 const confirmMs = 5000
 
@@ -26,43 +25,38 @@ interface OpenKind {
  */
 export class Channels implements ClusterModule {
   readonly family = 0x70
-  readonly #peers: Links
-  readonly #gossip: Gossip
-  readonly #nodes: KnownNodes
-  readonly #forwarding: Forwarding
+  readonly #parts: ChannelParts
   readonly #open = new Map<number, OpenKind>()
 
-  constructor(peers: Links, gossip: Gossip, nodes: KnownNodes, forwarding: Forwarding) {
-    this.#peers = peers
-    this.#gossip = gossip
-    this.#nodes = nodes
-    this.#forwarding = forwarding
+  constructor(parts: ChannelParts) {
+    this.#parts = parts
   }
 
   /** Call it before the cluster is restored. */
   open(kind: ChannelKind, listener: ChannelListener): Channel {
+    const { links, gossip, nodes } = this.#parts
     const prefix = channelKey(kind, '')
     const { all = [], capable = new Set<NodeId>() } = this.#open.get(kind) ?? {}
     this.#open.set(kind, { listener, all: [...all, listener], capable })
-    this.#gossip.own.set(prefix, 1)
+    gossip.own.set(prefix, 1)
     return {
-      self: this.#peers.self,
-      nodes: () => [...this.#nodes.reachable()].filter((node) => capable.has(node)),
+      self: links.self,
+      nodes: () => nodes.reachable().filter((node) => capable.has(node)),
       members: () => this.#members(capable),
-      unansweredSeeds: () => this.#peers.unansweredSeeds,
-      reachesAll: () => this.#reachesAll(),
-      knowsAll: () => this.#nodes.knowsAllTables(),
+      unansweredSeeds: () => links.unansweredSeeds,
+      reachesAll: () => nodes.reachesAll(),
+      knowsAll: () => nodes.knowsAllTables(),
       whenForwarded: (then) => this.#whenForwarded(then),
-      whenKnown: (then) => this.#gossip.whenConfirmed(this.#nodes.reachable(), confirmMs, then),
-      announce: (key, value) => this.#gossip.own.set(prefix + key, value),
-      wireVersion: (node) => this.#peers.version(node),
-      isDelayed: (node) => this.#peers.isDelayed(node),
+      whenKnown: (then) => gossip.whenConfirmed(nodes.reachable(), confirmMs, then),
+      announce: (key, value) => gossip.own.set(prefix + key, value),
+      wireVersion: (node) => links.version(node),
+      isDelayed: (node) => links.isDelayed(node),
       send: (node, write) => {
-        const writer = this.#peers.begin(node, FrameType.channel)
+        const writer = links.begin(node, FrameType.channel)
         if (writer === undefined) return false
         writer.u8(kind)
         write(writer)
-        this.#peers.end()
+        links.end()
         return true
       },
     }
@@ -92,21 +86,16 @@ export class Channels implements ClusterModule {
   }
 
   #members(capable: ReadonlySet<NodeId>): ChannelMember[] {
-    const reachable = new Set(this.#nodes.reachable())
-    return Array.from(this.#nodes.all(), (node) => ({
-      node,
-      isReachable: reachable.has(node),
-      hasFeature: capable.has(node),
-    }))
-  }
-
-  #reachesAll(): boolean {
-    const reachable = new Set([this.#peers.self, ...this.#nodes.reachable()])
-    return [...this.#nodes.all()].every((node) => reachable.has(node))
+    const { nodes } = this.#parts
+    return nodes.all().map((node) => ({ node, isReachable: nodes.isReachable(node), hasFeature: capable.has(node) }))
   }
 
   #whenForwarded(then: () => void): void {
-    const nodes = [...this.#nodes.reachable()]
-    gather<NodeId, void>(nodes, (node, done) => this.#forwarding.barrier(node, 'sent', (ok) => ok && done()), then)
+    const { nodes, forwarding } = this.#parts
+    gather<NodeId, void>(
+      nodes.reachable(),
+      (node, done) => forwarding.barrier(node, 'sent', (ok) => ok && done()),
+      then,
+    )
   }
 }

@@ -154,6 +154,13 @@ export class ClusterNode implements Cluster {
         this.catchUp.linked(other)
         this.queuedWills.linked(other)
       },
+      failures: {
+        refused: (other) => {
+          this.membership.refused(other)
+          this.leases.refused(other)
+        },
+        turnedAway: (other, dialledMs) => this.leases.turnedAway(other, dialledMs),
+      },
       wire: wireVersions,
       modules: this.#modules,
     })
@@ -172,7 +179,7 @@ export class ClusterNode implements Cluster {
     this.catchUp = new CatchUp(this.nodes, () => clock.now())
     this.queuedWills = new QueuedWills(this.forwarding, () => this.catchUp.isActive)
     this.lostRelays = new LostRelays(this, tables.node)
-    const channels: Channels = new Channels(this.links, this.gossip, this.nodes, this.forwarding)
+    const channels: Channels = new Channels(this)
     this.channel = (kind, listener) => channels.open(kind, listener)
     const claims = new SessionClaims(this.gossip.own, this.id)
     this.lostSubscribers = new LostSubscribers(this, claims, tables.node, log)
@@ -189,24 +196,10 @@ export class ClusterNode implements Cluster {
     })
     this.#departure = new NodeDeparture(this, store, clock)
     this.clientMoves = new ClientMoves(this, () => clock.now())
-    this.corrections = new RetainedCorrections({
-      ...this.#shared,
-      forwarding: this.forwarding,
-      links: this.links,
-      broker: () => this.broker,
-      mayForward: (other) => !this.membership.evicted && this.isMember(other),
-      isEvicted: () => this.membership.evicted,
-      isCopying: () => this.retained.isCopying(),
-    })
+    this.corrections = new RetainedCorrections({ cluster: this, clock, store })
     this.handover = this.#createHandover(evictedSenders, claims)
     this.onDrain(this.handover.relay)
-    this.inventory = new Inventory({
-      channel: this.channel,
-      drainables: this.#departure.drainables,
-      forwarding: this.forwarding,
-      now: () => clock.now(),
-      broker: () => this.broker,
-    })
+    this.inventory = new Inventory(this, this.#departure.drainables)
     this.capacity = new Capacity(this, () => clock.now())
     const { links, membership, nodes, gossip, persistedTables, isStandIn } = this
     const voters = () => this.broker.parts.voters.all()
@@ -492,11 +485,6 @@ export class ClusterNode implements Cluster {
   }
 
   #listen(): void {
-    this.links.onRefused((node) => {
-      this.membership.refused(node)
-      this.leases.refused(node)
-    })
-    this.links.onTurnedAway((node, dialledMs) => this.leases.turnedAway(node, dialledMs))
     this.membership.on({
       discovered: (node, address) => this.links.connect(node, address),
       alive: (node) => this.forwarding.setAlive(node, true),
@@ -540,7 +528,7 @@ export class ClusterNode implements Cluster {
     this.corrections.tick()
     this.clientMoves.tick()
     this.#departure.tick()
-    this.inventory.tick()
+    this.inventory.tick(this.#shared.clock.now())
     this.capacity.tick()
     this.#tableChanges.withdrawOutdated()
     this.firstJoin.tick()

@@ -3,14 +3,13 @@ import type { Clock } from '../base/host.ts'
 import { Reason } from '../base/message/reason.ts'
 import type { Store } from '../store/port.ts'
 import type { ClusterNode } from './cluster.ts'
-import { Drain, type DrainProgress, unwrittenChanges } from './drain.ts'
+import { Drain, drainingText, type DrainProgress, targetsOf, unwrittenChanges } from './drain.ts'
 import { NodeState, nodeStateKey } from './gossip/keys.ts'
 
 type DepartureParts = Pick<ClusterNode, 'node' | 'broker' | 'gossip' | 'nodes' | 'forwarding' | 'handover' | 'retained'>
 
 /** Longest time that the other nodes have to confirm the table of this one at the end of a drain. */
 const confirmMs = 5000
-const drainingText = 'this node is being drained'
 
 /** Prepares this node to leave the cluster. Each attempt is a `Drain`; from the first one on, the node refuses clients. */
 export class NodeDeparture {
@@ -37,26 +36,16 @@ export class NodeDeparture {
 
   /** See `ClusterNode.drain`. */
   drain(clientsPerSecond: number, then: (drained: DrainProgress) => void): boolean {
-    const { broker, gossip, handover, forwarding, nodes, retained } = this.#parts
-    const targets = (): string[] => nodes.drainTargets().filter(nodes.keepsSameMessages)
-    if (targets().length === 0) return false
+    const { gossip, nodes, retained } = this.#parts
+    if (targetsOf(nodes).length === 0) return false
     this.#drain?.end()
     this.failure = undefined
     gossip.own.set(nodeStateKey, NodeState.draining)
     this.#drain = new Drain(
       {
-        sessions: broker.sessions,
+        cluster: this.#parts,
         drainables: [...this.drainables, retained.drain(), unwrittenChanges(this.#store)],
         now: () => this.#clock.now(),
-        targets,
-        addressOf: (node) => nodes.clientAddress(node),
-        disconnect: (session, serverReference) =>
-          session.connection?.close(Reason.serverMoved, drainingText, { serverReference }),
-        handOver: (session, to) => handover.invite(session, to),
-        transfers: () => handover.counts,
-        isLinkDelayed: () => nodes.drainTargets().some((node) => nodes.isDelayed(node)),
-        backlogs: () =>
-          [...forwarding.nodes()].map(({ node, pending, reachable }) => ({ node, messages: pending, reachable })),
         settle: (settled) => this.#settle(settled),
       },
       clientsPerSecond,

@@ -2,6 +2,9 @@ import type { Drainable } from '../coordination/port/cluster-port.ts'
 import type { Session } from '../sessions/session.ts'
 import type { Store } from '../store/port.ts'
 import type { NodeId } from './transport/peers.ts'
+import { Reason } from '../base/message/reason.ts'
+import type { ClusterNode } from './cluster.ts'
+import type { KnownNodes } from './known-nodes.ts'
 
 /** The queue for another node. */
 export interface NodeBacklog {
@@ -22,23 +25,10 @@ export interface DrainProgress {
   readonly unmoved?: readonly string[]
 }
 
-export interface DrainParts {
+interface DrainParts {
+  readonly cluster: Pick<ClusterNode, 'broker' | 'nodes' | 'forwarding' | 'handover'>
   readonly now: () => number
-  readonly sessions: { readonly online: number; readonly size: number; values(): Iterable<Session> }
   readonly drainables: readonly Drainable[]
-  /** Nodes that accept sessions and clients. */
-  readonly targets: () => readonly NodeId[]
-  /** Where clients of a node connect; undefined: not known. */
-  readonly addressOf: (node: NodeId) => string | undefined
-  readonly disconnect: (session: Session, serverReference: string | undefined) => void
-  /** Begins to hand a session over to a node. Returns false when that is not possible now. */
-  readonly handOver: (session: Session, to: NodeId) => boolean
-  /** Sessions that are being handed over, sessions that were handed over, and the time of the last progress. */
-  readonly transfers: () => { readonly leaving: number; readonly left: number; readonly leftMs: number }
-  /** A large frame or a backlog is on its way to another node, which counts as progress. */
-  readonly isLinkDelayed: () => boolean
-  /** The queues for other nodes, and whether they can be delivered now. */
-  readonly backlogs: () => readonly (NodeBacklog & { readonly reachable: boolean })[]
   /** Calls `then` when no more messages come from other nodes, and all that came are durable. */
   readonly settle: (then: (settled: boolean) => void) => void
 }
@@ -55,6 +45,13 @@ const stallMs = 15_000
 /** Sessions that are checked in a tick. They are fewer than `maxTransfers`, so one batch is processed while another one waits. */
 const sessionsPerTick = 1000
 const unsettledText = 'any last messages of the other nodes, which have not all confirmed the end of the drain'
+
+export const drainingText = 'this node is being drained'
+
+/** The nodes that accept the sessions, clients and other state of this one. */
+export function targetsOf(nodes: KnownNodes): NodeId[] {
+  return nodes.drainTargets().filter(nodes.keepsSameMessages)
+}
 
 /** A node that left without writing them would have its old state again at the next start. */
 export function unwrittenChanges(store: Pick<Store, 'stalled'>): Drainable {
@@ -133,35 +130,38 @@ export class Drain {
 
   /** @param then called once, when the drain is done or cannot continue */
   constructor(parts: DrainParts, clientsPerSecond: number, then: (drained: DrainProgress) => void) {
+    const { broker, handover } = parts.cluster
     this.#parts = parts
     this.#then = then
     this.#progressMs = parts.now()
     this.#rate = new DisconnectRate(clientsPerSecond, this.#progressMs, 1)
-    this.#movedBefore = parts.transfers().left
+    this.#movedBefore = handover.counts.left
     // The library ends its internal subscribers itself, after the last client has left.
-    this.#clients = [...parts.sessions.values()]
+    this.#clients = [...broker.sessions.values()]
       .filter(({ online, connection }) => online && !connection?.listener.isProgram)
       .values()
-    this.#nextSession = parts.sessions.values()[Symbol.iterator]()
+    this.#nextSession = broker.sessions.values()[Symbol.iterator]()
   }
 
   /** The address for the next client that is refused or disconnected. */
   nextAddress(): string | undefined {
-    const { targets, addressOf } = this.#parts
-    const addresses = targets().flatMap((node) => addressOf(node) ?? [])
+    const { nodes } = this.#parts.cluster
+    const addresses = targetsOf(nodes).flatMap((node) => nodes.clientAddress(node) ?? [])
     return addresses[this.#turn++ % addresses.length]
   }
 
   tick(): void {
     if (this.#isOver) return
-    const { now, sessions, backlogs, transfers } = this.#parts
-    const nowMs = now()
+    const { broker, nodes, handover } = this.#parts.cluster
+    const { sessions } = broker
+    const nowMs = this.#parts.now()
     this.#disconnectClients(nowMs)
     this.#handOverSessions(nowMs)
     const hasState = this.#handOverState(nowMs)
-    const waiting = backlogs().filter(({ messages }) => messages > 0)
+    const waiting = this.#backlogs()
     const moving = waiting.reduce((sum, { messages, reachable }) => sum + (reachable ? messages : 0), 0)
-    const movedMs = this.#parts.isLinkDelayed() ? nowMs : transfers().leftMs
+    // A large frame or a backlog that is on its way to another node counts as progress.
+    const movedMs = nodes.drainTargets().some((node) => nodes.isDelayed(node)) ? nowMs : handover.counts.leftMs
     this.#trackProgress(sessions.size + sessions.online + moving, movedMs, nowMs)
     if (sessions.size > 0 || hasState || moving > 0 || this.#isSettling) {
       if (nowMs - this.#progressMs >= stallMs) this.end()
@@ -178,28 +178,38 @@ export class Drain {
   end(done = false): void {
     if (this.#isOver) return
     this.#isOver = true
-    const { transfers, sessions, backlogs } = this.#parts
-    const waiting = backlogs().flatMap(({ node, messages }) => (messages > 0 ? [{ node, messages }] : []))
+    const { broker, handover } = this.#parts.cluster
+    const remaining = broker.sessions.size
+    const waiting = this.#backlogs().map(({ node, messages }) => ({ node, messages }))
     const unmoved = this.unmoved()
     // The API reports a failure only by what is left, so an empty report would count as a success.
-    if (!done && sessions.size + waiting.length + unmoved.length === 0) unmoved.push(unsettledText)
-    const moved = transfers().left - this.#movedBefore
-    this.#then({ done, moved, remaining: sessions.size, waiting, ...(unmoved.length > 0 && { unmoved }) })
+    if (!done && remaining + waiting.length + unmoved.length === 0) unmoved.push(unsettledText)
+    const moved = handover.counts.left - this.#movedBefore
+    this.#then({ done, moved, remaining, waiting, ...(unmoved.length > 0 && { unmoved }) })
+  }
+
+  /** The queues for other nodes that are not empty, and whether they can be delivered now. */
+  #backlogs(): (NodeBacklog & { readonly reachable: boolean })[] {
+    return [...this.#parts.cluster.forwarding.nodes()]
+      .map(({ node, pending, reachable }) => ({ node, messages: pending, reachable }))
+      .filter(({ messages }) => messages > 0)
   }
 
   #disconnectClients(nowMs: number): void {
     const isOnline = ({ online }: Session): boolean => online
     this.#rate.disconnect(nowMs, this.#clients, isOnline, (session) => {
       this.#disconnectedMs.set(session, nowMs)
-      this.#parts.disconnect(session, this.nextAddress())
+      const serverReference = this.nextAddress()
+      session.connection?.close(Reason.serverMoved, drainingText, { serverReference })
     })
   }
 
   #handOverSessions(nowMs: number): void {
-    const { handOver, transfers, targets, sessions } = this.#parts
-    const nodes = targets()
+    const { broker, handover } = this.#parts.cluster
+    const { sessions } = broker
+    const nodes = targetsOf(this.#parts.cluster.nodes)
     if (nodes.length === 0) return
-    let space = Math.min(maxTransfers.total, nodes.length * maxTransfers.perNode) - transfers().leaving
+    let space = Math.min(maxTransfers.total, nodes.length * maxTransfers.perNode) - handover.counts.leaving
     for (let checks = Math.min(sessionsPerTick, sessions.size); checks > 0 && space > 0; checks--) {
       let next = this.#nextSession.next()
       if (next.done === true) {
@@ -210,21 +220,21 @@ export class Drain {
       }
       const session = next.value
       if (session.online || nowMs - (this.#disconnectedMs.get(session) ?? -Infinity) < reconnectMs) continue
-      if (handOver(session, nodes[this.#turn++ % nodes.length]!)) space--
+      if (handover.invite(session, nodes[this.#turn++ % nodes.length]!)) space--
     }
   }
 
   /** @returns whether something is left */
   #handOverState(nowMs: number): boolean {
-    const { drainables, targets, transfers } = this.#parts
-    const nodes = targets()
+    const { drainables, cluster } = this.#parts
+    const nodes = targetsOf(cluster.nodes)
     for (const [at, state] of drainables.entries()) {
       state.handOver(nodes)
       const left = state.left()
       if (left < (this.#stateLeft[at] ?? 0)) this.#progressMs = nowMs
       this.#stateLeft[at] = left
     }
-    const isBusy = transfers().leaving > 0 || drainables.some((state) => state.isCopying?.())
+    const isBusy = cluster.handover.counts.leaving > 0 || drainables.some((state) => state.isCopying?.())
     for (const state of drainables) state.setBusy?.(isBusy)
     return this.#stateLeft.some((left) => left > 0)
   }
@@ -240,10 +250,10 @@ export class Drain {
     this.#isSettling = true
     this.#parts.settle((settled) => {
       this.#isSettling = false
-      const { sessions, backlogs, drainables } = this.#parts
+      const { cluster, drainables } = this.#parts
       if (drainables.some((state) => state.left() > 0)) return
       // The last messages may have been for sessions that have moved. Then they are in queues again.
-      if (settled && sessions.size === 0 && backlogs().every(({ messages }) => messages === 0)) this.end(true)
+      if (settled && cluster.broker.sessions.size === 0 && this.#backlogs().length === 0) this.end(true)
     })
   }
 }

@@ -1,20 +1,14 @@
 import { setNested } from '../base/util/nested-map.ts'
-import { type Channel, ChannelKind, type OpenChannel } from '../coordination/port/channel.ts'
-import type { BrokerSide, Drainable } from '../coordination/port/cluster-port.ts'
+import { type Channel, ChannelKind } from '../coordination/port/channel.ts'
+import type { Drainable } from '../coordination/port/cluster-port.ts'
 import { type Holding, type HoldingKind, holdingKinds } from '../coordination/port/holdings.ts'
 import { internalQueues } from '../sessions/stored/stored-sessions.ts'
 import type { Session } from '../sessions/session.ts'
 import { Entry, isAlive } from '../store/port.ts'
-import type { Forwarding } from './forwarding/forwarding.ts'
 import type { NodeId } from './transport/peers.ts'
+import type { ClusterNode } from './cluster.ts'
 
-export interface InventoryParts {
-  readonly channel: OpenChannel
-  readonly now: () => number
-  readonly broker: () => Pick<BrokerSide, 'sessions' | 'stored'>
-  readonly drainables: readonly Drainable[]
-  readonly forwarding: Forwarding
-}
+type InventoryParts = Pick<ClusterNode, 'channel' | 'broker' | 'forwarding'>
 
 /** A holding, and the node that stores it. */
 export interface StoredHolding extends Holding {
@@ -48,6 +42,7 @@ const maxValue = 0xffff_ffff
  */
 export class Inventory {
   readonly #parts: InventoryParts
+  readonly #drainables: readonly Drainable[]
   readonly #channel: Channel
   /** By node, including this one. */
   readonly #announced = new Map<NodeId, Map<string, number>>()
@@ -55,8 +50,9 @@ export class Inventory {
   #counting: { readonly sessions: Iterator<Session>; readonly counts: SessionCounts } | undefined = undefined
   #dueMs = 0
 
-  constructor(parts: InventoryParts) {
+  constructor(parts: InventoryParts, drainables: readonly Drainable[]) {
     this.#parts = parts
+    this.#drainables = drainables
     this.#channel = parts.channel(ChannelKind.inventory, {
       frame() {},
       announced: (node, key, value) => this.#set(node, key, value),
@@ -89,11 +85,10 @@ export class Inventory {
     return kibibytes === undefined ? ((values?.get('sessions') ?? 1) - 1) * usualSessionBytes : kibibytes * 1024
   }
 
-  tick(): void {
-    const nowMs = this.#parts.now()
+  tick(nowMs: number): void {
     if (nowMs < this.#dueMs) return
     const { sessions, counts } = (this.#counting ??= {
-      sessions: this.#parts.broker().sessions.values()[Symbol.iterator](),
+      sessions: this.#parts.broker.sessions.values()[Symbol.iterator](),
       counts: noSessions(),
     })
     for (let work = 0; work < entriesPerTick;) {
@@ -105,14 +100,14 @@ export class Inventory {
 
   #countAllSessions(): SessionCounts {
     const counts = noSessions()
-    for (const session of this.#parts.broker().sessions.values()) count(session, counts, Infinity)
+    for (const session of this.#parts.broker.sessions.values()) count(session, counts, Infinity)
     return counts
   }
 
   #holdings({ bytes: _, ...sessions }: SessionCounts, isExact: boolean): Holding[] {
     return [
       ...Object.entries(sessions).map(([kind, count]) => ({ kind: kind as HoldingKind, count })),
-      ...this.#parts.drainables.flatMap((state) => state.holdings?.() ?? []),
+      ...this.#drainables.flatMap((state) => state.holdings?.() ?? []),
       this.#moving(),
     ]
       .filter(({ kind, count }) => count !== 0 || kind === 'queue' || kind === 'stream')
@@ -122,7 +117,7 @@ export class Inventory {
   #moving(): Holding {
     const { arriving, moved } = internalQueues
     let count = 0
-    for (const { clientId, queue } of this.#parts.broker().stored.byNumber.values())
+    for (const { clientId, queue } of this.#parts.broker.stored.byNumber.values())
       if (queue && (clientId.startsWith(moved.prefix) || clientId.startsWith(arriving.prefix)))
         count += queue.next - queue.head
     return { kind: 'moving-sessions', count }

@@ -54,6 +54,10 @@ export class KnownNodes {
     return this.#links.version(node) > 0 && this.#mayAnswer(node)
   }
 
+  reachesAll(): boolean {
+    return this.all().every((node) => node === this.#links.self || this.isReachable(node))
+  }
+
   #mayAnswer(node: NodeId): boolean {
     if (this.#membership.isEvicted(node)) return false
     const state = this.#membership.state(node)

@@ -9,19 +9,7 @@ import type { TableChanges } from './table-changes.ts'
 import type { NodeId } from './transport/peers.ts'
 
 export interface RemovalParts {
-  readonly cluster: Pick<
-    ClusterNode,
-    | 'node'
-    | 'isMember'
-    | 'links'
-    | 'membership'
-    | 'nodes'
-    | 'persistedTables'
-    | 'forwarding'
-    | 'lostRelays'
-    | 'lostSubscribers'
-    | 'retained'
-  >
+  readonly cluster: ClusterNode
   readonly tableChanges: TableChanges
   readonly addresses: PeerAddresses
   readonly evictedSenders: EvictedSenders

@@ -10,21 +10,6 @@ import { MissedMoves } from './handover/missed-moves.ts'
 import type { NodeId } from './transport/peers.ts'
 import type { Steps } from '../base/util/steps.ts'
 
-type TableChangeParts = Pick<
-  ClusterNode,
-  | 'channel'
-  | 'whenReady'
-  | 'links'
-  | 'membership'
-  | 'gossip'
-  | 'nodes'
-  | 'persistedTables'
-  | 'forwarding'
-  | 'lostRelays'
-  | 'lostSubscribers'
-  | 'handover'
->
-
 /**
  * Applies the gossip tables of other nodes. Each key goes to the module that uses it:
  *
@@ -36,14 +21,14 @@ export class TableChanges {
   readonly missedMoves: MissedMoves
   readonly restarted: RestartedNodes
   readonly absent: AbsentSubscriptions
-  readonly #parts: TableChangeParts
+  readonly #cluster: ClusterNode
   readonly #channels: Channels
   readonly #log: Log
 
   /** @param addresses the stored addresses of other nodes */
-  constructor(parts: TableChangeParts, channels: Channels, addresses: Table<string>, log: Log) {
-    const { gossip, nodes, persistedTables } = parts
-    this.#parts = parts
+  constructor(cluster: ClusterNode, channels: Channels, addresses: Table<string>, log: Log) {
+    const { gossip, nodes, persistedTables } = cluster
+    this.#cluster = cluster
     this.#channels = channels
     this.#log = log
     this.missedMoves = new MissedMoves({
@@ -52,19 +37,19 @@ export class TableChanges {
       persistedTables,
       apply: (...change) => this.changed(...change),
     })
-    this.restarted = new RestartedNodes(parts, (node, key) => this.changed(node, key, 0, 0))
-    this.absent = new AbsentSubscriptions(parts, addresses, (...change) => this.#subscriptionChanged(...change))
+    this.restarted = new RestartedNodes(cluster, (node, key) => this.changed(node, key, 0, 0))
+    this.absent = new AbsentSubscriptions(cluster, addresses, (...change) => this.#subscriptionChanged(...change))
   }
 
   /** Applies the stored tables, until gossip has them. */
   *restore(): Steps<void> {
-    const { gossip, persistedTables } = this.#parts
+    const { gossip, persistedTables } = this.#cluster
     yield* persistedTables.restore((node, key, value) => this.#subscriptionChanged(node, key, value))
     for (const node of persistedTables.nodes()) gossip.requireVersion(node, persistedTables.versionOf(node))
   }
 
   changed(node: NodeId, key: string, value: number, before: number): void {
-    const { handover, nodes, persistedTables } = this.#parts
+    const { handover, nodes, persistedTables } = this.#cluster
     this.restarted.notice(node)
     if (this.missedMoves.holds(node, key, value)) return
     // After a restart, a stored relay without a claim means that its session has ended.
@@ -79,7 +64,7 @@ export class TableChanges {
 
   /** Withdraws the keys that only the store or a third node has reported, once gossip has the node's own table. */
   withdrawOutdated(): void {
-    const { gossip, nodes, persistedTables } = this.#parts
+    const { gossip, nodes, persistedTables } = this.#cluster
     for (const node of persistedTables.unverified()) {
       const table = gossip.replica(node)
       if (table !== undefined && nodes.hasTable(node) && !this.missedMoves.isFrom(node))
@@ -90,7 +75,7 @@ export class TableChanges {
 
   /** Withdraws all keys of a node that will not return. */
   withdrawAll(node: NodeId, incarnation: number): void {
-    const { gossip, persistedTables } = this.#parts
+    const { gossip, persistedTables } = this.#cluster
     gossip.forget(node, incarnation)
     this.absent.forget(node)
     persistedTables.forget(node, (key) => this.#subscriptionChanged(node, key, 0))
@@ -98,10 +83,10 @@ export class TableChanges {
 
   #subscriptionChanged(node: NodeId, key: string, value: number, before = 0): void {
     if (key.startsWith(KeyKind.channel)) return this.#channels.tableChanged(node, key, value)
-    if (key.startsWith(KeyKind.member)) return this.#parts.forwarding.hashedMembers.changed(node, key, value)
+    if (key.startsWith(KeyKind.member)) return this.#cluster.forwarding.hashedMembers.changed(node, key, value)
     if (!isSubscriptionKey(key)) return
     try {
-      this.#parts.forwarding.changeSubscriptions(node, key, value, before)
+      this.#cluster.forwarding.changeSubscriptions(node, key, value, before)
     } catch (error) {
       // The limits of the other node allow this filter. No topic that is allowed here can match it.
       if (!(error instanceof MqttError)) throw error

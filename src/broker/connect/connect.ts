@@ -42,11 +42,6 @@ type Next = (request: ConnectRequest) => void
 
 /** One CONNECT and the results of its steps. Its holder is the connection that has the session now, on this node. */
 class ConnectRequest {
-  readonly parts: ConnectParts
-  readonly takeoverLoops: TakeoverLoops
-  readonly client: MqttClient
-  /** `authorizeWill` rewrites the topic of the will, and adds the tenant's prefix. */
-  packet: ConnectPacket
   /** From `identify`, for CONNACK: the last data of an exchange such as SCRAM. */
   authenticationData: Uint8Array | undefined = undefined
   /** From `authorizeWill`: the listener accepts the client anyway. */
@@ -58,12 +53,13 @@ class ConnectRequest {
   /** From `openSession`. */
   opened: OpenedSession | undefined = undefined
 
-  constructor(parts: ConnectParts, takeoverLoops: TakeoverLoops, client: MqttClient, packet: ConnectPacket) {
-    this.parts = parts
-    this.takeoverLoops = takeoverLoops
-    this.client = client
-    this.packet = packet
-  }
+  constructor(
+    readonly parts: ConnectParts,
+    readonly takeoverLoops: TakeoverLoops,
+    readonly client: MqttClient,
+    /** `authorizeWill` rewrites the topic of the will, and adds the tenant's prefix. */
+    public packet: ConnectPacket,
+  ) {}
 }
 
 /** What CONNACK says, and what it waits for. */

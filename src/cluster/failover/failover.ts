@@ -145,7 +145,7 @@ export class Failover {
     const { cluster, leavesMs } = standIn
     if (cluster === undefined || standIn.isBusy || standIn.isEnding || clock.now() < standIn.drainsMs) return
     // An unreachable node may have messages for the failed one, which it would discard after the leave.
-    const mayLeave = (): boolean => leavesMs !== undefined && clock.now() >= leavesMs && reachesAll(cluster)
+    const mayLeave = (): boolean => leavesMs !== undefined && clock.now() >= leavesMs && cluster.nodes.reachesAll()
     if (leavesMs !== undefined && !mayLeave()) return
     standIn.isBusy = cluster.drain(1, ({ done, remaining, unmoved }) => {
       if (standIn.isEnding) return
@@ -260,9 +260,4 @@ export class Failover {
 
 function fetchMsOf({ files }: Copy): number {
   return Math.min(fetchTime.mostMs, fetchTime.leastMs + bytesOf(files) / fetchTime.bytesPerMs)
-}
-
-function reachesAll(cluster: ClusterNode): boolean {
-  const reachable = new Set([cluster.node, ...cluster.reachable()])
-  return [...cluster.nodes.all()].every((node) => reachable.has(node))
 }

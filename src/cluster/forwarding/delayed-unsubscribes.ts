@@ -1,21 +1,10 @@
 import { KeyKind } from '../gossip/keys.ts'
 import { SubscriberKind } from './subscriptions.ts'
 import type { NodeId } from '../transport/peers.ts'
+import type { Forwarding } from './forwarding.ts'
 
 /** After this time a node knows the tables of all others, over a new link or from the digests of a node that has links to them. */
 export const delayMs = 2000
-
-export interface DelayedUnsubscribesParts {
-  now(): number
-  /** Is there a link to each live node? */
-  isLinkedToAll(): boolean
-  /** Are there removals of the node that were not passed to `delay` yet? */
-  keepsRemoved(node: NodeId): boolean
-  /** Applies a value of a node's table. */
-  change(node: NodeId, key: string, value: number): void
-  /** Starts the barrier `id` of a node. */
-  barrier(node: NodeId, id: number): void
-}
 
 interface DelayedChanges {
   /** New values by key, in the order in which they are due. */
@@ -36,18 +25,18 @@ interface DelayedChanges {
  * Messages for shared subscriptions are returned by the old node and sent to the new one (`UnservedMessages`).
  */
 export class DelayedUnsubscribes {
-  readonly #parts: DelayedUnsubscribesParts
+  readonly #forwarding: Forwarding
   /** Barriers that wait until `keepsRemoved` is false. */
   readonly #heldBarriers = new Map<NodeId, number[]>()
   readonly #linkedMs = new Map<NodeId, number>()
   readonly #delayed = new Map<NodeId, DelayedChanges>()
 
-  constructor(parts: DelayedUnsubscribesParts) {
-    this.#parts = parts
+  constructor(forwarding: Forwarding) {
+    this.#forwarding = forwarding
   }
 
   linked(node: NodeId): void {
-    this.#linkedMs.set(node, this.#parts.now())
+    this.#linkedMs.set(node, this.#forwarding.now())
   }
 
   /** The node repeats its barriers on the next link. */
@@ -66,7 +55,7 @@ export class DelayedUnsubscribes {
     }
     const known = delayed?.keys.get(key)
     if (known === undefined && !(isPersistent(key, before) && this.mayMissMoves(node))) return false
-    const change = { value, dueMs: known?.dueMs ?? this.#parts.now() + delayMs }
+    const change = { value, dueMs: known?.dueMs ?? this.#forwarding.now() + delayMs }
     if (delayed) delayed.keys.set(key, change)
     else this.#delayed.set(node, { keys: new Map([[key, change]]), barriers: [] })
     return true
@@ -74,7 +63,10 @@ export class DelayedUnsubscribes {
 
   /** May a session have moved from this node to one whose table is not known yet? */
   mayMissMoves(node: NodeId): boolean {
-    return this.#parts.now() - (this.#linkedMs.get(node) ?? -Infinity) < delayMs || !this.#parts.isLinkedToAll()
+    return (
+      this.#forwarding.now() - (this.#linkedMs.get(node) ?? -Infinity) < delayMs ||
+      !this.#forwarding.parts.isLinkedToAll()
+    )
   }
 
   /** Starts a barrier of a node, after the delayed changes. */
@@ -82,9 +74,9 @@ export class DelayedUnsubscribes {
     const delayed = this.#delayed.get(node)
     const held = this.#heldBarriers.get(node)
     if (held) held.push(id)
-    else if (this.#parts.keepsRemoved(node)) this.#heldBarriers.set(node, [id])
-    else if (delayed) delayed.barriers.push({ id, dueMs: this.#parts.now() + delayMs })
-    else this.#parts.barrier(node, id)
+    else if (this.#forwarding.parts.keepsRemoved(node)) this.#heldBarriers.set(node, [id])
+    else if (delayed) delayed.barriers.push({ id, dueMs: this.#forwarding.now() + delayMs })
+    else this.#forwarding.queueTo(node).barrier(id)
   }
 
   /** The node was evicted: applies its changes now. */
@@ -95,11 +87,11 @@ export class DelayedUnsubscribes {
 
   tick(): void {
     for (const [node, ids] of this.#heldBarriers) {
-      if (this.#parts.keepsRemoved(node)) continue
+      if (this.#forwarding.parts.keepsRemoved(node)) continue
       this.#heldBarriers.delete(node)
       for (const id of ids) this.barrier(node, id)
     }
-    for (const node of [...this.#delayed.keys()]) this.#apply(node, this.#parts.now())
+    for (const node of [...this.#delayed.keys()]) this.#apply(node, this.#forwarding.now())
   }
 
   #apply(node: NodeId, nowMs: number): void {
@@ -109,11 +101,11 @@ export class DelayedUnsubscribes {
     for (const [key, { value, dueMs }] of keys) {
       if (dueMs > nowMs) break
       keys.delete(key)
-      this.#parts.change(node, key, value)
+      this.#forwarding.subscriptions.changed(this.#forwarding.queueTo(node), key, value)
     }
     if (keys.size === 0) this.#delayed.delete(node)
     while (barriers.length > 0 && (keys.size === 0 || barriers[0]!.dueMs <= nowMs))
-      this.#parts.barrier(node, barriers.shift()!.id)
+      this.#forwarding.queueTo(node).barrier(barriers.shift()!.id)
   }
 }
 

@@ -34,7 +34,7 @@ import { FrameType } from '../transport/wire.ts'
 import { type BarrierExtent, type BarrierListener, BarrierRequests } from './barriers.ts'
 import { delayMs, DelayedUnsubscribes } from './delayed-unsubscribes.ts'
 
-export interface ForwardingParts extends Pick<NodeQueueContext, 'barrierLsn' | 'exportedAt'> {
+export interface ForwardingParts {
   readonly peers: Peers
   readonly clock: Clock
   readonly store: Store
@@ -45,8 +45,14 @@ export interface ForwardingParts extends Pick<NodeQueueContext, 'barrierLsn' | '
   readonly isLinkedToAll: () => boolean
   /** Are removed subscriptions of the node still in use? See `MissedMoves`. */
   readonly keepsRemoved: (node: NodeId) => boolean
-  readonly deliverToMoved: StreamReceiverContext['deliverToMoved']
-  readonly deliverToReturned: StreamReceiverContext['deliverToReturned']
+  /** The lsn of the last record that must be durable before a barrier is answered. */
+  readonly barrierLsn: () => Lsn
+  /** See `SessionExporter.exportedAt`. */
+  readonly exportedAt: () => Lsn
+  /** See `LateMessageRelay.deliverCopy`. */
+  readonly deliverToMoved: (message: Message, durability: Durability) => Lsn
+  /** See `LostSubscribers.deliver`. */
+  readonly deliverToReturned: (claim: string, message: Message, durability: Durability) => Lsn | undefined
   /** See `LostSubscribers.keep`. */
   readonly keepOrphan: (node: NodeId, message: Message, filters: readonly string[]) => Lsn
   /** See `LostSubscribers.keepPublished`. */
@@ -66,14 +72,13 @@ const expireMs = 1000
  */
 export class Forwarding implements ClusterModule, NodeQueueContext, StreamReceiverContext {
   readonly family = 0x30
+  readonly parts: ForwardingParts
   readonly peers: Peers
   readonly store: Store
   readonly storedTables: ClusterTables
   readonly topics: TopicTable
   readonly incarnation: number
   readonly settings: NodeQueueContext['settings']
-  readonly deliverToMoved: StreamReceiverContext['deliverToMoved']
-  readonly deliverToReturned: StreamReceiverContext['deliverToReturned']
   readonly subscriptions: RemoteSubscriptions<NodeQueue>
   readonly hashedMembers = new HashedMembers()
   readonly ledger = new Ledger()
@@ -84,17 +89,12 @@ export class Forwarding implements ClusterModule, NodeQueueContext, StreamReceiv
   evicted = 0
   #broker!: BrokerSide
   #ownFull!: LocalFullSubscriptions
-  readonly #parts: ForwardingParts
   readonly #delayedUnsubscribes: DelayedUnsubscribes
   readonly #unserved: UnservedMessages
   readonly #queues = new Map<NodeId, NodeQueue>()
   readonly #receivers = new Map<NodeId, ForwardReceiver>()
   /** Reused by every call of `forward`. */
-  readonly #forwarded: { -readonly [Name in keyof Forwarded]: Forwarded[Name] } = {
-    nodes: 0,
-    recorded: false,
-    wait: undefined,
-  }
+  readonly #forwarded: Forwarded = { nodes: 0, recorded: false, wait: undefined }
   readonly #groupNodes: GroupNodes
   readonly #barriers: BarrierRequests
   #serial: number
@@ -103,33 +103,20 @@ export class Forwarding implements ClusterModule, NodeQueueContext, StreamReceiv
 
   constructor(parts: ForwardingParts) {
     const { clock, incarnation } = parts
+    this.parts = parts
     this.peers = parts.peers
     this.store = parts.store
     this.outboxes = outboxContext(parts.store, this.ledger)
     this.storedTables = parts.storedTables
     this.topics = parts.topics
     this.incarnation = incarnation
-    this.deliverToMoved = parts.deliverToMoved
-    this.deliverToReturned = parts.deliverToReturned
     this.settings = parts.settings
     this.subscriptions = parts.subscriptions
     this.#groupNodes = new GroupNodes(parts.subscriptions, this.hashedMembers, (group) =>
       this.#broker.tree.strategyOf(group),
     )
-    this.#delayedUnsubscribes = new DelayedUnsubscribes({
-      now: () => this.now(),
-      isLinkedToAll: parts.isLinkedToAll,
-      keepsRemoved: parts.keepsRemoved,
-      change: (node, key, value) => this.subscriptions.changed(this.queueTo(node), key, value),
-      barrier: (node, id) => this.queueTo(node).barrier(id),
-    })
-    this.#unserved = new UnservedMessages(this, {
-      reroute: this.#reroute.bind(this),
-      keepsRemoved: parts.keepsRemoved,
-      keepOrphan: parts.keepOrphan,
-      lost: () => void this.unserved++,
-    })
-    this.#parts = parts
+    this.#delayedUnsubscribes = new DelayedUnsubscribes(this)
+    this.#unserved = new UnservedMessages(this)
     this.#barriers = new BarrierRequests(parts.peers, clock)
     // The incarnation is the start time in milliseconds, so serials stay above those of earlier starts below a million messages per
     // second. If the clock was set back, each start still has 1,024 serials. Serials fit into 53 bits until the year 2248.
@@ -153,19 +140,11 @@ export class Forwarding implements ClusterModule, NodeQueueContext, StreamReceiv
   }
 
   now(): number {
-    return this.#parts.clock.now()
-  }
-
-  barrierLsn(): Lsn {
-    return this.#parts.barrierLsn()
-  }
-
-  exportedAt(): Lsn {
-    return this.#parts.exportedAt()
+    return this.parts.clock.now()
   }
 
   soon(run: () => void): void {
-    this.#parts.clock.endOfTurn(run)
+    this.parts.clock.endOfTurn(run)
   }
 
   stop(): void {
@@ -223,7 +202,7 @@ export class Forwarding implements ClusterModule, NodeQueueContext, StreamReceiv
     const queue = this.#queues.get(node)
     if (queue === undefined) return { messages: 0, bytes: 0 }
     const reroute = (message: Message, code: number, group: string): boolean =>
-      this.#reroute(message, code, group, [node], undefined, fallback)
+      this.reroute(message, code, group, [node], undefined, fallback)
     const dropped = keepForOthers(queue, this.subscriptions, this.broker.backlog, this.store, reroute, keeper)
     queue.evict()
     this.subscriptions.full.forget(queue)
@@ -326,7 +305,7 @@ export class Forwarding implements ClusterModule, NodeQueueContext, StreamReceiv
       }
     }
     if (selected.size > 0) this.#forwardToGroups(message, code, handling)
-    if (this.#parts.keepForLost(message, local, deliveries.length > 0 || local.deliveries.length > 0)) {
+    if (this.parts.keepForLost(message, local, deliveries.length > 0 || local.deliveries.length > 0)) {
       forwarded.nodes++
       forwarded.recorded = true
     }
@@ -379,7 +358,7 @@ export class Forwarding implements ClusterModule, NodeQueueContext, StreamReceiv
   /** Sends a message to a member of a shared subscription, in a record of its own. False if no member is known. */
   move(message: Message, durability: Durability, name: string): boolean {
     if (isDestinationKey(name)) return this.#moveToDestination(message, durability, name)
-    return this.#reroute(message, encodeDurability(durability, this.store), name, noNodes, undefined)
+    return this.reroute(message, encodeDurability(durability, this.store), name, noNodes, undefined)
   }
 
   #moveToDestination(message: Message, durability: Durability, key: string): boolean {
@@ -415,8 +394,8 @@ export class Forwarding implements ClusterModule, NodeQueueContext, StreamReceiv
     queue.slowDown(message.publisher?.connection)
   }
 
-  /** Sends a message for a shared subscription to another member, here or on another node. False if no member is known. */
-  #reroute(
+  /** Sends a message for a shared subscription to another member, here or on another node, or else to `fallback`. False: there is neither. */
+  reroute(
     message: Message,
     durabilityCode: number,
     name: string,
@@ -430,7 +409,7 @@ export class Forwarding implements ClusterModule, NodeQueueContext, StreamReceiv
     const rank = this.#groupNodes.rank(message, name, durabilityCode, tried)
     const lsn = this.broker.publishing.router.deliverToGroup(message, name, durability, rank)
     if (lsn !== undefined) {
-      if (pendingWait && lsn > pendingWait.lsn) pendingWait.lsn = lsn
+      pendingWait?.including(lsn)
       return true
     }
     const queue = this.#groupNodes.pickFor(message, name, durabilityCode, tried, false) ?? fallback
@@ -441,7 +420,7 @@ export class Forwarding implements ClusterModule, NodeQueueContext, StreamReceiv
     if (message.qos === 0) queue.sendQos0(message, options)
     else if (queue.push(message, options, pendingWait, pendingWait ? 'publisher' : 'record')) {
       const recordedAt = this.store.endMessage(message, durability)
-      if (pendingWait && recordedAt > pendingWait.lsn) pendingWait.lsn = recordedAt
+      pendingWait?.including(recordedAt)
     }
     return true
   }
@@ -453,7 +432,7 @@ export class Forwarding implements ClusterModule, NodeQueueContext, StreamReceiv
     if (options.groups.some(isDestinationKey) || options.groups.some(isForSessions)) return true
     const groups = options.groups.filter((name) => this.subscriptions.group(name)?.persists(queue) !== true)
     for (const name of groups)
-      if (!this.#reroute(message, options.durabilityCode, name, [...options.tried, queue.node], undefined))
+      if (!this.reroute(message, options.durabilityCode, name, [...options.tried, queue.node], undefined))
         this.unserved++
     return options.persistent && (options.plain || groups.length < options.groups.length)
   }

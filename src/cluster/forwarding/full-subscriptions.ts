@@ -10,6 +10,7 @@ import type { Session } from '../../sessions/session.ts'
 import type { NodeId, Peers } from '../transport/peers.ts'
 import { forwardingFrames } from './frames.ts'
 import { DurabilityCode } from './publish-frame.ts'
+import { isGroupName } from './lost-routes.ts'
 
 // With `overflow: reject`, a node tells the others which of its subscriptions have a full queue, so that they refuse the publishers.
 // Messages that they have accepted before are queued above the limit. With the other policies, it tells them only of shared
@@ -101,7 +102,7 @@ export class LocalFullSubscriptions {
       if (rejects === 0) this.#sessions.delete(key)
       else {
         const queueing = queueingFilters(session!)
-        const full = { rejects, filters: rejects & dropBits ? queueing.filter(isShared) : queueing }
+        const full = { rejects, filters: rejects & dropBits ? queueing.filter(isGroupName) : queueing }
         this.#sessions.set(key, full)
         this.#count(full, 1, filters)
       }
@@ -123,7 +124,7 @@ export class LocalFullSubscriptions {
       changed.add(filter)
       if (counts.some((count) => count > 0)) {
         this.#counts.set(filter, counts)
-        if (isShared(filter)) this.#groups.add(filter)
+        if (isGroupName(filter)) this.#groups.add(filter)
       } else {
         this.#counts.delete(filter)
         this.#groups.delete(filter)
@@ -151,7 +152,7 @@ export class LocalFullSubscriptions {
     const counts = this.#counts.get(filter)
     if (counts === undefined) return 0
     const ofAny = allBits.reduce<number>((bits, bit, at) => bits | (counts[at]! > 0 ? bit : 0), 0)
-    if (!isShared(filter)) return ofAny
+    if (!isGroupName(filter)) return ofAny
     const members = this.#broker.tree.group(parseFilter(filter))?.deliveries ?? []
     const online = members.filter(({ subscriber }) => subscriber.online)
     return (online.length > 0 ? online : members).reduce(
@@ -192,18 +193,8 @@ function queueingFilters({ subscriptions }: Session): string[] {
   })
 }
 
-function isShared(filter: string): boolean {
-  return filter.startsWith('$share/')
-}
-
 export interface RemoteNode extends Subscriber {
   readonly reachable: boolean
-}
-
-/** What is known of the members of one shared subscription on each node. */
-export interface MemberStates<P> {
-  readonly isFull: (node: P) => boolean
-  readonly isOffline: (node: P) => boolean
 }
 
 /** What the other nodes have announced. */
@@ -244,10 +235,6 @@ export class RemoteFullSubscriptions<P extends RemoteNode> {
     return this.rejectsFor(node, group, Rejects.offline)
   }
 
-  statesOf(group: string, kind: number): MemberStates<P> {
-    return { isFull: (node) => this.isFull(node, group, kind), isOffline: (node) => this.isOffline(node, group) }
-  }
-
   /** Applies a `fullSubscriptions` frame. */
   update(node: P, changes: readonly (readonly [filter: string, rejects: number])[]): void {
     for (const [filter, rejects] of changes) this.#set(node, filter, rejects)
@@ -260,7 +247,7 @@ export class RemoteFullSubscriptions<P extends RemoteNode> {
 
   #set(node: P, filter: string, rejects: number): void {
     try {
-      if (!isShared(filter)) this.#route(node, filter, rejects)
+      if (!isGroupName(filter)) this.#route(node, filter, rejects)
     } catch (error) {
       // The limits of the other node allow this filter. No topic that is allowed here can match it.
       if (error instanceof MqttError) return
@@ -271,7 +258,7 @@ export class RemoteFullSubscriptions<P extends RemoteNode> {
     else filters.set(filter, rejects)
     if (filters.size === 0) this.#byNode.delete(node)
     else this.#byNode.set(node, filters)
-    if (isShared(filter)) this.onGroupChanged(filter)
+    if (isGroupName(filter)) this.onGroupChanged(filter)
   }
 
   #route(node: P, filter: string, rejects: number): void {

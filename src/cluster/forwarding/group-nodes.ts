@@ -7,7 +7,6 @@ import type { NodeId } from '../transport/peers.ts'
 import { kindOf } from './full-subscriptions.ts'
 import type { HashedMembers } from './hashed-members.ts'
 import type { NodeQueue } from './node-queue.ts'
-import { pickMember } from './pick-member.ts'
 import type { RemoteSubscriptions } from './subscriptions.ts'
 
 interface SelectedGroups {
@@ -58,7 +57,7 @@ export class GroupNodes {
     }
   }
 
-  /** The node for a message, by the strategy of the shared subscription `name`. See `pickMember` for the last two parameters. */
+  /** The node for a message, by the strategy of the shared subscription `name`. See `#pick` for the last two parameters. */
   pickFor(
     message: Message,
     name: string,
@@ -103,11 +102,31 @@ export class GroupNodes {
     return top
   }
 
+  /**
+   * A node with a member of a shared subscription: a reachable one, or else one with a persistent session. A full node is the last of
+   * the reachable ones, and one with only offline members comes before it.
+   * @param tried nodes to leave out
+   * @param peek does not advance the round-robin
+   */
   #pick(name: string, durabilityCode: number, tried: readonly NodeId[], peek: boolean): NodeQueue | undefined {
     const group = this.#subscriptions.group(name)
+    if (group === undefined) return undefined
     const { full } = this.#subscriptions
-    const states = full.any ? full.statesOf(name, kindOf(durabilityCode)) : undefined
-    return group && pickMember(group, tried, peek, states)
+    const isFull = full.any ? (queue: NodeQueue) => full.isFull(queue, name, kindOf(durabilityCode)) : undefined
+    // Tables restored from the store contain persistent members only, so `any` may be lower.
+    const reachable: Parameters<typeof group.pick>[0] = (queue, { any, persistent }) =>
+      queue.reachable && !tried.includes(queue.node) ? Math.max(any, persistent) : 0
+    const pickExcept = (isLeftOut: (queue: NodeQueue) => boolean): NodeQueue | undefined =>
+      group.pick((queue, weights) => (isLeftOut(queue) ? 0 : reachable(queue, weights)), peek)
+    return (
+      (isFull && pickExcept((queue) => isFull(queue) || full.isOffline(queue, name))) ??
+      (isFull && pickExcept(isFull)) ??
+      group.pick(reachable, peek) ??
+      group.pick(
+        (queue, { persistent }) => (queue.reachable || queue.isEvicted || tried.includes(queue.node) ? 0 : persistent),
+        peek,
+      )
+    )
   }
 
   /** Whether the node that would be selected next can take a message. */

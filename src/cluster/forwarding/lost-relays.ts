@@ -104,7 +104,7 @@ export class LostRelays {
 
   /** @returns the lsn of the last record; 0: there is none */
   #copy(message: Message, durabilityCode: number, targets: readonly NodeQueue[]): Lsn {
-    const { store, deliverToMoved } = this.#parts.forwarding
+    const { store, deliverToMoved } = this.#parts.forwarding.parts
     const durability = decodeDurability(durabilityCode, store)
     const lsn = deliverToMoved(message, durability)
     const options = new StreamDeliveryOptions(durabilityCode, false, [movedSessions], true)

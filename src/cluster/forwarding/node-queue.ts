@@ -13,6 +13,7 @@ import { type HandoffLimits, HandoffShares } from './handoff-shares.ts'
 import { DurabilityCode, type StreamPosition, PublishWriter, type PublishRecipients } from './publish-frame.ts'
 import { OutgoingStream, type StreamLink, StreamDeliveryOptions } from './stream.ts'
 import { FrameType } from '../transport/wire.ts'
+import type { ForwardingParts } from './forwarding.ts'
 
 /** Shared by the queues to all nodes. */
 export interface NodeQueueContext extends Pick<OutboxContext, 'store' | 'ledger'> {
@@ -23,10 +24,7 @@ export interface NodeQueueContext extends Pick<OutboxContext, 'store' | 'ledger'
   readonly incarnation: number
   /** The serial of the last message that was published here. */
   readonly serial: number
-  /** The lsn of the last record that must be durable before a barrier is answered. */
-  readonly barrierLsn: () => Lsn
-  /** See `SessionExporter.exportedAt`. */
-  readonly exportedAt: () => Lsn
+  readonly parts: Pick<ForwardingParts, 'barrierLsn' | 'exportedAt'>
   readonly settings: HandoffLimits & { readonly handoffAfterMs: number }
   now(): number
   soon(run: () => void): void
@@ -409,9 +407,9 @@ export class NodeQueue implements StreamLink {
    */
   barrier(id: number, isForMove = false): void {
     const { serial } = this.#context
-    const barrierLsn = this.#context.barrierLsn()
+    const barrierLsn = this.#context.parts.barrierLsn()
     this.#context.store.requestSync(barrierLsn)
-    const stalledLsn = isForMove ? this.#context.exportedAt() : barrierLsn
+    const stalledLsn = isForMove ? this.#context.parts.exportedAt() : barrierLsn
     const ends = this.streams.map((stream) => [stream, stream.outbox.next] as const)
     this.#barriers.push({ id, serial, barrierLsn, stalledLsn, ends })
     this.#update()
@@ -421,7 +419,7 @@ export class NodeQueue implements StreamLink {
   tableBarrier(id: number): void {
     const { store, peers } = this.#context
     const link = this.#frames
-    store.whenDurable(this.#context.barrierLsn(), () => {
+    store.whenDurable(this.#context.parts.barrierLsn(), () => {
       // The ID means nothing on a later link.
       if (this.#frames === link) forwardingFrames.barrierPassed.send(peers, this.node, { id, serial: 0 })
     })

@@ -73,11 +73,6 @@ export class PersistedTables {
     return this.#nodes.keys()
   }
 
-  /** The number of keys of all nodes. */
-  get size(): number {
-    return this.#values.size
-  }
-
   /** The memory of the tables of all other nodes. Gossip has no other copy of their keys. */
   get bytes(): number {
     return this.#values.rows.bytes

@@ -1,5 +1,4 @@
 import type { ForwardedMessage, BrokerSide } from '../../coordination/port/cluster-port.ts'
-import type { Message } from '../../base/message/message.ts'
 import type { Durability, Lsn, Store } from '../../store/port.ts'
 import type { RecordReader } from '../../store/records/codec.ts'
 import { type ClusterTables, rowKey } from '../tables.ts'
@@ -12,10 +11,7 @@ import { FrameType, WireError } from '../transport/wire.ts'
 /** Shared by the receivers of all nodes. */
 export interface StreamReceiverContext extends Pick<ForwardingParts, 'peers' | 'store' | 'storedTables' | 'topics'> {
   readonly broker: BrokerSide
-  /** See `LateMessageRelay.deliverCopy`. */
-  readonly deliverToMoved: (message: Message, durability: Durability) => Lsn
-  /** See `LostSubscribers.deliver`. */
-  readonly deliverToReturned: (claim: string, message: Message, durability: Durability) => Lsn | undefined
+  readonly parts: Pick<ForwardingParts, 'deliverToMoved' | 'deliverToReturned'>
   now(): number
   soon(run: () => void): void
 }
@@ -239,9 +235,9 @@ export class ForwardReceiver {
   #route(forwarded: ForwardedMessage): Lsn {
     const { message, durability, plain, groups } = forwarded
     const name = plain ? undefined : groups[0]
-    if (name === movedSessions) return this.#context.deliverToMoved(message, durability)
+    if (name === movedSessions) return this.#context.parts.deliverToMoved(message, durability)
     if (!name?.startsWith(returnedSession)) return this.#context.broker.deliverForwarded(forwarded, this.#unserved)
-    const lsn = this.#context.deliverToReturned(name.slice(returnedSession.length), message, durability)
+    const lsn = this.#context.parts.deliverToReturned(name.slice(returnedSession.length), message, durability)
     if (lsn === undefined) this.#unserved(name)
     return lsn ?? 0
   }

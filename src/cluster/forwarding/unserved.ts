@@ -1,7 +1,4 @@
-import type { RemoteAckCounter } from '../../coordination/port/cluster-port.ts'
 import { isDestinationKey } from '../../destinations/address.ts'
-import type { Message } from '../../base/message/message.ts'
-import type { Lsn } from '../../store/port.ts'
 import { KeyKind } from '../gossip/keys.ts'
 import type { NodeId } from '../transport/peers.ts'
 import type { Forwarding } from './forwarding.ts'
@@ -21,47 +18,25 @@ interface HeldMessage extends Unserved {
   readonly untilMs: number
 }
 
-type UnservedContext = Pick<Forwarding, 'now' | 'nodes' | 'store' | 'storedTables' | 'broker'>
-
-interface UnservedEffects {
-  /** Gives a message to a member, or else to `fallback`. False if there is neither. */
-  reroute(
-    message: Message,
-    durabilityCode: number,
-    group: string,
-    tried: readonly NodeId[],
-    wait: RemoteAckCounter | undefined,
-    fallback?: NodeQueue,
-  ): boolean
-  /** See `ForwardingParts.keepsRemoved`. */
-  keepsRemoved(node: NodeId): boolean
-  /** See `LostSubscribers.keep`. */
-  keepOrphan(node: NodeId, message: Message, filters: readonly string[]): Lsn
-  /** A message is discarded. */
-  lost(): void
-}
-
 /**
  * Messages for shared subscriptions without a known member. The member may have moved to a node whose table has not arrived yet, so each
  * message stays in its queue until a member is known or a timeout is over.
  */
 export class UnservedMessages {
-  readonly #context: UnservedContext
-  readonly #effects: UnservedEffects
+  readonly #forwarding: Forwarding
   readonly #rerouted: ReroutedMessages
   /** By shared subscription, oldest first. */
   readonly #held = new Map<string, HeldMessage[]>()
 
-  constructor(context: UnservedContext, effects: UnservedEffects) {
-    this.#context = context
-    this.#effects = effects
-    this.#rerouted = new ReroutedMessages(context.storedTables.node)
+  constructor(forwarding: Forwarding) {
+    this.#forwarding = forwarding
+    this.#rerouted = new ReroutedMessages(forwarding.storedTables.node)
   }
 
   /** A value in the table of another node has grown. A new member may be on a node that has returned messages before. */
   keyRaised(key: string): void {
     if (!key.startsWith(KeyKind.persistentGroup)) return
-    for (const { streams } of this.#context.nodes())
+    for (const { streams } of this.#forwarding.nodes())
       for (const stream of streams) stream.outdatedTo = stream.outbox.next
   }
 
@@ -71,16 +46,16 @@ export class UnservedMessages {
     // It must not overtake those that wait.
     if (others === undefined) {
       if (this.#move(unserved, group, timeoutMs === 0)) return
-      if (timeoutMs === 0) return this.#effects.lost()
+      if (timeoutMs === 0) return void this.#forwarding.unserved++
     }
     unserved.stream.hold(unserved.seq)
-    const message = { ...unserved, untilMs: this.#context.now() + timeoutMs }
+    const message = { ...unserved, untilMs: this.#forwarding.now() + timeoutMs }
     if (others) others.push(message)
     else this.#held.set(group, [message])
   }
 
   tick(): void {
-    this.#rerouted.prune(this.#context.nodes())
+    this.#rerouted.prune(this.#forwarding.nodes())
     for (const [group, messages] of this.#held) {
       // If there is no member for the first one, there is none for the others.
       const left = messages.findIndex((message) => !this.#end(message, group))
@@ -91,10 +66,10 @@ export class UnservedMessages {
 
   /** Returns false if the message must wait longer. */
   #end(message: HeldMessage, group: string): boolean {
-    const isLastTry = message.untilMs <= this.#context.now()
+    const isLastTry = message.untilMs <= this.#forwarding.now()
     const isMoved = this.#move(message, group, isLastTry)
     if (!isMoved && !isLastTry) return false
-    if (!isMoved) this.#effects.lost()
+    if (!isMoved) this.#forwarding.unserved++
     message.stream.release(message.seq)
     message.to.pump()
     return true
@@ -107,7 +82,7 @@ export class UnservedMessages {
     if (found === undefined || this.#rerouted.has(stream, seq, group)) return true
     const { message, options, wait } = found
     const reroute = (tried: readonly NodeId[], last?: NodeQueue): boolean =>
-      this.#effects.reroute(message, options.durabilityCode, group, tried, wait, last)
+      this.#forwarding.reroute(message, options.durabilityCode, group, tried, wait, last)
     const tried = [...options.tried, to.node]
     // Other nodes come first: if only some messages were returned once more, they would lose their order.
     const send = (): boolean =>
@@ -115,12 +90,12 @@ export class UnservedMessages {
     // The node may have lost its member with its data.
     const keep = (): boolean => {
       if (!isLastTry || !options.persistent || seq >= stream.restartedAt || isForSessions(group)) return false
-      const lsn = this.#effects.keepOrphan(to.node, message, [group])
+      const lsn = this.#forwarding.parts.keepOrphan(to.node, message, [group])
       if (wait) wait.lsn = Math.max(wait.lsn, lsn)
       return true
     }
-    return this.#context.store.atomically(() => {
-      if (isDestinationKey(group)) this.#context.broker.backlog.keepReturned(group, message)
+    return this.#forwarding.store.atomically(() => {
+      if (isDestinationKey(group)) this.#forwarding.broker.backlog.keepReturned(group, message)
       else if (!send() && !keep()) return false
       if (message.qos === 2 && stream.outbox.lsnOf(seq) !== 0) this.#rerouted.add(stream, seq, group)
       return true
@@ -129,7 +104,7 @@ export class UnservedMessages {
 
   /** An unreachable node to which the member may have moved. It returns the message if it has no member either. */
   #unknownOwner(from: NodeQueue): NodeQueue | undefined {
-    if (!this.#effects.keepsRemoved(from.node)) return undefined
-    return [...this.#context.nodes()].find((queue) => !queue.reachable && !queue.isEvicted && !queue.full)
+    if (!this.#forwarding.parts.keepsRemoved(from.node)) return undefined
+    return [...this.#forwarding.nodes()].find((queue) => !queue.reachable && !queue.isEvicted && !queue.full)
   }
 }

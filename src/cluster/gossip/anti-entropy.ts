@@ -36,7 +36,7 @@ export class AntiEntropy {
     this.#replicas = replicas
     this.#receiver = receiver
     this.#random = random
-    this.#verifications = new Verifications(clock, peers, (node, round) => this.#requestVerification(node, round))
+    this.#verifications = new Verifications(clock, peers)
   }
 
   tick(): void {
@@ -64,10 +64,6 @@ export class AntiEntropy {
   #sendChecksum(to: NodeId): void {
     const { low, high } = this.#replicas.checksum()
     gossipFrames.digest.send(this.#peers, to, { type: 'checksum', low, high })
-  }
-
-  #requestVerification(to: NodeId, round: number): void {
-    gossipFrames.digest.send(this.#peers, to, { type: 'verify', round })
   }
 
   /** Sends all digests, in several frames if there are many. */

@@ -29,15 +29,9 @@ export class Confirmations {
   }
 
   /** Calls `then` when all nodes have confirmed the version (at once if so), or with false after `timeoutMs`. */
-  add(
-    nodes: readonly NodeId[],
-    version: number,
-    timeoutMs: number,
-    then: (confirmed: boolean) => void,
-    isAwaited?: (node: NodeId) => boolean,
-    isDelayed?: (node: NodeId) => boolean,
-  ): void {
-    const pending = { nodes, version, timeoutMs, untilMs: this.#clock.now() + timeoutMs, then, isAwaited, isDelayed }
+  add(request: Omit<PendingConfirmation, 'untilMs'>): void {
+    const { timeoutMs, then } = request
+    const pending = { ...request, untilMs: this.#clock.now() + timeoutMs }
     if (this.#isConfirmed(pending)) return then(true)
     if (timeoutMs <= 0 || this.#pending.length >= maxPending) {
       this.missed++

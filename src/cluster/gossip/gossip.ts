@@ -157,7 +157,7 @@ export class Gossip implements ClusterModule {
   ): void {
     const { own } = this.#replicas
     const others = [...nodes].filter((node) => node !== own.node)
-    this.#confirmations.add(others, own.version, timeoutMs, then, isAwaited, isDelayed)
+    this.#confirmations.add({ nodes: others, version: own.version, timeoutMs, then, isAwaited, isDelayed })
   }
 
   /** Compares all tables with all linked nodes. Calls `then` when all have answered, or after 2 s. */

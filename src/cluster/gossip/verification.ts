@@ -1,5 +1,6 @@
 import type { Clock } from '../../base/host.ts'
 import type { NodeId, Peers } from '../transport/peers.ts'
+import { gossipFrames } from './frames.ts'
 
 /** The replicas of one node, compared with ours. */
 export interface TableComparison {
@@ -27,14 +28,12 @@ const timeoutMs = 2000
 export class Verifications {
   readonly #clock: Clock
   readonly #peers: Peers
-  readonly #request: (node: NodeId, round: number) => void
   readonly #rounds = new Map<number, VerificationRound>()
   #lastRound = 0
 
-  constructor(clock: Clock, peers: Peers, request: (node: NodeId, round: number) => void) {
+  constructor(clock: Clock, peers: Peers) {
     this.#clock = clock
     this.#peers = peers
-    this.#request = request
   }
 
   begin(then: (comparisons: TableComparison[]) => void): void {
@@ -43,7 +42,7 @@ export class Verifications {
       comparisons.set(node, { node, answered: false, equal: 0, older: [], newer: [], different: [] })
     const round = ++this.#lastRound
     this.#rounds.set(round, { comparisons, untilMs: this.#clock.now() + timeoutMs, then })
-    for (const node of comparisons.keys()) this.#request(node, round)
+    for (const node of comparisons.keys()) gossipFrames.digest.send(this.#peers, node, { type: 'verify', round })
     if (this.#isComplete(round)) this.#end(round)
   }
 
@@ -65,8 +64,10 @@ export class Verifications {
   }
 
   #isComplete(round: number): boolean {
-    for (const { answered } of this.#rounds.get(round)!.comparisons.values()) if (!answered) return false
-    return true
+    return this.#rounds
+      .get(round)!
+      .comparisons.values()
+      .every(({ answered }) => answered)
   }
 
   #end(round: number): void {

@@ -1,4 +1,3 @@
-import type { BrokerSide } from '../../coordination/port/cluster-port.ts'
 import type { Clock } from '../../base/host.ts'
 import type { Message } from '../../base/message/message.ts'
 import { isNewer, type Stamp } from '../../base/message/stamp.ts'
@@ -11,23 +10,14 @@ import type { LocalSubscriber } from '../../sessions/local-subscriber.ts'
 import { Session } from '../../sessions/session.ts'
 import type { Store } from '../../store/port.ts'
 import { publisherOf } from '../../store/records/records.ts'
-import type { Forwarding } from '../forwarding/forwarding.ts'
-import type { Links } from '../transport/links.ts'
 import type { NodeId } from '../transport/peers.ts'
 import { RetainedInterests } from './interests.ts'
+import type { ClusterNode } from '../cluster.ts'
 
-export interface CorrectionParts {
+interface CorrectionParts {
+  readonly cluster: Pick<ClusterNode, 'broker' | 'forwarding' | 'links' | 'membership' | 'isMember' | 'retained'>
   readonly clock: Clock
   readonly store: Store
-  readonly broker: () => BrokerSide
-  readonly forwarding: Pick<Forwarding, 'barrier'>
-  readonly links: Pick<Links, 'hasFailedSince'>
-  /** Whether the node may still forward messages to this one. False for this node. */
-  readonly mayForward: (node: NodeId) => boolean
-  /** An evicted node receives no forwarded copies, and is about to restart. */
-  readonly isEvicted: () => boolean
-  /** See `Cluster.retained.isCopying`. */
-  readonly isCopying: () => boolean
 }
 
 /** What a session is owed. */
@@ -135,7 +125,7 @@ export class RetainedCorrections {
     const { name } = topic
     if (!isVisible && !this.#corrections.has(name)) return
     this.replaced(topic, stamp)
-    for (const { subscriber } of this.#parts.broker().tree.match(topic).deliveries) {
+    for (const { subscriber } of this.#parts.cluster.broker.tree.match(topic).deliveries) {
       if (!this.#isClient(subscriber)) continue
       const ahead = this.interests.takeAhead(subscriber, name)
       if (ahead !== undefined && !isNewer(stamp, ahead)) {
@@ -151,10 +141,10 @@ export class RetainedCorrections {
 
   /** All subscribers get a message of another node that has not become the retained one. */
   forwarded({ topic, stamp }: Message): void {
-    const current = this.#parts.broker().retained.stampOf(topic.name)
+    const current = this.#parts.cluster.broker.retained.stampOf(topic.name)
     if (stamp === undefined || current === undefined || isNewer(stamp, current)) return this.cancel(topic.name)
     if (!isNewer(current, stamp)) return this.#caughtUp(topic.name)
-    for (const { subscriber } of this.#parts.broker().tree.match(topic).deliveries)
+    for (const { subscriber } of this.#parts.cluster.broker.tree.match(topic).deliveries)
       if (this.#isClient(subscriber)) this.#owe(subscriber, topic, current, repeat)
   }
 
@@ -184,7 +174,7 @@ export class RetainedCorrections {
   /** One session gets a message that was queued for it on another node, or while it moved. */
   merged(session: Session, { topic, stamp }: Message): void {
     if (stamp === undefined || !this.#isClient(session)) return
-    const current = this.#parts.broker().retained.stampOf(topic.name)
+    const current = this.#parts.cluster.broker.retained.stampOf(topic.name)
     if (current !== undefined && isNewer(current, stamp)) return this.#owe(session, topic, current, repeat)
     this.#corrections.get(topic.name)?.sessions.delete(session)
     if (isNewer(stamp, current)) this.interests.receivedAhead(session, topic.name, stamp)
@@ -200,12 +190,14 @@ export class RetainedCorrections {
   }
 
   #tryMove({ session, then, deadlineMs }: WaitingMove): boolean {
-    const { clock, isCopying } = this.#parts
+    const { clock, cluster } = this.#parts
     const all = this.#corrected.has(session) && this.pending > 0 ? [...this.#corrections.entries()] : []
     const owed = all.map(([, correction]) => correction).filter(({ sessions }) => sessions.has(session))
     const isAwaited = (correction: Correction): boolean =>
       correction.state === 'atBarrier' || this.#changed.has(correction)
-    const waits = owed.some(isAwaited) || (session.subscriptions.size > 0 && this.#isClient(session) && isCopying())
+    const waits =
+      owed.some(isAwaited) ||
+      (session.subscriptions.size > 0 && this.#isClient(session) && cluster.retained.isCopying())
     if (waits && clock.now() < deadlineMs) return false
     for (const correction of owed) this.#send(correction, session)
     then()
@@ -226,7 +218,7 @@ export class RetainedCorrections {
   }
 
   #isClient(subscriber: LocalSubscriber): subscriber is Session {
-    return subscriber instanceof Session && this.#parts.broker().sessions.get(subscriber.clientId) === subscriber
+    return subscriber instanceof Session && this.#parts.cluster.broker.sessions.get(subscriber.clientId) === subscriber
   }
 
   /** Nothing is sent before the end of the turn, because the record of a message may be open. */
@@ -272,22 +264,28 @@ export class RetainedCorrections {
       for (const correction of corrections) correction.state = hasPassed ? 'pastBarrier' : 'beforeBarrier'
       if (hasPassed) this.#advance(corrections)
     }
-    if (!this.#parts.mayForward(node)) return ended(true)
+    const { cluster } = this.#parts
+    // No more messages are forwarded after an eviction of either node, and none by this node.
+    if (cluster.membership.evicted || !cluster.isMember(node)) return ended(true)
     for (const correction of corrections) correction.state = 'atBarrier'
-    this.#parts.forwarding.barrier(node, 'sent', ended)
+    cluster.forwarding.barrier(node, 'sent', ended)
   }
 
   /** Serves the sessions that need not wait. @param leaving only this session, which cannot wait */
   #send(correction: Correction, leaving?: Session): void {
-    const { clock, links, isEvicted } = this.#parts
+    const { clock, cluster } = this.#parts
     const { topic, stamp, sessions, sinceMs } = correction
-    const isOverdue = isEvicted() || clock.now() - sinceMs >= patienceMs || links.hasFailedSince(stamp.node, sinceMs)
+    // An evicted node receives no forwarded copies, and is about to restart.
+    const isOverdue =
+      cluster.membership.evicted ||
+      clock.now() - sinceMs >= patienceMs ||
+      cluster.links.hasFailedSince(stamp.node, sinceMs)
     const isDue = (session: Session): boolean => !isBusy(session) && (isOverdue || needsNoWait(correction, session))
     const due = new Set<LocalSubscriber>(leaving ? [leaving] : [...sessions.keys()].filter(isDue))
     const message = due.size > 0 ? this.#current(topic) : undefined
     this.#catchUpBudget.refill()
     if (message !== undefined)
-      for (const delivery of this.#parts.broker().tree.match(topic).deliveries)
+      for (const delivery of this.#parts.cluster.broker.tree.match(topic).deliveries)
         if (due.has(delivery.subscriber) && !this.#serve(correction, message, delivery)) due.delete(delivery.subscriber)
     for (const session of due) sessions.delete(session as Session)
     if (sessions.size === 0) this.#corrections.delete(topic.name)
@@ -313,14 +311,14 @@ export class RetainedCorrections {
     // An older message of this topic may be held behind the retained messages of a new subscription.
     session.retainedFeeds?.prepareFor(message, delivery, this.#catchUpBudget)
     message.persistent = store.hasDisk && !store.full
-    this.#parts.broker().sessions.ledger.topics.of(correction.topic).copies++
+    this.#parts.cluster.broker.sessions.ledger.topics.of(correction.topic).copies++
     if (session.deliverUnfiltered(message, delivery, retain)) store.endMessage(message)
     return true
   }
 
   /** The message of a topic, or an empty one if it was cleared. Undefined: it has expired. */
   #current(topic: Topic): Message | undefined {
-    const { retained } = this.#parts.broker()
+    const { retained } = this.#parts.cluster.broker
     const tombstone = retained.tombstone(topic.name)
     // A tombstone does not keep the QoS of the empty message. With QoS 0, it would not be queued.
     if (tombstone?.expired === false) return clearingMessage(topic, tombstone.stamp, 1)

@@ -20,19 +20,15 @@ export class LinkFrame<Body> {
    * @param items follow the body, if that is only the header of a frame that was filled up to a size limit
    */
   send(peers: Pick<Peers, 'begin' | 'end'>, to: NodeId, body: Body, items?: Uint8Array): boolean {
-    const writer = peers.begin(to, this.type)
-    if (writer === undefined) return false
-    this.body.write(writer, body)
-    if (items !== undefined) writer.bytes(items, 0, items.length)
-    peers.end()
-    return true
+    return this.sendIfLinked(peers, to, () => body, items)
   }
 
   /** Like `send`, for a body whose making changes state: `makeBody` is called only if there is a link, and must not send. */
-  sendIfLinked(peers: Pick<Peers, 'begin' | 'end'>, to: NodeId, makeBody: () => Body): boolean {
+  sendIfLinked(peers: Pick<Peers, 'begin' | 'end'>, to: NodeId, makeBody: () => Body, items?: Uint8Array): boolean {
     const writer = peers.begin(to, this.type)
     if (writer === undefined) return false
     this.body.write(writer, makeBody())
+    if (items !== undefined) writer.bytes(items, 0, items.length)
     peers.end()
     return true
   }

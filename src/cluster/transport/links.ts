@@ -2,7 +2,7 @@ import { type ByteStream, type Clock, destroyed, type Log, type Net, type Stream
 import { type LinkFault, linkFault } from '../../base/util/link-fault.ts'
 import type { RecordReader, RecordWriter } from '../../store/records/codec.ts'
 import type { ClusterOptions } from '../options.ts'
-import { Dialer, type DialTarget } from './dialer.ts'
+import { Dialer, type DialerOwner, type DialTarget } from './dialer.ts'
 import { FramePagePool } from './frame-encoder.ts'
 import { type Hello, writeHello } from './hello.ts'
 import { Link, type LinkEnd, linkEnds, type LinkOwner } from './link.ts'
@@ -46,6 +46,8 @@ export interface LinksOptions extends Pick<ClusterOptions, 'address' | 'clusterI
   readonly storedIncarnationOf?: (node: NodeId) => number
   /** A node refuses this start, because it knows one with this incarnation. */
   readonly superseded?: (incarnation: number) => void
+  /** Told of the attempts to dial that show that a node does not run. */
+  readonly failures: Pick<DialerOwner, 'refused' | 'turnedAway'>
   readonly wire: { readonly oldest: number; readonly newest: number }
   /** Read when a link comes up, so modules may be added after `Links` was created. */
   readonly modules: readonly ClusterModule[]
@@ -106,8 +108,6 @@ export class Links implements Peers, LinkOwner {
   /** The newest accepted incarnation of each node. */
   readonly #incarnations = new Map<NodeId, { readonly incarnation: number; readonly address: string }>()
   readonly #modulesByFamily: (ClusterModule | undefined)[] = []
-  readonly #refusedListeners: ((node: NodeId) => void)[] = []
-  readonly #turnedAwayListeners: ((node: NodeId, dialledMs: number) => void)[] = []
   /** The last logged reason for each node without a link. It is logged once. */
   readonly #loggedReasons = new Map<NodeId, string>()
   /** The incarnations that `rejectRelease` was called for. */
@@ -140,11 +140,7 @@ export class Links implements Peers, LinkOwner {
       limits,
       host,
       { dial },
-      {
-        opened: (target, stream, node) => this.#opened(target, stream, node),
-        refused: (node) => this.#refusedListeners.forEach((listener) => listener(node)),
-        turnedAway: (node, dialledMs) => this.#turnedAwayListeners.forEach((listener) => listener(node, dialledMs)),
-      },
+      { ...options.failures, opened: (target, stream, node) => this.#opened(target, stream, node) },
     )
     this.#stopTicking = host.clock.every(tickMs, () => this.#tick())
   }
@@ -210,11 +206,6 @@ export class Links implements Peers, LinkOwner {
     return this.#add(new Link(node, stream, undefined, this))
   }
 
-  /** Calls `listener` for each node at whose address no process listens. */
-  onRefused(listener: (node: NodeId) => void): void {
-    this.#refusedListeners.push(listener)
-  }
-
   /** Whether the node has no link, although it was dialled at this time or later. */
   hasFailedSince(node: NodeId, sinceMs: number): boolean {
     const target = this.#dialer.target(node)
@@ -238,11 +229,6 @@ export class Links implements Peers, LinkOwner {
       if (rejection.node === this.self ? isRecent && !isAccepted : isRecent || !isAccepted) return rejection
     }
     return undefined
-  }
-
-  /** See `DialerOwner.turnedAway`. */
-  onTurnedAway(listener: (node: NodeId, dialledMs: number) => void): void {
-    this.#turnedAwayListeners.push(listener)
   }
 
   /** Sends pending frames, and closes all links. */

@@ -211,9 +211,9 @@ export class Node {
       host,
       net: net.net(this),
       modules: [this.recorder],
+      failures: { refused: (node) => void this.refused.push(node), turnedAway() {} },
       ...options,
     })
-    this.links.onRefused((node) => this.refused.push(node))
   }
 
   /** Sends a numbered frame of about this size if there is a link. */
