@@ -9,6 +9,7 @@ import type { TextGuard } from '../mqtt/sender.ts'
 import type { MqttClient } from '../clients/connections/mqtt-client.ts'
 import { unpackGrant } from '../routing/delivery.ts'
 import { isAssignedId } from '../sessions/client-key.ts'
+import { setLatest } from '../clients/access/login/counts.ts'
 
 /** The disconnects after which a subscriber gets replacements in messages with DUP, and in all messages. */
 const replacesAfter = { redelivered: 1, all: 2 }
@@ -134,9 +135,7 @@ export class StrictSubscribers implements TextGuard {
   }
 
   #remember(key: string, disconnects: number): void {
-    this.#histories.delete(key)
-    if (this.#histories.size >= maxSubscribers) this.#histories.delete(this.#histories.keys().next().value!)
-    this.#histories.set(key, { disconnects })
+    setLatest(this.#histories, key, { disconnects }, maxSubscribers)
   }
 }
 

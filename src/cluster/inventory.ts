@@ -54,7 +54,6 @@ export class Inventory {
     this.#parts = parts
     this.#drainables = drainables
     this.#channel = parts.channel(ChannelKind.inventory, {
-      frame() {},
       announced: (node, key, value) => this.#set(node, key, value),
     })
   }

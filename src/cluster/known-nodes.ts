@@ -45,9 +45,7 @@ export class KnownNodes {
 
   /** Nodes that have a link and are not known to be dead: they can answer now. */
   reachable(): NodeId[] {
-    const reachable: NodeId[] = []
-    for (const node of this.#links.linked()) if (this.#mayAnswer(node)) reachable.push(node)
-    return reachable
+    return [...this.#links.linked()].filter((node) => this.#mayAnswer(node))
   }
 
   isReachable(node: NodeId): boolean {
@@ -101,14 +99,12 @@ export class KnownNodes {
   }
 
   hasAllTables(): boolean {
-    for (const node of this.all()) if (!this.hasTable(node)) return false
-    return true
+    return this.all().every((node) => this.hasTable(node))
   }
 
   /** Like `hasAllTables`, but a table from the store is enough. */
   knowsAllTables(): boolean {
-    const stored = new Set(this.#persistedTables.nodes())
-    return this.all().every((node) => stored.has(node) || this.hasTable(node))
+    return this.all().every((node) => this.#persistedTables.has(node) || this.hasTable(node))
   }
 
   /** A live node has lost its link a moment ago. If a session moved now, that node's new messages could overtake its waiting ones. */

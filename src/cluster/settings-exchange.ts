@@ -110,10 +110,6 @@ function differencesOf(
     .filter(({ key, effect }) => effect !== SettingEffect.accessIfBoth || (here.has(key) && there.has(key)))
     .filter(({ key }) => here.get(key)?.digest !== there.get(key)?.digest)
     .map((setting) => ({ ...setting, isOwn: here.has(setting.key) }))
-  const sections = new Set(differing.map(({ section }) => section))
-  return [...sections].map((section) => ({
-    node,
-    section,
-    settings: differing.filter((one) => one.section === section),
-  }))
+  const bySection = Map.groupBy(differing, ({ section }) => section)
+  return Array.from(bySection, ([section, settings]) => ({ node, section, settings }))
 }

@@ -94,24 +94,16 @@ export class ConnectionShares {
   }
 
   #ofListener(listener: ListenerRules): Quota {
-    return (
-      this.#byScope.get(listener) ??
-      this.#add(listener, 'listeners.maxConnections', () => listener.maxConnections ?? Infinity)
+    return this.#byScope.getOrInsertComputed(listener, () =>
+      this.#quotas.unlisted('listeners.maxConnections', () => listener.maxConnections ?? Infinity),
     )
   }
 
   #ofTenant(name: string): Quota {
     const tenant = this.#tenants.get(name)
-    return (
-      this.#byScope.get(tenant) ??
-      this.#add(tenant, `tenants.${tenant.name}.connections`, () => tenant.limits.connections)
+    return this.#byScope.getOrInsertComputed(tenant, () =>
+      this.#quotas.unlisted(`tenants.${tenant.name}.connections`, () => tenant.limits.connections),
     )
-  }
-
-  #add(scope: ListenerRules | Tenant, key: string, limit: () => number): Quota {
-    const quota = this.#quotas.unlisted(key, limit)
-    this.#byScope.set(scope, quota)
-    return quota
   }
 }
 

@@ -51,7 +51,6 @@ export class Capacity {
     this.#parts = parts
     this.#now = now
     this.#channel = parts.channel(ChannelKind.inventory, {
-      frame() {},
       announced: (node, key, value) => this.#set(node, key, value),
     })
   }

@@ -209,11 +209,9 @@ export class Leases implements ClusterModule {
   }
 
   #of(node: NodeId): PeerLease {
-    let lease = this.#leases.get(node)
-    if (lease === undefined) {
+    return this.#leases.getOrInsertComputed(node, () => {
       const times = { heldSinceMs: -Infinity, grantedMs: this.#startMs, aliveMs: this.#startMs, endedMs: undefined }
-      this.#leases.set(node, (lease = { ...times, absentMs: -Infinity, currentUntilMs: -Infinity }))
-    }
-    return lease
+      return { ...times, absentMs: -Infinity, currentUntilMs: -Infinity }
+    })
   }
 }

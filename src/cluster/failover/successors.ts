@@ -35,9 +35,9 @@ export class Successors {
     const wanted = others.filter((node) => (chosenBy(cluster, node) ?? membersAfter(cluster, node)[0]) === cluster.node)
     warm.update(wanted, others)
     for (const node of new Set([...others, ...this.#availableMs.keys()]))
-      this.#announce(warmKey(node), Number(this.#isWarm(node) && room.hasMemoryFor(node)))
+      cluster.gossip.own.set(warmKey(node), Number(this.#isWarm(node) && room.hasMemoryFor(node)))
     const chosen = this.#choose(others)
-    this.#announce(successorKey, chosen === undefined ? 0 : successorValue(chosen))
+    cluster.gossip.own.set(successorKey, chosen === undefined ? 0 : successorValue(chosen))
   }
 
   /** The copy of a failed node is not ready while its end is fetched or its stand-in starts, but must keep the first claim. */
@@ -55,10 +55,5 @@ export class Successors {
     this.#availableMs = new Map(others.map((node) => [node, lastMs(node)]))
     const candidates = others.filter((node) => nowMs - lastMs(node) < absentMs)
     return candidates.find((node) => room.fitsOn(node)) ?? candidates[0]
-  }
-
-  #announce(key: string, value: number): void {
-    const { own } = this.#parts.cluster.gossip
-    if (own.get(key) !== value) own.set(key, value)
   }
 }

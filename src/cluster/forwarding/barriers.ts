@@ -50,8 +50,7 @@ export class BarrierRequests {
   }
 
   start(node: NodeId, extent: BarrierExtent, then: BarrierListener): void {
-    const barriers: NodeBarriers = this.#nodes.get(node) ?? { sent: new Map(), unsent: new Map() }
-    this.#nodes.set(node, barriers)
+    const barriers = this.#nodes.getOrInsertComputed(node, () => ({ sent: new Map(), unsent: new Map() }))
     const { sent, unsent } = barriers
     const listeners = unsent.get(extent)
     if (listeners) return void listeners.push(then)

@@ -56,8 +56,7 @@ export class DelayedUnsubscribes {
     const known = delayed?.keys.get(key)
     if (known === undefined && !(isPersistent(key, before) && this.mayMissMoves(node))) return false
     const change = { value, dueMs: known?.dueMs ?? this.#forwarding.now() + delayMs }
-    if (delayed) delayed.keys.set(key, change)
-    else this.#delayed.set(node, { keys: new Map([[key, change]]), barriers: [] })
+    this.#delayed.getOrInsertComputed(node, () => ({ keys: new Map(), barriers: [] })).keys.set(key, change)
     return true
   }
 

@@ -11,6 +11,7 @@ import type { NodeId, Peers } from '../transport/peers.ts'
 import { forwardingFrames } from './frames.ts'
 import { DurabilityCode } from './publish-frame.ts'
 import { isGroupName } from './lost-routes.ts'
+import { setNested } from '../../base/util/nested-map.ts'
 
 // With `overflow: reject`, a node tells the others which of its subscriptions have a full queue, so that they refuse the publishers.
 // Messages that they have accepted before are queued above the limit. With the other policies, it tells them only of shared
@@ -253,11 +254,7 @@ export class RemoteFullSubscriptions<P extends RemoteNode> {
       if (error instanceof MqttError) return
       throw error
     }
-    const filters = this.#byNode.get(node) ?? new Map<string, number>()
-    if (rejects === 0) filters.delete(filter)
-    else filters.set(filter, rejects)
-    if (filters.size === 0) this.#byNode.delete(node)
-    else this.#byNode.set(node, filters)
+    setNested(this.#byNode, node, filter, rejects || undefined)
     if (isGroupName(filter)) this.onGroupChanged(filter)
   }
 

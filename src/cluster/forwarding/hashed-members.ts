@@ -4,6 +4,7 @@ import type { LocalSubscriber } from '../../sessions/local-subscriber.ts'
 import { KeyKind, keyName } from '../gossip/keys.ts'
 import type { NodeId } from '../transport/peers.ts'
 import type { SubscriptionTable } from './subscriptions.ts'
+import { setNested } from '../../base/util/nested-map.ts'
 
 /** The values of `KeyKind.member`. */
 export const MemberKind = { clean: 1, persistent: 2 } as const
@@ -39,16 +40,12 @@ export class HashedMembers {
     const text = keyName(key)
     const id = parseInt(text, 36)
     const name = `$share${text.slice(text.indexOf('/'))}`
-    const nodes = this.#groups.get(name) ?? new Map<NodeId, NodeMembers>()
-    const members = nodes.get(node) ?? { all: new Map(), persistent: new Set() }
+    const members = this.#groups.get(name)?.get(node) ?? { all: new Map(), persistent: new Set() }
     if (value === 0) members.all.delete(id)
     else members.all.set(id, ++this.#announcements)
     if (value === MemberKind.persistent) members.persistent.add(id)
     else members.persistent.delete(id)
-    if (members.all.size > 0) nodes.set(node, members)
-    else nodes.delete(node)
-    if (nodes.size > 0) this.#groups.set(name, nodes)
-    else this.#groups.delete(name)
+    setNested(this.#groups, name, node, members.all.size > 0 ? members : undefined)
   }
 
   has(name: string, node: NodeId): boolean {

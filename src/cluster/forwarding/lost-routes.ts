@@ -63,10 +63,7 @@ export class LostRoutes {
 
   /** Deletes up to `count` routes. */
   deleteSome(count: number): void {
-    for (const name of this.#index.keys()) {
-      if (count-- === 0) return
-      this.delete(name)
-    }
+    for (const name of Iterator.from(this.#index.keys()).take(count)) this.delete(name)
   }
 
   #isSole(name: string): boolean {

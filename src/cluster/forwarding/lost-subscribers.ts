@@ -525,14 +525,12 @@ export class LostSubscribers {
   }
 
   #orphansOf(node: NodeId): Orphans {
-    const known = this.#orphans.get(node)
-    if (known) return known
-    const { forwarding } = this.#parts
-    const { sessions: queues, stored, tree } = forwarding.broker
-    const routes = new LostRoutes(node, this.#rows, tree.hashKey)
-    const orphans = new Orphans(node, forwarding.now() + lostRecipientMs, routes, { queues, stored })
-    this.#orphans.set(node, orphans)
-    return orphans
+    return this.#orphans.getOrInsertComputed(node, () => {
+      const { forwarding } = this.#parts
+      const { sessions: queues, stored, tree } = forwarding.broker
+      const routes = new LostRoutes(node, this.#rows, tree.hashKey)
+      return new Orphans(node, forwarding.now() + lostRecipientMs, routes, { queues, stored })
+    })
   }
 }
 

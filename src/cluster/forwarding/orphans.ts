@@ -99,9 +99,7 @@ export class Orphans extends StoredMessages {
   #index(seq: number, filters: readonly string[]): void {
     for (const filter of filters) {
       if (isGroupName(filter)) this.groups.add(filter)
-      const numbers = this.byFilter.get(filter)
-      if (numbers) numbers.push(seq)
-      else this.byFilter.set(filter, [seq])
+      this.byFilter.getOrInsert(filter, []).push(seq)
     }
   }
 }

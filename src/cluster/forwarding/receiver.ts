@@ -158,9 +158,7 @@ export class ForwardReceiver {
 
   /** The stream with this id; creates it. */
   stream(id: number): IncomingStream {
-    const stream = this.#streams.get(id) ?? new IncomingStream(rowKey(this.node, id), this.#context)
-    this.#streams.set(id, stream)
-    return stream
+    return this.#streams.getOrInsertComputed(id, () => new IncomingStream(rowKey(this.node, id), this.#context))
   }
 
   restore(): void {

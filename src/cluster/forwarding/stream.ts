@@ -14,6 +14,7 @@ import {
   type PublishRecipients,
 } from './publish-frame.ts'
 import { packetIdCount, seqOfPacketId } from '../../sessions/ring.ts'
+import { addCount } from '../../base/util/add-count.ts'
 
 /** Messages that may be sent after `resendFrom`. They are fewer than the packet ids, so each of them has its own. */
 const maxAhead = 32_768
@@ -292,23 +293,20 @@ export class OutgoingStream extends InternalSession implements OutboxSender {
 
   /** Another node serves this shared subscription with message `seq`. False if that was known. */
   markRerouted(seq: number, group: string): boolean {
-    const known = this.#rerouted.get(seq)
-    if (known === undefined) this.#rerouted.set(seq, new Set([group]))
-    else if (known.has(group)) return false
-    else known.add(group)
+    const known = this.#rerouted.getOrInsert(seq, new Set())
+    if (known.has(group)) return false
+    known.add(group)
     return true
   }
 
   /** Keeps message `seq` in the queue until `release` has been called as often. */
   hold(seq: number): void {
-    this.#held.set(seq, (this.#held.get(seq) ?? 0) + 1)
+    addCount(this.#held, seq, 1)
   }
 
   release(seq: number): void {
-    const count = this.#held.get(seq)!
-    if (count > 1) return void this.#held.set(seq, count - 1)
-    this.#held.delete(seq)
-    this.acknowledged(this.#acknowledged)
+    addCount(this.#held, seq, -1)
+    if (!this.#held.has(seq)) this.acknowledged(this.#acknowledged)
   }
 
   /** Releases the publishers whose messages have left the queue. */
@@ -443,9 +441,7 @@ export class OutgoingStream extends InternalSession implements OutboxSender {
 
   /** @param lsn must be durable on this node before the publisher gets its acknowledgement; 0: nothing */
   #releaseWait(lsn: Lsn): void {
-    const { wait } = this.#waits[this.#firstWait++]!
-    if (lsn > wait.lsn) wait.lsn = lsn
-    wait.release()
+    this.#waits[this.#firstWait++]!.wait.including(lsn).release()
   }
 
   #fetch(lsn: Lsn): void {

@@ -42,16 +42,13 @@ export class UnservedMessages {
 
   /** @param timeoutMs how long to wait for a member */
   add(unserved: Unserved, group: string, timeoutMs: number): void {
-    const others = this.#held.get(group)
     // It must not overtake those that wait.
-    if (others === undefined) {
+    if (!this.#held.has(group)) {
       if (this.#move(unserved, group, timeoutMs === 0)) return
       if (timeoutMs === 0) return void this.#forwarding.unserved++
     }
     unserved.stream.hold(unserved.seq)
-    const message = { ...unserved, untilMs: this.#forwarding.now() + timeoutMs }
-    if (others) others.push(message)
-    else this.#held.set(group, [message])
+    this.#held.getOrInsert(group, []).push({ ...unserved, untilMs: this.#forwarding.now() + timeoutMs })
   }
 
   tick(): void {

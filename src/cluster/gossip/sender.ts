@@ -142,11 +142,8 @@ export class GossipSender {
   }
 
   #getOrCreateFeed(to: NodeId, replica: RemoteTable): ReplicaFeed {
-    let feeds = this.#feedsOf(replica)
-    if (feeds === undefined) this.#otherFeeds.set(replica, (feeds = new Map<NodeId, ReplicaFeed>()))
-    let feed = feeds.get(to)
-    if (feed !== undefined) return feed
-    feed = {
+    const feeds = this.#feedsOf(replica) ?? this.#otherFeeds.getOrInsert(replica, new Map())
+    return feeds.getOrInsertComputed(to, () => ({
       to,
       replica,
       sentVersion: 0,
@@ -155,9 +152,7 @@ export class GossipSender {
       unconfirmedFrames: 0,
       confirmedVersion: 0,
       isQueued: false,
-    }
-    feeds.set(to, feed)
-    return feed
+    }))
   }
 
   #enqueue(feed: ReplicaFeed): void {

@@ -29,6 +29,7 @@ import { ExportWindow } from './export-window.ts'
 import { remedies } from '../../base/message/remedies.ts'
 import { targetOfRelayValue } from './relay-codec.ts'
 import { continuesTarget, newestTarget, type RelayTarget, unknownTarget } from './relay-target.ts'
+import { gather } from '../../coordination/port/node-calls.ts'
 
 export interface HandoverParts extends Pick<
   ForwardingParts,
@@ -281,22 +282,17 @@ export class HandoverContext {
 
   /** Calls `then` when everything that the live nodes have sent to this one is stored here. */
   barrierToAll(extent: BarrierExtent, then: (hasPassed: boolean) => void): void {
-    const nodes = this.parts.nodes.reachable()
-    let left = nodes.length
-    let all = true
-    if (left === 0) return then(true)
-    for (const node of nodes)
-      this.parts.forwarding.barrier(node, extent, (hasPassed) => {
-        all &&= hasPassed
-        if (--left === 0) then(all)
-      })
+    const { nodes, forwarding } = this.parts
+    gather<NodeId, boolean>(
+      nodes.reachable(),
+      (node, done) => forwarding.barrier(node, extent, done),
+      (passed) => then(passed.every(Boolean)),
+    )
   }
 
   /** Nodes that cannot write. After a restart, they would not know the subscriptions that they confirm now. */
   stalledNodes(): NodeId[] {
-    const stalled: NodeId[] = []
-    for (const { node, isStalled } of this.parts.forwarding.nodes()) if (isStalled) stalled.push(node)
-    return stalled
+    return [...this.parts.forwarding.nodes()].filter(({ isStalled }) => isStalled).map(({ node }) => node)
   }
 
   /** The session's subscriptions are left out of this node's table. Messages that other nodes send all the same are delivered. */

@@ -76,8 +76,7 @@ export class EndedSessions {
     if (epoch === 0) return false
     const key = keyOf(claim, epoch)
     if ((this.#rows.get(key) ?? 0) >= epoch) return true
-    for (const [, value] of this.#nodes.valuesOf(key)) if (value >= epoch) return true
-    return false
+    return this.#nodes.valuesOf(key).some(([, value]) => value >= epoch)
   }
 
   /** Withdraws announcements that no node needs any more. */

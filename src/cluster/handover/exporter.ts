@@ -178,23 +178,21 @@ export class SessionExporter {
 
   /** @param hasWaited for the last packets of the client's connection here */
   onRequest(from: NodeId, id: number, clientId: string, clean: boolean, owner: RequiredOwner, hasWaited = false): void {
+    const notNow = (): void => this.#context.refuse(from, id, HandoverRefusal.notNow)
     const known = this.#context.sessions.get(clientId)
     // The session has moved or ended since the other node read the claim.
-    if (known === undefined) return this.#context.refuse(from, id, HandoverRefusal.notNow)
+    if (known === undefined) return notNow()
     // Before a clean start: another user must not end the session either.
     if (isForeign(known, owner)) return this.#context.refuse(from, id, HandoverRefusal.foreign)
     const { accounts } = this.#context.parts.broker().parts
     // One of the two users was deleted. Its node is about to learn that, and ends its session or connection.
-    if (accounts.excludeEachOther(known.username, known.account, owner?.account))
-      return this.#context.refuse(from, id, HandoverRefusal.notNow)
-    if (this.#cannotRecord(known)) return this.#context.refuse(from, id, HandoverRefusal.notNow)
+    if (accounts.excludeEachOther(known.username, known.account, owner?.account)) return notNow()
+    if (this.#cannotRecord(known)) return notNow()
     // The other node may have given up on this request, and admitted the client. A takeover would then publish an outdated will.
-    if (known.will !== undefined && this.#context.parts.catchUp.isThawing)
-      return this.#context.refuse(from, id, HandoverRefusal.notNow)
+    if (known.will !== undefined && this.#context.parts.catchUp.isThawing) return notNow()
     const current = this.#bySession.get(known)
-    if (this.#isFull || this.#effects.isBusy(known) || current?.isComplete || current?.isOffer)
-      return this.#context.refuse(from, id, HandoverRefusal.notNow)
-    if (current?.invited === from && current.to !== from) return this.#context.refuse(from, id, HandoverRefusal.notNow)
+    if (this.#isFull || this.#effects.isBusy(known) || current?.isComplete || current?.isOffer) return notNow()
+    if (current?.invited === from && current.to !== from) return notNow()
     const repeat = (): void => this.onRequest(from, id, clientId, clean, owner, true)
     if (!hasWaited && this.#finishesThrottled(known, from, repeat)) return
     // The client has connected to yet another node.

@@ -451,8 +451,7 @@ export class Handover implements ClusterModule {
     const offer = this.#merger.find(from, id)
     if (offer) return this.#merger.onComplete(offer)
     const pending = this.#importer.find(from, id)
-    if (pending === undefined) return
-    this.#importer.onComplete(pending, unreachable)
+    if (pending) this.#importer.onComplete(pending, unreachable)
   }
 
   /** @param isKnown all nodes know the claim of the new owner */

@@ -37,9 +37,7 @@ export class HeldPacketIds {
     this.#topics = topics
     for (const key of rows.keys()) {
       const [number = 0, packetId = 0] = parseRowKey(key).map(Number)
-      const ids = this.#unused.get(number) ?? []
-      this.#unused.set(number, ids)
-      ids.push(packetId)
+      this.#unused.getOrInsert(number, []).push(packetId)
     }
   }
 

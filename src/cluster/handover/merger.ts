@@ -204,17 +204,17 @@ export class SessionMerger {
   }
 
   onOffer(from: NodeId, id: number, clientId: string, isRelayed: boolean, owner: RequiredOwner): void {
+    const notNow = (): void => this.#context.refuse(from, id, HandoverRefusal.notNow)
     const session = this.#context.sessions.get(clientId)
-    if (session === undefined || !this.#isOpen({ session }))
-      return this.#context.refuse(from, id, HandoverRefusal.notNow)
+    if (session === undefined || !this.#isOpen({ session })) return notNow()
     const key = this.#context.parts.claims.keyOf(clientId)
     const relayTarget = isRelayed ? this.#context.relaysOf(key).get(from) : undefined
     // Without a target, the change of that node's table has not arrived yet.
     if (isRelayed && (relayTarget === undefined || isUndecided(this.#context, clientId, session.epoch, relayTarget)))
-      return this.#context.refuse(from, id, HandoverRefusal.notNow)
+      return notNow()
     if (isForeign(session, owner) && !isRelayed && this.#mayBeFromBackup(session, from)) {
       this.#exporter.end(session, from)
-      return this.#context.refuse(from, id, HandoverRefusal.notNow)
+      return notNow()
     }
     if (isForeign(session, owner)) return this.#context.refuse(from, id, HandoverRefusal.foreign)
     const { accounts } = this.#context.parts.broker().parts
@@ -225,7 +225,7 @@ export class SessionMerger {
     }
     if (relayTarget) this.#context.filterRelayed(session, relayTarget)
     else this.#context.duplicates.beginForMerge(session)
-    if (this.#context.duplicates.isReading(session)) return this.#context.refuse(from, id, HandoverRefusal.notNow)
+    if (this.#context.duplicates.isReading(session)) return notNow()
     const progress = new TransferProgress(this.#context.parts, () => this.#sendProgress(offer))
     const offer: OfferedSession = {
       from,
@@ -384,8 +384,9 @@ export class SessionMerger {
 
   /** Does another node claim a session of the client, or relay messages for it? */
   #isElsewhere(key: string): boolean {
-    for (const [, value] of this.#context.parts.nodes.valuesOf(key)) if (value > 0) return true
-    return this.#context.relaysOf(key).size > 0
+    return (
+      this.#context.parts.nodes.valuesOf(key).some(([, value]) => value > 0) || this.#context.relaysOf(key).size > 0
+    )
   }
 
   /** Offers a superseded session again, unless the higher claim was withdrawn. */

@@ -75,10 +75,8 @@ export class MissedMoves {
   }
 
   #relayChanged(node: NodeId, key: string, target = unknownTarget): void {
-    const known = this.#owners.get(node)
-    if (target.epoch === 0 || this.#isClaimed(key, target)) return void known?.targets.delete(key)
-    if (known) known.targets.set(key, target)
-    else this.#owners.set(node, { targets: new Map([[key, target]]), held: new Map() })
+    if (target.epoch === 0 || this.#isClaimed(key, target)) return void this.#owners.get(node)?.targets.delete(key)
+    this.#owners.getOrInsertComputed(node, () => ({ targets: new Map(), held: new Map() })).targets.set(key, target)
   }
 
   #resolve(targets: Map<string, RelayTarget>, key: string): void {

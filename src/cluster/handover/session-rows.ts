@@ -50,8 +50,7 @@ export class SessionRowTable<T> {
   constructor(readonly rows: Table<T>) {
     for (const key of rows.keys()) {
       const [session = 0, index = 0] = parseRowKey(key).map(Number)
-      const indexes = this.#recovered.getOrInsert(session, [])
-      indexes.push(index)
+      this.#recovered.getOrInsert(session, []).push(index)
       this.nextIndex = Math.max(this.nextIndex, index + 1)
     }
   }

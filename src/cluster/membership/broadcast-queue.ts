@@ -27,23 +27,13 @@ export class BroadcastQueue {
 
   /** Returns up to `count` members to send now, unsent ones first. @param transmissions per member */
   take(count: number, transmissions: number): MemberRecord[] {
-    const taken: MemberRecord[] = []
-    for (const member of this.#unsent) {
-      if (taken.length === count) break
-      taken.push(member)
-      this.#unsent.delete(member)
+    const unsent = [...this.#unsent.values().take(count)]
+    const taken = [...unsent, ...this.#sent.keys().take(count - unsent.length)]
+    for (const member of taken) {
+      const sent = (this.#sent.get(member) ?? 0) + 1
+      this.delete(member)
+      if (sent < transmissions) this.#sent.set(member, sent)
     }
-    const unsent = taken.length
-    for (const member of this.#sent.keys()) {
-      if (taken.length === count) break
-      taken.push(member)
-    }
-    taken.forEach((member, at) => this.#requeue(member, at < unsent ? 1 : this.#sent.get(member)! + 1, transmissions))
     return taken
-  }
-
-  #requeue(member: MemberRecord, sent: number, transmissions: number): void {
-    this.#sent.delete(member)
-    if (sent < transmissions) this.#sent.set(member, sent)
   }
 }

@@ -49,11 +49,7 @@ export class MemberListSync {
 
   /** Returns up to `count` nodes in turn that may not know us yet, because our first frame may have been lost. */
   unsynced(count: number): NodeId[] {
-    const nodes: NodeId[] = []
-    for (const node of this.#unsynced) {
-      if (nodes.length === count) break
-      nodes.push(node)
-    }
+    const nodes = [...this.#unsynced.values().take(count)]
     for (const node of nodes) {
       this.#unsynced.delete(node)
       this.#unsynced.add(node)

@@ -29,14 +29,9 @@ export class Suspicion {
     return this.#accusers
   }
 
-  /** Further accusers change nothing. */
-  get isConfirmed(): boolean {
-    return this.#accusers.length >= maxAccusers
-  }
-
   /** Adds a node whose own probes failed. Returns false if that changes nothing. */
   addAccuser(node: NodeId): boolean {
-    if (this.isConfirmed || this.#accusers.includes(node)) return false
+    if (this.#accusers.length >= maxAccusers || this.#accusers.includes(node)) return false
     this.#accusers.push(node)
     return true
   }

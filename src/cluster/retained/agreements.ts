@@ -7,8 +7,7 @@ export class BucketAgreements {
 
   /** @param change number of our last change when the node was asked */
   agreed(node: NodeId, bucket: number, change: number): void {
-    let changes = this.#nodes.get(node)
-    if (changes === undefined) this.#nodes.set(node, (changes = new Float64Array(bucketCount).fill(-1)))
+    const changes = this.#nodes.getOrInsertComputed(node, () => new Float64Array(bucketCount).fill(-1))
     if (change > changes[bucket]!) changes[bucket] = change
   }
 

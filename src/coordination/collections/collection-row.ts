@@ -3,6 +3,7 @@ import { attempt } from '../../base/util/attempt.ts'
 import type { CollectionEntry, Ending, Incarnation, MergeRules } from './collection-entry.ts'
 import { joinEntries, noEntry } from './collection-entry.ts'
 import { changedWithoutHistory, entryWithoutHistory } from './older-formats/collection-rows.ts'
+import { successorOf } from './hybrid-clock.ts'
 
 // An entry as one text: a stamp of milliseconds (10 digits of base 36) and a counter (4 digits), then
 //
@@ -103,10 +104,6 @@ export function joinRows(a: string, b: string, rules: MergeRules): string {
 
 function hasHistory(row: string): boolean {
   return row.includes('\n')
-}
-
-function successorOf({ ms, count, node }: Stamp): Stamp {
-  return count >= 0xffff ? { ms: ms + 1, count: 0, node } : { ms, count: count + 1, node }
 }
 
 function withoutEmptyEnd(parts: readonly (string | readonly unknown[])[]): readonly unknown[] {

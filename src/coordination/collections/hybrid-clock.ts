@@ -6,6 +6,11 @@ export const maxAheadMs = 60_000
 /** The counter of a stamp is below this. */
 const countLimit = 0x1_0000
 
+/** The next stamp of the same node. */
+export function successorOf({ ms, count, node }: Stamp): Stamp {
+  return count + 1 >= countLimit ? { ms: ms + 1, count: 0, node } : { ms, count: count + 1, node }
+}
+
 /**
  * A hybrid logical clock: the wall clock, or the newest observed stamp if that is ahead. A new stamp is newer than all that were
  * observed before.
@@ -37,9 +42,7 @@ export class HybridClock {
     if (wallMs > this.#ms || wasAhead) this.#set(wallMs, 0)
     else this.#set(this.#ms, this.#count + 1)
     const stamp = { ms: this.#ms, count: this.#count, node: this.#node }
-    if (after === undefined || isNewer(stamp, after)) return stamp
-    const full = after.count + 1 === countLimit
-    return { node: this.#node, ms: full ? after.ms + 1 : after.ms, count: full ? 0 : after.count + 1 }
+    return after === undefined || isNewer(stamp, after) ? stamp : successorOf({ ...after, node: this.#node })
   }
 
   /** Takes the stamp of another node into account, unless it is too far ahead. */

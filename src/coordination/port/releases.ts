@@ -13,7 +13,6 @@ export class Releases {
   /** Create it before the cluster is restored. */
   constructor(cluster: { readonly channel: OpenChannel }) {
     this.#channel = cluster.channel(ChannelKind.releases, {
-      frame() {},
       announced: (node, key, value) => {
         if (key !== releaseKey) return
         if (value >= thisRelease) this.#upgraded.add(node)

@@ -19,7 +19,6 @@ export class Voters {
   constructor(cluster: { readonly channel: OpenChannel }, store: Pick<Store, 'table'>) {
     // `StreamVotes` opens the same channel later, and holds the vote that admits a node.
     this.#channel = cluster.channel(ChannelKind.creation, {
-      frame() {},
       announced: (node, key, value) => {
         if (key !== voterKey) return
         if (value === 0) this.#others.delete(node)

@@ -25,8 +25,7 @@ export class RowDigest {
     const added = row === undefined ? 0 : this.hashOf(key, row)
     const removed = before === undefined ? 0 : this.hashOf(key, before)
     const change = (added + modulus - removed) % modulus
-    let bucket = this.buckets.get(number)
-    if (bucket === undefined) this.buckets.set(number, (bucket = { sum: 0, rows: 0 }))
+    const bucket = this.buckets.getOrInsertComputed(number, () => ({ sum: 0, rows: 0 }))
     bucket.sum = (bucket.sum + change) % modulus
     bucket.rows += Number(row !== undefined) - Number(before !== undefined)
     this.root = (this.root + change) % modulus

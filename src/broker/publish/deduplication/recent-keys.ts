@@ -136,8 +136,7 @@ function keyRowCodec(): Codec<KeyRow> {
     },
     read(reader) {
       const [expirySeconds, owner] = [reader.varint(), reader.text()]
-      if (!owners.has(owner)) owners.set(owner, owner)
-      return { expirySeconds, owner: owners.get(owner)! }
+      return { expirySeconds, owner: owners.getOrInsert(owner, owner) }
     },
   }
 }

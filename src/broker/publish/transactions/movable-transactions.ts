@@ -1,7 +1,6 @@
 import { fitQuotas } from '../../../base/quotas/quotas.ts'
 import type { BrokerServices } from '../../../clients/broker-services.ts'
 import type { RecordReader, RecordWriter } from '../../../store/records/codec.ts'
-import { OwnerCounts } from '../../../base/util/owner-counts.ts'
 import {
   type ArrivingItems,
   type MovableState,
@@ -57,12 +56,11 @@ export class MovableTransactions implements MovableState {
       return { state, count, halves, bytes, owner: state.scope }
     })
     const fit = (): boolean => {
-      const arriving = new OwnerCounts()
-      for (const { owner } of items) arriving.add(owner)
+      const arriving = Map.groupBy(items, ({ owner }) => owner)
       const isAllowed = ({ owner, count, bytes }: (typeof items)[number]): boolean =>
         count <= limits.transactionMessages &&
         bytes <= limits.transactionBytes &&
-        this.#local.countQuota.of(owner) + arriving.of(owner) <= limits.transactionsPerUser
+        this.#local.countQuota.of(owner) + arriving.get(owner)!.length <= limits.transactionsPerUser
       return items.every(isAllowed) && fitQuotas(this.#local, items)
     }
     const add = (): void => {
