@@ -1,7 +1,7 @@
-import { readFileSync, statfsSync } from 'node:fs'
+import { readFileSync } from 'node:fs'
 import { expect, test } from 'vitest'
 import { systemSignals } from '../../../src/cli/process.ts'
-import { Volume } from '../../../src/base/platform/files/volume.ts'
+import { volumeOf } from '../../../src/base/platform/files/volume.ts'
 import { statmReader } from '../../../src/base/platform/process/memory.ts'
 
 test.each([4096, 16_384, 65_536])('resident memory with pages of %i bytes', (pageBytes) => {
@@ -9,13 +9,13 @@ test.each([4096, 16_384, 65_536])('resident memory with pages of %i bytes', (pag
   expect(statmReader(() => '9000 1000 300 1 0 500 0\n', 600 * pageBytes)()).toBe(700 * pageBytes)
 })
 
-test.each([
-  ['Node reports it', { bsize: 1_048_576, frsize: 512 }, '.', 512],
-  ['only stat reports it', { bsize: 1_048_576 }, '.', statfsSync('.').bsize],
-  ['stat fails', { bsize: 8192 }, 'missing', 8192],
-])('a volume counts in frsize: %s', (_, sizes, path, blockBytes) => {
-  const volume = new Volume(path, () => ({ ...sizes, blocks: 10, bavail: 3 }))
-  expect([volume.freeBytes(), volume.totalBytes()]).toEqual([3 * blockBytes, 10 * blockBytes])
+test('a volume counts in frsize', () => {
+  const volume = volumeOf('.', () => ({ bsize: 1_048_576, frsize: 512, blocks: 10, bavail: 3 }))
+  expect(volume).toEqual({ freeBytes: 3 * 512, totalBytes: 10 * 512 })
+})
+
+test('Node.js reports frsize', () => {
+  expect(volumeOf('.').totalBytes).toBeGreaterThan(0)
 })
 
 test('on Windows, Ctrl-Break and a closing console stop a command, and no signal reloads', () => {

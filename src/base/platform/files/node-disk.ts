@@ -23,7 +23,7 @@ import { countStoreFile, reserveDescriptor, reservedStoreFiles, withSpareDescrip
 import { maxFiles } from '../process/process.ts'
 import { folderSyncFlags, ifPresent, isWindows, lacksFolderSync, openFile, rename } from './file-system.ts'
 import { isSystemEntry } from './system-entries.ts'
-import { Volume } from './volume.ts'
+import { volumeOf } from './volume.ts'
 
 /** For systems that report no limit of open files, or one that they do not grant. */
 const mostOpenFiles = process.platform === 'linux' ? Infinity : 2048
@@ -33,7 +33,6 @@ const retryMs = 100
 export class NodeDisk implements Disk {
   readonly #root: string
   readonly #mode: 'r' | 'r+'
-  readonly #volume: Volume
 
   /**
    * @param root an existing folder
@@ -42,7 +41,6 @@ export class NodeDisk implements Disk {
   constructor(root: string, mode: 'r' | 'r+' = 'r+') {
     this.#root = root
     this.#mode = mode
-    this.#volume = new Volume(root)
     reserveDescriptor()
   }
 
@@ -93,7 +91,8 @@ export class NodeDisk implements Disk {
   }
 
   syncFolder(folder: string, done: (error: DiskError | undefined) => void): void {
-    const end = (error: NodeJS.ErrnoException | null): void => done(lacksFolderSync(error) ? undefined : faultOf(error))
+    const end = (error: NodeJS.ErrnoException | null): void =>
+      done(error && !lacksFolderSync(error) ? error : undefined)
     open(join(this.#root, folder), folderSyncFlags(), (error, descriptor) => {
       // The store would take an error for a failed sync, and stop.
       if (error?.code === 'EMFILE' || error?.code === 'ENFILE')
@@ -104,11 +103,11 @@ export class NodeDisk implements Disk {
   }
 
   freeBytes(): number {
-    return this.#volume.freeBytes()
+    return volumeOf(this.#root).freeBytes
   }
 
   volumeBytes(): number {
-    return this.#volume.totalBytes()
+    return volumeOf(this.#root).totalBytes
   }
 }
 
@@ -137,7 +136,7 @@ class NodeFile implements DiskFile {
         if (left.length > 0 && count > 0) return next()
       }
       this.#end()
-      done(faultOf(error) ?? (left.length > 0 ? zeroWriteFault() : undefined))
+      done(error ?? (left.length > 0 ? zeroWriteFault() : undefined))
     }
     next()
   }
@@ -146,7 +145,7 @@ class NodeFile implements DiskFile {
     this.#begin()
     fdatasync(this.#descriptor, (error) => {
       this.#end()
-      done(faultOf(error))
+      done(error ?? undefined)
     })
   }
 
@@ -160,7 +159,7 @@ class NodeFile implements DiskFile {
         if (from < into.length && count > 0) return next()
       }
       this.#end()
-      done(faultOf(error), from)
+      done(error ?? undefined, from)
     }
     next()
   }
@@ -209,10 +208,6 @@ class NodeFile implements DiskFile {
   #assertOpen(): void {
     if (this.#closed) throw new Error('the file is closed')
   }
-}
-
-function faultOf(error: NodeJS.ErrnoException | null): DiskError | undefined {
-  return error ?? undefined
 }
 
 /** `pieces` without their first `count` bytes. */

@@ -22,7 +22,7 @@ import { isReadableByOthers } from '../../../base/platform/files/file-access.ts'
 import { availableMemory } from '../../../base/platform/process/memory.ts'
 import { socketPathFault } from '../../../base/platform/net/unix-socket.ts'
 import { tryListening } from '../../../base/platform/net/sockets.ts'
-import { Volume } from '../../../base/platform/files/volume.ts'
+import { volumeOf } from '../../../base/platform/files/volume.ts'
 import { maxSockets } from '../../../base/platform/process/process.ts'
 import { TlsContexts } from '../../../base/platform/tls/contexts.ts'
 import { dayMs } from '../../../base/util/units.ts'
@@ -154,7 +154,7 @@ function disk(data: string): readonly Finding[] {
   const findings: Finding[] = []
   const readable = `other users of this machine can open ${data}, which contains messages`
   if (isReadableByOthers(statSync(data))) findings.push(warning('permissions', readable, `chmod 700 ${data}`))
-  const freeBytes = new Volume(data).freeBytes()
+  const { freeBytes } = volumeOf(data)
   const free = `${bytesText(freeBytes)} are free`
   if (freeBytes >= minFreeBytes) findings.push(ok(subject, free))
   else findings.push(warning(subject, `only ${free}`, freeSpace))
