@@ -1,15 +1,16 @@
 import type { Page, PageRequest, SortKey } from './api/pages.ts'
 import type { IdBatch, IdOrder } from '../base/util/id-windows.ts'
-import { naturalOrder, plainOrder } from '../base/util/natural-order.ts'
+import { naturalOrder } from '../base/util/natural-order.ts'
 import { sortInSteps, type Steps } from '../base/util/steps.ts'
+import { compare } from '../base/util/compare.ts'
 
 export type Compare = (a: SortKey[0], b: SortKey[0]) => number
 
 const naturally: Compare = (a, b) =>
-  typeof a === 'string' && typeof b === 'string' ? naturalOrder(a, b) : plainOrder(a, b)
+  typeof a === 'string' && typeof b === 'string' ? naturalOrder(a, b) : compare(a, b)
 
 export function comparisonOf(natural: boolean | undefined): Compare {
-  return natural ? naturally : plainOrder
+  return natural ? naturally : compare
 }
 
 export interface PageRange extends PageRequest {

@@ -12,10 +12,6 @@ export class PassingShortage {
     this.#lasts = lasts
   }
 
-  get lasts(): boolean {
-    return this.#lasts()
-  }
-
   get hasPaused(): boolean {
     return this.#paused.size > 0
   }

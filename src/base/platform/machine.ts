@@ -1,8 +1,9 @@
-import { readdirSync, readFileSync } from 'node:fs'
+import { readdirSync } from 'node:fs'
 import { hostname, networkInterfaces } from 'node:os'
 import { dirname, join, resolve } from 'node:path'
 import { attempt } from '../util/attempt.ts'
 import { readText } from './files/read-file.ts'
+import { tryReadText } from './files/file-system.ts'
 
 /** The addresses of each network interface. */
 function interfaces(): ReadonlyMap<string, readonly string[]> {
@@ -25,6 +26,5 @@ export const machine = {
   interfaces,
   /** Read once, so that a reload after the change of the user gets the same result. */
   startedAsRoot: process.getuid?.() === 0,
-  hasUser: (name: string): boolean =>
-    attempt(() => `\n${readFileSync('/etc/passwd', 'latin1')}`.includes(`\n${name}:`)) ?? false,
+  hasUser: (name: string): boolean => `\n${tryReadText('/etc/passwd') ?? ''}`.includes(`\n${name}:`),
 }

@@ -1,5 +1,7 @@
-import { naturalOrder, plainOrder } from './natural-order.ts'
+import { naturalOrder } from './natural-order.ts'
 import { sortInSteps, type Steps } from './steps.ts'
+import { partitionPoint } from './search.ts'
+import { compare } from './compare.ts'
 
 /** An item of a list. Several items can have the same ID, but not the same key. */
 export interface IdEntry<Key> {
@@ -173,23 +175,15 @@ class Window<Key extends string | number> {
     return this.#countWhile((other) => this.#compare(other, entry) < 0)
   }
 
-  /** A binary search. */
   #countWhile(isBefore: (entry: IdEntry<Key>) => boolean): number {
-    let low = 0
-    let high = this.#entries.length
-    while (low < high) {
-      const middle = (low + high) >>> 1
-      if (isBefore(this.#entries[middle]!)) low = middle + 1
-      else high = middle
-    }
-    return low
+    return partitionPoint(this.#entries.length, (at) => isBefore(this.#entries[at]!))
   }
 
   #compare(a: IdEntry<Key>, b: IdEntry<Key>): number {
-    return this.#compareIds(a.id, b.id) || plainOrder(a.key, b.key)
+    return this.#compareIds(a.id, b.id) || compare(a.key, b.key)
   }
 
   #compareIds(a: string, b: string): number {
-    return this.#sign * (this.#isNatural ? naturalOrder(a, b) : plainOrder(a, b))
+    return this.#sign * (this.#isNatural ? naturalOrder(a, b) : compare(a, b))
   }
 }

@@ -22,8 +22,3 @@ function isDigit(text: string, at: number): boolean {
   const code = text.charCodeAt(at)
   return code >= 48 && code <= 57
 }
-
-/** Compares numbers, or texts by their character codes. */
-export function plainOrder(a: string | number, b: string | number): number {
-  return a === b ? 0 : a < b ? -1 : 1
-}

@@ -1,5 +1,6 @@
 import { bucketCount, bucketOf } from './bucket-map.ts'
 import { overrunBytes, TextPacker } from './text-packer.ts'
+import { writeVarint } from '../message/bytes.ts'
 
 // A shard has the entries of 16 adjacent buckets in one buffer, in the order of their writes:
 //
@@ -349,12 +350,6 @@ function varintBytes(value: number): number {
   let bytes = 1
   for (; value >= 0x80; value >>= 7) bytes++
   return bytes
-}
-
-function writeVarint(bytes: Uint8Array, at: number, value: number): number {
-  for (; value >= 0x80; value >>= 7) bytes[at++] = value | 0x80
-  bytes[at] = value
-  return at + 1
 }
 
 function readVarint(bytes: Uint8Array, at: number): number {

@@ -1,8 +1,9 @@
 import { expect, test } from 'vitest'
 import { type IdEntry, type IdOrder, IdWindows } from '../../../src/base/util/id-windows.ts'
-import { naturalOrder, plainOrder } from '../../../src/base/util/natural-order.ts'
+import { naturalOrder } from '../../../src/base/util/natural-order.ts'
 import { finish } from '../../../src/base/util/steps.ts'
 import { SeededRandom } from '../../support/random.ts'
+import { compare } from '../../../src/base/util/compare.ts'
 
 const orders: IdOrder[] = [{}, { natural: true }, { descending: true }, { natural: true, descending: true }]
 
@@ -46,10 +47,9 @@ class List {
   }
 
   sorted({ natural, descending }: IdOrder, start?: string): number[] {
-    const compare = (a: string, b: string): number =>
-      (descending ? -1 : 1) * (natural ? naturalOrder : plainOrder)(a, b)
-    const all = [...this.items.values()].filter(({ id }) => start === undefined || compare(id, start) >= 0)
-    return all.sort((a, b) => compare(a.id, b.id) || a.key - b.key).map(({ key }) => key)
+    const order = (a: string, b: string): number => (descending ? -1 : 1) * (natural ? naturalOrder : compare)(a, b)
+    const all = [...this.items.values()].filter(({ id }) => start === undefined || order(id, start) >= 0)
+    return all.sort((a, b) => order(a.id, b.id) || a.key - b.key).map(({ key }) => key)
   }
 }
 

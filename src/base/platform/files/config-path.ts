@@ -1,7 +1,6 @@
-import { readFileSync, rmSync } from 'node:fs'
+import { rmSync } from 'node:fs'
 import { join, resolve } from 'node:path'
-import { attempt } from '../../util/attempt.ts'
-import { writeAtomically } from './file-system.ts'
+import { tryReadText, writeAtomically } from './file-system.ts'
 
 // A backup often knows only the data directory, so a start leaves the path of its configuration file there.
 
@@ -15,5 +14,5 @@ export function writeConfigPath(data: string, file: string | undefined): void {
 
 /** The configuration file of the last start with this data directory. */
 export function readConfigPath(data: string): string | undefined {
-  return attempt(() => readFileSync(join(data, name), 'utf8').replace(/\n$/, '')) || undefined
+  return tryReadText(join(data, name))?.replace(/\n$/, '') || undefined
 }

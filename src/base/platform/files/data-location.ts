@@ -1,7 +1,6 @@
-import { existsSync, readFileSync } from 'node:fs'
+import { existsSync } from 'node:fs'
 import { join, resolve } from 'node:path'
-import { attempt } from '../../util/attempt.ts'
-import { writeAtomically } from './file-system.ts'
+import { tryReadText, writeAtomically } from './file-system.ts'
 
 /** The file that marks a directory as a store. */
 export const identityName = 'store.json'
@@ -21,5 +20,5 @@ export function writeDataPath(runtimeDirectory: string, data: string): void {
 /** The data directory of the broker that was last started with this runtime directory. */
 export function readDataPath(runtimeDirectory: string | undefined): string | undefined {
   if (!runtimeDirectory) return undefined
-  return attempt(() => readFileSync(join(runtimeDirectory, name), 'utf8')) || undefined
+  return tryReadText(join(runtimeDirectory, name)) || undefined
 }

@@ -1,6 +1,5 @@
-import { readFileSync, type Stats } from 'node:fs'
-import { attempt } from '../../util/attempt.ts'
-import { isWindows } from './file-system.ts'
+import type { Stats } from 'node:fs'
+import { isWindows, tryReadText } from './file-system.ts'
 
 /** User and groups of a process, for file permissions. */
 export interface ProcessOwner {
@@ -17,7 +16,7 @@ function thisProcess(): ProcessOwner | undefined {
 
 /** The group of the container image, and that of the systemd unit. */
 function isServiceGroup(gid: number): boolean {
-  const groups = attempt(() => readFileSync('/etc/group', 'utf8')) ?? ''
+  const groups = tryReadText('/etc/group') ?? ''
   return gid === 1883 || String(gid) === /^godwit:[^:]*:(\d+):/m.exec(groups)?.[1]
 }
 

@@ -5,11 +5,13 @@ import {
   type OpenMode,
   openSync,
   readdirSync,
+  readFileSync,
   renameSync,
   rmSync,
   writeFileSync,
 } from 'node:fs'
 import { dirname } from 'node:path'
+import { attempt } from '../../util/attempt.ts'
 
 // Blocking operations on files and folders. They throw as `node:fs` does.
 
@@ -26,6 +28,11 @@ export function ifPresent<T>(read: () => T): T | undefined {
     if (isMissing(error)) return undefined
     throw error
   }
+}
+
+/** The text of a file, such as one in /proc; undefined if it cannot be read. */
+export function tryReadText(path: string): string | undefined {
+  return attempt(() => readFileSync(path, 'utf8'))
 }
 
 /** Opens a file for a `using` declaration. */

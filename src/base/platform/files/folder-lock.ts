@@ -9,10 +9,10 @@ import {
   rmSync,
   symlinkSync,
 } from 'node:fs'
-import { connect, createServer, type Server } from 'node:net'
+import { createServer, type Server } from 'node:net'
 import { join, resolve } from 'node:path'
 import { attempt } from '../../util/attempt.ts'
-import { listening } from '../net/sockets.ts'
+import { connectError, listening } from '../net/sockets.ts'
 import { isMissing, isWindows, namesIn, openFile } from './file-system.ts'
 
 /**
@@ -116,20 +116,9 @@ function listen(folder: string, name: string): Promise<Server> {
 }
 
 /** In doubt true, for example with a full backlog or a socket of another user. */
-function isListening(folder: string, name: string): Promise<boolean> {
-  return withAddress(
-    folder,
-    name,
-    (address) =>
-      new Promise((resolve) => {
-        const socket = connect(address)
-        socket.once('connect', () => {
-          socket.destroy()
-          resolve(true)
-        })
-        socket.once('error', ({ code }: NodeJS.ErrnoException) => resolve(code !== 'ECONNREFUSED' && code !== 'ENOENT'))
-      }),
-  )
+async function isListening(folder: string, name: string): Promise<boolean> {
+  const code = (await withAddress(folder, name, connectError))?.code
+  return code !== 'ECONNREFUSED' && code !== 'ENOENT'
 }
 
 // Socket paths have at most 107 bytes (macOS: 103). On Linux, a path through the folder's descriptor is short enough.

@@ -1,7 +1,7 @@
 import { constants, fstatSync, fsyncSync, ftruncateSync, statSync, writeFileSync } from 'node:fs'
 import { access, type FileHandle, open, readFile, realpath, rm, stat } from 'node:fs/promises'
 import { dirname } from 'node:path'
-import { ifPresent, isSystemError, openFile, rename, sync } from './file-system.ts'
+import { ifPresent, isMissing, isSystemError, openFile, rename, sync } from './file-system.ts'
 import { chunksOf, decodeText, textPieces } from './read-file.ts'
 import { chmodHint, isReadableByOthers } from './file-access.ts'
 import { directoryInPlaceOfFile } from './remedy.ts'
@@ -49,7 +49,10 @@ export async function changeOwned(
   { isSecret } = { isSecret: true },
 ): Promise<void> {
   // Symbolic links are kept.
-  const real = await realpath(file).catch(orMissing(file))
+  const real = await realpath(file).catch((error: Error) => {
+    if (isMissing(error)) return file
+    throw new OwnedFileError(`cannot change ${file}: ${error.message}`, { cause: error })
+  })
   const draft = `${real}.new`
   for (;;) {
     const handle = await createDraft(draft, real)
@@ -105,14 +108,6 @@ function writeInPlace(file: string, text: string): void {
 function versionOf(file: string): string | undefined {
   const stats = ifPresent(() => statSync(file, { bigint: true }))
   return stats && [stats.ino, stats.size, stats.mtimeNs, stats.ctimeNs].join(' ')
-}
-
-function orMissing(file: string): (error: unknown) => string {
-  return (error) => {
-    const { code, message } = error as NodeJS.ErrnoException
-    if (code === 'ENOENT') return file
-    throw new OwnedFileError(`cannot change ${file}: ${message}`, { cause: error })
-  }
 }
 
 /** @returns undefined when the folder cannot be written, but the file can */

@@ -1,10 +1,10 @@
-import { existsSync, linkSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
+import { existsSync, linkSync, readFileSync, rmSync } from 'node:fs'
 import { basename, join } from 'node:path'
 import type { Disk } from '../../host.ts'
 import { attempt, parseJson } from '../../util/attempt.ts'
 import { markerOf } from '../older-formats/replica-files.ts'
 import { type DataFolder, writeIdentity } from './data-folder.ts'
-import { createFolder, ifPresent, namesIn, rename, sync } from './file-system.ts'
+import { createFolder, ifPresent, namesIn, rename, sync, writeAtomically } from './file-system.ts'
 import { NodeDisk } from './node-disk.ts'
 import { PositionFile } from './position-file.ts'
 
@@ -92,9 +92,7 @@ export class MarkedFolder<Entry> {
   }
 
   #replace(name: string, line: string): void {
-    const file = join(this.#root, name)
-    writeFileSync(`${file}.new`, `${line}\n`, { mode: 0o600, flush: true })
-    rename(`${file}.new`, file)
+    writeAtomically(join(this.#root, name), `${line}\n`, true)
     sync(this.#root)
   }
 

@@ -1,11 +1,10 @@
+import type { IncomingHttpHeaders } from 'node:http'
+
 /** A longer wait is shortened, so that one wrong answer does not stop a sender for days. */
 const maxMs = 600_000
 
 /** The wait that `Retry-After` asks for, in seconds or as a date (RFC 9110, 10.2.3). Undefined: none, or not in the future. */
-export function retryAfterMs(headers: {
-  readonly 'retry-after'?: string | undefined
-  readonly date?: string | undefined
-}): number | undefined {
+export function retryAfterMs(headers: IncomingHttpHeaders): number | undefined {
   const { 'retry-after': text = '', date = '' } = headers
   // A date is compared with the clock of the server, which may differ from ours.
   const ms = /^\d+(\.\d+)?$/.test(text) ? Number(text) * 1000 : timeOf(text) - (timeOf(date) || Date.now())

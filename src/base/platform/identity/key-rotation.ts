@@ -46,7 +46,7 @@ export interface RotationStatus {
 /** Asks the running nodes, and changes nothing. @throws ClusterIdentityError, RotationRefusal */
 export async function rotationStatus(path: string, seeds: readonly string[]): Promise<RotationStatus> {
   const directory = new ClusterDirectory(path)
-  const survey = await KeySurvey.open(directory, seeds, directory.excluded, [])
+  const survey = await KeySurvey.open(directory, { seeds, excluded: directory.excluded, excluding: [] })
   return { directory, members: await reached(survey) }
 }
 
@@ -63,7 +63,7 @@ export async function rotateKey(path: string, step: RotationStep, options: Rotat
   // A node that an earlier rotation excluded may have joined again.
   const earlier = step === 'prepare' && !isRepeat ? [] : before.excluded
   const added = [...new Set(options.without)].filter((node) => !earlier.includes(node))
-  const survey = await KeySurvey.open(before, options.join, earlier, added)
+  const survey = await KeySurvey.open(before, { seeds: options.join, excluded: earlier, excluding: added })
   const found = await reached(survey)
   for (const name of added) checkExclusion(name, found, step === 'finish' || before.rotation?.step === 'switch')
   if (!isRepeat) {

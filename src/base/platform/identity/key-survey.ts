@@ -41,50 +41,40 @@ export function isConfirmed({ state }: MemberKeys): boolean {
 
 type Credentials = Pick<NodeIdentity, 'certificate' | 'key' | 'authority'>
 
+interface SurveyScope {
+  /** Addresses to ask, besides those that the directory records. */
+  readonly seeds: readonly string[]
+  /** Nodes that count only if they have a certificate of the new key after all. */
+  readonly excluded: readonly string[]
+  /** Nodes that do not count. */
+  readonly excluding: readonly string[]
+}
+
 /** Asks every member directly, so that it also finds nodes that have lost their links. Each report names further members. */
 export class KeySurvey {
   readonly #directory: ClusterDirectory
   readonly #credentials: Credentials
-  readonly #seeds: readonly string[]
-  readonly #excluded: readonly string[]
-  readonly #excluding: readonly string[]
+  readonly #scope: SurveyScope
   /** By address. */
   readonly #probes = new Map<string, KeyProbe>()
   /** The members and their addresses. None is forgotten, so a node that stops answering cannot take others off the list. */
   #members = new Map<string, string | undefined>()
 
-  private constructor(
-    directory: ClusterDirectory,
-    credentials: Credentials,
-    seeds: readonly string[],
-    excluded: readonly string[],
-    excluding: readonly string[],
-  ) {
+  private constructor(directory: ClusterDirectory, credentials: Credentials, scope: SurveyScope) {
     this.#directory = directory
     this.#credentials = credentials
-    this.#seeds = seeds
-    this.#excluded = excluded
-    this.#excluding = excluding
+    this.#scope = scope
   }
 
-  /**
-   * @param excluded nodes that count only if they have a certificate of the new key after all
-   * @param excluding nodes that do not count
-   */
-  static async open(
-    directory: ClusterDirectory,
-    seeds: readonly string[],
-    excluded: readonly string[],
-    excluding: readonly string[],
-  ): Promise<KeySurvey> {
+  static async open(directory: ClusterDirectory, scope: SurveyScope): Promise<KeySurvey> {
     const key = newKey()
     const certificate = await directory.issueForCommand(createPublicKey(createPrivateKey(key)))
-    return new KeySurvey(directory, { certificate, key, authority: directory.authorities }, seeds, excluded, excluding)
+    return new KeySurvey(directory, { certificate, key, authority: directory.authorities }, scope)
   }
 
   /** A survey of the same members, after the directory has changed. */
   async of(directory: ClusterDirectory): Promise<KeySurvey> {
-    const next = await KeySurvey.open(directory, this.#seeds, directory.excluded, [])
+    const next = await KeySurvey.open(directory, { ...this.#scope, excluded: directory.excluded, excluding: [] })
     next.#members = new Map(this.#members)
     await next.ask()
     return next
@@ -106,7 +96,7 @@ export class KeySurvey {
   /** Asks all nodes anew, and changes nothing. */
   async ask(): Promise<MemberKeys[]> {
     this.#probes.clear()
-    const recorded = [...this.#seeds, ...this.#directory.addresses().values()]
+    const recorded = [...this.#scope.seeds, ...this.#directory.addresses().values()]
     let addresses = [...recorded, ...this.#members.values()]
     for (;;) {
       const fresh = [...new Set(addresses)].filter((one) => one !== undefined).filter((one) => !this.#probes.has(one))
@@ -149,7 +139,7 @@ export class KeySurvey {
   #list(): MemberKeys[] {
     const recorded = this.#directory.addresses()
     const names = new Set([...this.#members.keys(), ...this.#directory.nodes()])
-    for (const node of this.#excluding) if (this.#directory.excluded.includes(node)) names.add(node)
+    for (const node of this.#scope.excluding) if (this.#directory.excluded.includes(node)) names.add(node)
     return [...names].sort().map((node) => {
       const address = this.#members.get(node) ?? recorded.get(node)
       const probe = this.#probeOf(node, address)
@@ -174,9 +164,9 @@ export class KeySurvey {
   }
 
   #isExcluded(node: string, probe: KeyProbe): boolean {
-    if (this.#excluding.includes(node)) return true
+    if (this.#scope.excluding.includes(node)) return true
     const hasNewKey = this.#directory.rotation?.step !== 'prepare' && this.#hasCurrentCertificate(probe) === true
-    return this.#excluded.includes(node) && !hasNewKey
+    return this.#scope.excluded.includes(node) && !hasNewKey
   }
 
   #hasCurrentCertificate(probe: KeyProbe): boolean | undefined {

@@ -14,13 +14,13 @@ import { DialledWebSocket } from './websocket-stream.ts'
 
 export interface DialTls {
   /** PEM texts. Without `ca`, the authorities of the system are trusted. */
-  readonly ca: string[] | undefined
+  readonly ca?: string[] | undefined
   /** The authorities of the system are trusted beside `ca`. */
   readonly systemCa?: true
-  readonly cert: string | undefined
-  readonly key: string | undefined
-  readonly serverName: string | undefined
-  readonly alpn: string | undefined
+  readonly cert?: string | undefined
+  readonly key?: string | undefined
+  readonly serverName?: string | undefined
+  readonly alpn?: string | undefined
   /** False: the certificate may be for another host. Its chain is still checked. */
   readonly verifyHost: boolean
 }

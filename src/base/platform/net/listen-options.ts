@@ -27,9 +27,9 @@ export interface ListenOptions {
   /** Path of the WebSocket URL that messages show, or of the Unix socket. */
   readonly path: string
   /** Permissions of a Unix socket. */
-  readonly socketMode?: number
+  readonly socketMode?: number | undefined
   /** A WebSocket listener also accepts the subprotocols of STOMP. */
-  readonly stomp?: boolean
+  readonly stomp?: boolean | undefined
   /** Idle time before TCP probes a connection. */
   readonly probeSeconds: number
   readonly settings: ListenSettings

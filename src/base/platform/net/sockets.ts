@@ -1,14 +1,22 @@
-import { createServer, type ListenOptions, type Server } from 'node:net'
+import { once } from 'node:events'
+import { type AddressInfo, connect, createServer, type ListenOptions, type Server } from 'node:net'
 
 /** Resolves when the server listens. Rejects with the system's error. */
-export function listening(server: Server, options: ListenOptions): Promise<void> {
-  return new Promise((resolve, reject) => {
-    server.once('error', reject)
-    server.listen(options, () => {
-      server.off('error', reject)
-      resolve()
-    })
-  })
+export async function listening(server: Server, options: ListenOptions): Promise<void> {
+  await once(server.listen(options), 'listening')
+}
+
+/** Why a connection to a Unix socket fails; undefined: a process is listening on it. */
+export async function connectError(path: string): Promise<NodeJS.ErrnoException | undefined> {
+  const socket = connect({ path })
+  try {
+    await once(socket, 'connect')
+    return undefined
+  } catch (error) {
+    return error as NodeJS.ErrnoException
+  } finally {
+    socket.destroy()
+  }
 }
 
 /** Splits `127.0.0.1:7001` or `[::1]:7001` into options for `connect`. */
@@ -22,9 +30,11 @@ export function descriptorOf(socket: object): number {
   return (socket as { _handle?: { fd?: number } | null })._handle?.fd ?? -1
 }
 
-/** Opens a port and closes it again. @throws the system's error, with `code` */
-export async function tryListening(host: string, port: number): Promise<void> {
+/** Opens a port and closes it again. @returns the IP address to which it was bound @throws the system's error, with `code` */
+export async function tryListening(host: string, port: number): Promise<string> {
   const server = createServer((socket) => socket.destroy())
   await listening(server, { host, port })
+  const { address } = server.address() as AddressInfo
   await new Promise((resolve) => server.close(resolve))
+  return address
 }

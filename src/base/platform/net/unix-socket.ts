@@ -1,8 +1,8 @@
 import { chmodSync, lstatSync, statSync, unlinkSync } from 'node:fs'
-import { connect, type Server } from 'node:net'
+import type { Server } from 'node:net'
 import { dirname } from 'node:path'
 import type { PeerAddress } from './proxy-header.ts'
-import { listening } from './sockets.ts'
+import { connectError, listening } from './sockets.ts'
 
 /** Clients of a Unix socket are on this machine, so limits, logs and hooks treat them as clients on loopback. */
 export const unixPeer: PeerAddress = { address: '127.0.0.1', port: 0 }
@@ -13,15 +13,9 @@ export async function socketPathFault(path: string): Promise<string | undefined>
   const found = lstatSync(path, { throwIfNoEntry: false })
   if (!found) return undefined
   if (!found.isSocket()) return `${path} exists and is not a socket`
-  return new Promise((resolve) => {
-    const probe = connect({ path }, () => {
-      probe.destroy()
-      resolve('another process is listening on this socket')
-    })
-    probe.on('error', ({ code, message }: NodeJS.ErrnoException) =>
-      resolve(code === 'ECONNREFUSED' ? undefined : message),
-    )
-  })
+  const error = await connectError(path)
+  if (!error) return 'another process is listening on this socket'
+  return error.code === 'ECONNREFUSED' ? undefined : error.message
 }
 
 /**

@@ -1,7 +1,8 @@
-import { closeSync, openSync, readSync } from 'node:fs'
+import { readSync } from 'node:fs'
 import { join } from 'node:path'
 import { DamagedIndexError } from '../../host.ts'
 import { lmdbFile, readTree, type Tree } from './lmdb-file-check.ts'
+import { openFile } from '../files/file-system.ts'
 
 // The index of formats 1 to 3 is a B+ tree that lmdb-js 3 has written on a 64-bit machine. That package takes 22 MB, so godwit has
 // its own reader.
@@ -31,9 +32,9 @@ interface IndexFile extends Tree {
  * @throws DamagedIndexError, or the system's error
  */
 export function* lmdbEntries(path: string): Generator<LmdbEntry, void, void> {
-  const descriptor = openSync(join(path, lmdbFile), 'r')
+  using opened = openFile(join(path, lmdbFile))
   try {
-    const file = { ...readTree(descriptor), descriptor }
+    const file = { ...readTree(opened.descriptor), descriptor: opened.descriptor }
     let count = 0
     if (file.root !== undefined)
       for (const entry of entriesBelow(file, file.root, file.depth, new Set())) {
@@ -44,8 +45,6 @@ export function* lmdbEntries(path: string): Generator<LmdbEntry, void, void> {
   } catch (error) {
     const isOutsidePage = /^ERR_(OUT_OF_RANGE|BUFFER_OUT_OF_BOUNDS)$/.test(String((error as { code?: unknown }).code))
     throw isOutsidePage ? new DamagedIndexError('an entry is outside its page', { cause: error }) : error
-  } finally {
-    closeSync(descriptor)
   }
 }
 

@@ -56,7 +56,6 @@ export class PasswordPool implements PasswordHasher {
   readonly #idle: Worker[] = []
   readonly #busy = new Map<Worker, readonly PasswordJob[]>()
   #queue: PasswordJob[] = []
-  #refused = 0
   #closed = false
 
   constructor(options: PasswordPoolOptions = {}) {
@@ -65,17 +64,10 @@ export class PasswordPool implements PasswordHasher {
     this.#script = options.script ?? new URL('./password-worker.js', import.meta.url)
   }
 
-  /** Hashes that were refused because too many waited. */
-  get refused(): number {
-    return this.#refused
-  }
-
   hash(work: PasswordWork): Promise<Bytes> {
     if (this.#closed) return Promise.reject(new BusyError('the pool is closed'))
-    if (this.#busy.size >= this.#threads && this.#queue.length >= this.#maxWaiting) {
-      this.#refused++
+    if (this.#busy.size >= this.#threads && this.#queue.length >= this.#maxWaiting)
       return Promise.reject(new BusyError('too many passwords are being checked'))
-    }
     return new Promise((resolve, reject) => {
       this.#queue.push({ work, resolve, reject })
       this.#next()

@@ -1,12 +1,13 @@
 // Settings of V8 for a process that only runs a broker. The library leaves them to its host program.
 
-import { readdirSync, readFileSync } from 'node:fs'
+import { readdirSync } from 'node:fs'
 import { availableParallelism, getPriority, setPriority } from 'node:os'
 import { attempt } from '../../util/attempt.ts'
 import { freeChunksEarly } from '../net/chunks.ts'
 import { releaseFreeMemory } from '../net/epoll/system-calls.ts'
 import { garbageCollector, isMaglevOn } from './process.ts'
 import { isTuned, tuneV8 } from './tuning.ts'
+import { tryReadText } from '../files/file-system.ts'
 
 /**
  * Call it when the stored state is read: until then, no client waits for the main thread.
@@ -50,8 +51,7 @@ function preferMainThread(clients: () => number): () => void {
 
 function lowerHelperPriority(niceness: number): void {
   const threads = readdirSync('/proc/self/task').map(Number)
-  const statusOf = (thread: number): string =>
-    attempt(() => readFileSync(`/proc/self/task/${thread}/status`, 'latin1')) ?? ''
+  const statusOf = (thread: number): string => tryReadText(`/proc/self/task/${thread}/status`) ?? ''
   for (const thread of helpersAmong(threads, statusOf)) setPriority(thread, Math.min(19, getPriority() + niceness))
 }
 

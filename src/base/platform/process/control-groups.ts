@@ -1,6 +1,5 @@
-import { readFileSync } from 'node:fs'
 import { availableParallelism } from 'node:os'
-import { attempt } from '../../util/attempt.ts'
+import { tryReadText } from '../files/file-system.ts'
 
 // Limits of this process's control group (version 1 or 2) and its parents. Node.js reports only some of them.
 
@@ -8,7 +7,7 @@ import { attempt } from '../../util/attempt.ts'
 type ReadText = (path: string) => string | undefined
 
 /** The lowest memory limit in bytes; Infinity without a limit. */
-export function memoryLimit(read: ReadText = textOf): number {
+export function memoryLimit(read: ReadText = tryReadText): number {
   const files = ['memory.max', 'memory.high', 'memory.limit_in_bytes']
   const limitsOf = (group: string): (string | undefined)[] => [
     ...files.map((file) => read(`${group}/${file}`)),
@@ -19,7 +18,7 @@ export function memoryLimit(read: ReadText = textOf): number {
 }
 
 /** The lowest CPU limit in processors; Infinity without a limit. */
-export function processorLimit(read: ReadText = textOf): number {
+export function processorLimit(read: ReadText = tryReadText): number {
   const limitOf = (group: string): number => {
     const [quota, period] = read(`${group}/cpu.max`)?.split(' ') ?? [
       read(`${group}/cpu.cfs_quota_us`),
@@ -57,8 +56,4 @@ function numberIn(text: string | undefined): number {
 /** "max" parses to NaN and -1 means no limit, so both are left out. */
 function lowest(limits: readonly number[]): number {
   return Math.min(...limits.filter((limit) => limit > 0))
-}
-
-function textOf(path: string): string | undefined {
-  return attempt(() => readFileSync(path, 'utf8'))
 }

@@ -77,11 +77,7 @@ export function statmReader(statm: () => string, rssBytes: number): () => number
 }
 
 /** The memory of the machine, or the limit of the process's control groups where that is lower. */
-export function availableMemory(): {
-  readonly bytes: number
-  readonly isGroupLimit: boolean
-  readonly heapBytes: number
-} {
+export function availableMemory() {
   const machine = totalmem()
   // `constrainedMemory` reads only the innermost control group.
   const group = Math.min(process.constrainedMemory() || Infinity, memoryLimit())

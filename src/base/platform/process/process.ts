@@ -1,9 +1,10 @@
-import { readFileSync, writeFileSync } from 'node:fs'
+import { writeFileSync } from 'node:fs'
 import { getHeapStatistics, setFlagsFromString } from 'node:v8'
 import { runInNewContext } from 'node:vm'
 import { attempt } from '../../util/attempt.ts'
 import { MiB } from '../../util/units.ts'
 import { isTuned, tuneV8 } from './tuning.ts'
+import { tryReadText } from '../files/file-system.ts'
 
 /** Bytes of heap in use. */
 export function heapBytes(): number {
@@ -159,26 +160,22 @@ export function maxSockets(): number {
 
 /** The limit of open files; Infinity if there is none, or it is not known. */
 export function maxFiles(): number {
-  return (fileLimit ??= readFileLimit())
-}
-
-function readFileLimit(): number {
-  const limit = fileLimitOfLinux() ?? reportedFileLimit()
-  return typeof limit === 'number' ? limit : Infinity
+  return (fileLimit ??= fileLimitOfLinux() ?? reportedFileLimit())
 }
 
 /** A report needs 1 MB of memory, so Linux is asked directly. */
 function fileLimitOfLinux(): number | undefined {
-  const limits = attempt(() => readFileSync('/proc/self/limits', 'latin1')) ?? ''
+  const limits = tryReadText('/proc/self/limits') ?? ''
   const soft = /^Max open files +(\d+)/m.exec(limits)?.[1]
   return soft === undefined ? undefined : Number(soft)
 }
 
-function reportedFileLimit(): number | 'unlimited' | undefined {
+function reportedFileLimit(): number {
   // Without this, the report resolves the host names of all peers.
   Object.assign(process.report, { excludeNetwork: true })
   const { userLimits } = process.report.getReport() as unknown as {
     userLimits?: { open_files: { soft: number | 'unlimited' } }
   }
-  return userLimits?.open_files.soft
+  const limit = userLimits?.open_files.soft
+  return typeof limit === 'number' ? limit : Infinity
 }

@@ -1,10 +1,9 @@
-import { once } from 'node:events'
 import { mkdirSync, rmSync } from 'node:fs'
-import { connect, createServer } from 'node:net'
+import { createServer } from 'node:net'
 import { join } from 'node:path'
 import type { Log } from '../../host.ts'
 import { writeDataPath } from '../files/data-location.ts'
-import { listening } from '../net/sockets.ts'
+import { connectError, listening } from '../net/sockets.ts'
 
 interface AnnouncedNode {
   readonly data: string | undefined
@@ -29,7 +28,7 @@ export async function announceNode(directory: string | undefined, node: Announce
   const server = createServer((socket) => socket.on('error', () => {}).end(node.state, () => socket.destroy())).unref()
   try {
     mkdirSync(directory, { recursive: true, mode: 0o700 })
-    if (await isListening(path)) throw new Error('another broker is using it')
+    if ((await connectError(path)) === undefined) throw new Error('another broker is using it')
     // A broker that was killed leaves its socket behind.
     rmSync(path, { force: true })
     await listening(server, { path })
@@ -43,16 +42,4 @@ export async function announceNode(directory: string | undefined, node: Announce
     )
   }
   return () => void server.close()
-}
-
-async function isListening(path: string): Promise<boolean> {
-  const socket = connect(path)
-  try {
-    await once(socket, 'connect')
-    return true
-  } catch {
-    return false
-  } finally {
-    socket.destroy()
-  }
 }

@@ -10,10 +10,7 @@ type Credentials = Required<NodeJS.Process> & { initgroups(user: string, group: 
  */
 export function dropPrivileges(name: string): void {
   if (process.geteuid?.() !== 0) return
-  // Node.js tells the primary group of the effective user only.
-  process.seteuid!(name)
-  const { uid, gid } = userInfo()
-  process.seteuid!(0)
+  const { uid, gid } = idsOfUser(name)
   ;(process as unknown as Credentials).initgroups(name, gid)
   process.setgid!(gid)
   process.setuid!(uid)
@@ -48,6 +45,7 @@ export function asUser<T>(uid: number, fallbackGid: number, action: () => T): T 
 
 /** The ids of a user, for a process of root. @throws when there is no such user, or the system refuses */
 export function idsOfUser(name: string): { readonly uid: number; readonly gid: number } {
+  // Node.js tells the primary group of the effective user only.
   process.seteuid!(name)
   try {
     return userInfo()

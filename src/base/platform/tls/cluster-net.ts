@@ -25,8 +25,6 @@ export interface TlsNetOptions {
   /** A peer has proved that a key rotation has replaced the authority of this node. May be repeated. */
   readonly keyReplaced?: () => void
   readonly log: Log
-  /** Time limit for the TCP connection. The default allows one retransmission of the SYN. */
-  readonly connectMs?: number
   /** Time limit for the TLS handshake. */
   readonly handshakeMs?: number
 }
@@ -37,6 +35,8 @@ interface Peer {
   readonly certificate: X509Certificate
 }
 
+/** Time limit for the TCP connection. It allows one retransmission of the SYN. */
+const connectMs = 1500
 /** Most handshakes and certificate requests at the same time; further connections are closed. */
 const maxHandshakes = 256
 /** The certificate of a node, and the two authorities of a key rotation. */
@@ -50,7 +50,6 @@ export class TlsNet implements Net {
   readonly #reportKeys: KeyReporter | undefined
   readonly #keyReplaced: (() => void) | undefined
   readonly #log: Log
-  readonly #connectMs: number
   readonly #handshakeMs: number
   readonly #sockets = new Set<Socket>()
   /** The sockets that have become links. */
@@ -60,21 +59,12 @@ export class TlsNet implements Net {
   #directory: ClusterDirectory | undefined
   #server: Server | undefined = undefined
 
-  constructor({
-    identity,
-    directory,
-    reportKeys,
-    keyReplaced,
-    log,
-    connectMs = 1500,
-    handshakeMs = 5000,
-  }: TlsNetOptions) {
+  constructor({ identity, directory, reportKeys, keyReplaced, log, handshakeMs = 5000 }: TlsNetOptions) {
     this.#identity = identity
     this.#directory = directory
     this.#reportKeys = reportKeys
     this.#keyReplaced = keyReplaced
     this.#log = log
-    this.#connectMs = connectMs
     this.#handshakeMs = handshakeMs
   }
 
@@ -96,7 +86,7 @@ export class TlsNet implements Net {
     let fault: Error | undefined
     const late = (what: string) => () =>
       socket.destroy(Object.assign(new Error(`${what} in time`), { code: 'ETIMEDOUT' }))
-    let timer = setTimeout(late('no answer'), this.#connectMs)
+    let timer = setTimeout(late('no answer'), connectMs)
     const fail = (): void => {
       clearTimeout(timer)
       failed(fault ?? new Error('it closed the connection'))
@@ -237,15 +227,16 @@ export class TlsNet implements Net {
 
   /** Why a dialled server is not accepted. The names in its certificate are not verified. */
   #rejectionOf(socket: TLSSocket, certificate: X509Certificate | undefined): Error {
-    const foreign = 'the server at that address is not a node of this cluster'
     const owner = certificate && certificateOwner(certificate)
-    if (!certificate || owner?.node === undefined) return new Error(foreign)
+    if (!certificate || owner?.node === undefined) return new Error(foreignServer)
     if (owner.clusterId !== this.#identity.clusterId)
-      return new LinkFaultError(linkFault('other-cluster', `${foreign}: it belongs to cluster ${owner.clusterId}`))
+      return new LinkFaultError(
+        linkFault('other-cluster', `${foreignServer}: it belongs to cluster ${owner.clusterId}`),
+      )
     if (!isTrustedBy(certificate, this.#identity.authority))
       return new LinkFaultError(linkFault('other-key', 'it responds, but uses a different cluster key than this node'))
     const dates = dateFaults.get(String(socket.authorizationError))
-    if (dates === undefined) return new Error(foreign)
+    if (dates === undefined) return new Error(foreignServer)
     return new LinkFaultError(linkFault('certificate-dates', `it responds, but its certificate ${dates}`))
   }
 
@@ -261,6 +252,8 @@ export class TlsNet implements Net {
     socket.once('close', () => this.#sockets.delete(socket))
   }
 }
+
+const foreignServer = 'the server at that address is not a node of this cluster'
 
 const dateFaults = new Map([
   ['CERT_HAS_EXPIRED', 'has expired'],
@@ -279,10 +272,5 @@ function withPlainCause(error: Error & { code?: string }): Error & { readonly co
   if (text !== undefined) return Object.assign(new Error(text, { cause: error }), { code })
   const foreign = code.startsWith('ERR_SSL') || code.includes('CERT') || code.includes('SIGNATURE') || code === 'EPROTO'
   if (!foreign) return error
-  return Object.assign(
-    new Error(`the server at that address is not a node of this cluster: ${message}`, { cause: error }),
-    {
-      code,
-    },
-  )
+  return Object.assign(new Error(`${foreignServer}: ${message}`, { cause: error }), { code })
 }

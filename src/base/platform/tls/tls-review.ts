@@ -76,11 +76,10 @@ export class TlsReview {
 
   #sentIn(handshake: PeerHandshake | undefined): readonly X509Certificate[] {
     if (!handshake) return []
-    if (!this.#sent.has(handshake)) {
-      const all = handshake.issuers.map((text) => new X509Certificate(Buffer.from(text, 'base64')))
-      this.#sent.set(handshake, handshake.includesOwnCas ? all.filter((ca) => !includes(this.#previousCas, ca)) : all)
-    }
-    return this.#sent.get(handshake)!
+    return this.#sent.getOrInsertComputed(handshake, ({ issuers, includesOwnCas }) => {
+      const all = issuers.map((text) => new X509Certificate(Buffer.from(text, 'base64')))
+      return includesOwnCas ? all.filter((ca) => !includes(this.#previousCas, ca)) : all
+    })
   }
 }
 

@@ -70,14 +70,12 @@ test('quick hashes that wait keep their own results, also beside an invalid one'
   expect(hashes).toEqual(works.map((work, at) => (at === 5 ? 'failed' : Buffer.from(hashNow(work)))))
 })
 
-test('limits waiting hashes, and refuses and counts further ones', async () => {
+test('limits waiting hashes, and refuses further ones', async () => {
   const pool = poolOf({ threads: 1, waiting: 2 })
   const taken = [1, 2, 3].map((at) => pool.hash(sha512(`${at}`)))
   await expect(pool.hash(sha512('4'))).rejects.toThrow(BusyError)
-  expect(pool.refused).toBe(1)
   expect((await Promise.all(taken)).length).toBe(3)
   expect((await pool.hash(sha512('5'))).length).toBe(64)
-  expect(pool.refused).toBe(1)
 })
 
 test('an invalid hash fails alone', async () => {

@@ -4,10 +4,14 @@ import type { OpenSsl } from '../../tls/openssl.ts'
 import { Boundaries, recordUnit } from '../boundaries.ts'
 import type { EpollEngine } from './engine.ts'
 import type { EpollSocket } from './epoll-socket.ts'
-import { TlsService, TlsWire } from './tls-wire.ts'
+import { type TlsService, TlsWire } from './tls-wire.ts'
 import type { WebSocketLayer } from './websocket-layer.ts'
 import type { LayerEvents, Wire, WireEvents } from './wire.ts'
 import { lazyModule } from '../../process/descriptors.ts'
+import { TurnQueue } from '../turn-queue.ts'
+
+/** A step takes up to 2 ms with RSA-2048. */
+const handshakeStepsPerTurn = 4
 
 const loadLayer = lazyModule(() => import('./websocket-layer.ts'))
 
@@ -27,7 +31,7 @@ export class Layers {
 
   /** Without an argument, that layer cannot be used. */
   constructor(engine: EpollEngine, openSsl: OpenSsl | undefined, webSockets: WebSocketLayer | undefined) {
-    this.#tls = openSsl && new TlsService(openSsl, engine)
+    this.#tls = openSsl && { ssl: openSsl, engine, handshakes: new TurnQueue(engine.clock, handshakeStepsPerTurn) }
     this.#webSockets = webSockets
   }
 

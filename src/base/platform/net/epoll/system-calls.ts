@@ -155,13 +155,10 @@ const socketErrors = new Map<string, NodeJS.ErrnoException>()
 
 /** `systemError` for the end of a connection. Connections share these errors, because making one takes longer than a disconnect. */
 export function socketError(syscall: string, errno: number): NodeJS.ErrnoException {
-  const key = `${syscall} ${errno}`
-  let error = socketErrors.get(key)
-  if (error === undefined) {
-    error = systemError(syscall, errno)
+  return socketErrors.getOrInsertComputed(`${syscall} ${errno}`, () => {
+    const error = systemError(syscall, errno)
     // A stack trace would keep the first connection in memory.
     error.stack = String(error)
-    socketErrors.set(key, error)
-  }
-  return error
+    return error
+  })
 }

@@ -13,29 +13,21 @@ import {
   takeError,
   verifyError,
 } from '../../tls/openssl.ts'
-import { TurnQueue } from '../turn-queue.ts'
+import type { TurnQueue } from '../turn-queue.ts'
 import { TlsFailure } from '../../../message/tls-failure.ts'
 import { type EpollEngine, readBytes } from './engine.ts'
 import type { EpollSocket } from './epoll-socket.ts'
 import type { LayerEvents, Wire, WireEvents } from './wire.ts'
 
-/** A step takes up to 2 ms with RSA-2048. */
-const handshakeStepsPerTurn = 4
 const recordBytes = 16 * 1024
 /** `SSL_ERROR_WANT_READ` */
 const wantsInput = 2
 
 /** What the TLS connections of an engine share. */
-export class TlsService {
+export interface TlsService {
   readonly ssl: OpenSsl
   readonly engine: EpollEngine
   readonly handshakes: TurnQueue
-
-  constructor(ssl: OpenSsl, engine: EpollEngine) {
-    this.ssl = ssl
-    this.engine = engine
-    this.handshakes = new TurnQueue(engine.clock, handshakeStepsPerTurn)
-  }
 }
 
 const received = Buffer.allocUnsafeSlow(readBytes)
