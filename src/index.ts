@@ -195,12 +195,7 @@ export async function createBroker(options: BrokerOptions = {}): Promise<GodwitB
       allowPublic: options.allowPublic ?? (options.authenticate ? true : undefined),
     },
     nameOf: (option) => optionPrefix + option,
-    sections: {
-      outputs: options.outputs,
-      bridges: options.bridges,
-      connectors: options.connectors,
-      devices: options.devices,
-    },
+    sections: options,
     env: {},
     readFile: readText,
     memory: availableMemory(),

@@ -1,6 +1,7 @@
 import { z } from 'zod'
 import { parsedText } from '../../admin/api/fields.ts'
 import { type HostPort, parseHostPort } from '../../base/util/host-port.ts'
+import { orThrow } from './schema-parts.ts'
 
 export const defaultAdminPort = 18_083
 
@@ -22,7 +23,6 @@ export const adminListen = z
   )
 
 function parseAdminAddress(text: string): AdminAddress {
-  const address = parseHostPort(/^lan$/i.test(text) ? `lan:${defaultAdminPort}` : text)
-  if (typeof address === 'string') throw new Error(address)
+  const address = orThrow(parseHostPort(/^lan$/i.test(text) ? `lan:${defaultAdminPort}` : text))
   return address.host.toLowerCase() === 'lan' ? { host: '0.0.0.0', port: address.port, lan: true } : address
 }

@@ -6,15 +6,10 @@ import { parametersOf } from '../../base/platform/sql/parameters.ts'
 import type { FileAuth } from './auth-schema.ts'
 import type { KeyPath } from './readings.ts'
 import { splitPassword } from './replica.ts'
-
-interface SqlReader {
-  wrong(path: KeyPath, message: string): void
-  /** The password in a file. @throws */
-  password(name: string): string
-}
+import type { SecretReader } from './auth.ts'
 
 /** Checks `auth.sql`. @returns undefined if the URL is wrong */
-export function sqlOf(sql: NonNullable<FileAuth['sql']>, reader: SqlReader): SqlSettings | undefined {
+export function sqlOf(sql: NonNullable<FileAuth['sql']>, reader: SecretReader): SqlSettings | undefined {
   const { passwordFile, rulesQuery, goAuth, hash } = sql
   const address = addressOf(sql.url)
   if (typeof address === 'string') return void reader.wrong(['sql', 'url'], address)

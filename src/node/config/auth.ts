@@ -27,19 +27,19 @@ import { passwordIn } from './replica.ts'
 export interface AuthConfig {
   /** Log-in methods in order. */
   readonly order: readonly AuthStep[]
-  readonly users: { readonly file: string; readonly users: ReadonlyMap<string, FileUser> } | undefined
+  readonly users?: { readonly file: string; readonly users: ReadonlyMap<string, FileUser> } | undefined
   /** Users in the store can log in. */
   readonly stored: boolean
   /** Users of Mosquitto's password_file, which is read-only. */
-  readonly mosquitto: ReadonlyMap<string, PasswordUser> | undefined
+  readonly mosquitto?: ReadonlyMap<string, PasswordUser> | undefined
   /** The path of that password_file. */
   readonly passwordFile?: string | undefined
   /** For the path of each file of users that is not empty: whether it ends with a line feed. */
   readonly fileEndings: ReadonlyMap<string, boolean>
   /** Mosquitto's acl_file. */
-  readonly acl: Policy | undefined
-  readonly jwt: JwtSettings | undefined
-  readonly certificate: CertificateName | undefined
+  readonly acl?: Policy | undefined
+  readonly jwt?: JwtSettings | undefined
+  readonly certificate?: CertificateName | undefined
   /** For certificates whose name is not a user. Never empty. */
   readonly certificateGroups?: readonly string[]
   /** The identity of a pre-shared key is a user name. */
@@ -47,7 +47,7 @@ export interface AuthConfig {
   /** SCRAM-SHA-256 is enabled for users with a verifier. */
   readonly scram: boolean
   readonly sql?: SqlSettings | undefined
-  readonly http: HttpAuth | undefined
+  readonly http?: HttpAuth | undefined
   readonly sameClientId: SameClientId
   /** Problems in usable files. */
   readonly warnings: readonly Problem[]
@@ -63,10 +63,13 @@ export interface HttpAuth extends HttpHookSettings {
   readonly ca: string | undefined
 }
 
-interface AuthInput {
-  readonly file: ParsedFile | undefined
+interface FileReaders {
   readonly readFile: ReadFile
   readonly readPieces: ReadPieces | undefined
+}
+
+interface AuthInput extends FileReaders {
+  readonly file: ParsedFile | undefined
   /** A listener asks for client certificates. */
   readonly asksForCertificates: boolean
   /** The variables name a first user, which turns on the log-in of stored users. */
@@ -78,15 +81,9 @@ const noKeys = 'needs a listener with pre-shared keys: tls: { psk: { file: FILE 
 /** What `auth: { stored: true }` gives. */
 const onlyStoredUsers: AuthConfig = {
   order: [],
-  users: undefined,
   stored: true,
-  mosquitto: undefined,
   fileEndings: new Map(),
-  acl: undefined,
-  jwt: undefined,
-  certificate: undefined,
   scram: false,
-  http: undefined,
   sameClientId: 'refuse',
   warnings: [],
 }
@@ -95,14 +92,12 @@ const onlyStoredUsers: AuthConfig = {
  * Opens the files of the `auth` section. @returns undefined if clients need no log-in. Adds mistakes to `problems`; with any, the
  * broker must not start.
  */
-export function* authOf(
-  { file, readFile, readPieces, asksForCertificates, hasFirstUser }: AuthInput,
-  problems: Problem[],
-): Steps<AuthConfig | undefined> {
+export function* authOf(input: AuthInput, problems: Problem[]): Steps<AuthConfig | undefined> {
+  const { file, asksForCertificates, hasFirstUser } = input
   const written = file?.values.auth
   if (!file || !written) return hasFirstUser ? onlyStoredUsers : undefined
   const auth = hasFirstUser ? { ...written, stored: written.stored ?? true } : written
-  const reader = new SecretReader(file, ['auth'], readFile, readPieces, problems)
+  const reader = new SecretReader(file, ['auth'], input, problems)
   if (Object.keys(auth).every((key) => key === 'order' || key === 'sameClientId' || (key === 'stored' && !auth.stored)))
     reader.wrong([], 'must configure an authentication method, or be omitted')
   if (auth.psk && !file.values.listeners?.some(({ tls }) => tls?.psk)) reader.wrong(['psk'], noKeys)
@@ -112,7 +107,7 @@ export function* authOf(
 /** As `authOf`, for the listeners that have their own `auth`, by their names. Undefined: none has. */
 export function* listenerAuthOf(
   listeners: readonly RequestedListener[],
-  { file, readFile, readPieces }: Omit<AuthInput, 'asksForCertificates' | 'hasFirstUser'>,
+  { file, ...readers }: Omit<AuthInput, 'asksForCertificates' | 'hasFirstUser'>,
   problems: Problem[],
 ): Steps<ReadonlyMap<string, AuthConfig> | undefined> {
   if (!file || !listeners.some(({ auth }) => auth)) return undefined
@@ -130,16 +125,10 @@ export function* listenerAuthOf(
     }
     if (byName.has(name))
       problems.push({ ...where(), message: `another listener is also named ${name}: give each its own name` })
-    const reader = new SecretReader(file, ['listeners', at, 'auth'], readFile, readPieces, problems)
+    const reader = new SecretReader(file, ['listeners', at, 'auth'], readers, problems)
     if (auth?.psk && !listener.tls?.psk) reader.wrong(['psk'], noKeys)
-    byName.set(
-      name,
-      yield* openAuth(
-        { ...auth, stored: false, sameClientId: auth?.sameClientId ?? 'refuse' },
-        hasCertificates(listener),
-        reader,
-      ),
-    )
+    const own = { ...auth, stored: false, sameClientId: auth?.sameClientId ?? 'refuse' }
+    byName.set(name, yield* openAuth(own, hasCertificates(listener), reader))
   }
   return byName
 }
@@ -281,7 +270,7 @@ function headersOf(
 }
 
 /** Opens the files of the section. Messages never contain their content. */
-class SecretReader {
+export class SecretReader {
   readonly warnings: Problem[] = []
   readonly fileEndings = new Map<string, boolean>()
   readonly #file: ParsedFile
@@ -290,13 +279,7 @@ class SecretReader {
   readonly #readPieces: ReadPieces
   readonly #problems: Problem[]
 
-  constructor(
-    file: ParsedFile,
-    section: KeyPath,
-    readFile: ReadFile,
-    readPieces: ReadPieces | undefined,
-    problems: Problem[],
-  ) {
+  constructor(file: ParsedFile, section: KeyPath, { readFile, readPieces }: FileReaders, problems: Problem[]) {
     this.#file = file
     this.#section = section
     this.#readFile = readFile
@@ -314,7 +297,7 @@ class SecretReader {
 
   *users(name: string): Steps<AuthConfig['users']> {
     const read = yield* this.#lines(['users'], name, true, readUsersFile)
-    return { file: besideFile(this.#file.source, name), users: read ?? new Map<string, FileUser>() }
+    return { file: this.pathOf(name), users: read ?? new Map<string, FileUser>() }
   }
 
   mosquitto(name: string): Steps<AuthConfig['mosquitto']> {
@@ -322,7 +305,7 @@ class SecretReader {
   }
 
   acl(name: string): Steps<Policy | undefined> {
-    const source = besideFile(this.#file.source, name)
+    const source = this.pathOf(name)
     return this.#lines(['mosquitto', 'acl_file'], name, false, (...read) => readAcl(source, ...read))
   }
 
@@ -336,18 +319,14 @@ class SecretReader {
     const text = this.#text(path, name, secret)
     if (text === undefined) return []
     const keys = [parsed(parse, text)].flat()
-    for (const error of keys.filter((key) => typeof key === 'string'))
-      this.wrong(path, `${besideFile(this.#file.source, name)} ${error}`)
+    for (const error of keys.filter((key) => typeof key === 'string')) this.wrong(path, `${this.pathOf(name)} ${error}`)
     return keys.filter((key) => typeof key !== 'string')
   }
 
   token(name: string): string | undefined {
     const token = this.#text(['http', 'tokenFile'], name, true)?.trim()
     if (token !== undefined && !/^[\x21-\x7e]{1,4096}$/.test(token))
-      this.wrong(
-        ['http', 'tokenFile'],
-        `${besideFile(this.#file.source, name)} contains no token: write it as one line without spaces`,
-      )
+      this.wrong(['http', 'tokenFile'], `${this.pathOf(name)} contains no token: write it as one line without spaces`)
     return token
   }
 
@@ -360,7 +339,7 @@ class SecretReader {
   authority(path: KeyPath, name: string): string | undefined {
     const pem = this.#text(path, name, false)
     if (pem !== undefined && !pem.includes('-----BEGIN CERTIFICATE-----'))
-      this.wrong(path, `${besideFile(this.#file.source, name)} contains no "-----BEGIN CERTIFICATE-----"`)
+      this.wrong(path, `${this.pathOf(name)} contains no "-----BEGIN CERTIFICATE-----"`)
     return pem
   }
 
@@ -393,7 +372,7 @@ class SecretReader {
   }
 
   *#pieces(path: KeyPath, name: string, secret: boolean): Steps<readonly string[] | undefined> {
-    const source = besideFile(this.#file.source, name)
+    const source = this.pathOf(name)
     const pieces: string[] = []
     let guesses = 0
     try {
@@ -410,7 +389,7 @@ class SecretReader {
   }
 
   #text(path: KeyPath, name: string, secret: boolean): string | undefined {
-    return tryRead(this.#readFile, besideFile(this.#file.source, name), secret, (message) => this.wrong(path, message))
+    return tryRead(this.#readFile, this.pathOf(name), secret, (message) => this.wrong(path, message))
   }
 }
 

@@ -26,11 +26,17 @@ import type { Listener } from './listener.ts'
 import { type LogDestination, logDestinationsOf } from './log.ts'
 import { type AvailableMemory, defaultMemoryLimit, limitsWithin } from './memory.ts'
 import { listenerAt } from './listener-overrides.ts'
-import { checkTogether, hasCertificates, configuredListeners, openListener, withNodeHost } from './listeners.ts'
+import {
+  checkProxyCertificates,
+  checkTogether,
+  configuredListeners,
+  hasCertificates,
+  openListener,
+  withNodeHost,
+} from './listeners.ts'
 import { type Environment, flagOf, type Flags, type NameOf, readEnvironment, readFlags } from './overrides.ts'
 import type { OutputDefinition } from '../../outputs/definition.ts'
-import { outputsOf } from './outputs.ts'
-import { givenConnectors, givenDevices, withGivenOutputs } from './outputs/given.ts'
+import { allOutputs, readGiven } from './outputs/given.ts'
 import type { OutputSections } from './outputs/sections.ts'
 import { type PeopleConfig, peopleOf } from './people.ts'
 import { authorizes, listenersWithoutRules } from './open-access.ts'
@@ -38,7 +44,6 @@ import { authorizationOf } from './permissions.ts'
 import { ConfigError, type Problem } from './problem.ts'
 import { connectionRatesOf } from './rates.ts'
 import { type ReplicaConfig, replicaOf } from './replica.ts'
-import { checkProxyCertificates } from './proxy-certificates.ts'
 import { pskSettingsOf } from './psk.ts'
 import { checkReload, type Running } from './reload.ts'
 import { type DeadLetterPolicy, defaultDeadLetterPolicy } from '../../destinations/dead-letters.ts'
@@ -215,11 +220,8 @@ export function* readConfig(sources: ConfigSources): Steps<Config> {
   )
   const hasFirstUser = Boolean(env[firstUserVariables.name])
   const firstUser = running ? undefined : firstUserOf(env, readFile, problems)
-  const withoutLogIn = checkTogether(
-    wanted,
-    { allowPublic, isOnlyForAdmin, auth: hasFirstUser || values?.auth !== undefined },
-    problems,
-  )
+  const hasGeneralAuth = hasFirstUser || values?.auth !== undefined
+  const withoutLogIn = checkTogether(wanted, { allowPublic, isOnlyForAdmin, hasGeneralAuth }, problems)
   const hooksModule = hooksOf(file, readFile, withoutLogIn, problems)
   checkProxyCertificates(wanted, values?.auth, problems)
   const replica = replicaOf({ override: replicaUrl, file, node: cluster?.node, onDisk, readFile }, problems)
@@ -238,13 +240,17 @@ export function* readConfig(sources: ConfigSources): Steps<Config> {
   const { permissions, allowsAll, emqxAuthorization } = access
   const formats = formatsOf(file, readFile, problems)
   const devicesInFile = devicesOf(file, formats, problems)
-  const devices = givenDevices(sources.sections, formats, readFile, problems) ?? devicesInFile
+  const { sections = {} } = sources
+  const givenDevices = { devices: sections.devices ?? undefined }
+  const devices = readGiven(givenDevices, problems, (own, found) => devicesOf(own, formats, found)) ?? devicesInFile
   const people = peopleOf(file, devices, problems)
   const tracing = tracingOf(file, readFile, problems)
-  const outputs = withGivenOutputs(outputsOf(file, readFile, problems), sources.sections, readFile, problems)
+  const outputs = allOutputs(file, sections, readFile, problems)
   const connectors = [
     ...connectorsOf(file, readFile, problems),
-    ...givenConnectors(sources.sections, readFile, problems),
+    ...readGiven({ connectors: sections.connectors ?? undefined }, problems, (own, found) =>
+      connectorsOf(own, readFile, found),
+    ),
   ]
   if (running && problems.length === 0) checkReload(running, { ...access, file, isOnlyForAdmin }, problems)
   // A file that cannot be read may have the rules.

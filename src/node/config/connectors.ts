@@ -89,18 +89,9 @@ export function connectorsOf(file: ParsedFile | undefined, readFile: ReadFile, p
         readFile: (path, isSecret) => files.set(path, readFile(path, isSecret)).get(path)!,
       },
     )
-    return output
-      ? {
-          name,
-          kind: output.kind,
-          to: output.to,
-          comparedTo: output.comparedTo,
-          fingerprint: output.fingerprint,
-          entry,
-          source,
-          files,
-        }
-      : []
+    if (!output) return []
+    const { kind, to: shown, comparedTo, fingerprint } = output
+    return { name, kind, to: shown, comparedTo, fingerprint, entry, source, files }
   })
 }
 

@@ -1,14 +1,12 @@
 import { z } from 'zod'
 import { definitionSchemas, type DestinationKind } from '../../admin/api/destination-settings.ts'
 import { isDestinationName, destinationNameRule, withTenantFilter } from '../../destinations/address.ts'
+import { mapErrors } from './schema-parts.ts'
 
 /** The section `queues` or `streams`, as pairs of address and definition. */
 export function destinationsSchema(kind: DestinationKind) {
-  const error: z.core.$ZodErrorMap = ({ code }) => {
-    if (code === 'invalid_key') return `must be a name of ${destinationNameRule}, or NAME@TENANT`
-    return code === 'invalid_type' ? `must be a map of ${kind}s by name` : undefined
-  }
-  return z.record(z.string().refine(isDestinationName), definitionSchemas[kind], { error }).transform((map, context) =>
+  const errors = mapErrors(`a name of ${destinationNameRule}, or NAME@TENANT`, `a map of ${kind}s by name`)
+  return z.record(z.string().refine(isDestinationName), definitionSchemas[kind], errors).transform((map, context) =>
     Object.entries(map).map(([name, definition]) => {
       const address = `$${kind}/${name}`
       try {

@@ -13,7 +13,7 @@ import { expression } from './expression.ts'
 import type { ParsedFile } from './file.ts'
 import { outputFilter } from './outputs/entry.ts'
 import type { Problem } from './problem.ts'
-import { flag, nonEmptyText, object } from './schema-parts.ts'
+import { flag, mapErrors, nonEmptyText, object } from './schema-parts.ts'
 
 export interface DevicesConfig extends DeviceSettings {
   /** With their expressions, which the nodes of a cluster compare. */
@@ -99,11 +99,8 @@ const topicSchema = z.union(
 )
 
 function byName<Entry extends z.ZodType>(what: string, maxChars: number, entry: Entry) {
-  const error: z.core.$ZodErrorMap = ({ code }) => {
-    if (code === 'invalid_key') return `must be a name of 1 to ${maxChars} characters`
-    return code === 'invalid_type' ? `must be a map of ${what} by name` : undefined
-  }
-  return z.record(z.string().min(1).max(maxChars), entry, { error })
+  const errors = mapErrors(`a name of 1 to ${maxChars} characters`, `a map of ${what} by name`)
+  return z.record(z.string().min(1).max(maxChars), entry, errors)
 }
 
 const attributeNameRule = `must be a name of 1 to ${attributeLimits.nameChars} characters`

@@ -1,4 +1,3 @@
-import type { DurabilityRule } from '../../sessions/durability.ts'
 import type { Durability } from '../../store/port.ts'
 import type { ParsedFile, ProblemPlace } from './file.ts'
 import type { RequestedListener } from './listeners.ts'
@@ -14,16 +13,8 @@ interface RequestedClasses {
   readonly usesReplica: boolean
 }
 
-interface Durabilities {
-  readonly durability: Durability
-  readonly durabilityByTopic: readonly DurabilityRule[]
-  /** In the order of the listeners. */
-  readonly byListener: readonly Durability[]
-  readonly onDisk: boolean
-}
-
-/** The classes that apply, with their defaults. Adds mistakes to `problems`. */
-export function durabilitiesOf(requested: RequestedClasses, problems: Problem[]): Durabilities {
+/** The classes that apply, with their defaults. `byListener` is in the order of the listeners. Adds mistakes to `problems`. */
+export function durabilitiesOf(requested: RequestedClasses, problems: Problem[]) {
   const { override, file, listeners, configuresReplica, usesReplica } = requested
   const message = configuresReplica
     ? 'replicated needs a replica, and this broker was started without one: restart the broker'

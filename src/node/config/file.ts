@@ -150,12 +150,8 @@ export function withoutPastedSecret(problem: Problem, file: ParsedFile | undefin
 /** Cached pairs by key for each map. */
 type PairIndex = Map<YAMLMap, ReadonlyMap<string, Pair>>
 
-function pairsOf(map: YAMLMap, index: PairIndex): ReadonlyMap<string, Pair> {
-  const known = index.get(map)
-  if (known) return known
-  const pairs = new Map(map.items.flatMap((pair) => (isScalar(pair.key) ? [[String(pair.key.value), pair]] : [])))
-  index.set(map, pairs)
-  return pairs
+function pairsOf({ items }: YAMLMap): ReadonlyMap<string, Pair> {
+  return new Map(items.flatMap((pair) => (isScalar(pair.key) ? [[String(pair.key.value), pair]] : [])))
 }
 
 /** Offsets of keys that are repeated in their map. */
@@ -185,7 +181,7 @@ function locate(
   let offset = document.contents?.range?.[0] ?? 0
   for (const [depth, key] of path.entries()) {
     const inside = isAlias(node) ? node.resolve(document) : node
-    const pair = isMap(inside) ? pairsOf(inside, index).get(key as string) : undefined
+    const pair = isMap(inside) ? index.getOrInsertComputed(inside, pairsOf).get(key as string) : undefined
     node = isSeq(inside) ? inside.items[key as number] : (pair?.value ?? pair?.key)
     if (keyOnly && depth === path.length - 1) node = pair?.key
     const range = (node as { range?: readonly number[] | null } | undefined)?.range

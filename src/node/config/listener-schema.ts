@@ -5,7 +5,7 @@ import { parsedText, wholeNumber } from '../../admin/api/fields.ts'
 import { listenerAuthSchema } from './auth-schema.ts'
 import { parseHostPort } from '../../base/util/host-port.ts'
 import { parseAddress } from './listener.ts'
-import { fileName, flag, nonEmptyText, object, oneOf } from './schema-parts.ts'
+import { fileName, flag, nonEmptyText, object, oneOf, orThrow } from './schema-parts.ts'
 import { isNetwork, networkShape } from './networks.ts'
 import { isOrigin, originShape } from './origins.ts'
 
@@ -15,11 +15,7 @@ const durabilities: readonly Durability[] = ['replicated', 'fsync', 'os', 'memor
 export const durability = oneOf(durabilities)
 const offByDefault = flag.default(false)
 
-export const address = parsedText('must be an address like tcp://127.0.0.1:1883', (text) => {
-  const parsed = parseAddress(text)
-  if (typeof parsed === 'string') throw new Error(parsed)
-  return parsed
-})
+export const address = parsedText('must be an address like tcp://127.0.0.1:1883', (text) => orThrow(parseAddress(text)))
 
 export const maxConnections = wholeNumber(0, 2 ** 31)
 
@@ -128,11 +124,7 @@ const peer = z.string(networkShape).refine((text) => isNetwork(text), networkSha
 export const proxyAddresses = z.array(peer, 'must be a list').min(1, 'must list a peer, or be omitted')
 const origin = z.string(originShape).refine((text) => isOrigin(text), originShape)
 
-const advertised = parsedText('must be an address like broker.example.com:9092', (text) => {
-  const parsed = parseHostPort(text)
-  if (typeof parsed === 'string') throw new Error(parsed)
-  return parsed
-})
+const advertised = parsedText('must be an address like broker.example.com:9092', (text) => orThrow(parseHostPort(text)))
 
 export const listenerSchema = object(
   {

@@ -2,6 +2,7 @@ import type { PemFile, TlsSettings } from '../../base/platform/tls/contexts.ts'
 import type { Durability } from '../../store/port.ts'
 import { hostPortText, parseHostPort, type HostPort } from '../../base/util/host-port.ts'
 import { protocolOf, protocols, type Transport } from './protocols.ts'
+import type { FileListener } from './listener-schema.ts'
 
 export type { PemFile, TlsSettings }
 
@@ -16,43 +17,16 @@ export interface ListenAddress extends HostPort {
   readonly protocol?: string
 }
 
-export interface Listener extends ListenAddress {
+/** A listener with its files read. `listenerSchema` describes the keys that it has unchanged. */
+export interface Listener extends ListenAddress, Omit<FileListener, 'url' | 'tls' | 'auth' | 'name' | 'origins'> {
   /** The canonical URL: `ws://127.0.0.1:8083/mqtt`. */
   readonly url: string
-  /** Where Kafka clients are told to connect. Default: the address of the listener. */
-  readonly advertise?: HostPort
-  /** Whether Kafka clients create a topic by using it. A number also sets the partitions of such a topic. */
-  readonly autoCreateTopics?: boolean | number
   /** Present exactly for tls and wss. */
   readonly tls?: TlsSettings
-  /**
-   * Accepts clients without user name, password and certificate although `auth` is configured. Without `auth`, all clients are
-   * anonymous.
-   */
-  readonly allowAnonymous: boolean
-  /** Only with `allowAnonymous`: see `ListenerRules`. */
-  readonly trustUserNames?: boolean
-  readonly userNameAsClientId?: boolean
-  readonly requireClientId?: boolean
-  readonly acceptDeniedWills?: boolean
-  readonly rejectControlCharacters?: boolean
   /** The key of the listener in `Config.listenerAuth`; undefined: the general `auth` applies. */
   readonly authName?: string
-  readonly maxConnections?: number
-  readonly maxQos?: 0 | 1 | 2
-  readonly retainAvailable?: boolean
-  /** Permissions of a Unix socket. */
-  readonly socketMode?: number
-  /** Addresses and networks of proxies, which must send the client's address. */
-  readonly proxy?: readonly string[]
-  /** The proxies end TLS, and send the names of client certificates. */
-  readonly proxyCertificates?: boolean
   /** Origins of web pages that may open a WebSocket; undefined: those of the same host. */
   readonly origins?: readonly string[] | undefined
-  /** MQTT packets may share a TLS record or a WebSocket frame. */
-  readonly joinPackets?: boolean
-  /** A WebSocket listener also accepts STOMP clients. */
-  readonly stomp?: boolean
   /** Durability of messages from this listener, unless a rule for their topic applies. */
   readonly durability: Durability
 }

@@ -19,6 +19,7 @@ import type { FileListener } from './listener-schema.ts'
 import { optionPrefix } from './options.ts'
 import type { Problem } from './problem.ts'
 import { hasPacketBoundaries, protocolKeys, protocolOf, protocols } from './protocols.ts'
+import type { FileAuth } from './auth-schema.ts'
 
 /** A requested listener, and its place in the configuration for messages. */
 export interface RequestedListener extends Omit<FileListener, 'url'> {
@@ -64,22 +65,13 @@ export function openListener(
   readFile: ReadFile,
   problems: Problem[],
 ): Listener {
-  const { address, tls, proxy, origins, allowAnonymous } = wanted
+  const { address, tls, allowAnonymous, where, auth: _auth, name: _name, ...settings } = wanted
+  const { origins, socketMode, stomp, joinPackets, advertise } = settings
   const url = addressUrl(address)
-  const wrong = (key: string, message: string): void => void problems.push({ ...wanted.where(key), message })
-  const { userNameAsClientId, requireClientId, maxConnections, socketMode, maxQos, retainAvailable } = wanted
-  const { acceptDeniedWills, advertise, autoCreateTopics, stomp, joinPackets, proxyCertificates } = wanted
-  const trustUserNames = allowAnonymous ? wanted.trustUserNames : undefined
-  const listener = {
-    ...address,
-    url,
-    allowAnonymous,
-    durability,
-    ...definedOnly({ proxy, origins, trustUserNames, userNameAsClientId, maxConnections, socketMode }),
-    ...definedOnly({ advertise, autoCreateTopics, stomp, joinPackets, proxyCertificates }),
-    ...definedOnly({ rejectControlCharacters: wanted.rejectControlCharacters }),
-    ...definedOnly({ authName: authNameOf(wanted), requireClientId, acceptDeniedWills, maxQos, retainAvailable }),
-  }
+  const wrong = (key: string, message: string): void => void problems.push({ ...where(key), message })
+  const trustUserNames = allowAnonymous ? settings.trustUserNames : undefined
+  const optional = definedOnly({ ...settings, trustUserNames, authName: authNameOf(wanted) })
+  const listener = { ...optional, ...address, url, allowAnonymous, durability }
   if (address.transport === 'unix' && tls) {
     wrong('tls', 'a Unix socket cannot use TLS')
     return listener
@@ -203,11 +195,7 @@ function checkHosts(
 /** Checks that need all listeners: ports used twice, and public access without log-in. @returns the problems of the second kind */
 export function checkTogether(
   listeners: readonly RequestedListener[],
-  {
-    allowPublic,
-    isOnlyForAdmin,
-    auth: hasGeneralAuth,
-  }: Readonly<Record<'allowPublic' | 'isOnlyForAdmin' | 'auth', boolean>>,
+  { allowPublic, isOnlyForAdmin, hasGeneralAuth }: Record<'allowPublic' | 'isOnlyForAdmin' | 'hasGeneralAuth', boolean>,
   problems: Problem[],
 ): Problem[] {
   const withoutLogIn: Problem[] = []
@@ -244,4 +232,24 @@ function howToOpen({ source, line }: ProblemPlace): string {
   if (source.startsWith('--')) return 'To open it anyway, add: --allow-public'
   if (source.startsWith(optionPrefix)) return 'To open it, pass authenticate, or allowPublic: true'
   return 'To open it anyway, set: GODWIT_ALLOW_PUBLIC=true'
+}
+
+/** Adds a mistake to `problems` for each listener whose `proxyCertificates` cannot work. @param general the section `auth` */
+export function checkProxyCertificates(
+  listeners: readonly RequestedListener[],
+  general: FileAuth | undefined,
+  problems: Problem[],
+): void {
+  for (const { proxyCertificates, proxy, tls, auth, where } of listeners) {
+    if (!proxyCertificates) continue
+    const wrong = (message: string): void => void problems.push({ ...where('proxyCertificates'), message })
+    if (!proxy)
+      wrong('requires the addresses of the proxies that are trusted to pass certificate names: proxy: [ADDRESS]')
+    if (tls?.requestCert)
+      wrong("cannot be combined with tls.requestCert, because a connection would also have the proxy's certificate")
+    if (tls?.psk) wrong("cannot be combined with tls.psk, because a connection would also have the proxy's identity")
+    const name = (auth ?? general)?.certificate?.user ?? 'cn'
+    if (name !== 'cn')
+      wrong(`a PROXY header carries only the common name, so auth.certificate.user must be cn, not ${name}`)
+  }
 }

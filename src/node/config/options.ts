@@ -44,7 +44,7 @@ const kinds: Record<OptionType, readonly [fits: (value: unknown) => boolean, mes
     'must be a plain object with entries by name',
   ],
   log: [
-    (value) => ['debug', 'info', 'warn', 'error'].every((level) => isFunction((value as never)?.[level])),
+    (value) => ['debug', 'info', 'warn', 'error'].every((level) => typeof (value as never)?.[level] === 'function'),
     'must have the functions debug, info, warn and error',
   ],
 }
@@ -105,8 +105,4 @@ function unknownIn(options: object, known: readonly string[]): readonly string[]
 
 function isListOf(value: unknown, fits: (text: string) => boolean): boolean {
   return Array.isArray(value) && value.every((one) => typeof one === 'string' && fits(one))
-}
-
-function isFunction(value: unknown): boolean {
-  return typeof value === 'function'
 }

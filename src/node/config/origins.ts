@@ -44,7 +44,6 @@ function normalized(text: string): string | undefined {
 
 /** Without port and brackets. */
 function hostOf(url: string): string | undefined {
-  if (!URL.canParse(url)) return undefined
-  const { hostname } = new URL(url)
-  return hostname === '' ? undefined : withoutBrackets(hostname.toLowerCase())
+  const hostname = URL.parse(url)?.hostname
+  return hostname ? withoutBrackets(hostname.toLowerCase()) : undefined
 }

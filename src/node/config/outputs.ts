@@ -163,15 +163,14 @@ function outputOf(
       if (key in written) entry.wrong(key, 'cannot be combined with stream, whose own settings apply')
   }
   const target = kind.target(own, entry)
-  return (
-    target && {
-      ...entry.buffer('filter', filter, stream),
-      ...target,
-      kind: kind.name,
-      when: values.when === undefined ? undefined : entry.expression('when', values.when),
-      hasEach: entry.each !== undefined,
-      batch: (values.batch ?? target.batch) * (target.requests ?? 1),
-      fingerprint: entry.fingerprint,
-    }
-  )
+  if (!target) return undefined
+  return {
+    ...entry.buffer('filter', filter, stream),
+    ...target,
+    kind: kind.name,
+    when: values.when === undefined ? undefined : entry.expression('when', values.when),
+    hasEach: entry.each !== undefined,
+    batch: (values.batch ?? target.batch) * (target.requests ?? 1),
+    fingerprint: entry.fingerprint,
+  }
 }

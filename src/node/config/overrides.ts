@@ -1,15 +1,9 @@
 import { z } from 'zod'
-import type { LogLevel } from '../../admin/api/log-level.ts'
 import { flagName } from '../../admin/api/units.ts'
 import { definedOnly } from '../../base/util/defined-only.ts'
 import type { Limits } from '../../clients/limits/limits.ts'
-import type { TemporaryRefusals } from '../../mqtt/refused-connect.ts'
-import type { Overflow } from '../../sessions/outbox-context.ts'
-import type { Durability } from '../../store/port.ts'
 import { issueText } from './file.ts'
 import { firstUserVariables } from './first-user.ts'
-import type { ListenAddress } from './listener.ts'
-import type { PermissionsMode } from './permissions.ts'
 import type { Problem } from './problem.ts'
 import { fields, type FileAdmin, type FileCluster } from './schema.ts'
 import { isSecretName } from './secrets.ts'
@@ -36,21 +30,7 @@ export interface Flags {
 }
 
 /** Checked values of the command line or the environment. Undefined: the file decides. */
-export interface Overrides {
-  readonly listeners: readonly { readonly address: ListenAddress; readonly source: string }[] | undefined
-  readonly data: string | undefined
-  readonly logLevel: LogLevel | undefined
-  readonly allowPublic: boolean | undefined
-  readonly permissions: PermissionsMode | undefined
-  readonly durability: Durability | undefined
-  readonly overflow: Overflow | undefined
-  readonly temporaryRefusals: TemporaryRefusals | undefined
-  readonly threads: number | 'auto' | undefined
-  readonly limits: Partial<Limits>
-  readonly store: Partial<StoreConfig>
-  readonly cluster: FileCluster
-  readonly admin: FileAdmin
-}
+export type Overrides = Readonly<ReturnType<typeof readOverrides>>
 
 export type Environment = Readonly<Record<string, string | undefined>>
 
@@ -141,15 +121,15 @@ export function readEnvironment(env: Environment, problems: Problem[]): Override
 }
 
 /** @param given the flag or variable for a key of the file, and its value */
-function readOverrides(problems: Problem[], given: (key: string, field: z.ZodType) => [string, unknown]): Overrides {
+function readOverrides(problems: Problem[], given: (key: string, field: z.ZodType) => [string, unknown]) {
   const read = <T>(key: string, field: z.ZodType<T>): T | undefined => {
     const [source, value] = given(key, field)
     if (!(field instanceof z.ZodArray && Array.isArray(value))) return check(source, field, value, problems)
     return value.flatMap((item) => check(source, field.element as z.ZodType, item, problems) ?? []) as T
   }
-  const section = (map: 'limits' | 'store' | 'cluster' | 'admin'): object => {
+  const section = <T>(map: 'limits' | 'store' | 'cluster' | 'admin'): T => {
     const entries = Object.entries<z.ZodType>(fields[map])
-    return definedOnly(Object.fromEntries(entries.map(([name, field]) => [name, read(`${map}.${name}`, field)])))
+    return definedOnly(Object.fromEntries(entries.map(([name, field]) => [name, read(`${map}.${name}`, field)]))) as T
   }
   const urls = z.array(fields.url)
   return {
@@ -162,10 +142,10 @@ function readOverrides(problems: Problem[], given: (key: string, field: z.ZodTyp
     overflow: read('overflow', fields.overflow),
     temporaryRefusals: read('temporaryRefusals', fields.temporaryRefusals),
     threads: read('threads', fields.threads),
-    limits: section('limits'),
-    store: section('store'),
-    cluster: section('cluster'),
-    admin: section('admin'),
+    limits: section<Partial<Limits>>('limits'),
+    store: section<Partial<StoreConfig>>('store'),
+    cluster: section<FileCluster>('cluster'),
+    admin: section<FileAdmin>('admin'),
   }
 }
 

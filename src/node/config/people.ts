@@ -8,7 +8,7 @@ import type { ParsedFile } from './file.ts'
 import { isHeader } from './http-headers.ts'
 import { proxyAddresses } from './listener-schema.ts'
 import type { Problem } from './problem.ts'
-import { object, oneOf } from './schema-parts.ts'
+import { mapErrors, object, oneOf } from './schema-parts.ts'
 
 /** Who may use the admin API and the dashboard without a token. */
 export interface PeopleConfig {
@@ -24,17 +24,17 @@ const groupEntry = z.union(
   `must be ${tokenScopes.join(', ')}, or a map such as { scope: read, where: customer=acme }`,
 )
 
+const groupErrors = mapErrors(
+  `a name of 1 to ${maxNameChars} characters without control characters`,
+  'a map from groups to scopes, such as { admins: admin }',
+)
+
 const headerShape = 'must be an HTTP header name'
 const header = z.string(headerShape).refine((name) => isHeader(name, ''), headerShape)
 
 export const peopleKeys = {
   groups: z
-    .record(z.string().refine(isName), groupEntry, {
-      error: ({ code }) =>
-        code === 'invalid_key'
-          ? `must be a name of 1 to ${maxNameChars} characters without control characters`
-          : 'must be a map from groups to scopes, such as { admins: admin }',
-    })
+    .record(z.string().refine(isName), groupEntry, groupErrors)
     .describe(
       "Groups whose users may log in to the dashboard and the REST API, each with its scope, or with a map that also limits it to some devices. A user's " +
         'highest scope applies. Default: none.',

@@ -25,7 +25,7 @@ export interface Protocol {
 
 interface ProtocolUser {
   readonly protocol?: string
-  readonly stomp?: boolean
+  readonly stomp?: boolean | undefined
 }
 
 const loadKafka = lazyModule(() => import('../../protocols/kafka/server.ts'))

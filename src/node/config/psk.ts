@@ -50,13 +50,9 @@ function* readKeys(source: string, readPieces: ReadPieces, problems: Problem[]):
     if (text === '' || text.startsWith('#')) continue
     // An identity such as urn:imei:1 has colons, and a key has none.
     const colon = text.lastIndexOf(':')
-    const [identity, key] = [
-      text.slice(0, Math.max(colon, 0)).trim(),
-      text
-        .slice(colon + 1)
-        .trim()
-        .toLowerCase(),
-    ]
+    const identity = text.slice(0, Math.max(colon, 0)).trim()
+    const digits = text.slice(colon + 1).trim()
+    const key = digits.toLowerCase()
     const message = faultOf(identity, key, keys.get(identity))
     if (message === undefined) keys.set(identity, key)
     else problems.push({ source, line, column: 1, message })

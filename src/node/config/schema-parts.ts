@@ -20,3 +20,14 @@ export const headerMap = z.record(
   z.union([z.string(), z.number(), z.boolean()], 'must be a string'),
   'must be a map of headers by name',
 )
+
+/** The errors of a map whose names the operator chooses. Each text continues "must be". */
+export const mapErrors = (name: string, map: string): { error: z.core.$ZodErrorMap } => ({
+  error: ({ code }) => `must be ${code === 'invalid_key' ? name : map}`,
+})
+
+/** For `parsedText`, with a parser that returns its error message. */
+export function orThrow<T extends object>(parsed: T | string): T {
+  if (typeof parsed === 'string') throw new Error(parsed)
+  return parsed
+}

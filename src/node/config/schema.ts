@@ -12,7 +12,7 @@ import { devicesSchema } from './devices.ts'
 import { parseHostPort } from '../../base/util/host-port.ts'
 import { address, durability, listenerSchema, maxConnections } from './listener-schema.ts'
 import { logToSchema } from './log.ts'
-import { fileName, flag, object, oneOf } from './schema-parts.ts'
+import { fileName, flag, object, oneOf, orThrow } from './schema-parts.ts'
 import { peopleKeys, scopeSchema } from './people.ts'
 import { permissionsMode, permissionsSection } from './permissions.ts'
 import { memorySchema } from './memory.ts'
@@ -246,8 +246,7 @@ const absentOwners: readonly ClusterSettings['absentOwner'][] = ['wait', 'fresh'
 
 const hostPort = (min: number) =>
   parsedText('must be an address like 127.0.0.1:7001', (text) => {
-    const parsed = parseHostPort(text)
-    if (typeof parsed === 'string') throw new Error(parsed)
+    const parsed = orThrow(parseHostPort(text))
     if (parsed.port < min) throw new Error('port 0 is not allowed here: other machines must know the port')
     return parsed
   })

@@ -1,15 +1,12 @@
 import { z } from 'zod'
 import { defaultSharedSettings, type SharedSettings, sharedStrategies } from '../../routing/shared-strategy.ts'
-import { object } from './schema-parts.ts'
+import { mapErrors, object } from './schema-parts.ts'
 
 const strategy = z.enum(sharedStrategies, `must be one of ${sharedStrategies.join(', ')}`)
 
 const groupSchema = object({ strategy: strategy.describe('Strategy for this group.') }, 'a map with strategy')
 
-const wrongGroups: z.core.$ZodErrorMap = ({ code }) => {
-  if (code === 'invalid_key') return 'must be the GROUP of $share/GROUP/FILTER, without /, + or #'
-  return code === 'invalid_type' ? 'must be a map of group names' : undefined
-}
+const groupErrors = mapErrors('the GROUP of $share/GROUP/FILTER, without /, + or #', 'a map of group names')
 
 export const sharedSubscriptionsSchema = object(
   {
@@ -17,7 +14,7 @@ export const sharedSubscriptionsSchema = object(
       .default(defaultSharedSettings.strategy)
       .describe('`balanced` prefers the least busy member. The others keep each publisher or topic on one member.'),
     groups: z
-      .record(z.string().regex(/^[^/+#]+$/), groupSchema, { error: wrongGroups })
+      .record(z.string().regex(/^[^/+#]+$/), groupSchema, groupErrors)
       .optional()
       .describe(
         'Groups with their own strategy, by the GROUP of `$share/GROUP/FILTER`. A name applies in every tenant.',

@@ -2,7 +2,7 @@ import { z } from 'zod'
 import { size, wholeNumber } from '../../admin/api/fields.ts'
 import type { ConfiguredTenants, TenantSettings } from '../../clients/limits/tenants.ts'
 import { isTenantName, tenantNameRule } from '../../base/message/tenant-name.ts'
-import { object } from './schema-parts.ts'
+import { mapErrors, object } from './schema-parts.ts'
 import { sendingSchema } from './rates.ts'
 
 const count = (min: number) => wholeNumber(min, 1_000_000_000).optional()
@@ -46,10 +46,7 @@ const others = '*'
 
 const name = z.string().refine((text) => text === others || isTenantName(text))
 
-const wrong: z.core.$ZodErrorMap = ({ code }) => {
-  if (code === 'invalid_key') return `must be ${tenantNameRule}, or "*" for all tenants without their own entry`
-  return code === 'invalid_type' ? 'must be a map of tenants' : undefined
-}
+const errors = mapErrors(`${tenantNameRule}, or "*" for all tenants without their own entry`, 'a map of tenants')
 
 function checkVirtualHosts(map: Record<string, TenantSettings>, context: z.RefinementCtx): void {
   const entries = Object.entries(map)
@@ -66,7 +63,7 @@ function checkVirtualHosts(map: Record<string, TenantSettings>, context: z.Refin
 
 /** Tenants by name. An empty map is refused, because it is ambiguous: no tenant or all could be allowed. */
 export const tenantsSchema = z
-  .record(name, tenantLimitsSchema, { error: wrong })
+  .record(name, tenantLimitsSchema, errors)
   .refine((map) => Object.keys(map).length > 0, 'must name a tenant, or be omitted')
   .superRefine(checkVirtualHosts)
   .transform((map): ConfiguredTenants => {

@@ -58,7 +58,7 @@ export function tracingOf(
 }
 
 function urlOf(endpoint: string): string | undefined {
-  const url = URL.canParse(endpoint) ? new URL(endpoint) : undefined
+  const url = URL.parse(endpoint)
   if (!url || !/^https?:$/.test(url.protocol) || url.username !== '' || url.password !== '') return undefined
   // As in other programs: a URL without a path is the base of the collector.
   if (url.pathname === '/') url.pathname = '/v1/traces'

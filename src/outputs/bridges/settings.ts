@@ -8,17 +8,17 @@ export interface BridgeSettings extends BridgeTopics {
   readonly roundRobin: boolean
   /** Undefined: unless the remote broker refuses MQTT 5. */
   readonly bridgeFlag?: boolean | undefined
-  readonly clientId: string | undefined
-  readonly username: string | undefined
+  readonly clientId?: string | undefined
+  readonly username?: string | undefined
   readonly password: string | undefined
   readonly cleanStart: boolean
   readonly sessionExpirySeconds: number
   readonly keepAliveSeconds: number
   readonly timeoutSeconds: number
   readonly retain: boolean
-  readonly maxInflight: number | undefined
-  readonly maxPacketBytes: number | undefined
-  readonly messagesPerSecond: number | undefined
+  readonly maxInflight?: number | undefined
+  readonly maxPacketBytes?: number | undefined
+  readonly messagesPerSecond?: number | undefined
   readonly remoteStateTopic: ((clientId: string) => string) | undefined
 }
 

@@ -27,15 +27,8 @@ export function parseConf(
   const found: Problem[] = []
   const file = parseYaml(source, config, found)
   for (const { key = '', message } of found) problems.push({ ...conversion.placeOf(key), message })
+  if (!file) return undefined
   const included = [...new Set(conversion.lines.map((line) => line.source))].filter((name) => name !== source)
-  return (
-    file && {
-      ...file,
-      notes,
-      omitsListeners,
-      isDataImplied,
-      included,
-      where: (path) => conversion.placeOf(path.join('.')),
-    }
-  )
+  const where: ParsedFile['where'] = (path) => conversion.placeOf(path.join('.'))
+  return { ...file, notes, omitsListeners, isDataImplied, included, where }
 }

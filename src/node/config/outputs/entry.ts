@@ -8,12 +8,12 @@ import { TenantTopicPrefix } from '../../../mqtt/tenant-topic-prefix.ts'
 import type { BufferDefinition, OutputDefinition } from '../../../outputs/definition.ts'
 import { elementsOf, type Splitter } from '../../../payloads/expressions/each.ts'
 import { publisherVariables } from '../../../payloads/expressions/cel/variables.ts'
-import { compileExpression, expressionZone } from '../../../payloads/expressions/expression.ts'
+import { compileExpression, type Expression, expressionZone } from '../../../payloads/expressions/expression.ts'
 import type { ParsedFile } from '../file.ts'
 import { besideFile, type ReadFile, tryRead } from '../files.ts'
 import type { Problem } from '../problem.ts'
-import { oneOf } from '../schema-parts.ts'
-import type { EntryContext } from './kind.ts'
+import { mapErrors, oneOf } from '../schema-parts.ts'
+import type { KeyPath } from '../readings.ts'
 
 // What the entries of `outputs` and `bridges` have in common.
 
@@ -46,12 +46,8 @@ export type BufferValues = z.output<z.ZodObject<typeof bufferShape>>
 
 /** A map of entries by name. */
 export function sectionSchema<Entry extends z.ZodType>(section: string, entry: Entry) {
-  const error: z.core.$ZodErrorMap = ({ code }) => {
-    if (code === 'invalid_key') return `must be a name of ${destinationNameRule}`
-    return code === 'invalid_type' ? `must be a map of ${section} by name` : undefined
-  }
   const name = z.string().refine((text) => isDestinationName(text) && !text.includes('@'))
-  return z.record(name, entry, { error })
+  return z.record(name, entry, mapErrors(`a name of ${destinationNameRule}`, `a map of ${section} by name`))
 }
 
 export interface EntrySources {
@@ -62,10 +58,12 @@ export interface EntrySources {
 }
 
 /** One entry of `outputs` or `bridges`, while it is checked. */
-export class Entry implements EntryContext {
+export class Entry {
   readonly name: string
   readonly tenant: string | undefined
+  /** It is made from a connector and a stored output. */
   readonly isStored: boolean
+  /** From the key `each`. */
   readonly each: Splitter | undefined
   readonly #path: readonly string[]
   readonly #values: BufferValues & { readonly [Key in 'stream' | 'timezone' | 'each']?: string | undefined }
@@ -92,21 +90,22 @@ export class Entry implements EntryContext {
     return JSON.stringify([plainAmounts(written as object), this.#texts])
   }
 
-  // Kinds may take these functions from the object, so they are fields.
-
-  readonly wrong: EntryContext['wrong'] = (key, message) => {
+  /** Reports a mistake at a key of the entry, such as `to` or `['columns', 'time']`. The message must not quote a secret. */
+  wrong(key: string | KeyPath, message: string): void {
     const { file, problems } = this.#sources
     problems.push({ ...file.where([...this.#path, ...[key].flat()]), message })
   }
 
-  readonly file: EntryContext['file'] = (key, name, isSecret) => {
+  /** Reads the file that `key` names, relative to the configuration. Undefined: the failure is reported. */
+  file(key: string | KeyPath, name: string, isSecret: boolean): string | undefined {
     const { file, readFile } = this.#sources
     const text = tryRead(readFile, besideFile(file.source, name), isSecret, (message) => this.wrong(key, message))
     this.#texts.push(text ?? '')
     return text
   }
 
-  readonly secret: EntryContext['secret'] = (key, name) => {
+  /** As `file`, for a secret on one line. */
+  secret(key: string | KeyPath, name: string): string | undefined {
     const lines = this.file(key, name, true)
       ?.split(/[\r\n]/)
       .filter((line) => line.trim() !== '')
@@ -117,7 +116,8 @@ export class Entry implements EntryContext {
     )
   }
 
-  readonly expression: EntryContext['expression'] = (key, source) => {
+  /** Compiles an expression that the schema has checked. */
+  expression(key: string | KeyPath, source: string): Expression {
     const { timezone } = this.#values
     const expression = compileExpression(source, timezone === undefined ? undefined : expressionZone(timezone))
     if (expression.usesPublisher && this.#values.stream !== undefined)

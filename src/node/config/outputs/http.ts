@@ -37,7 +37,7 @@ const ownHeaders = /^(content-length|transfer-encoding|connection|upgrade|expect
 
 /** `to` as a URL. Undefined: a mistake is reported. */
 export function urlOf(to: string, example: string, entry: EntryContext): URL | undefined {
-  const url = URL.canParse(to) ? new URL(to) : undefined
+  const url = URL.parse(to)
   if (!url?.hostname) return void entry.wrong('to', `must be a URL like ${example}`)
   if (url.username === '' && url.password === '') return url
   return void entry.wrong('to', 'must not contain a user or password: use username and passwordFile')

@@ -44,14 +44,7 @@ export const kafkaKind = outputKind({
     if (!username && (passwordFile || sasl)) entry.wrong(sasl ? 'sasl' : 'passwordFile', 'requires "username"')
     const password = (passwordFile && entry.secret('passwordFile', passwordFile)) ?? ''
     const authorities = authoritiesOf(scheme === 'kafkas', ca, entry)
-    const tls: DialTls = {
-      ca: authorities === undefined ? undefined : [authorities],
-      cert: undefined,
-      key: undefined,
-      serverName: undefined,
-      alpn: undefined,
-      verifyHost: true,
-    }
+    const tls: DialTls = { ca: authorities === undefined ? undefined : [authorities], verifyHost: true }
     const settings = {
       clientId: `godwit-${entry.name}`,
       brokers,

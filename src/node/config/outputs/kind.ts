@@ -1,26 +1,10 @@
 import type { z } from 'zod'
 import type { OutputDefinition } from '../../../outputs/definition.ts'
-import type { Splitter } from '../../../payloads/expressions/each.ts'
-import type { Expression } from '../../../payloads/expressions/expression.ts'
 import type { OutputKindName } from '../../../admin/api/output-kinds.ts'
+import type { Entry } from './entry.ts'
 
-/** What a kind needs to check one entry of `outputs` or `bridges`. */
-export interface EntryContext {
-  readonly name: string
-  readonly tenant: string | undefined
-  /** It is made from a connector and a stored output. */
-  readonly isStored: boolean
-  /** From the key `each`. */
-  readonly each: Splitter | undefined
-  /** Reports a mistake at a key of the entry, such as `to` or `['columns', 'time']`. The message must not quote a secret. */
-  wrong(key: string | readonly PropertyKey[], message: string): void
-  /** Reads the file that `key` names, relative to the configuration. Undefined: the failure is reported. */
-  file(key: string | readonly PropertyKey[], name: string, isSecret: boolean): string | undefined
-  /** As `file`, for a secret on one line. */
-  secret(key: string | readonly PropertyKey[], name: string): string | undefined
-  /** Compiles an expression that the schema has checked. */
-  expression(key: string | readonly PropertyKey[], source: string): Expression
-}
+/** What a kind needs to check one entry of `outputs`. */
+export type EntryContext = Omit<Entry, 'buffer' | 'fingerprint'>
 
 export interface OutputTarget extends Pick<
   OutputDefinition,

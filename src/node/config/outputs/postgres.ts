@@ -4,7 +4,7 @@ import { proposeTypes } from '../../../outputs/proposal/types.ts'
 import { inSlices } from '../../../base/util/steps.ts'
 import { expression } from '../expression.ts'
 import { splitPassword } from '../replica.ts'
-import { fileName, oneOf } from '../schema-parts.ts'
+import { fileName, mapErrors, oneOf } from '../schema-parts.ts'
 import { lazyModule } from '../../../base/platform/process/descriptors.ts'
 import { outputKind, type OutputTarget } from './kind.ts'
 
@@ -12,7 +12,7 @@ const sinkModule = lazyModule(() => import('../../../outputs/postgres/sink.ts'))
 const setupModule = lazyModule(() => import('../../../outputs/postgres/setup.ts'))
 
 const tableRule = 'must be a name like readings or plant.readings, with up to 63 bytes in each part'
-const columnsRule = 'must be a map of expressions by column name'
+const columnErrors = mapErrors('a name of up to 63 bytes', 'a map of expressions by column name')
 const tablePath = /^(?:("[^"]+"|[^".]+)\.)?("[^"]+"|[^".]+)$/
 
 /** PostgreSQL would shorten a longer one. */
@@ -35,9 +35,7 @@ export const postgresKind = outputKind({
       .optional()
       .describe("Table name, such as `readings` or `plant.readings`. Default: the output's name."),
     columns: z
-      .record(z.string().refine(isName), expression, {
-        error: ({ code }) => (code === 'invalid_key' ? 'must be a name of up to 63 bytes' : columnsRule),
-      })
+      .record(z.string().refine(isName), expression, columnErrors)
       .refine((columns) => Object.keys(columns).length > 0, 'must define at least one column')
       .optional()
       .describe('Expression for each column. Default: a table with time, topic and payload columns is created.'),

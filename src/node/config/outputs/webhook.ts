@@ -68,7 +68,7 @@ export const webhookKind = outputKind({
 function secretUrl(name: string, server: URL, entry: EntryContext): URL | undefined {
   const text = entry.secret('urlFile', name)?.trim()
   if (text === undefined) return undefined
-  const url = URL.canParse(text) ? new URL(text) : undefined
+  const url = URL.parse(text)
   if (url?.href.startsWith(`${server.origin}/`)) return url
   return void entry.wrong('urlFile', `${name} must contain a URL that begins with ${server.origin}/`)
 }

@@ -128,18 +128,16 @@ function whoByCheck(
 ): [RankedCheck, Who][] {
   const all = new Map<string, { check: RankedCheck; anonymous?: true; groups: Set<string>; users: string[] }>()
   const cache = new Map<string, ReadonlySet<string>>()
-  const keysOf = (roles: readonly string[]): ReadonlySet<string> => {
-    const known = cache.get(JSON.stringify(roles))
-    if (known) return known
-    const keys = new Set<string>()
-    for (const check of checks.ranked(roles)) {
-      const key = JSON.stringify([check.kind, check.priority, check.effect, check.filters, check.topic])
-      if (!all.has(key)) all.set(key, { check, groups: new Set(), users: [] })
-      keys.add(key)
-    }
-    cache.set(JSON.stringify(roles), keys)
-    return keys
-  }
+  const keysOf = (roles: readonly string[]): ReadonlySet<string> =>
+    cache.getOrInsertComputed(JSON.stringify(roles), () => {
+      const keys = new Set<string>()
+      for (const check of checks.ranked(roles)) {
+        const key = JSON.stringify([check.kind, check.priority, check.effect, check.filters, check.topic])
+        if (!all.has(key)) all.set(key, { check, groups: new Set(), users: [] })
+        keys.add(key)
+      }
+      return keys
+    })
   const common = new Map(groups.map(({ name, roles }) => [name, new Set(keysOf(roles))]))
   for (const { roles, groups: joined } of users) {
     const own = keysOf(roles)
