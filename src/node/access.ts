@@ -194,9 +194,8 @@ export class NodeAccess {
         { warnings: firstProblems(filters) },
         'some topic filters are valid, but probably not what was intended',
       )
-    const auths = [auth, ...(listenerAuth?.values() ?? [])]
     const warnings = [
-      ...auths.flatMap((one) => one?.warnings ?? []),
+      ...sectionsOf(config).flatMap((one) => one.warnings),
       ...ruleWarnings(config),
       ...tenantWarnings(config),
     ]

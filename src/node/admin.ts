@@ -125,14 +125,11 @@ export class NodeAdmin {
     this.#dashboard?.history.start()
   }
 
-  stopMeasuring(): void {
+  /** Ends the measurements, and answers the requests that wait for devices while the broker can still be read. */
+  stop(): void {
+    this.#waits.close()
     this.#delays.stop()
     this.#dashboard?.history.stop()
-  }
-
-  /** Answers the requests that wait for devices, while the broker can still be read. */
-  endWaits(): void {
-    this.#waits.close()
   }
 
   async close(): Promise<void> {
@@ -237,7 +234,7 @@ export class NodeAdmin {
       process: () => ({ ...processUsage(), ...this.#delays.read() }),
       certificates: () => [
         ...assembly.listeners.certificateExpiries(),
-        ...(cluster && config.cluster ? [['cluster', cluster.certificateExpiresMs()] as const] : []),
+        ...(cluster && config.cluster ? [['cluster', cluster.expiries()[0]?.expiresMs ?? Infinity] as const] : []),
       ],
       store: storeStats,
       volumeBytes,

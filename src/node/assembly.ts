@@ -45,6 +45,8 @@ import type { CreateServer } from './config/protocols.ts'
 import type { ClientListeners } from './listeners.ts'
 import type { Sequence, Wait } from './sequence.ts'
 import { NodeStoredOutputs } from './stored-outputs.ts'
+import { scopeOf } from './listed-users.ts'
+import type { Replication } from './replication.ts'
 
 /** The clock, the randomness and the log of a component. */
 export type HostOf = (component: LogComponent) => Host
@@ -56,12 +58,8 @@ export interface Listeners extends Pick<ClientListeners, 'inUse' | 'nextRules' |
   stopThreads(): Wait
 }
 
-/** See `Replication`. */
-export interface NodeReplica {
-  answerRecall(standIn: RecalledStandIn): void
-  refuseTakeovers(): void
+export interface NodeReplica extends Pick<Replication, 'answerRecall' | 'refuseTakeovers' | 'requireCopy'> {
   stopStandIns(): Wait
-  requireCopy(): void
 }
 
 export interface StoredParts {
@@ -322,6 +320,7 @@ export class NodeAssembly<L extends Listeners = Listeners> {
     ]
   }
 
+  /** Determines again which sources of rules apply. */
   renewPolicies(config: Config): void {
     this.#usePolicies(config, this.#policySetOf(config))
   }
@@ -338,11 +337,11 @@ export class NodeAssembly<L extends Listeners = Listeners> {
     isRejected?: NextAccess['isRejected'],
   ): Promise<ReloadEffects> {
     this.fileUsers.check(next)
-    const { auth, listenerAuth, tenants } = next
+    const { auth, tenants } = next
     const policySet = policySetOf(next, this.#host.hooks, stored)
     const judge = this.access.judge(next, stored.users)
     const methodsOf = (name: string | undefined) => {
-      const own = name === undefined ? auth : listenerAuth?.get(name)
+      const { own } = scopeOf(next, name)
       return own && logInMethodsOf(own)
     }
     const fileUsers = auth?.users?.users

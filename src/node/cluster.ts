@@ -12,7 +12,6 @@ import { attempt } from '../base/util/attempt.ts'
 import { ClusterDirectory } from '../base/platform/identity/cluster-directory.ts'
 import {
   checkReplacedKey,
-  expiryOf,
   identityExpiries,
   openNodeIdentity,
   readIdentity,
@@ -43,9 +42,7 @@ export interface OpenCluster {
   readonly failed?: Promise<Error>
   /** Undefined: the node runs no stand-ins. */
   readonly tunnels: Tunnels | undefined
-  /** When the certificate of this node expires, in Unix time. It is renewed before. */
-  certificateExpiresMs(): number
-  /** The expiry of that certificate and of its authority. */
+  /** The expiry of the certificate of this node, which is renewed before, and then that of its authority. */
   expiries(): readonly Expiry[]
   close(): Promise<void>
 }
@@ -128,7 +125,7 @@ export async function openCluster(config: ClusterConfig, context: ClusterHost): 
     address,
     failed,
     tunnels: store.replica && new Tunnels(node, host.clock),
-    certificateExpiresMs: () => expiryOf(keys.identity),
+
     expiries: () => expiries,
     async close() {
       stopRenewing()
@@ -179,7 +176,7 @@ function withoutPort(node: ClusterNode, clusterId: string, address: string): Ope
     clusterId,
     address,
     tunnels: undefined,
-    certificateExpiresMs: () => Infinity,
+
     expiries: () => [],
     close: () => Promise.resolve(node.stop()),
   }

@@ -440,15 +440,12 @@ export class ClientListeners {
   /** Resolves when no stream is open, or after `maxMs`. */
   async empty(maxMs: number): Promise<void> {
     if (this.#streams.size === 0) return
-    await new Promise<void>((resolve) => {
-      const end = (): void => {
-        stopTimer()
-        this.#whenEmpty.delete(end)
-        resolve()
-      }
-      const stopTimer = this.#options.host.clock.every(maxMs, end)
-      this.#whenEmpty.add(end)
-    })
+    const { promise: ended, resolve: end } = Promise.withResolvers<void>()
+    const stopTimer = this.#options.host.clock.every(maxMs, end)
+    this.#whenEmpty.add(end)
+    await ended
+    stopTimer()
+    this.#whenEmpty.delete(end)
   }
 }
 

@@ -115,17 +115,13 @@ async function startStandIn(config: Config, standIn: StandIn, hooks: Hooks | und
   const own = standIn.runner.parts.host.log
   const at = (level: keyof Log) => (fields: object, message: string) =>
     own[level]({ ...fields, standInFor: standIn.node }, message)
-  const {
-    clock: processClock,
-    random,
-    log,
-  } = nodeHost({ debug: at('debug'), info: at('info'), warn: at('warn'), error: at('error') })
-  const clock = new PausableClock(processClock)
-  const hostOf: HostOf = () => ({ clock, random, log })
+  const host = nodeHost({ debug: at('debug'), info: at('info'), warn: at('warn'), error: at('error') })
+  const clock = new PausableClock(host.clock)
+  const hostOf: HostOf = () => ({ ...host, clock })
   const parts = await openParts(config, hostOf, passwordPoolOf(config), standIn)
   const node = await createNode(config, parts, { hooks })
   // The node that runs it serves its clients between the slices, while nothing of the stand-in runs.
-  await clock.pauseDuring(() => inSlices(node.broker.restoreInSteps(parts.recovered), processClock, urgentSliceMs))
+  await clock.pauseDuring(() => inSlices(node.broker.restoreInSteps(parts.recovered), host.clock, urgentSliceMs))
   await node.start()
   return node
 }
@@ -396,9 +392,8 @@ export class RunningNode {
   }
 
   async #stop(): Promise<void> {
-    this.#admin.endWaits()
+    this.#admin.stop()
     this.#alarms.stop()
-    this.#admin.stopMeasuring()
     await runSequence(this.#assembly.stop())
     await this.#parts.tracing?.close()
     await this.#admin.close()

@@ -3,15 +3,12 @@ import type { ConfigurationControl } from '../admin/configuration.ts'
 import { AdminProblem } from '../admin/http/problem.ts'
 import type {
   AppliedChanges,
-  Deletions,
   FileChange,
   ReloadReport,
   MissingSelection,
   RemovedUsers,
   Setting,
 } from '../admin/api/configuration.ts'
-import type { Broker } from '../broker/broker.ts'
-import type { ReloadEffects } from '../broker/reload-effects.ts'
 import { keptUntilDeleted, nameOfAddress } from '../destinations/address.ts'
 import type { Config } from './config/config.ts'
 import { clusterWarnings } from './config/cluster.ts'
@@ -26,23 +23,13 @@ import type { Log } from '../base/host.ts'
 import { TlsFileError } from '../base/platform/tls/contexts.ts'
 import { applySteps, type ReloadStep } from './reload-steps.ts'
 import type { NodeStoredOutputs } from './stored-outputs.ts'
+import type { RunningNode } from './node.ts'
+import { serial } from '../base/util/steps.ts'
 
 interface Reading {
   readonly config: Config
   /** Absolute paths of all files that were read for it. */
   readonly files: readonly string[]
-}
-
-interface PreparedReload<Report> {
-  readonly next: Config
-  readonly files: readonly string[]
-  readonly report: Report
-  readonly deleted: Deletions | undefined
-  /** The changed settings that need a restart. */
-  readonly settings: readonly string[]
-  /** The changed sections of the file. */
-  readonly sections: readonly string[]
-  readonly steps: readonly ReloadStep[]
 }
 
 type AuditedReload = Omit<ReloadEvent, 'outcome' | 'why'>
@@ -61,17 +48,6 @@ export interface ConfigurationSource {
   applied(config: Config): void
 }
 
-/** The node, as far as a reload needs it. */
-interface ReloadedNode {
-  readonly broker: Broker
-  reloadSteps(config: Config): Promise<ReloadStep[]>
-  definitionSteps(config: Config): ReloadStep[]
-  tlsReloadFailed(why: string): void
-  effectsOf(config: Config, withListeners?: boolean): Promise<ReloadEffects>
-  deletionsOf(config: Config): Promise<Deletions | undefined>
-  deleteMissingUsers(which: MissingSelection, dryRun: boolean): Promise<RemovedUsers>
-}
-
 /**
  * Reads the configuration of a running node again, one reload at a time.
  *
@@ -79,19 +55,19 @@ interface ReloadedNode {
  *   └── a failure changes nothing ──┘
  */
 export class Reloads implements ConfigurationControl {
-  readonly #node: ReloadedNode
+  readonly #node: RunningNode
   readonly #source: ConfigurationSource
   readonly #first: Config
   readonly #log: Log
   readonly #audit: Audit | undefined
   readonly #outputs: NodeStoredOutputs
   #current: Config
-  #last: Promise<unknown> = Promise.resolve()
+  readonly #inTurn = serial()
   /** A reload by signal that has not begun. Further signals need no other one until then. */
   #next: Promise<void> | undefined
 
   constructor(
-    node: ReloadedNode,
+    node: RunningNode,
     source: ConfigurationSource,
     config: Config,
     log: Log,
@@ -157,12 +133,6 @@ export class Reloads implements ConfigurationControl {
     return this.#inTurn(() => this.#node.deleteMissingUsers(which, dryRun))
   }
 
-  #inTurn<T>(work: () => Promise<T>): Promise<T> {
-    const done = this.#last.then(work)
-    this.#last = done.catch(() => {})
-    return done
-  }
-
   /** @param reportOf called before the change */
   async #apply<Report>(by: ReloadEvent['by'], reportOf: (reading: Reading) => Promise<Report>): Promise<Report> {
     const log = this.#log
@@ -189,7 +159,7 @@ export class Reloads implements ConfigurationControl {
   }
 
   /** Everything that can fail. It changes nothing. */
-  async #prepare<Report>(reportOf: (reading: Reading) => Promise<Report>): Promise<PreparedReload<Report>> {
+  async #prepare<Report>(reportOf: (reading: Reading) => Promise<Report>) {
     const reading = await this.#read()
     const { config: next, files } = reading
     return {

@@ -40,16 +40,12 @@ import type { OpenCluster, StandIn } from './cluster.ts'
 import { checkFreePorts } from './free-ports.ts'
 import type { ReloadStep } from './reload-steps.ts'
 import type { LoadedOutput } from '../outputs/definition.ts'
+import type { RunningNode } from './node.ts'
 
 const loadCluster = lazyModule(() => import('./cluster.ts'))
 
 /** A node that runs as a stand-in. */
-interface StandInNode {
-  readonly failed: Promise<Error>
-  readonly left: Promise<void>
-  standInSteps(config: Config, outputs: readonly LoadedOutput[]): ReloadStep[]
-  close(): Promise<void>
-}
+type StandInNode = Pick<RunningNode, 'failed' | 'left' | 'standInSteps' | 'close'>
 
 interface OpenWarmCopies {
   readonly copies: WarmCopies

@@ -14,7 +14,6 @@ import {
   type StoredUser,
 } from '../clients/access/stored-access.ts'
 import { StoredRuleIndex } from '../clients/access/rules/stored-rules.ts'
-import type { FleetBroker } from '../fleet/fleet-broker.ts'
 import type { Config } from './config/config.ts'
 import { conditionKeys } from '../clients/access/rules/conditions.ts'
 import { permissionsSchema } from './config/permissions.ts'
@@ -25,25 +24,17 @@ import { digests } from '../base/platform/passwords/digests.ts'
 import type { Collection, Collections } from '../coordination/collections/collections.ts'
 import { whyFull } from '../store/port.ts'
 import { BucketMap } from '../base/util/bucket-map.ts'
-import { type ListedUsers, reviewListed, scopeOf } from './listed-users.ts'
+import { reviewListed, scopeOf } from './listed-users.ts'
 import { hasOnlyStoredRules, type StoredView } from './policy-set.ts'
 import { isInFile, reviewStored } from './stored-users.ts'
 import { untilStored } from '../admin/full-disk.ts'
+import type { NodeAssembly } from './assembly.ts'
 
 /** The longest list of a user or rule, as JSON. */
 const maxListChars = 65_536
 const maxSecretChars = 1024
 const maxTopicChars = 4096
 const nameRule = `1 to ${maxNameChars} characters without control characters`
-
-/** The node, as far as changes of its stored users and rules need it. */
-interface AccessNode {
-  readonly broker: FleetBroker
-  readonly access: { readonly listedUsers: Pick<ListedUsers, 'hasAcceptedOthers'> }
-  effectsOf(config: Config, stored: StoredView): Promise<AccessEffects>
-  /** Determines again which sources of rules apply. */
-  renewPolicies(config: Config): void
-}
 
 interface AccessParts {
   readonly collections: Collections
@@ -60,13 +51,13 @@ export class NodeStoredAccess implements StoredAccess {
   readonly view: StoredView & { hasHadRules: boolean }
   readonly #collections: Collections
   readonly #index: StoredRuleIndex
-  readonly #node: AccessNode
+  readonly #node: NodeAssembly
   readonly #host: Host & { readonly hasher: PasswordHasher }
   #config: Config
   /** Users that were changed in this turn. Undefined: no client is affected by a change. */
   #changed: Set<string> | undefined = undefined
 
-  constructor(node: AccessNode, { collections, hasher, oldPasswords }: AccessParts, config: Config, host: Host) {
+  constructor(node: NodeAssembly, { collections, hasher, oldPasswords }: AccessParts, config: Config, host: Host) {
     this.oldPasswords = oldPasswords
     this.#node = node
     this.#collections = collections
@@ -99,11 +90,6 @@ export class NodeStoredAccess implements StoredAccess {
         { rules: this.rules.size },
         'the configuration has no permissions, so clients may do only what a stored rule allows; godwit acl ls lists the rules',
       )
-  }
-
-  /** Applies what has arrived in this turn at once. */
-  settle(): void {
-    this.#apply()
   }
 
   unused(kind: 'users' | 'rules'): string | undefined {
@@ -168,7 +154,7 @@ export class NodeStoredAccess implements StoredAccess {
       isInFile(this.#config.auth, name) ? accounts.moveToFile(name) : this.users.delete(name),
     )
     await write(this.rules, rules, ruleRows, slices, (id) => this.rules.retire(id, changes.successors?.get(id)))
-    this.#apply()
+    this.settle()
     await untilStored(this.#node.broker.parts, (done) => this.#collections.whenConfirmed(done))
   }
 
@@ -224,12 +210,12 @@ export class NodeStoredAccess implements StoredAccess {
   }
 
   #applyLater(): Set<string> {
-    if (!this.#changed) this.#host.clock.endOfTurn(() => this.#apply())
+    if (!this.#changed) this.#host.clock.endOfTurn(() => this.settle())
     return (this.#changed ??= new Set())
   }
 
-  /** As a reload does it. */
-  #apply(): void {
+  /** Applies what has arrived in this turn at once, as a reload does it. */
+  settle(): void {
     const changed = this.#changed
     if (!changed) return
     this.#changed = undefined

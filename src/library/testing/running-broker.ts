@@ -112,7 +112,7 @@ export async function runBroker(options: RunningBrokerOptions): Promise<RunningB
   const close = async (): Promise<void> => {
     const closing = listeners.close()
     await runSequence(node.drain(graceMs))
-    admin.endWaits()
+    admin.stop()
     await runSequence(node.stop())
     await admin.close()
     await store.close()

@@ -60,14 +60,8 @@ async function transfer(file: string, bytes: FileBytes, folder: ImportFolder, op
   log.info({ file, bytes: bytes.size }, 'importing mosquitto.db')
   const disk = folder.begin('start')
   const { store } = openDiskStore({ ...config.store, disk, clock, log, storeId, topics: new TopicTable() })
-  const transfer = new MosquittoTransfer(source, store, host, {
-    limits: config.limits,
-    queuesQos0: config.queueQos0Messages === true,
-    bridges: config.outputs?.filter(({ kind }) => kind === 'bridge') ?? [],
-    separatesUsers: config.auth?.sameClientId === 'separate',
-    allowsAnonymous: config.listeners.some(({ allowAnonymous }) => allowAnonymous),
-    wallMs: isClockSet(clock.wall()) ? clock.wall() : bytes.modifiedMs,
-  })
+  const wallMs = isClockSet(clock.wall()) ? clock.wall() : bytes.modifiedMs
+  const transfer = new MosquittoTransfer(source, store, host, config, wallMs)
   await writeAll(store, transfer.run())
   const { count, first } = source.damage
   const { retained, sessions, subscriptions, queued, forBridges } = transfer.counts

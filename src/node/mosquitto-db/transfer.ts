@@ -11,24 +11,11 @@ import { bufferDefinitionOf } from '../../outputs/scheduler.ts'
 import type { BufferDefinition } from '../../outputs/definition.ts'
 import { packGrant } from '../../routing/delivery.ts'
 import { SubscriptionTree } from '../../routing/tree.ts'
-import type { Limits } from '../../clients/limits/limits.ts'
 import { sessionKey } from '../../sessions/client-key.ts'
 import { Entry, type Store } from '../../store/port.ts'
 import { Copy, MessageIndex, MosquittoContents, type MosquittoSession } from './contents.ts'
 import type { MosquittoFile } from './format.ts'
-
-export interface TransferSettings {
-  readonly limits: Limits
-  /** Queued QoS 0 messages are sent with QoS 0. */
-  readonly queuesQos0: boolean
-  readonly bridges: readonly BufferDefinition[]
-  /** Each user has client ids of their own. */
-  readonly separatesUsers: boolean
-  /** Some listener accepts clients without a log-in. */
-  readonly allowsAnonymous: boolean
-  /** Unix time. */
-  readonly wallMs: number
-}
+import type { Config } from '../config/config.ts'
 
 /** What differs from Mosquitto after an import. The log has a warning with a count for each. */
 export const remarks = {
@@ -63,27 +50,30 @@ export class MosquittoTransfer {
   readonly #file: MosquittoFile
   readonly #store: Store
   readonly #host: Host
-  readonly #settings: TransferSettings
+  readonly #config: Config
+  readonly #wallMs: number
   readonly #contents = new MosquittoContents()
   readonly #nowMs: number
   /** The monotonic time of Unix time 0. */
   readonly #epochMs: number
 
-  constructor(file: MosquittoFile, store: Store, host: Host, settings: TransferSettings) {
+  /** @param wallMs the Unix time of the import */
+  constructor(file: MosquittoFile, store: Store, host: Host, config: Config, wallMs: number) {
     this.#file = file
     this.#store = store
     this.#host = host
-    this.#settings = settings
+    this.#config = config
+    this.#wallMs = wallMs
     this.#nowMs = host.clock.now()
-    this.#epochMs = this.#nowMs - settings.wallMs
+    this.#epochMs = this.#nowMs - wallMs
   }
 
   /** Yields while the store is behind. */
   *run(): Generator<void, void> {
     const contents = this.#contents
-    const { limits, bridges } = this.#settings
+    const { limits, outputs = [] } = this.#config
     this.#file.visit(contents)
-    contents.assignBridges(bridges)
+    contents.assignBridges(outputs.filter(({ kind }) => kind === 'bridge'))
     const sessions = [...contents.sessions.values()]
     const tables = openDestinationTables(this.#store)
     for (const session of sessions) {
@@ -110,7 +100,9 @@ export class MosquittoTransfer {
 
   #addSession(session: MosquittoSession): void {
     const store = this.#store
-    const { limits, separatesUsers, allowsAnonymous } = this.#settings
+    const { limits, auth, listeners } = this.#config
+    const separatesUsers = auth?.sameClientId === 'separate'
+    const allowsAnonymous = listeners.some(({ allowAnonymous }) => allowAnonymous)
     const { clientId, record, subscriptions, sentTo } = session
     const { username, endsAtSeconds = 0, expirySeconds: given = neverSeconds } = record ?? {}
     const isUnlimited = given === neverSeconds
@@ -127,7 +119,7 @@ export class MosquittoTransfer {
     for (const [filter, grant] of subscriptions) store.subscribed(number, filter, packGrant(grant))
     this.counts.sessions++
     this.counts.subscriptions += subscriptions.size
-    if (!this.#settings.queuesQos0) this.remarks.qos0 += session.qos0Messages
+    if (!this.#config.queueQos0Messages) this.remarks.qos0 += session.qos0Messages
     if (isUnlimited && expirySeconds < neverSeconds) this.remarks.expiring++
     if (Buffer.byteLength(clientId) > limits.clientIdBytes) this.remarks.longId++
     if (!record?.port && clientId.startsWith('local.') && session.next > 0) this.remarks.noBridge++
@@ -142,7 +134,7 @@ export class MosquittoTransfer {
     const state = {
       definition: bufferDefinitionOf(bridge),
       origin: 'configuration',
-      createdSeconds: Math.floor(this.#settings.wallMs / 1000),
+      createdSeconds: Math.floor(this.#wallMs / 1000),
       id: Buffer.from(this.#host.random.bytes(8)).toString('hex'),
     } as const
     return withLife(state, Life.created)
@@ -170,7 +162,7 @@ export class MosquittoTransfer {
           const delivery = matched.subscriber === from ? matched.own : matched
           if (delivery === undefined) continue
           // As for each offline client, there is usually no copy with QoS 0.
-          if (delivery.qos === 0 && !delivery.subscriber.bridge && !this.#settings.queuesQos0) continue
+          if (delivery.qos === 0 && !delivery.subscriber.bridge && !this.#config.queueQos0Messages) continue
           const retain = message.retain && delivery.retainAsPublished ? Copy.retain : 0
           const flags = (delivery.qos === 2 ? Copy.qos2 : 0) | retain
           const subscriptionId = delivery.subscriptionIds?.[0] ?? 0
@@ -229,7 +221,7 @@ export class MosquittoTransfer {
       // The bridge has packet ids of its own.
       if (flags & Copy.sent && flags & Copy.qos2) this.remarks.repeated++
       this.counts.forBridges++
-      const arrivalMs = Math.floor(this.#settings.wallMs)
+      const arrivalMs = Math.floor(this.#wallMs)
       return store.internalRecipient(message, session.number, seq, arrivalMs, undefined, true)
     }
     const entry = (flags & Copy.qos2 ? Entry.qos2 : 0) | (flags & Copy.retain ? Entry.retain : 0)

@@ -9,6 +9,7 @@ import { MemoryStore } from '../../../src/store/memory-store.ts'
 import { SeededRandom } from '../../support/random.ts'
 import { caseCount, givenSeed } from '../../support/size.ts'
 import { DbWriter, layouts, State } from './kit.ts'
+import type { Config } from '../../../src/node/config/config.ts'
 
 function fileOf(bytes: Buffer): MosquittoFile {
   const read = (position: number, length: number): Buffer => {
@@ -32,14 +33,7 @@ function sample(layout?: keyof typeof layouts): DbWriter {
 
 test('a changed file is read, reported as damaged or refused, and no length in it is trusted', () => {
   const host = nodeHost({ debug() {}, info() {}, warn() {}, error() {} })
-  const settings = {
-    limits: defaultLimits,
-    bridges: [],
-    queuesQos0: false,
-    separatesUsers: false,
-    allowsAnonymous: false,
-    wallMs: 1.8e12,
-  }
+  const config = { limits: defaultLimits, listeners: [] } as unknown as Config
   const samples = (Object.keys(layouts) as (keyof typeof layouts)[]).map((layout) => sample(layout).bytes)
   const cases = caseCount(300, 100_000)
   let damaged = 0
@@ -53,7 +47,7 @@ test('a changed file is read, reported as damaged or refused, and no length in i
     }
     try {
       const file = fileOf(bytes)
-      const transfer = new MosquittoTransfer(file, new MemoryStore(), host, settings)
+      const transfer = new MosquittoTransfer(file, new MemoryStore(), host, config, 1.8e12)
       Array.from(transfer.run())
       if (file.damage.count > 0) damaged++
     } catch (error) {
