@@ -125,7 +125,6 @@ export async function openCluster(config: ClusterConfig, context: ClusterHost): 
     address,
     failed,
     tunnels: store.replica && new Tunnels(node, host.clock),
-
     expiries: () => expiries,
     async close() {
       stopRenewing()
@@ -176,7 +175,6 @@ function withoutPort(node: ClusterNode, clusterId: string, address: string): Ope
     clusterId,
     address,
     tunnels: undefined,
-
     expiries: () => [],
     close: () => Promise.resolve(node.stop()),
   }

@@ -74,7 +74,6 @@ export class NodeStoredOutputs implements OutputStore {
     this.#outputs = outputs
     const hashes = new Map<string, number>()
     this.#channel = open(ChannelKind.storedOutputs, {
-      frame() {},
       announced: (node, key, hash) => void (key === appliedKey && hashes.set(node, hash)),
     })
     outputs.compareNodesBy((node) => (hashes.get(node) || this.#hash) !== this.#hash)

@@ -25,7 +25,7 @@ import { refuseFull, refuseStalled, untilStored } from '../full-disk.ts'
 const maxBans = 100_000
 const note =
   'wills, delayed messages and open transactions are withdrawn; sessions, queued messages and retained messages remain'
-const addressNote = `${note}, and so do wills that a release before store format 7 stored or moved, because they have no address`
+const addressNote = `${note}, and so do wills that were stored without an address`
 
 /** Each node has all bans, and its own loops. @param node the name of this one */
 export function banRoutes({ bans, parts }: Broker, node: string): readonly Route[] {
