@@ -5,7 +5,6 @@ import { type HostPort, hostPortText } from '../../base/util/host-port.ts'
 import { flagKeys, flagOf, variableOf, type Overrides } from './overrides.ts'
 import type { Problem } from './problem.ts'
 import type { ClusterKey } from './schema.ts'
-import type { Config } from './config.ts'
 
 export interface ClusterConfig {
   /** Directory that `godwit cluster init` has created; undefined: this node has its certificate, or a token for one. */
@@ -80,7 +79,10 @@ export function clusterOf(
 }
 
 /** A file that was written for a cluster without a replica may still choose `fresh` after one is added. */
-export function clusterWarnings(config: Pick<Config, 'cluster' | 'replica'>): [string[], string][] {
+export function clusterWarnings(config: {
+  readonly cluster?: ClusterConfig | undefined
+  readonly replica?: object | undefined
+}): [string[], string][] {
   if (!config.replica || config.cluster?.settings.absentOwner !== 'fresh') return []
   const message =
     'with a replica, a failover preserves sessions, but "fresh" gives clients empty ones if it takes longer than ' +
