@@ -60,7 +60,8 @@ async function start(flags: StartFlags, io: Io): Promise<void> {
   let isReloadDue = false
   const offEarlyReload = io.onSignal('SIGHUP', () => (isReloadDue = true))
   const { node, config, log } = await openNode(flags, io, startWith).finally(offEarlyReload)
-  const stopTuning = io.sharesProcess ? undefined : tuneForClients(() => node.clients)
+  const hasOutputs = (config.outputs?.length ?? 0) > 0
+  const stopTuning = io.sharesProcess ? undefined : tuneForClients(hasOutputs, () => node.clients)
   const stopped = untilSignal(io, log)
   const offReload = io.onSignal('SIGHUP', () => void node.configuration!.reloadBySignal())
   if (isReloadDue) void node.configuration!.reloadBySignal()

@@ -49,6 +49,19 @@ export function useCompilers(isOn: boolean, limitBytes = 0): void {
   tuneV8('--no-maglev-destroy-on-background')
 }
 
+let youngGrowthUsers = 0
+
+/**
+ * Lets V8's young generation grow, because a small one copies long-lived objects in many collections. V8 shrinks it again when
+ * the process is idle. @returns a function that ends the growth, unless another caller still needs it
+ */
+export function allowYoungGrowth(): () => void {
+  if (youngGrowthUsers++ === 0) tuneV8('--semi-space-growth-factor=2')
+  return () => {
+    if (--youngGrowthUsers === 0) tuneV8('--semi-space-growth-factor=1')
+  }
+}
+
 let standIns = 0
 
 /**
@@ -70,9 +83,9 @@ const minMemoryForYoungGrowthBytes = 768 * MiB
  * That saves 5% of the CPU time with 150,000 devices. @returns a function that shrinks it at once
  */
 export function growYoungGeneration(limitBytes = Infinity): () => Promise<void> {
-  if (limitBytes >= minMemoryForYoungGrowthBytes) tuneV8('--semi-space-growth-factor=2')
+  const endGrowth = limitBytes >= minMemoryForYoungGrowthBytes ? allowYoungGrowth() : undefined
   return () => {
-    tuneV8('--semi-space-growth-factor=1')
+    endGrowth?.()
     adjustHeadroom()
     return freeMemory()
   }
