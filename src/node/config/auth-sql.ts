@@ -4,9 +4,9 @@ import { parseMysqlUrl } from '../../base/platform/mysql/url.ts'
 import type { SqlDialect } from '../../base/platform/sql/connection.ts'
 import { parametersOf } from '../../base/platform/sql/parameters.ts'
 import type { FileAuth } from './auth-schema.ts'
-import type { KeyPath } from './readings.ts'
 import { splitPassword } from './replica.ts'
 import type { SecretReader } from './auth.ts'
+import type { KeyPath } from './problem.ts'
 
 /** Checks `auth.sql`. @returns undefined if the URL is wrong */
 export function sqlOf(sql: NonNullable<FileAuth['sql']>, reader: SecretReader): SqlSettings | undefined {

@@ -19,8 +19,7 @@ import type { ParsedFile } from './file.ts'
 import { besideFile, guessedText, readFaultText, type ReadFile, type ReadPieces, tryRead } from './files.ts'
 import { authHeaderFault, parseHeaders } from './http-headers.ts'
 import { authNameOf, hasCertificates, type RequestedListener } from './listeners.ts'
-import type { Problem } from './problem.ts'
-import type { KeyPath } from './readings.ts'
+import type { KeyPath, Problem } from './problem.ts'
 import { passwordIn } from './replica.ts'
 
 /** How clients log in. With it, anonymous clients are accepted only by listeners that allow them. */

@@ -2,7 +2,7 @@ import { plainKey } from '../../admin/api/destination-settings.ts'
 import { deviceEvents, eventLevel, presenceEvents } from '../../base/message/event-topic.ts'
 import { DeviceTopic, nameLevel, nameLevels } from '../../fleet/devices/gateways/device-topic.ts'
 import { filtersOverlap } from '../../outputs/bridges/settings.ts'
-import type { KeyPath } from './readings.ts'
+import type { KeyPath } from './problem.ts'
 
 // Filters that are valid, but probably match nothing. In YAML, `a, b` is one filter.
 

@@ -55,3 +55,5 @@ export function shown(value: unknown, isSecret = false): string {
     value === undefined ? 'nothing' : (attempt(() => JSON.stringify(value)) ?? `a value of type ${typeof value}`)
   return text.length > 80 ? `${text.slice(0, 77)}...` : text
 }
+
+export type KeyPath = readonly PropertyKey[]

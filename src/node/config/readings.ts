@@ -3,11 +3,10 @@ import type { z } from 'zod'
 import { numberText } from '../../base/platform/text/typed-yaml.ts'
 import { fileSchema, type FileConfig, schemaOfKey } from './schema.ts'
 import { isSecretName } from './secrets.ts'
+import type { KeyPath } from './problem.ts'
 
 // YAML selects the type of a value by its form. Here the key selects it: `007` is a name in `users`, and `"100"` is a
 // number in `limits`.
-
-export type KeyPath = readonly PropertyKey[]
 
 /** Checks the values of a file. A value that its key refuses is replaced by its other reading, if the key accepts that. */
 export function checkValues(

@@ -11,9 +11,8 @@ import { publisherVariables } from '../../../payloads/expressions/cel/variables.
 import { compileExpression, type Expression, expressionZone } from '../../../payloads/expressions/expression.ts'
 import type { ParsedFile } from '../file.ts'
 import { besideFile, type ReadFile, tryRead } from '../files.ts'
-import type { Problem } from '../problem.ts'
+import type { KeyPath, Problem } from '../problem.ts'
 import { mapErrors, oneOf } from '../schema-parts.ts'
-import type { KeyPath } from '../readings.ts'
 
 // What the entries of `outputs` and `bridges` have in common.
 
