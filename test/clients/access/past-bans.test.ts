@@ -27,6 +27,6 @@ test('only the answer to a ban of an address names the wills that have none', as
   expect(await bans.add({ user: 'ann' })).toHaveProperty('note', expect.stringMatching(/retained messages remain$/))
   expect(await bans.add({ address: '192.0.2.1' })).toHaveProperty(
     'note',
-    expect.stringMatching(/wills .* have no address$/),
+    expect.stringMatching(/wills .* without an address$/),
   )
 })
