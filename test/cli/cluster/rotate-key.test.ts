@@ -322,7 +322,7 @@ describe('godwit cluster rotate-key', { timeout: 600_000 }, () => {
 })
 
 describe('godwit cluster join', () => {
-  test('keeps the identity when the answer is from another cluster, or has a wrong signature', async () => {
+  test('keeps the identity when the answer is from another cluster, or has a wrong signature or none', async () => {
     const [nodes, others] = [await Nodes.start(), await Nodes.start()]
     await nodes.join('d', nodes.token())
     const stored = () => readFileSync(join(nodes.data('d'), 'cluster/node.pem'), 'utf8')
@@ -332,6 +332,8 @@ describe('godwit cluster join', () => {
     const directory = new ClusterDirectory(nodes.path)
     directory.signature = () => new ClusterDirectory(others.path).signature()
     const server = await new TestNode(await identity({ node: 'e', directory }), { directory }).listen()
+    expect(await nodes.join('d', undefined, server)).toMatchObject(failure(5, 'not signed with the cluster key'))
+    directory.signature = () => undefined as never
     expect(await nodes.join('d', undefined, server)).toMatchObject(failure(5, 'not signed with the cluster key'))
     expect(stored()).toBe(before)
   })

@@ -131,10 +131,10 @@ export async function probeKeys(
 
 type UncheckedAnswer = Partial<Record<'refused' | 'certificate' | 'authority' | 'signature', unknown>>
 
-/** The authorities to trust from now on. Versions without key rotation send no signature. */
+/** The authorities to trust from now on. */
 function authoritiesIn({ authority, signature }: UncheckedAnswer, trusted: string): string {
-  if (typeof authority !== 'string' || typeof signature !== 'string') return trusted
-  if (verifyAuthorities(authority, signature, trusted)) return authority
+  const isComplete = typeof authority === 'string' && typeof signature === 'string'
+  if (isComplete && verifyAuthorities(authority, signature, trusted)) return authority
   throw new Error('its response is not signed with the cluster key')
 }
 
