@@ -1,12 +1,12 @@
 import { once } from 'node:events'
 import { connect } from 'node:tls'
 import amqplib from 'amqplib'
-import { Kafka, logLevel } from 'kafkajs'
 import { connectAsync } from 'mqtt'
 import { expect, onTestFinished, test } from 'vitest'
 import { remedies } from '../../src/base/message/remedies.ts'
 import { blockingHasher } from '../../src/base/platform/passwords/password-work.ts'
 import { AuthFiles } from '../support/auth.ts'
+import { Kafka, logLevel } from '../support/kafkajs.ts'
 import { Authority, type IssuedCertificate } from '../support/authority.ts'
 import { startBroker } from '../support/broker.ts'
 

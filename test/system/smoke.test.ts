@@ -3,10 +3,10 @@ import { once } from 'node:events'
 import { createConnection } from 'node:net'
 import { join } from 'node:path'
 import { connect as connectAmqp } from 'amqplib'
-import kafkajs from 'kafkajs'
 import { connect, type IClientOptions } from 'mqtt'
 import { expect, onTestFinished, test } from 'vitest'
 import { Cluster } from '../support/cluster.ts'
+import { Kafka, logLevel } from '../support/kafkajs.ts'
 import { freePort, godwit, startGodwit, temporary, Transcript } from '../support/program.ts'
 
 // The system tests of `npm test`: one message through the built program for each protocol, for a restart and for a cluster.
@@ -85,7 +85,7 @@ test('a Kafka client gets the message of a device', async () => {
   const added = await godwit(['streams', 'add', 'readings', '--filter', 'readings/#', '--data', data]).ended()
   expect(added.code, added.err).toBe(0)
   await publish()
-  const kafka = new kafkajs.Kafka({ brokers: [`127.0.0.1:${port}`], logLevel: kafkajs.logLevel.NOTHING })
+  const kafka = new Kafka({ brokers: [`127.0.0.1:${port}`], logLevel: logLevel.NOTHING })
   const consumer = kafka.consumer({ groupId: 'readers', maxWaitTimeInMs: 100 })
   onTestFinished(() => consumer.disconnect())
   await consumer.subscribe({ topic: 'readings', fromBeginning: true })

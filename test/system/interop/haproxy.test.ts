@@ -2,11 +2,11 @@ import { once } from 'node:events'
 import { connect as connectTcp } from 'node:net'
 import { connect, type ConnectionOptions } from 'node:tls'
 import amqplib from 'amqplib'
-import kafkajs from 'kafkajs'
 import { connectAsync } from 'mqtt'
 import { expect, onTestFinished, test } from 'vitest'
 import { connectBytes } from '../../base/platform/net/kit.ts'
 import { AuthFiles } from '../../support/auth.ts'
+import { Kafka, logLevel } from '../../support/kafkajs.ts'
 import { Authority, type IssuedCertificate } from '../../support/authority.ts'
 import { startBroker } from '../../support/broker.ts'
 import { freePort, Program } from '../../support/program.ts'
@@ -102,7 +102,7 @@ test('clients of WebSocket, AMQP, STOMP and Kafka log in through HAProxy', async
   await once(stomp.end(), 'close')
 
   const ssl = await as('reporter')
-  const admin = new kafkajs.Kafka({ brokers: [`${host}:${ports[3]}`], ssl, logLevel: kafkajs.logLevel.NOTHING }).admin()
+  const admin = new Kafka({ brokers: [`${host}:${ports[3]}`], ssl, logLevel: logLevel.NOTHING }).admin()
   await admin.connect()
   expect(await admin.listTopics()).toEqual([])
   await admin.disconnect()
