@@ -1,7 +1,7 @@
 import { absolutePath } from '../../base/platform/files/absolute-path.ts'
 import { containsStore } from '../../base/platform/files/data-location.ts'
 import { expandHome } from '../../base/platform/files/home.ts'
-import { shellWord } from '../../base/platform/files/remedy.ts'
+import { shellWord } from '../../base/platform/files/shell-word.ts'
 import { isSameDirectory } from '../../base/platform/files/same-path.ts'
 import { attempt } from '../../base/util/attempt.ts'
 import type { ParsedFile } from './file.ts'

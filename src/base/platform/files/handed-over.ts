@@ -7,7 +7,7 @@ import { parseJson } from '../../util/attempt.ts'
 import { oldHandoverName } from '../older-formats/replica-files.ts'
 import { DataFolderError } from './data-folder.ts'
 import { ifPresent, sync } from './file-system.ts'
-import { shellWord } from './remedy.ts'
+import { shellWord } from './shell-word.ts'
 
 export interface HandedOver {
   /** A hash of the replica's address, which can contain a password. */

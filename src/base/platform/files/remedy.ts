@@ -1,6 +1,7 @@
 import { existsSync, statSync } from 'node:fs'
 import { dirname, join, resolve } from 'node:path'
 import { attempt } from '../../util/attempt.ts'
+import { shellWord } from './shell-word.ts'
 
 // What to do about files and volumes that a process cannot use. Users are numbers, because a container often has no names for them.
 
@@ -52,10 +53,6 @@ function readWritePaths(directory: string): string {
   const first = existsSync(directory) ? 'Run' : `Create ${directory} for the service user. Then run`
   const path = /^[\w./-]+$/.test(directory) ? directory : JSON.stringify(directory.replaceAll('%', '%%'))
   return `${first} "systemctl edit godwit", and add ReadWritePaths=${path} under [Service]`
-}
-
-export function shellWord(text: string): string {
-  return /^[\w./-]+$/.test(text) ? text : `'${text.replaceAll("'", "'\\''")}'`
 }
 
 function remedyFor(directory: string, { code = '', syscall, path }: NodeJS.ErrnoException): string | undefined {
