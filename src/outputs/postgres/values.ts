@@ -234,11 +234,20 @@ function scalarOf(value: NonNullable<Value>, kind: ColumnKind): string {
 
 const hasZone = (kind: ColumnKind): boolean => kind === 'time' || kind === 'zoned'
 
-/** Dates with dots usually begin with the day. @throws RecordError */
+/** A date with dots usually begins with the day, and one without a century may begin with any of its parts. */
+const unorderedDate = /(?<![\d.:])\d\d?\. ?\d\d?\. ?\d{2,4}|(?<![\d/:-])\d\d?([/-])\d\d?\1\d\d(?!\d)/
+/** The clock of a modem (`AT+CCLK`, 3GPP TS 27.007) counts its offset in quarter hours. */
+const modemOffset = /\d\/\d\d?,\d\d:\d\d:\d\d([+-](?:0?[1-9]|[1-9]\d))(?![\d:])/
+
+/** @throws RecordError */
 function checkedDates(text: string, { isMonthFirst }: ColumnType): string {
-  const date = isMonthFirst && /(?<![\d.:])\d\d?\. ?\d\d?\. ?\d{2,4}/.exec(text)?.[0]
+  const date = isMonthFirst && unorderedDate.exec(text)?.[0]
   if (date)
-    throw new RecordError(`the database would read "${date}" month first: use ISO 8601, or set its DateStyle to DMY`)
+    throw new RecordError(
+      `the database would read "${date}" month first: use ISO 8601, or set its DateStyle to DMY or YMD`,
+    )
+  const offset = modemOffset.exec(text)?.[1]
+  if (offset) throw new RecordError(`the database would read a modem's offset "${offset}" as hours: use ISO 8601`)
   return text
 }
 

@@ -94,11 +94,13 @@ test('times in composite types and ranges follow the rules of time columns, and 
   await expect(send(values.with(0, '(,2026-01-15 07:30 CET+1)'))).rejects.toThrow('"CET+1" is ambiguous')
 })
 
-test('a date with dots is not read month first', async () => {
+test('a date with dots or without a century is not read month first', async () => {
   const { url, query } = await startPostgres()
   const rows: [type: string, given: unknown][] = [
     ['timestamptz', '05.12.2026 14:30:00'],
     ['date', '5.12.26'],
+    ['date', '5-12-26'],
+    ['timestamptz', '05/12/26,14:30:00+00'],
     ['date[]', ['05.12.2026']],
     ['date[]', '{05.12.2026}'],
     ['daterange', '[05.12.2026,)'],
@@ -112,4 +114,13 @@ test('a date with dots is not read month first', async () => {
   await query(`alter role current_user set DateStyle = 'ISO, DMY'`)
   expect(await (await writerOf(url, 't', { columns })).send(values)).toBe('ok')
   expect(JSON.stringify(await query('select t::text from t')).match(/2026-12-05/g)).toHaveLength(rows.length)
+})
+
+test("a modem's offset in quarter hours is not read as hours", async () => {
+  const { url, query } = await startPostgres()
+  await query('create table t (at timestamptz)')
+  const { send } = await writerOf(url, 't', { columns: { at: 'payload[0]' } })
+  for (const offset of ['+04', '-8', '+12'])
+    await expect(send([`2027/01/10,01:06:15${offset}`])).rejects.toThrow(`offset "${offset}" as hours`)
+  for (const offset of ['+00', '+04:00']) expect(await send([`2027/01/10,01:06:15${offset}`])).toBe('ok')
 })
