@@ -97,3 +97,17 @@ test('a backup contains stored users, rules and bans', async () => {
   expect(await to.run(words('acl test lamp sub l/1'))).toMatchObject({ code: 0 })
   expect((await to.run(words('bans ls'))).out).toContain('loop')
 })
+
+test.for([
+  ['meters.csv', 'name,password\nmeter-1,secret\nmeter-2,secret\n'],
+  ['passwd', `meter-1:${hash}\nmeter-2:${hash}\n`],
+] as const)('an import of %s asks before it adds a removed user again', async ([name, text]) => {
+  const { run, files } = await storingBroker()
+  const command = ['users', 'import', files.write(name, text), '--stored']
+  expect(await run(command)).toMatchObject({ code: 0 })
+  await run(words('users rm meter-2 --yes'))
+  const { code, err } = await run(command)
+  expect([code, err]).toEqual([2, expect.stringMatching(/1 removed user would be able to connect again.* meter-2\n/)])
+  expect((await run(words('users ls'))).out).not.toContain('meter-2')
+  expect((await run([...command, '--yes'])).err).toContain('1 user imported')
+})

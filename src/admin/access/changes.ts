@@ -11,7 +11,7 @@ import {
   type StoredRule,
   type StoredUser,
 } from '../../clients/access/stored-access.ts'
-import { batchLength, sumOfPreviews } from '../api/access-changes.ts'
+import { batchLength, maxListedClients, sumOfPreviews } from '../api/access-changes.ts'
 import { type accessContract, type AccessPreview, type EntryChanges, userSources } from '../api/access.ts'
 import { api, type ApiCall } from '../api/index.ts'
 import { keepOldSeconds } from '../api/keep-old.ts'
@@ -241,12 +241,20 @@ export class AccessAdmin {
     }
     // A new user has no clients.
     const known = users.filter(([name]) => this.#stored.users.has(name))
-    if (known.length + rules.length === 0) return { changed, preview: sumOfPreviews([]) }
+    const returning = this.#returningAmong(users)
+    if (known.length + rules.length === 0) return { changed, preview: { ...sumOfPreviews([]), ...returning } }
     const entries = {
       users: known.map(([name, user]) => ({ name, user: user && toStored(user) })),
       rules: rules.map(([id, rule]) => ({ id, rule })),
     }
-    return { changed, preview: await request.call(api.access.preview, entries) }
+    return { changed, preview: { ...(await request.call(api.access.preview, entries)), ...returning } }
+  }
+
+  /** An old list of users would otherwise readmit a stolen device unnoticed. */
+  #returningAmong(users: readonly UserChange[]): Pick<AccessPreview, 'returningUsers' | 'returning'> {
+    const stored = this.#stored.users
+    const names = users.flatMap(([name, user]) => (user && !stored.has(name) && stored.wasDeleted(name) ? name : []))
+    return names.length === 0 ? {} : { returningUsers: names.length, returning: names.slice(0, maxListedClients) }
   }
 
   /** So that a dry run is refused as the change would be. */

@@ -6,31 +6,34 @@ import { plural } from '../../base/util/quantities.ts'
 
 /** Most users or rules in one request. */
 export const batchLength = 1000
-const maxListedClients = 20
+export const maxListedClients = 20
 
 export function affectsClients({
   disconnected,
   subscriptions,
   queuedMessages = 0,
+  returningUsers = 0,
   endsLogin = false,
   unreachable,
 }: AccessPreview): boolean {
-  return disconnected + subscriptions + queuedMessages > 0 || endsLogin || unreachable !== undefined
+  return disconnected + subscriptions + queuedMessages + returningUsers > 0 || endsLogin || unreachable !== undefined
 }
 
 export function sumOfPreviews(previews: readonly (AccessPreview | undefined)[]): AccessPreview {
   const all = previews.filter((one) => one !== undefined)
-  const sum = (key: 'disconnected' | 'subscriptions'): number => all.reduce((total, one) => total + one[key], 0)
-  const some = (key: 'clients' | 'restricted' | 'unreachable'): string[] =>
+  const sum = (key: 'disconnected' | 'subscriptions' | 'queuedMessages' | 'returningUsers'): number =>
+    all.reduce((total, one) => total + (one[key] ?? 0), 0)
+  const some = (key: 'clients' | 'restricted' | 'returning' | 'unreachable'): string[] =>
     [...new Set(all.flatMap((one) => one[key] ?? []))].slice(0, maxListedClients)
   const unreachable = some('unreachable')
-  const queuedMessages = all.reduce((total, one) => total + (one.queuedMessages ?? 0), 0)
+  const [queuedMessages, returningUsers] = [sum('queuedMessages'), sum('returningUsers')]
   return {
     disconnected: sum('disconnected'),
     clients: some('clients'),
     subscriptions: sum('subscriptions'),
     restricted: some('restricted'),
     ...(queuedMessages > 0 && { queuedMessages }),
+    ...(returningUsers > 0 && { returningUsers, returning: some('returning') }),
     ...(all.some((one) => one.endsLogin) && { endsLogin: true }),
     ...(unreachable.length > 0 && { unreachable }),
   }
@@ -42,11 +45,13 @@ export const ownLoginLine =
 /** A sentence for each effect. */
 export function previewLines(preview: AccessPreview): string[] {
   const { disconnected, clients, subscriptions, restricted, delayedMessages = 0, unreachable = [] } = preview
+  const { returningUsers = 0, returning = [] } = preview
   const line = (count: number, noun: string, effect: string, ids: readonly string[]): string[] =>
     count === 0 ? [] : [`${plural(count, noun)} would be ${effect} ${ids.join(', ')}`]
   const effects = [
     ...line(disconnected, 'client', disconnected > clients.length ? 'disconnected, such as' : 'disconnected:', clients),
     ...line(subscriptions, 'subscription', 'no longer allowed, of clients such as', restricted),
+    ...line(returningUsers, 'removed user', 'able to connect again, such as', returning),
   ]
   return [
     ...(effects.length > 0 ? effects : ['No client would be disconnected or lose a subscription']),

@@ -166,6 +166,8 @@ export const preview = z.object({
   queuedMessages: int.optional().describe('Messages in the sessions of removed users, which are deleted.'),
   delayedMessages: int.optional().describe('Delayed messages of a removed user, which become dead letters.'),
   lostLetters: int.optional().describe('Estimated number of these dead letters that would not fit.'),
+  returningUsers: int.optional().describe('Users who were removed, and would be added again.'),
+  returning: texts.optional().describe('A sample of their names.'),
   endsLogin: z.boolean().optional().describe("The change of the caller's own user ends its login."),
   unreachable: texts.optional().describe('Nodes that did not respond. Their clients are not included.'),
 })

@@ -51,7 +51,7 @@ export interface AccessEffects {
 }
 
 export interface StoredAccess {
-  readonly users: Entries<StoredUser>
+  readonly users: Entries<StoredUser> & { wasDeleted(name: string): boolean }
   readonly rules: Entries<StoredRule>
   /** Also for the users of files. */
   readonly oldPasswords: Pick<OldPasswords, 'validRotation'>
