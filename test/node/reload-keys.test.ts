@@ -285,7 +285,7 @@ async function start(scheme: string, threads: number, before: Settings) {
     const tls = { cert: 'server.pem', key: 'server.key', ...before.tls, ...after.tls }
     const listeners = [{ url: `${scheme}://127.0.0.1:0`, tls, ...before.listener, ...after.listener }]
     const auth = (before.auth ?? after.auth) && `auth: ${JSON.stringify({ ...before.auth, ...after.auth })}`
-    return `threads: ${threads}\nlisteners: ${JSON.stringify(listeners)}\n${auth ?? ''}${before.tenants ? `\ntenants: ${JSON.stringify(before.tenants)}` : ''}`
+    return `threads: ${threads}\npermissions: allow-all\nlisteners: ${JSON.stringify(listeners)}\n${auth ?? ''}${before.tenants ? `\ntenants: ${JSON.stringify(before.tenants)}` : ''}`
   }
   const { node, ports, reload } = await nodeOf(files, textOf({}))
   return {

@@ -1,6 +1,6 @@
 import type { PemFile, TlsSettings } from '../../base/platform/tls/contexts.ts'
 import type { Durability } from '../../store/port.ts'
-import { hostPortText, parseHostPort, type HostPort } from '../../base/util/host-port.ts'
+import { hostPortText, parseHostPort, type HostPort, isLoopback } from '../../base/util/host-port.ts'
 import { protocolOf, protocols, type Transport } from './protocols.ts'
 import type { FileListener } from './listener-schema.ts'
 
@@ -77,7 +77,17 @@ export function schemeOf(address: ListenAddress): string {
   return protocolOf(address).schemes.find(([, transport]) => transport === address.transport)?.[0] ?? address.transport
 }
 
-export { isLoopback } from '../../base/util/host-port.ts'
+export { isLoopback }
+
+/** Whether other machines can reach a listener. A proxy forwards their connections, also to a loopback address. */
+export function isOpenToOthers({ host, proxy }: Pick<Listener, 'host' | 'proxy'>): boolean {
+  return proxy !== undefined || !isLoopback(host)
+}
+
+/** The same as the predicate of a message. */
+export function openText({ host }: HostPort): string {
+  return `open to other machines${isLoopback(host) ? ' through a proxy' : ''}`
+}
 
 function addressFault(text: string): string {
   const example = 'use the form tcp://127.0.0.1:1883'

@@ -6,9 +6,10 @@ import type { ParsedFile, ProblemPlace } from './file.ts'
 import { besideFile, type ReadFile, tryRead } from './files.ts'
 import {
   addressUrl,
-  isLoopback,
+  isOpenToOthers,
   type ListenAddress,
   type Listener,
+  openText,
   type PemFile,
   schemeOf,
   type TlsSettings,
@@ -200,7 +201,7 @@ export function checkTogether(
 ): Problem[] {
   const withoutLogIn: Problem[] = []
   const taken = new Map<string, string>()
-  for (const { address, allowAnonymous, auth: own, tls, where } of listeners) {
+  for (const { address, allowAnonymous, auth: own, tls, proxy, where } of listeners) {
     const auth = hasGeneralAuth || own !== undefined
     const url = addressUrl(address)
     const isUnix = address.transport === 'unix'
@@ -212,7 +213,7 @@ export function checkTogether(
     }
     taken.set(port, url)
     const needsKey = tls?.psk !== undefined && tls.cert === undefined
-    if (allowPublic || isLoopback(address.host) || needsKey || (auth && !allowAnonymous)) continue
+    if (allowPublic || !isOpenToOthers({ host: address.host, proxy }) || needsKey || (auth && !allowAnonymous)) continue
     const place = where('url')
     // The library reads no variables.
     const settings = place.source.startsWith(optionPrefix) ? 'auth' : 'auth, or GODWIT_FIRST_USER'
@@ -222,7 +223,7 @@ export function checkTogether(
     const how = isOnlyForAdmin
       ? `allowPublic opens only the REST API here. To open both, also set ${adminAllowPublic}`
       : howToOpen(place)
-    withoutLogIn.push({ ...place, message: `${url} is open to other machines, and ${why}. ${how}` })
+    withoutLogIn.push({ ...place, message: `${url} is ${openText(address)}, and ${why}. ${how}` })
   }
   return withoutLogIn
 }

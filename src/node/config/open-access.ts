@@ -3,7 +3,7 @@
 import type { Hooks } from '../../clients/connections/hooks.ts'
 import type { Config } from './config.ts'
 import type { ParsedFile } from './file.ts'
-import { isLoopback } from './listener.ts'
+import { isOpenToOthers, openText } from './listener.ts'
 import type { Problem } from './problem.ts'
 import { hasRulesAt } from './rule-sources.ts'
 
@@ -26,13 +26,12 @@ export function listenersWithoutRules(
   file: ParsedFile | undefined,
 ): Problem[] {
   if (!file || file.notes || config.allowsAll) return []
-  const urls = config.listeners
-    .filter(({ host, authName }) => !isLoopback(host) && !hasRulesAt(config, authName))
-    .map(({ url }) => url)
-  if (urls.length === 0) return []
-  const subject = urls.length === 1 ? `${urls[0]} is` : `${urls.join(', ')} are`
+  const open = config.listeners.filter((one) => isOpenToOthers(one) && !hasRulesAt(config, one.authName))
+  if (open.length === 0) return []
+  const urls = open.map(({ url }) => url).join(', ')
+  const subject = open.length === 1 ? `${urls} is ${openText(open[0]!)}` : `${urls} are open to other machines`
   const message =
-    `${subject} open to other machines, and no ACL rules apply, so every client could read and write every topic. ` +
+    `${subject}, and no ACL rules apply, so every client could read and write every topic. ` +
     'Add rules under "permissions", or write "permissions: stored" to keep them in the built-in database. ' +
     howToAllowAll(file.source)
   return [{ ...file.where([]), message }]

@@ -1,7 +1,7 @@
 import type { AuthConfig } from './auth.ts'
 import type { Config } from './config.ts'
 import type { ParsedFile } from './file.ts'
-import { isLoopback, type Listener } from './listener.ts'
+import { isOpenToOthers, type Listener } from './listener.ts'
 import { howToAllowAll } from './open-access.ts'
 import { permissionsModeOf } from './permissions.ts'
 import type { Problem } from './problem.ts'
@@ -41,19 +41,20 @@ export function checkReload({ config, open }: Running, { file, ...next }: Next, 
   for (const message of faults) problems.push({ ...file.where(['listeners']), message })
   if (faults.length > 0 || open.every(({ authName }) => authName !== undefined)) return
   const allowPublic = file.values.allowPublic === true && !next.isOnlyForAdmin
-  const isIntended = ({ host, port }: Listener): boolean =>
+  const isIntended = ({ host, port, proxy }: Listener): boolean =>
     allowPublic ||
-    (isLoopback(host) && next.listeners.some((now) => now.allowAnonymous && now.host === host && now.port === port))
+    (!isOpenToOthers({ host, proxy }) &&
+      next.listeners.some((now) => now.allowAnonymous && now.host === host && now.port === port))
   const opened =
     config.auth && !next.auth ? open.filter((listener) => listener.authName === undefined && !isIntended(listener)) : []
-  for (const { url, host } of opened)
+  for (const listener of opened)
     problems.push({
       ...file.where([]),
       message:
-        `auth is missing: clients could connect to ${url} without authentication. If this is intended, ` +
-        (isLoopback(host)
-          ? 'list it with allowAnonymous: true'
-          : `add: ${next.isOnlyForAdmin ? 'admin: { allowPublic: true }' : 'allowPublic: true'}`),
+        `auth is missing: clients could connect to ${listener.url} without authentication. If this is intended, ` +
+        (isOpenToOthers(listener)
+          ? `add: ${next.isOnlyForAdmin ? 'admin: { allowPublic: true }' : 'allowPublic: true'}`
+          : 'list it with allowAnonymous: true'),
     })
   if (opened.length > 0 || !losesRules(config, next, file, undefined)) return
   const [external] = externalRuleSources(config.auth)

@@ -76,11 +76,27 @@ describe('reports listener errors with their place', () => {
     test(wanted, () => expect(errorText({ file: given })).toBe(wanted))
 })
 
+test.each([
+  ['', 'through a proxy, and clients do not have to authenticate'],
+  ['auth: { users: users.yaml }', 'through a proxy, and no ACL rules apply'],
+  ['auth: { users: users.yaml }\npermissions: stored', 'no error'],
+])('a loopback listener behind a proxy is open to other machines: %j', (more, error) => {
+  expect(errorText({ file: `listeners: [{ url: 'ws://127.0.0.1:1', proxy: [127.0.0.1] }]\n${more}` })).toContain(error)
+})
+
+test('a mosquitto.conf keeps its anonymous loopback listener behind a proxy', () => {
+  const conf = 'listener 1883 127.0.0.1\nenable_proxy_protocol 2\nallow_anonymous true\n'
+  const config = load({ flags: { config: 'mosquitto.conf' }, files: { 'mosquitto.conf': conf } })
+  expect(config).toMatchObject({ allowPublic: true, listeners: [{ proxy: ['0.0.0.0/0', '::/0'] }] })
+})
+
 test('reads trusted proxies, origins and connection rates', () => {
   const config = load({
     file: `
 listeners: [{ url: 'ws://127.0.0.1:1', proxy: [10.0.0.7, 10.1.0.0/16, '::1', '2001:db8::/32'], origins: ['https://a.example', 'null'] }]
 rates: { connections: { perSecond: 5 } }
+allowPublic: true
+permissions: allow-all
 `,
   })
   expect(config.listeners[0]).toMatchObject({

@@ -11,7 +11,7 @@ function load(listener: object, more: object = {}) {
   files.write('key', '-----BEGIN PRIVATE KEY-----')
   files.write('keys', `proxy:${'ab'.repeat(16)}\n`)
   const listeners = [{ url: 'tcp://127.0.0.1:0', proxy: ['10.0.0.1'], proxyCertificates: true, ...listener }]
-  return files.config(JSON.stringify({ listeners, ...more }))
+  return files.config(JSON.stringify({ listeners, allowPublic: true, permissions: 'allow-all', ...more }))
 }
 
 test.each([

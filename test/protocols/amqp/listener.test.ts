@@ -31,7 +31,9 @@ auth: { certificate: { user: cn } }`)
 })
 
 test('a proxy names the address of an AMQP client', async () => {
-  const { listeners } = new AuthFiles().config('listeners: [{ url: "amqp://127.0.0.1:0", proxy: [127.0.0.1] }]')
+  const { listeners } = new AuthFiles().config(
+    'listeners: [{ url: "amqp://127.0.0.1:0", proxy: [127.0.0.1] }]\nallowPublic: true\npermissions: allow-all',
+  )
   const { node } = await startBroker({ config: { listeners } })
   const socket = createConnection(Number(new URL(node.listeners[0]!.url).port), '127.0.0.1').resume()
   const logIn = methodFrame(0, methods.connectionStartOk, { mechanism: 'PLAIN', response: Buffer.from('\0a\0b') })

@@ -28,7 +28,9 @@ async function start(schemes: readonly string[], verify: string) {
     proxyCertificates: true,
     ...(scheme === 'kafka' && { advertise: `${host}:${ports[at]}` }),
   }))
-  const { listeners, auth } = files.config(JSON.stringify({ listeners: wanted, auth: { certificate: { user: 'cn' } } }))
+  const { listeners, auth } = files.config(
+    JSON.stringify({ listeners: wanted, auth: { certificate: { user: 'cn' } }, permissions: 'allow-all' }),
+  )
   const users: unknown[] = []
   const observer = { connected: ({ username }: { username?: unknown }) => void users.push(username) }
   const { node, log } = await startBroker({ observer, config: { listeners, auth } })

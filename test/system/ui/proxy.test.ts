@@ -7,6 +7,7 @@ import { expect, test } from 'vitest'
 import { makeCertificates } from '../../support/certificates.ts'
 import { pages } from '../../support/markdown.ts'
 import { freePort, Program, startGodwit, temporary } from '../../support/program.ts'
+import { quickHash } from '../../support/auth.ts'
 import { device } from './broker.ts'
 import { Dashboard, press, shows, submit, useBrowser } from './browser.ts'
 
@@ -39,10 +40,11 @@ test.each(['/godwit/', '/'])(
       'broker.pem': cert,
       'broker.key': key,
       'godwit.yaml': example('yaml'),
+      'users.yaml': JSON.stringify({ users: { ann: { password: await quickHash('pw'), groups: ['admins'] } } }),
       'nginx.conf': `daemon off; master_process off; pid nginx.pid; events {}
       http { access_log off; ${temporaries.join(' ')} ${example('nginx')} }`,
     }
-    for (const [name, text] of Object.entries(files)) writeFileSync(join(folder, name), text)
+    for (const [name, text] of Object.entries(files)) writeFileSync(join(folder, name), text, { mode: 0o600 })
     const nginx = new Program('/usr/sbin/nginx', ['-p', folder, '-c', 'nginx.conf', '-e', 'stderr'])
     const broker = await startGodwit(['--config', 'godwit.yaml', '--data', data], { cwd: folder })
     const state = async (): Promise<string> => {
@@ -60,11 +62,14 @@ test.each(['/godwit/', '/'])(
     expect(ui.link).toContain(`https://${host}:${port}${path}#login=`)
     expect(await ui.page.context().cookies()).toMatchObject([{ path: `${path}v1`, secure: true, httpOnly: true }])
     // This figure comes from the event stream.
-    const sensor = await device(`mqtt://127.0.0.1:${broker.port}`, 'sensor', 'from/browser')
+    const sensor = await device(`mqtt://127.0.0.1:${broker.port}`, 'sensor', 'from/browser', {
+      username: 'ann',
+      password: 'pw',
+    })
     await shows(ui.main, 'Connected clients 1 ')
 
     await ui.follow('Test client')
-    await submit(ui.main, 'Connect', {})
+    await submit(ui.main, 'Connect', { User: 'ann', Password: 'pw' })
     await submit(ui.card('Publish'), 'Publish', { Topic: 'from/browser', Payload: 'hi' })
     await expect.poll(() => sensor.payloads).toEqual(['hi'])
 

@@ -48,7 +48,7 @@ export function startScreen(node: RunningNode, config: Config, io: Io, startWith
       `  ${invocation} sub ${target} -t ${rules ? 'TOPIC' : "'demo/#'"} -v`,
       `  ${invocation} pub ${target} -t ${rules ? 'TOPIC' : 'demo/hello'} -m hi`,
     )
-  if (addresses.every(({ host }) => isLoopback(host)))
+  if (proxied.length === 0 && addresses.every(({ host }) => isLoopback(host)))
     lines.push('', ...localOnlyHint(addresses, logIns, needsRules, node, startWith))
   if (cluster) lines.push('', ...joinHints(cluster, config.file?.name, io))
   return `${lines.join('\n')}\n\n`

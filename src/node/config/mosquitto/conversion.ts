@@ -158,10 +158,12 @@ export class Conversion {
       for (const [key, option] of Object.entries(listenerKeys))
         this.#place(isShared && key.startsWith('auth') ? key : `listeners.${at}.${key}`, listener.get(option))
     }
-    const isPublic = kept.some(({ allowsAnonymous, hosts }) => allowsAnonymous && !hosts.every(isLoopback))
+    const isReachable = (one: ConfListener): boolean =>
+      one.get('enable_proxy_protocol') !== undefined || !one.hosts.every(isLoopback)
+    const isPublic = kept.some((one) => one.allowsAnonymous && isReachable(one))
     // In Mosquitto a listener without an ACL allows everything, whatever the other listeners have.
     const needsAllowAll = (one: ConfListener): boolean =>
-      !one.get('acl_file') && !one.goAuth?.aclQuery && Boolean(this.goAuth?.aclQuery ?? !one.hosts.every(isLoopback))
+      !one.get('acl_file') && !one.goAuth?.aclQuery && Boolean(this.goAuth?.aclQuery ?? isReachable(one))
     return {
       listeners: entries.map(({ url, listener }) => ({
         url,

@@ -59,7 +59,11 @@ test.each([
   onTestFinished(() => void vi.unstubAllEnvs())
   const listener = { proxy: ['127.0.0.1'], proxyCertificates: true }
   const { auth } = new AuthFiles().config(
-    JSON.stringify({ listeners: [{ url: 'tcp://127.0.0.1:0', ...listener }], auth: { certificate: { user: 'cn' } } }),
+    JSON.stringify({
+      listeners: [{ url: 'tcp://127.0.0.1:0', ...listener }],
+      auth: { certificate: { user: 'cn' } },
+      permissions: 'allow-all',
+    }),
   )
   const users: unknown[] = []
   const observer = { connected: ({ username }: { username?: unknown }) => void users.push(username) }

@@ -9,7 +9,11 @@ import { connectPacket, RawClient } from '../../../support/raw.ts'
 
 const parse = (settings: object) => new AuthFiles().config(JSON.stringify(settings))
 const proxied = (scheme: string) =>
-  parse({ listeners: [{ url: `${scheme}://127.0.0.1:0`, proxy: ['127.0.0.1'] }] }).listeners
+  parse({
+    listeners: [{ url: `${scheme}://127.0.0.1:0`, proxy: ['127.0.0.1'] }],
+    allowPublic: true,
+    permissions: 'allow-all',
+  }).listeners
 const allowing = (who: object) => parse({ permissions: [{ effect: 'allow', who, actions, topics: ['#'] }] }).permissions
 const header = (address: string): string => `PROXY TCP4 ${address} 192.0.2.1 4000 1883\r\n`
 

@@ -32,7 +32,7 @@ async function startProxy(example: string, server: (node: number) => string): Pr
 test.for(examples)('%s passes on the messages of Mosquitto bridges', async (example) => {
   const [nodePort, adminPort] = [await freePort(), await freePort()]
   const folder = temporary()
-  const settings = `listeners: [{ url: 'tcp://${host}:${nodePort}', proxy: [${host}] }]\nadmin: { listen: '${host}:${adminPort}' }`
+  const settings = `listeners: [{ url: 'tcp://${host}:${nodePort}', proxy: [${host}] }]\nadmin: { listen: '${host}:${adminPort}' }\nallowPublic: true\npermissions: allow-all`
   writeFileSync(join(folder, 'godwit.yaml'), settings)
   await godwit(['start', '-c', join(folder, 'godwit.yaml')]).out.until('  admin: ')
   const port = await startProxy(example, () => `${host}:${nodePort} port ${adminPort}`)
