@@ -21,7 +21,7 @@ export class ProxyHeaders {
 
   personOf(head: HttpRequest): { readonly user: string; readonly groups: readonly string[] } | undefined {
     const { userHeader, groupsHeader, groupsSeparator } = this.#settings
-    if (userHeader === undefined || !this.#isTrusted(head)) return undefined
+    if (userHeader === undefined || groupsHeader === undefined || !this.#isTrusted(head)) return undefined
     const user = textOf(head, userHeader)
     const groups = textOf(head, groupsHeader).split(groupsSeparator)
     return isName(user) ? { user, groups: groups.map((group) => group.trim()).filter(isName) } : undefined

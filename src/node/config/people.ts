@@ -50,7 +50,7 @@ export const peopleKeys = {
         ),
       groupsHeader: header
         .optional()
-        .describe("Header that contains the user's groups. Default: `X-Forwarded-Groups`."),
+        .describe("Header that contains the user's groups, such as `X-Forwarded-Groups`. Required with `userHeader`."),
       groupsSeparator: z
         .enum([',', '|'], 'must be "," or "|", in quotes')
         .optional()
@@ -65,6 +65,13 @@ export const peopleKeys = {
       error: 'groups are read only with single sign-on. To turn that on, add: userHeader: X-Forwarded-User',
       when: ({ issues }) => issues.length === 0,
     })
+    // A proxy passes on the headers that it does not set, so a default would let browsers choose their groups.
+    .refine(({ userHeader, groupsHeader }) => userHeader === undefined || groupsHeader !== undefined, {
+      path: ['userHeader'],
+      error:
+        'needs groupsHeader, the header in which the proxy sends groups. For oauth2-proxy, add: groupsHeader: X-Forwarded-Groups',
+      when: ({ issues }) => issues.length === 0,
+    })
     .describe("Reverse proxy that forwards each browser's address and, with `userHeader`, authenticates people."),
 }
 
@@ -76,7 +83,7 @@ export function peopleOf(
 ): PeopleConfig | undefined {
   const { groups, proxy } = file?.values.admin ?? {}
   if (!groups && !proxy) return undefined
-  const groupsHeader = (proxy?.groupsHeader ?? 'X-Forwarded-Groups').toLowerCase()
+  const groupsHeader = proxy?.groupsHeader?.toLowerCase()
   const entries = Object.entries(groups ?? {}).map(([name, entry]) => {
     const access: GroupAccess =
       typeof entry === 'string' ? { scope: entry } : { scope: entry.scope, limit: limitIn(entry) }

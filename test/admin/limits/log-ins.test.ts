@@ -14,7 +14,7 @@ const groups = {
   support: 'read',
   senders: 'command',
 }
-const proxy = { addresses: ['127.0.0.0/8'], userHeader: 'X-Forwarded-User' }
+const proxy = { addresses: ['127.0.0.0/8'], userHeader: 'X-Forwarded-User', groupsHeader: 'X-Forwarded-Groups' }
 const person = (...own: string[]) => ({ groups: ['staff', ...own] })
 
 test('each way to log in keeps the limit', async () => {

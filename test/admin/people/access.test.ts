@@ -8,7 +8,7 @@ import { AuthFiles, quickHash, token, tokenKey } from '../../support/auth.ts'
 import { logIn } from '../dashboard/kit.ts'
 import { basic, groups, type Headers, peopleNode, writeUsers } from './kit.ts'
 
-const proxy = { addresses: ['127.0.0.0/8'], userHeader: 'X-Forwarded-User' }
+const proxy = { addresses: ['127.0.0.0/8'], userHeader: 'X-Forwarded-User', groupsHeader: 'X-Forwarded-Groups' }
 const named = (user: string, all: string): Headers => ({ 'x-forwarded-user': user, 'x-forwarded-groups': all })
 
 function staff(more: Record<string, object> = {}): AuthFiles {
@@ -192,6 +192,7 @@ test.each([
   ['groups: [admins]', 'must be a map from groups to scopes'],
   ['groups: { admins: root }', 'admin.groups.admins: must be metrics, read'],
   ['proxy: { userHeader: X-User }', 'addresses'],
+  ["proxy: { addresses: ['::1'], userHeader: X-User }", 'needs groupsHeader'],
   ["proxy: { addresses: ['::1'], groupsHeader: X-Groups }", 'add: userHeader: X-Forwarded-User'],
   ["proxy: { addresses: ['::1'], groupsSeparator: '|' }", 'add: userHeader: X-Forwarded-User'],
   ['proxy: { addresses: [proxy.example] }', 'admin.proxy.addresses'],

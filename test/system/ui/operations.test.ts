@@ -40,7 +40,7 @@ test('the cluster page shows the replication to PostgreSQL, its outage, and a re
 test('a person whom a reverse proxy has authenticated gets the scope of their groups', full, async () => {
   const port = await freePort()
   const publicUrl = `http://127.0.0.1:${port}/`
-  const proxy = { addresses: ['127.0.0.1'], userHeader: 'X-Forwarded-User' }
+  const proxy = { addresses: ['127.0.0.1'], userHeader: 'X-Forwarded-User', groupsHeader: 'X-Forwarded-Groups' }
   const site = await startSite({ admin: { groups: { staff: 'operate' }, proxy } })
   const { page, main } = site.ui
   let groups = 'staff'

@@ -80,6 +80,7 @@ export interface AdminProxy {
   readonly addresses: readonly string[]
   /** In lower case. Undefined: the proxy authenticates nobody. */
   readonly userHeader: string | undefined
-  readonly groupsHeader: string
+  /** In lower case. Present exactly with `userHeader`. */
+  readonly groupsHeader: string | undefined
   readonly groupsSeparator: string
 }
