@@ -201,7 +201,7 @@ listeners:
 admin: { listen: '127.0.0.1:0', tokens: [{ file: ${write('monitor', token)}, scope: read }] }
 auth:
   users: users.yaml
-  jwt: { secretFile: ${write('jwt', `${secret('jwt')}-01234567890123456789012345678901`)}, issuer: ${secret('issuer')}, audience: a }
+  jwt: { secretFile: ${write('jwt', `${secret('jwt')}-01234567890123456789012345678901`)}, issuer: ${secret('issuer')}, audience: a, claims: { tenant: org } }
   http: { url: 'http://127.0.0.1:9/?key=${secret('query')}', tokenFile: ${write('http', secret('http-token'))} }
 permissions:
   - { effect: allow, who: everybody, actions: [publish, retain, will, subscribe, receive], topics: ['#'] }

@@ -30,7 +30,7 @@ const mosquitto = object(
 const claims = object(
   {
     user: claim.default('sub').describe('Claim that contains the user name.'),
-    tenant: claim.optional().describe('Claim that contains the tenant. If unset, tokens do not assign a tenant.'),
+    tenant: claim.optional().describe('Claim that contains the tenant. Required if `tenants` are configured.'),
     groups: claim.optional().describe('Claim that contains the groups. If unset, tokens do not assign groups.'),
     permissions: claim
       .optional()
@@ -181,7 +181,7 @@ const sql = object(
       .describe('File that contains the database password. Overrides a password in the URL.'),
     query: statement.describe(
       'Query that looks up one user, with the user name as parameter 1 and optionally the client ID as ' +
-        'parameter 2. It returns `hash`, and optionally `user`, `groups` and `tenant`.',
+        'parameter 2. It returns `hash`, and optionally `user` and `groups`. With `tenants`, it must also return `tenant`.',
     ),
     hash: hash
       .optional()

@@ -37,6 +37,7 @@ export function sqlOf(sql: NonNullable<FileAuth['sql']>, reader: SecretReader): 
     readPassword,
     query: queryOf(['query'], sql.query, 'the client ID'),
     hash,
+    ...(reader.hasTenants && { needsTenant: true }),
     rulesQuery: optional(['rulesQuery'], rulesQuery, 'the client ID'),
     goAuth: goAuth && {
       aclQuery: optional(['goAuth', 'aclQuery'], goAuth.aclQuery, 'the access number'),

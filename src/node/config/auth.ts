@@ -77,6 +77,10 @@ interface AuthInput extends FileReaders {
 
 const noKeys = 'needs a listener with pre-shared keys: tls: { psk: { file: FILE } }'
 
+const noTenantClaim =
+  'names no claim for the tenant, so all clients with a token would share one namespace. Add claims: { tenant: CLAIM }, ' +
+  'or claims: { tenant: CLAIM, optional: [tenant] } to also accept tokens without a tenant'
+
 /** What `auth: { stored: true }` gives. */
 const onlyStoredUsers: AuthConfig = {
   order: [],
@@ -198,6 +202,7 @@ function jwtOf(jwt: NonNullable<FileAuth['jwt']>, reader: SecretReader): JwtSett
     for (const key of keys) if (!claims[key]) reader.wrong(['jwt', 'claims', list], `needs a claim name in ${key}`)
   for (const key of required ?? [])
     if (claims.optional?.includes(key)) reader.wrong(['jwt', 'claims', 'optional'], `${key} is also listed in required`)
+  if (reader.hasTenants && claims.tenant === undefined) reader.wrong(['jwt'], noTenantClaim)
   const source = jwksSourceOf(jwt, reader)
   return { keys: keysOf(jwt, reader), ...(source && { source }), issuer, audience, claims: names, leewaySeconds }
 }

@@ -30,7 +30,7 @@ async function withUsers(more = '') {
   await files.users({ anna: { password }, bert: { password }, nora: { password, tenant: 'north' } })
   files.write('key.pem', tokenKey)
   const { auth, tenants, reconnectLoops } = files.config(
-    `auth: { users: users.yaml, jwt: { key: key.pem, issuer: i, audience: a } }\ntenants: { north: {} }\n${more}`,
+    `auth: { users: users.yaml, jwt: { key: key.pem, issuer: i, audience: a, claims: { tenant: org, optional: [tenant] } } }\ntenants: { north: {} }\n${more}`,
   )
   const hasher = new CountingHasher()
   const broker = await startBroker({ hasher, allowAnonymous: true, config: { auth, tenants, reconnectLoops } })

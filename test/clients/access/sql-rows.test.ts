@@ -79,6 +79,14 @@ test.each([
   expect(faultOf(columns.split(' '))).toEqual(fault && expect.stringContaining(fault))
 })
 
+test.each([
+  ['secret', 'no column tenant'],
+  ['hash org', 'no column tenant'],
+  ['hash Tenant', undefined],
+])('with tenants, the columns %s have the fault %s', (columns, fault) => {
+  expect(userColumnsFault(columns.split(' '), undefined, true)).toEqual(fault && expect.stringContaining(fault))
+})
+
 test.each<[Record<string, unknown>[], string[] | string]>([
   [[{ name: 'a/#' }, { name: null }, { name: 'dev-%u' }], [`allow ${all}: a/# dev-%u`]],
   [[{ topic: 'a', actions: 'Publish, will', effect: 'DENY ' }], ['deny publish will: a']],

@@ -1,4 +1,5 @@
-import { expect, test } from 'vitest'
+import { expect, onTestFinished, test } from 'vitest'
+import { isSameSql, SqlDatabase } from '../../../src/clients/access/login/sql-database.ts'
 import { reviewOf } from '../../../src/node/review.ts'
 import { parseMysqlUrl } from '../../../src/base/platform/mysql/url.ts'
 import { parametersOf } from '../../../src/base/platform/sql/parameters.ts'
@@ -82,4 +83,20 @@ test.each([
 ])('after a reload with %j, clients stay: %s', (change, stays) => {
   const review = reviewOf(authOf(postgres), authOf({ ...postgres, ...change }), new Map())
   expect(review({ user: 'm1', source: 'sql' }) !== undefined).toBe(stays)
+})
+
+test('with tenants, the query needs a column for them, and adding the first one keeps the connections', async () => {
+  const columns = ['hash', 'groups']
+  const connection = { query: () => Promise.resolve({ columns, rows: [] }) }
+  const database = new SqlDatabase(authOf(postgres).sql!, () => Promise.resolve(connection), {
+    every: () => () => {},
+  })
+  onTestFinished(() => database.close())
+  expect(await database.userRows('ann', '')).toMatchObject({ rows: [] })
+  const { sql } = new AuthFiles().auth(JSON.stringify({ auth: { sql: postgres }, tenants: { north: {} } }))!
+  expect(isSameSql(database.settings, sql)).toBe(true)
+  database.settings = sql!
+  await expect(database.userRows('ann', '')).rejects.toThrow('no column tenant')
+  columns.push('tenant')
+  expect(await database.userRows('ann', '')).toMatchObject({ rows: [] })
 })

@@ -260,3 +260,11 @@ describe('abuse 15: reports each error with its place, and never accepts everyon
       )
   })
 })
+
+test('with tenants, tokens need a claim for them', () => {
+  const jwt = { jwks: 'https://127.0.0.1/', issuer: 'i', audience: 'a' }
+  const configWith = (claims: object) =>
+    load(JSON.stringify({ auth: { jwt: { ...jwt, claims } }, tenants: { north: {} } }))
+  expect(() => configWith({})).toThrow('auth.jwt: names no claim for the tenant')
+  expect(configWith({ tenant: 'org' }).auth?.jwt?.claims.tenant).toBe('org')
+})

@@ -25,14 +25,16 @@ export interface SqlSettings extends SqlAccess {
   readonly query: SqlQuery
   /** Undefined: each hash names its own algorithm. */
   readonly hash?: EmqxScheme | undefined
+  /** The broker has tenants, so `query` must have a column for them. */
+  readonly needsTenant?: boolean
   readonly rulesQuery: SqlQuery | undefined
   readonly goAuth:
     { readonly aclQuery: SqlQuery | undefined; readonly superuserQuery: SqlQuery | undefined } | undefined
 }
 
-/** Whether both give the same users and rules. The password of the database may differ. */
+/** Whether both give the same users and rules. The password of the database may differ, and a first tenant changes no row. */
 export function isSameSql(a: SqlSettings | undefined, b: SqlSettings | undefined): boolean {
-  return isSameJson(a, b)
+  return isSameJson(a && { ...a, needsTenant: false }, b && { ...b, needsTenant: false })
 }
 
 /** Why log-ins cannot be checked. */
@@ -79,7 +81,7 @@ const canonicalUuid = /^[\da-f]{8}(-[\da-f]{4}){3}-[\da-f]{12}$/
  * A query that the database refuses is a fault too, but the next log-in tries it again.
  */
 export class SqlDatabase {
-  /** May be replaced by settings with another password. */
+  /** May be replaced by settings for which `isSameSql` holds. */
   settings: SqlSettings
   readonly #clock: Pick<Clock, 'every'>
   readonly #pool: SqlPool
@@ -107,7 +109,7 @@ export class SqlDatabase {
     const statement = (key: string, of: SqlQuery | undefined, columnsFault = oneColumnFault, neutral: SqlValue = '') =>
       of && { ...of, key: `auth.sql.${key}`, columnsFault, neutral }
     this.#statements = {
-      user: statement('query', query, (columns) => userColumnsFault(columns, settings.hash)),
+      user: statement('query', query, (columns) => userColumnsFault(columns, settings.hash, this.settings.needsTenant)),
       rules: statement('rulesQuery', rulesQuery, ruleColumnsFault),
       acl: statement('goAuth.aclQuery', goAuth?.aclQuery, oneColumnFault, 1),
       superuser: statement('goAuth.superuserQuery', goAuth?.superuserQuery),

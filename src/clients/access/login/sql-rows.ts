@@ -34,7 +34,11 @@ const ruleColumns = ['topic', 'actions', 'rw', 'effect']
 export const maxRuleRows = 10_000
 
 /** What is wrong with the columns of `query`; undefined: nothing. */
-export function userColumnsFault(columns: readonly string[], scheme?: EmqxScheme): string | undefined {
+export function userColumnsFault(
+  columns: readonly string[],
+  scheme?: EmqxScheme,
+  needsTenant = false,
+): string | undefined {
   const names = userNamesOf(columns, scheme)
   if (!names.includes('hash') && names.includes('password_hash') && names.includes('salt'))
     return 'it returns no column hash, but password_hash and salt: for an EMQX table, set auth.sql.hash'
@@ -44,6 +48,8 @@ export function userColumnsFault(columns: readonly string[], scheme?: EmqxScheme
     const similar = names.find((name) => name.startsWith(meant.replace(/s$/, '')))
     if (similar !== undefined && !names.includes(meant)) return `it returns the column ${similar}: name it ${meant}`
   }
+  if (needsTenant && !names.includes('tenant'))
+    return `it returns no column tenant, although tenants are configured: add it, or write "'' as tenant" if its users have none`
   if (scheme && usesSalt(scheme) && !names.includes('salt'))
     return 'it returns no column salt, which auth.sql.hash needs: add it, or set saltPosition: disable'
   return repeatedFault(names, scheme ? emqxColumns : userColumns)
