@@ -134,9 +134,9 @@ export class Broker implements BrokerSide {
     const presence = (this.#presence = new Presence(parts, publishing))
     presence.configure(options)
     const revocation = (this.revocation = new Revocation(parts, { publishing, bans, wills }))
-    const clients = (this.clients = new ConnectedClients(parts, bans, revocation, consuming.port))
     const rewriting = (this.rewriting = new TopicRewriting(parts, consuming))
     rewriting.configure(options)
+    const clients = (this.clients = new ConnectedClients(parts, bans, revocation, consuming.port, rewriting))
     const mqttParts = { ...parts, rewriting, clients, wills, presence, consuming, publishing }
     this.mqtt = options.createMqttHandler?.(mqttParts) ?? new MqttHandler(mqttParts)
     this.mqtt.context.temporaryRefusals = options.temporaryRefusals ?? defaultTemporaryRefusals

@@ -10,6 +10,7 @@ import { assert, errorOf, MqttError, Reason, type RefusalFacts } from '../../bas
 import { sessionKey } from '../../sessions/client-key.ts'
 import type { Session } from '../../sessions/session.ts'
 import type { BrokerParts } from '../parts.ts'
+import type { TopicRewriting } from '../rewrite/topic-rewriting.ts'
 import type { ClientBans } from './client-bans.ts'
 import type { Revocation } from './revocation.ts'
 import { remedies, raiseLimit, foreignSession, noCapacity } from '../../base/message/remedies.ts'
@@ -29,9 +30,17 @@ export class ConnectedClients {
   readonly #bans: ClientBans
   readonly #revocation: Revocation
   readonly #consumers: ConsumePort
+  readonly #rewriting: TopicRewriting
   #isStopped = false
 
-  constructor(parts: BrokerParts, bans: ClientBans, revocation: Revocation, consumers: ConsumePort) {
+  constructor(
+    parts: BrokerParts,
+    bans: ClientBans,
+    revocation: Revocation,
+    consumers: ConsumePort,
+    rewriting: TopicRewriting,
+  ) {
+    this.#rewriting = rewriting
     this.#consumers = consumers
     this.#parts = parts
     this.#bans = bans
@@ -62,6 +71,11 @@ export class ConnectedClients {
     this.identify(client, request, (data) => {
       const sessionId = this.sessionIdOf(client)
       if (this.refuses(client, sessionId)) return
+      const confined = this.#rewriting.mountPointRefusal(client)
+      if (confined) {
+        this.#parts.audit.refused(client, 'connect', '', confined.message)
+        return client.fail(confined)
+      }
       const session = new TransientSession(sessionId, client, this.#parts)
       const why = session.refuse()
       if (why !== undefined) return client.fail(errorOf(noCapacity(why), 'MQTT-3.2.2'))

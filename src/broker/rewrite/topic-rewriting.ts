@@ -6,7 +6,7 @@ import type { Subject } from '../../clients/access/rules/placeholders.ts'
 import { clientTest } from '../../clients/access/rules/rules.ts'
 import type { BrokerServices } from '../../clients/broker-services.ts'
 import { hostOf } from '../../clients/connections/address.ts'
-import { checkClient } from '../../clients/connections/client.ts'
+import { checkClient, type Client } from '../../clients/connections/client.ts'
 import { isMqttClient, type MqttClient } from '../../clients/connections/mqtt-client.ts'
 import type { ConsumerRegistry } from '../../destinations/consumers/consumer-registry.ts'
 import { countRefusedFilter } from '../../destinations/consumers/subscribe-checks.ts'
@@ -72,6 +72,16 @@ export class TopicRewriting {
     client.rewriter = client.listener.isProgram ? undefined : this.#rules?.for(this.#subjectOf(client))
   }
 
+  /** Other protocols have no rewriting, so they cannot serve a client that a mount point confines. Call it when the client is authenticated. */
+  mountPointRefusal(client: Client): MqttError | undefined {
+    if (this.#rules === undefined || client.listener.isProgram) return undefined
+    const subject = this.#subjectOf(client)
+    if (!this.#rules.all.some(({ isMountPoint, appliesTo }) => isMountPoint && appliesTo?.(subject) !== false))
+      return undefined
+    const why = 'a mount point applies to the client, and mount points work only with MQTT'
+    return new MqttError(Reason.notAuthorized, 'godwit', why, { remedy: remedies.mountPoint })
+  }
+
   /** Undefined also for an offline client if a rule depends on its address, or on groups that it gets when it authenticates. */
   rewriterOf({ connection, username: user, clientId, authName }: Session): Rewriter | undefined {
     const rules = this.#rules
@@ -127,12 +137,17 @@ export class TopicRewriting {
   *#renewAll(): Generator<number, void> {
     const { watchdogs, sessions, consuming, cluster, store } = this.#parts
     for (const client of [...watchdogs.keys()]) {
-      if (!isMqttClient(client) || !client.isIdentified || client.state === 'closed') continue
+      if (!client.isIdentified || client.state === 'closed') continue
       checkClient(client, () => {
-        this.assignRules(client)
-        if (client.session?.connection === client) consuming.resume(client, this.renew(client.session))
+        if (isMqttClient(client)) {
+          this.assignRules(client)
+          if (client.session?.connection === client) consuming.resume(client, this.renew(client.session))
+        } else {
+          const refusal = this.mountPointRefusal(client)
+          if (refusal) client.fail(refusal)
+        }
       })
-      yield client.session?.subscriptions.size ?? 0
+      yield isMqttClient(client) ? (client.session?.subscriptions.size ?? 0) : 0
     }
     for (const session of sessions.values()) {
       const isAsleep = !session.online && !isInternalSession(session) && !cluster.handover.isHidden(session)
@@ -141,7 +156,7 @@ export class TopicRewriting {
     }
   }
 
-  #subjectOf(client: MqttClient): Subject {
+  #subjectOf(client: Client): Subject {
     const { identities, sessions } = this.#parts
     const holder = identities.holderOf(client)
     // A broker without authentication knows only the names that clients give themselves.
