@@ -45,9 +45,9 @@ const anyPort = ['--listen', 'tcp://127.0.0.1:0']
 describe('the startup output', () => {
   test.each([
     [{ terminal: true }, /dashboard: http:\S+\/#login=\S+\n/],
-    [{ env: { npm_lifecycle_event: 'start' } }, /dashboard: http:\S+\/#login=\S+\n/],
+    [{ env: { npm_lifecycle_event: 'start' } }, /dashboard: http:[^#]+\/ \(for a login link: /],
     [{}, /dashboard: http:[^#]+\/ \(for a login link: godwit dashboard --data \S+linked\)\n/],
-  ])('has a log-in link only on a terminal and with npm start: %j', async (given, line) => {
+  ])('has a log-in link only on a terminal: %j', async (given, line) => {
     const flags = ['--admin', '127.0.0.1:0', '--durability', 'os', '--data', join(folder, 'linked')]
     expect((await started([...anyPort, ...flags], given)).out.text).toMatch(line)
   })

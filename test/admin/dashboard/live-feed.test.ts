@@ -59,29 +59,24 @@ test('continues without a silent node, until the log-in expires', async () => {
   expect(end).toHaveBeenCalled()
 })
 
-test(
-  'the link of npm start shows the traffic and topics of all nodes',
-  { tags: ['full'], timeout: 600_000 },
-  async () => {
-    const cluster = await Cluster.start(['a', 'b'], undefined, [], { npm_lifecycle_event: 'start' })
-    const screen = await cluster.node('a').program.out.until(' -m hi\n')
-    const { url, cookie } = await openLink(/dashboard: (\S+)/.exec(screen)![1]!)
-    const other = await openLink((await godwit(['dashboard', '--data', cluster.node('b').data])).out)
-    expect(other.cookie.split('=')[0]).not.toBe(cookie.split('=')[0])
-    const connect = (node: string) =>
-      RawClient.connect({ port: cluster.node(node).ports.client } as TestBroker, 4, { clientId: node, clean: false })
-    const [writer, reader] = [await connect('a'), await connect('b')]
-    await reader.subscribe('x/#', 1)
-    await cluster.untilConsistent()
-    const topics = async () => (await fetch(`${url}/v1/topics?parent=x`, { headers: { cookie } })).json()
-    await topics()
+test('a login link shows the traffic and topics of all nodes', { tags: ['full'], timeout: 600_000 }, async () => {
+  const cluster = await Cluster.start(['a', 'b'])
+  const { url, cookie } = await openLink((await godwit(['dashboard', '--data', cluster.node('a').data])).out)
+  const other = await openLink((await godwit(['dashboard', '--data', cluster.node('b').data])).out)
+  expect(other.cookie.split('=')[0]).not.toBe(cookie.split('=')[0])
+  const connect = (node: string) =>
+    RawClient.connect({ port: cluster.node(node).ports.client } as TestBroker, 4, { clientId: node, clean: false })
+  const [writer, reader] = [await connect('a'), await connect('b')]
+  await reader.subscribe('x/#', 1)
+  await cluster.untilConsistent()
+  const topics = async () => (await fetch(`${url}/v1/topics?parent=x`, { headers: { cookie } })).json()
+  await topics()
 
-    let messages = 0
-    for await (const [a, b] of liveEvents(url, cookie)) {
-      const stats = [a?.rates.messagesIn, a?.links[0]?.messagesOut, a?.eventLoop.utilization, b?.commits?.p99Ms]
-      if (stats.every((figure = 0) => figure > 0)) break
-      await writer.publish('x/y', '1', { qos: 1, messageId: ++messages }).expect('puback')
-    }
-    expect(await topics()).toMatchObject({ items: [{ topic: 'x/y', messages, subscribers: 1 }] })
-  },
-)
+  let messages = 0
+  for await (const [a, b] of liveEvents(url, cookie)) {
+    const stats = [a?.rates.messagesIn, a?.links[0]?.messagesOut, a?.eventLoop.utilization, b?.commits?.p99Ms]
+    if (stats.every((figure = 0) => figure > 0)) break
+    await writer.publish('x/y', '1', { qos: 1, messageId: ++messages }).expect('puback')
+  }
+  expect(await topics()).toMatchObject({ items: [{ topic: 'x/y', messages, subscribers: 1 }] })
+})

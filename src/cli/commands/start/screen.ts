@@ -123,9 +123,9 @@ function brokerFlags(addresses: readonly ListenAddress[], certificate: string | 
   return `-L ${shellWord(url)}${transport === 'ws' ? '' : trust}`
 }
 
-function dashboardText(admin: string, node: RunningNode, { stdout, env, invocation }: Io): string {
+function dashboardText(admin: string, node: RunningNode, { stdout, invocation }: Io): string {
   // systemd and Docker record the output of a service, and whoever reads the link can log in.
-  if (stdout.isTTY === true || env.npm_lifecycle_event === 'start') return node.dashboardLink()!
+  if (stdout.isTTY === true) return node.dashboardLink()!
   const { data } = node
   const how =
     data === undefined
