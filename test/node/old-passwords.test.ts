@@ -68,6 +68,16 @@ describe.each(['file', 'store'])('a user in the %s', (place) => {
     expect(await (await start(files, false)).codeOf(0, as('lamp', 'one'))).toBe(0x86)
   })
 
+  test.each([
+    ['a property', { properties: { userProperties: { 'godwit-tool': 'pub' } } }],
+    ['its client ID', { clientId: '$godwit/pub/1' }],
+  ])('keeps its old password when a tool that is declared by %s tests the new one', async (_how, declaration) => {
+    const { set, codeOf } = await start()
+    await set({ password: two, oldPassword: one, oldPasswordUntil: 'used' })
+    expect(await codeOf(0, { ...as('lamp', 'two'), ...declaration })).toBe(0)
+    expect(await codeOf(0, as('lamp', 'one'))).toBe(0)
+  })
+
   test('uses its new password also by SCRAM', async () => {
     const { ports, set, codeOf } = await start()
     const scram = (await makeVerifier(blockingHasher, digests, new SeededRandom(1), 'two'))!

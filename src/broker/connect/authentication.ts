@@ -82,7 +82,7 @@ export interface LogInSources {
 
 /** What a client sends to log in, in any protocol. */
 export type ClientLogIn = Pick<ConnectPacket, 'clientId' | 'username' | 'password' | 'bytes'> &
-  Partial<Pick<ConnectPacket, 'authenticationMethod' | 'authenticationData'>>
+  Partial<Pick<ConnectPacket, 'authenticationMethod' | 'authenticationData' | 'isTool'>>
 
 /** Takes the authentication data for the answer to a successful log-in. */
 type LoggedIn = (data: Uint8Array | undefined) => void
@@ -579,6 +579,7 @@ function credentialsOf(
     refuses,
     bannedSpellings,
     ...(packet.clientId === '' && { idIsOurs: true }),
+    ...(packet.isTool && { isTool: true }),
     ...(certificate && { certificate }),
     ...(psk && { pskIdentity: psk.identity }),
   }

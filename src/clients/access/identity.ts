@@ -101,6 +101,8 @@ export interface Credentials {
   readonly clientId: string
   /** The broker has generated the client id, so it will not be used again. */
   readonly idIsOurs?: true
+  /** The client has declared that it is a tool of godwit, and no device. */
+  readonly isTool?: true
   readonly username: string | undefined
   readonly password: Uint8Array | undefined
   /** Address and port. */

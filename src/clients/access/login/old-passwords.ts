@@ -60,11 +60,14 @@ export class OldPasswords {
     return identity
   }
 
-  /** A client has proven the new password while the old one was valid. */
-  loggedInWithNew(identity: Identity, rotation: Rotation): Identity {
+  /**
+   * A client has proven the new password while the old one was valid.
+   * @param isTool an operator tests the password, which does not show that the device has it
+   */
+  loggedInWithNew(identity: Identity, rotation: Rotation, isTool = false): Identity {
     const { user } = identity
     // With a full store, a later log-in ends the old password.
-    if (rotation.until === untilUsed && this.isValid(user, rotation) && !this.#store.full)
+    if (!isTool && rotation.until === untilUsed && this.isValid(user, rotation) && !this.#store.full)
       this.#used.set(user, { ids: [...(this.#used.get(user)?.ids ?? []), rotation.id].slice(-maxIds) })
     return { ...identity, newPasswordOf: rotation.id }
   }

@@ -215,12 +215,13 @@ export class PasswordAuthenticator implements Authenticator, Decoys {
     password,
     turn,
     refuses,
+    isTool,
   }: Credentials): AuthenticationResult | Promise<AuthenticationResult> {
     // Checked before the name is looked up, so that the time reveals nothing about users.
     if (username === undefined || password === undefined) return 'not-mine'
     const user = this.#table.get(username)
     if (user && refuses?.(user.tenant)) return bannedDenial
-    return user ? this.#compare(username, user, password, turn) : 'not-mine'
+    return user ? this.#compare(username, user, password, turn, isTool) : 'not-mine'
   }
 
   #compare(
@@ -228,9 +229,10 @@ export class PasswordAuthenticator implements Authenticator, Decoys {
     user: PasswordUser,
     password: Bytes,
     turn?: PasswordTurn,
+    isTool?: boolean,
   ): AuthenticationResult | Promise<AuthenticationResult> {
     const rotation = this.#oldPasswords?.validRotation(username, user)
-    if (rotation) return this.#compareBoth(username, user, rotation, password, turn)
+    if (rotation) return this.#compareBoth(username, user, rotation, password, turn, isTool)
     const match = this.#passwords.matches(user.password, password, turn)
     if (match === true) return this.#accept(username, user, password)
     return match.then((isRight) => (isRight ? this.#accept(username, user, password) : wrongPassword))
@@ -248,6 +250,7 @@ export class PasswordAuthenticator implements Authenticator, Decoys {
     rotation: Rotation,
     password: Bytes,
     turn?: PasswordTurn,
+    isTool?: boolean,
   ): Promise<AuthenticationResult> {
     const match = await this.#passwords.matchOf([user.password, user.oldPassword!], password, turn)
     if (!match) return wrongPassword
@@ -255,7 +258,7 @@ export class PasswordAuthenticator implements Authenticator, Decoys {
     const proven = userIdentity(username, traits, this.source)
     const identity =
       match === user.password
-        ? this.#oldPasswords!.loggedInWithNew(proven, rotation)
+        ? this.#oldPasswords!.loggedInWithNew(proven, rotation, isTool)
         : this.#oldPasswords!.watch({ ...proven, oldPasswordOf: rotation })
     return identity ? { identity } : wrongPassword
   }
