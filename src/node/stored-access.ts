@@ -16,7 +16,9 @@ import {
 import { StoredRuleIndex } from '../clients/access/rules/stored-rules.ts'
 import type { Config } from './config/config.ts'
 import { conditionKeys } from '../clients/access/rules/conditions.ts'
+import { actionSets, type Rule } from '../clients/access/rules/rules.ts'
 import { permissionsSchema } from './config/permissions.ts'
+import { denialMistakes } from './config/rule-review/denials.ts'
 import { configuresRules } from './config/rule-sources.ts'
 import type { Host, PasswordHasher } from '../base/host.ts'
 import { isTenantName, tenantNameRule } from '../base/message/tenant-name.ts'
@@ -41,6 +43,9 @@ interface AccessParts {
   readonly hasher: PasswordHasher
   readonly oldPasswords: OldPasswords
 }
+
+/** What `permissions: allow-all` means for subscribers. */
+const everybodyReads: Rule = { effect: 'allow', who: { everybody: true }, actions: actionSets.read, topics: ['#'] }
 
 /** Checks and writes changes, and applies those of all nodes to the clients of this one. */
 export class NodeStoredAccess implements StoredAccess {
@@ -197,11 +202,20 @@ export class NodeStoredAccess implements StoredAccess {
       if (fault !== undefined) throw new AccessChangeError(this.#isReadOnly(name, user) ? 'conflict' : 'invalid', fault)
       if (slices.isOver()) await slices.next()
     }
+    const denialFault = (rule: StoredRule): string | undefined =>
+      denialMistakes(rule, () => this.#rulesAfter(rules))[0]?.join(': ')
     for (const [id, rule] of rules) {
-      const fault = isName(id) ? rule && ruleFault(rule) : `id: must be ${nameRule}`
+      const fault = isName(id) ? rule && (ruleFault(rule) ?? denialFault(rule)) : `id: must be ${nameRule}`
       if (fault !== undefined) throw new AccessChangeError('invalid', fault)
       if (slices.isOver()) await slices.next()
     }
+  }
+
+  /** The rules of the configuration and of the store, with these changes. */
+  #rulesAfter(changes: Changes<StoredRule>): Rule[] {
+    const { permissions = [], allowsAll } = this.#config
+    const stored = new Map([...this.rules.entries(), ...changes]).values().filter((rule) => rule !== undefined)
+    return [...(allowsAll ? [everybodyReads] : permissions), ...stored]
   }
 
   /** A stored user that a file hides can still be deleted. */

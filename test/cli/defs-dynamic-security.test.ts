@@ -112,6 +112,22 @@ test.each([
   ['{"roles":[{"rolename":"r","acls":[{"acltype":"subscribePattern","topic":"#/a"}]}]}', 'roles.0.acls.0.topic'],
 ])('refuses %s', (text, expected) => expect(() => parseDynamicSecurity('f', text)).toThrow(expected))
 
+test(
+  'an imported denial of subscriptions keeps its meaning, and the broker starts with it',
+  { tags: ['slow'] },
+  async () => {
+    const files = new AuthFiles()
+    const acls = [acl('subscribePattern', 'a/#', false, 1), acl('subscribePattern', '#', true)]
+    const { config } = await migrated(
+      files,
+      pluginConf(files, withRole({ acls }, { defaultACLAccess: { publishClientReceive: true } }), listener),
+    )
+    expect((parse(readFileSync(config, 'utf8')) as { permissions: unknown }).permissions).toContainEqual(
+      expect.objectContaining({ effect: 'deny', actions: ['subscribe'], topics: ['a/#'], priority: 0 }),
+    )
+  },
+)
+
 test('check, convert, import, start, and import again', { tags: ['slow'] }, async () => {
   const files = new AuthFiles()
   const { password, salt } = pluginClient('bob') as { password: string; salt: string }

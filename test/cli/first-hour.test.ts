@@ -123,7 +123,8 @@ test('of two local files, commands say which is used', async () => {
 
 test('the check and the start warn about a comma in the topics of a rule', async () => {
   await initialized()
-  const rule = '  - effect: deny\n    who: everybody\n    actions: [publish]\n    topics:\n      - secret/a, secret/b\n'
+  const rule =
+    '  - effect: allow\n    who: everybody\n    actions: [publish]\n    topics:\n      - secret/a, secret/b\n'
   edit('godwit.yaml', /^permissions:.*\n/m, `$&${rule}`)
   const warning = 'permissions.0.topics.0: this is one topic filter that contains a comma'
   expect(await run('config check')).toMatchObject({ code: 0, err: expect.stringContaining(warning) as string })
@@ -143,7 +144,12 @@ test('a change of a queue says if it keeps dropping messages', { tags: ['slow'] 
 test('acl set and the check warn about a rule that probably matches nothing', async () => {
   await initialized()
   expect((await run('acl set deny publish a*b/# --user CN=a,O=b')).err).not.toContain('warning')
-  for (const command of ['acl set deny publish a/*/b c,d --user e,f', 'config check'])
+  expect(await run('acl set deny publish a/*/b --everybody')).toMatchObject({
+    code: 2,
+    err: expect.stringContaining('not an MQTT wildcard') as string,
+  })
+  expect((await run('acl set deny subscribe a/key --everybody')).err).toContain('also deny receive')
+  for (const command of ['acl set allow publish a/*/b c,d --user e,f', 'config check'])
     expect((await run(command)).err).toMatch(
       /topics.0: \* is not an MQTT wildcard.*topics.1: .* comma.*who.users: .* comma/s,
     )

@@ -179,3 +179,11 @@ test('one wrong entry refuses the whole change, and the message names the field'
     await expect(node.stored.change(changes)).rejects.toThrow(message)
   expect(node.stored.users.size + node.stored.rules.size).toBe(0)
 })
+
+test.each<[Partial<StoredRule>, string]>([
+  [{ topics: ['lamps/*'] }, 'topics.0: * is not an MQTT wildcard'],
+  [{ actions: ['subscribe'], who: { users: ['ann'] } }, 'also deny receive'],
+])('a deny rule with %j is not stored', async (more, fault) => {
+  const { node } = await nodeOf(files, secured)
+  await expect(node.stored.change({ rules: [['no', { ...rule, effect: 'deny', ...more }]] })).rejects.toThrow(fault)
+})

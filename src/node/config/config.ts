@@ -40,7 +40,7 @@ import { allOutputs, readGiven } from './outputs/given.ts'
 import type { OutputSections } from './outputs/sections.ts'
 import { type PeopleConfig, peopleOf } from './people.ts'
 import { authorizes, listenersWithoutRules } from './open-access.ts'
-import { authorizationOf } from './permissions.ts'
+import { authorizationOf, checkDenials } from './permissions.ts'
 import { ConfigError, type Problem } from './problem.ts'
 import { connectionRatesOf } from './rates.ts'
 import { type ReplicaConfig, replicaOf } from './replica.ts'
@@ -238,6 +238,7 @@ export function* readConfig(sources: ConfigSources): Steps<Config> {
     listeners,
   }
   const { permissions, allowsAll, emqxAuthorization } = access
+  checkDenials(file, problems)
   const formats = formatsOf(file, readFile, problems)
   const devicesInFile = devicesOf(file, formats, problems)
   const { sections = {} } = sources

@@ -18,6 +18,7 @@ import { parsedText } from '../../admin/api/fields.ts'
 import type { Config } from './config.ts'
 import type { ParsedFile } from './file.ts'
 import type { Problem } from './problem.ts'
+import { denialMistakes } from './rule-review/denials.ts'
 import { spellingMistakes } from './rule-review/spelling.ts'
 import { aclAt, configuresRules, externalRuleSourcesAt, uncoveredWarnings } from './rule-sources.ts'
 import { nonEmptyText, object } from './schema-parts.ts'
@@ -177,6 +178,16 @@ export function permissionsOf(file: ParsedFile | undefined): readonly Rule[] | u
     const place = { source, ...(line !== undefined && { line }), ...(column !== undefined && { column }) }
     return { effect, who: who as Who, actions, topics, place, ...refinementsOf(optional) }
   })
+}
+
+/** Adds the mistakes in the deny rules of a file to `problems`. The schema accepts them, so that `godwit acl rm` can remove such a rule. */
+export function checkDenials(file: ParsedFile | undefined, problems: Problem[]): void {
+  const rules = (file?.values.permissions ?? []) as readonly Rule[]
+  for (const [at, one] of rules.entries())
+    for (const [key, message] of denialMistakes(one, () => rules)) {
+      const path = key.split('.').map((part) => (/^\d+$/.test(part) ? Number(part) : part))
+      problems.push({ ...file!.where(['permissions', at, ...path]), message })
+    }
 }
 
 /** The warnings that a running broker finds without delay. `reviewRules` also compares rules and names. */

@@ -4,7 +4,7 @@ import type { Rule } from '../../../src/clients/access/rules/rules.ts'
 import { problemText } from '../../../src/node/config/problem.ts'
 import { reviewRules, type StoredEntries } from '../../../src/node/config/rule-review/context.ts'
 import { covers, overlaps, PatternIndex } from '../../../src/node/config/rule-review/pattern-index.ts'
-import { load } from './given.ts'
+import { errorText, load } from './given.ts'
 
 const password = `$argon2id$v=19$m=19456,t=2,p=1$${'A'.repeat(22)}$${'A'.repeat(43)}`
 const users = JSON.stringify({
@@ -57,11 +57,11 @@ test.each<[string[], RegExp, Setting?]>([
     (level): [string[], RegExp] => [[`allow publish a/${level}/#`], /topics.0: .* write %u for the user name$/],
   ),
   ...['${clientid}', '{client_id}', '%C', '${iot:ClientId}'].map((level): [string[], RegExp] => [
-    [`deny publish a/${level}`],
+    [`allow publish a/${level}`],
     /write %c for the client ID$/,
   ]),
   ...['*', 'a/**', 'a/lamp-*', 'a/.*', 'a.*.b', 'a/>', 'a.>'].map((topic): [string[], RegExp] => [
-    [`deny publish ${topic}`],
+    [`allow publish ${topic}`],
     /is not an MQTT wildcard; use \+/,
   ]),
   [['allow publish a/%u anonymous'], /no user name/],
@@ -115,6 +115,31 @@ test.each<[string[], Setting?]>([
   [[], { acl: 'pattern deny #\nuser bob\ntopic a/#\ntopic deny a/b' }],
 ])('%j gets no warning with %j', (lines, setting) => {
   expect(warnings(lines, setting)).toEqual([])
+})
+
+const readsAll = 'allow read #'
+
+test.each<[string[], string, object?]>([
+  [['deny receive a/*/key'], 'permissions.0.topics.0: * is not an MQTT wildcard'],
+  [['deny receive a/key,a/pin'], 'permissions.0.topics.0: this is one topic filter'],
+  [['deny receive a/${username}'], 'write %u for the user name'],
+  [['deny receive a users:back*'], 'permissions.0.who.users: names cannot contain wildcards'],
+  [['deny receive a'], 'list each name separately', { who: { users: ['ann,bob'] } }],
+  [['deny subscribe a/+/key users:bob', readsAll], 'permissions.0.actions: a/+/key is denied only for subscribe'],
+  [['deny subscribe a/+/key', 'allow read a/%u/# groups:lamps'], 'with the filter a/%u/#'],
+  [['deny subscribe a/b users:bob', 'allow read a/+ users:ann,bob'], 'also deny receive'],
+  [['deny read a/+/key', readsAll], 'no error'],
+  [['deny subscribe a/+/key', 'deny receive a/#', readsAll], 'no error'],
+  [['deny subscribe a/#', 'deny subscribe #', readsAll], 'no error'],
+  [['deny subscribe a/# users:bob', 'allow read a/#', 'allow read # users:ann'], 'no error'],
+  [['deny subscribe a/#', 'allow read %u/#'], 'no error'],
+  [['deny subscribe a/#', 'allow subscribe #', 'allow receive b/#'], 'no error'],
+  [['deny subscribe $queue/jobs', 'allow read $queue/#'], 'no error'],
+  [['deny subscribe a/#', readsAll], 'no error', { filters: 'wildcard' }],
+  [['deny subscribe a/#', readsAll], 'no error', { priority: 0 }],
+])('the deny rule of %j gives: %s', ([denial, ...others], error, more) => {
+  const permissions = [{ ...ruleOf(denial!), ...more }, ...others.map(ruleOf)]
+  expect(errorText({ file: JSON.stringify({ permissions }) })).toContain(error)
 })
 
 test('filters are compared as their topics say, and the index finds each pair', () => {

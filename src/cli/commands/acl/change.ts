@@ -5,6 +5,7 @@ import { refinementsOf, type Rule, ruleText } from '../../../clients/access/rule
 import { issueText, parseFile } from '../../../node/config/file.ts'
 import { allowAllLine } from '../../../node/config/open-access.ts'
 import { permissionsModeOf, permissionsSchema } from '../../../node/config/permissions.ts'
+import { denialMistakes } from '../../../node/config/rule-review/denials.ts'
 import { RuleReview } from '../../../node/config/rule-review/review.ts'
 import { definedOnly } from '../../../base/util/defined-only.ts'
 import { changeOwned } from '../../../base/platform/files/owned-file.ts'
@@ -45,6 +46,7 @@ export async function setRule({ effect, ...rest }: RuleArguments, flags: AclSetF
   const text = withRule(file.text, at, { ...written, ...refinementsOf({ priority }) })
   const rules = file.rules.toSpliced(at, 1, rule)
   verify(file, text, rules)
+  checkNewDenials(file.rules, rules)
   for (const line of notesOf(ranking)) note(io, line)
   warnOfRule(contextOf(rules), at, io)
   const mode = permissionsModeOf(file)
@@ -70,7 +72,9 @@ export async function removeRule(number: number, flags: AclFlags, io: Io): Promi
         `To allow everything, replace the rules in ${file.source} with this line: ${allowAllLine}`,
     )
   const text = withRule(file.text, number - 1, undefined)
-  verify(file, text, file.rules.toSpliced(number - 1, 1))
+  const rules = file.rules.toSpliced(number - 1, 1)
+  verify(file, text, rules)
+  checkNewDenials(file.rules, rules)
   if (flags.dryRun) return void io.stdout.write(text)
   await confirm(io, `Remove ${old}?`, flags.yes)
   await save(file, text)
@@ -127,6 +131,14 @@ function verify({ source, written }: RulesFile, text: string, rules: readonly Ru
       Exit.config,
       `this would change other settings, for example through a YAML anchor in the rule: edit ${source} by hand`,
     )
+}
+
+/** The broker would reject the file. Earlier mistakes do not count, so that they can be corrected one by one. */
+function checkNewDenials(before: readonly Rule[], after: readonly Rule[]): void {
+  const mistakesIn = (rules: readonly Rule[]): Set<string> =>
+    new Set(rules.flatMap((rule) => denialMistakes(rule, () => rules).map(([, why]) => `${ruleText(rule)}: ${why}`)))
+  const [mistake] = mistakesIn(after).difference(mistakesIn(before))
+  if (mistake !== undefined) throw usageError(escapeControls(mistake))
 }
 
 async function save({ source, text: before }: RulesFile, text: string): Promise<void> {

@@ -10,6 +10,7 @@ import { usersFileOf } from '../../../node/config/auth.ts'
 import { parseFile } from '../../../node/config/file.ts'
 import { isDynamicSecurity, parseDynamicSecurity } from '../../../node/config/mosquitto/dynamic-security/file.ts'
 import { pluginDefinitions } from '../../../node/config/mosquitto/dynamic-security/import.ts'
+import { checkDenials } from '../../../node/config/permissions.ts'
 import { ConfigError, type Problem } from '../../../node/config/problem.ts'
 import { didYouMean } from '../../../node/config/suggest.ts'
 import { isTenantName, tenantNameRule } from '../../../base/message/tenant-name.ts'
@@ -241,7 +242,9 @@ function editConfig(source: string, text: string, changes: readonly DefinitionCh
   }
   const edited = yamlText(document, { lineWidth: 0 })
   const problems: Problem[] = []
-  if (!parseFile(`${source} after the import`, edited, problems)) throw errorWithoutLines(problems)
+  const parsed = parseFile(`${source} after the import`, edited, problems)
+  checkDenials(parsed, problems)
+  if (!parsed || problems.length > 0) throw errorWithoutLines(problems)
   return edited
 }
 

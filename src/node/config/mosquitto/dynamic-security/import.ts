@@ -179,7 +179,11 @@ function rulesOf(checks: readonly (readonly [RankedCheck, Who])[]): Rule[] {
     who,
     actions: actionsByKind[kind],
     topics: [topic],
-    ...definedOnly({ priority: priority || undefined, filters }),
+    // Without a priority, the broker would reject a denial that a wider filter gets around, as it does in Mosquitto.
+    ...definedOnly({
+      priority: priority || (effect === 'deny' && kind === 'subscribe' && !filters ? 0 : undefined),
+      filters,
+    }),
   }))
   return joinedBy('actions', joinedBy('topics', single)).sort((a, b) => (b.priority ?? 0) - (a.priority ?? 0))
 }
