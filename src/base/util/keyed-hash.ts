@@ -28,12 +28,21 @@ export class KeyedHash {
     let high = this.#highSeed
     for (let at = 0; at < text.length; at++) {
       const code = text.charCodeAt(at)
-      low = Math.imul(low ^ code, 0x9e3779b1)
-      low ^= low >>> 15
-      high = Math.imul((high << 13) ^ (high >>> 19) ^ code, 0x85ebca6b)
+      low = nextLow(low, code)
+      high = nextHigh(high, code)
     }
-    this.low = mix(low ^ (high >>> 3))
-    this.high = mix(high + low)
+    this.#finish(low, high)
+  }
+
+  /** As `update`, for the ASCII text in the first `length` bytes. */
+  updateAscii(bytes: Uint8Array, length: number): void {
+    let low = this.#lowSeed ^ length
+    let high = this.#highSeed
+    for (let at = 0; at < length; at++) {
+      low = nextLow(low, bytes[at]!)
+      high = nextHigh(high, bytes[at]!)
+    }
+    this.#finish(low, high)
   }
 
   /** 53 bits of the hash of `text`, as an integer. */
@@ -41,6 +50,20 @@ export class KeyedHash {
     this.update(text)
     return (this.high & 0x1f_ffff) * 0x1_0000_0000 + (this.low >>> 0)
   }
+
+  #finish(low: number, high: number): void {
+    this.low = mix(low ^ (high >>> 3))
+    this.high = mix(high + low)
+  }
+}
+
+function nextLow(low: number, code: number): number {
+  const product = Math.imul(low ^ code, 0x9e3779b1)
+  return product ^ (product >>> 15)
+}
+
+function nextHigh(high: number, code: number): number {
+  return Math.imul((high << 13) ^ (high >>> 19) ^ code, 0x85ebca6b)
 }
 
 /** A bijection of 32 bits in which each input bit affects each output bit. */
