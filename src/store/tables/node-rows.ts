@@ -11,7 +11,7 @@ export interface NodeTable extends Table<number> {
 
 /**
  * The rows of `peer-tables`: integers in (0, 2^53) by `node \0 key`, in the `stored` column of one `PackedKeys` for each node. Gossip
- * keeps its replica of that node in the `current` column, so each key is in memory once.
+ * keeps its replica of that node in the `current` column, and forwarding its filters in `routed`, so each key is in memory once.
  */
 export class NodeRows {
   readonly byNode = new Map<string, PackedKeys>()
@@ -50,7 +50,8 @@ export class NodeRows {
 
   /** Gossip does not use the keys of the node any more. */
   release(node: string): void {
-    if (this.byNode.get(node)?.size(Column.stored) === 0) this.byNode.delete(node)
+    const keys = this.byNode.get(node)
+    if (keys?.size(Column.stored) === 0 && keys.size(Column.routed) === 0) this.byNode.delete(node)
   }
 
   /** Saves the next calls the work of splitting the row. */

@@ -3,16 +3,16 @@ import { HashIndex } from '../../routing/hash-index.ts'
 import { RecordReader, RecordWriter } from '../records/codec.ts'
 
 /** A key has a value in each column; 0: none. */
-export const Column = { current: 1, stored: 2 } as const
+export const Column = { current: 1, stored: 2, routed: 4 } as const
 export type Column = (typeof Column)[keyof typeof Column]
 
-// An entry:   flags u8 · key text · value varint · with `twoValues`, the stored value varint
+// An entry:   flags u8 · key text · one varint for all columns, or with `valuePerColumn` one for each
 //
 // The flags include each `Column` that has a value. Without one, the entry is removed.
-const anyColumn = Column.current | Column.stored
-const twoValues = 4
+const anyColumn = Column.current | Column.stored | Column.routed
+const valuePerColumn = 8
 /** The key has a later entry. */
-const moved = 8
+const moved = 16
 
 /** The upper bits of the hash of a key are its position. */
 export const positionBits = 10
@@ -47,7 +47,7 @@ const reader = new RecordReader()
 const writer = new RecordWriter(0)
 
 /**
- * Maps texts to two integers in [0, 2^53), outside of V8's heap. A key takes its own bytes and about 18 more. No change rehashes or
+ * Maps texts to three integers in [0, 2^53), outside of V8's heap. A key takes its own bytes and about 18 more. No change rehashes or
  * copies the whole table.
  *
  *   key ─▶ `HashIndex` ─▶ page 1 [ entry │ removed │ entry … ]   page 2 [ entry │ entry │ free ]
@@ -66,7 +66,7 @@ export class PackedKeys {
   #last: Page | undefined = undefined
   #pageBytes = 0
   /** By column. */
-  readonly #sizes = [0, 0, 0]
+  readonly #sizes = new Array<number>(Column.routed + 1).fill(0)
   #changes = 0
   // Where the last page ended at the last `clearRecent`.
   #recentSerial = 0
@@ -79,6 +79,7 @@ export class PackedKeys {
   #entryBytes = 0
   #current = 0
   #stored = 0
+  #routed = 0
 
   constructor(hash: KeyedHash) {
     this.#hash = hash
@@ -105,7 +106,22 @@ export class PackedKeys {
 
   get(key: string, column: Column): number {
     this.#find(key)
-    return column === Column.current ? this.#current : this.#stored
+    return column === Column.current ? this.#current : column === Column.stored ? this.#stored : this.#routed
+  }
+
+  /** For `getAscii` of each table that has the same `KeyedHash`. */
+  hashAscii(key: Uint8Array, length: number): number {
+    this.#hash.updateAscii(key, length)
+    return indexHash(this.#hash)
+  }
+
+  /** As `get`, for the ASCII key in the first `length` bytes. It allocates nothing. @param hash see `hashAscii` */
+  getAscii(key: Uint8Array, length: number, hash: number, column: Column): number {
+    for (let id = this.#index.first(hash); id !== 0; id = this.#index.next()) {
+      const { bytes } = this.#pageOf(id)
+      if (hasKeyBytes(bytes, offsetOf(id), key, length)) return readValue(bytes[offsetOf(id)]!, column)
+    }
+    return 0
   }
 
   /** Returns the previous value. @param key well-formed */
@@ -115,7 +131,8 @@ export class PackedKeys {
     this.#changes++
     this.#sizes[column]! += Number(value !== 0) - Number(before !== 0)
     if (column === Column.current) this.#current = value
-    else this.#stored = value
+    else if (column === Column.stored) this.#stored = value
+    else this.#routed = value
     this.#update(key)
     return before
   }
@@ -233,26 +250,32 @@ export class PackedKeys {
       const { bytes } = this.#pageOf(this.#id)
       if (hasKey(bytes, offsetOf(this.#id), key)) return this.#readValues(bytes, offsetOf(this.#id))
     }
-    this.#current = this.#stored = 0
+    this.#current = this.#stored = this.#routed = 0
   }
 
   /** `reader` must stand at the values. */
   #readValues(bytes: Buffer, at: number): void {
     const flags = bytes[at]!
     const first = reader.varint()
-    const second = flags & twoValues ? reader.varint() : first
+    const second = flags & valuePerColumn ? reader.varint() : first
+    const third = flags & valuePerColumn ? reader.varint() : first
     this.#current = flags & Column.current ? first : 0
     this.#stored = flags & Column.stored ? second : 0
+    this.#routed = flags & Column.routed ? third : 0
     this.#entryBytes = reader.at - at
   }
 
   /** Writes the values of the key that was found. */
   #update(key: string): void {
     const id = this.#id
-    const first = this.#current || this.#stored
-    const second = this.#stored === first ? 0 : this.#stored
-    const flags = (this.#current && Column.current) | (this.#stored && Column.stored) | (second && twoValues)
-    const valueBytes = varintBytes(first) + (second && varintBytes(second))
+    const current = this.#current
+    const stored = this.#stored
+    const routed = this.#routed
+    const first = current || stored || routed
+    const differ = (stored || first) !== first || (routed || first) !== first
+    const columns = (current && Column.current) | (stored && Column.stored) | (routed && Column.routed)
+    const flags = differ ? columns | valuePerColumn : columns
+    const valueBytes = differ ? varintBytes(current) + varintBytes(stored) + varintBytes(routed) : varintBytes(first)
     if (id !== 0) {
       const page = this.#pageOf(id)
       const { bytes } = page
@@ -262,9 +285,9 @@ export class PackedKeys {
         bytes[at] = flags
         writer.buffer = bytes
         writer.at = reader.at
-        return writeValues(first, second)
+        return this.#writeValues(flags)
       }
-      bytes[at] = first === 0 ? bytes[at]! & twoValues : bytes[at]! | moved
+      bytes[at] = first === 0 ? bytes[at]! & valuePerColumn : bytes[at]! | moved
       page.usedBytes -= this.#entryBytes
       this.#index.remove(indexHash(this.keyHash), id)
       this.#id = 0
@@ -277,8 +300,15 @@ export class PackedKeys {
     this.#id = this.#append(indexHash(this.keyHash), this.#entryBytes)
     writer.u8(flags)
     writer.text(key)
-    writeValues(first, second)
+    this.#writeValues(flags)
     if (this.#sparse.size > 0) this.#vacate(this.#sparse.values().next().value!)
+  }
+
+  #writeValues(flags: number): void {
+    if ((flags & valuePerColumn) === 0) return writer.varint(this.#current || this.#stored || this.#routed)
+    writer.varint(this.#current)
+    writer.varint(this.#stored)
+    writer.varint(this.#routed)
   }
 
   /** Adds an entry, and positions `writer` at it. Returns its id. */
@@ -351,9 +381,14 @@ function keyAt(bytes: Buffer, at: number): string {
 }
 
 function entryAt(bytes: Buffer, at: number, column: Column): [key: string, value: number] {
-  const key = keyAt(bytes, at)
-  const first = reader.varint()
-  return [key, column === Column.stored && bytes[at]! & twoValues ? reader.varint() : first]
+  return [keyAt(bytes, at), readValue(bytes[at]!, column)]
+}
+
+/** `reader` must stand at the values. */
+function readValue(flags: number, column: Column): number {
+  if ((flags & column) === 0) return 0
+  if (flags & valuePerColumn) for (let earlier = 1; earlier < column; earlier *= 2) reader.varint()
+  return reader.varint()
 }
 
 /** As `keyAt(bytes, at) === key`, but creates no string for an ASCII key. */
@@ -365,16 +400,18 @@ function hasKey(bytes: Buffer, at: number, key: string): boolean {
   return true
 }
 
-function endOfEntry(bytes: Buffer, at: number): number {
-  reader.over(bytes, at + 1, bytes.length).skipBlock()
-  reader.varint()
-  if (bytes[at]! & twoValues) reader.varint()
-  return reader.at
+/** Leaves `reader` at the values. */
+function hasKeyBytes(bytes: Buffer, at: number, key: Uint8Array, length: number): boolean {
+  const start = reader.over(bytes, at + 1, bytes.length).skipBlock()
+  if (reader.at - start !== length) return false
+  for (let i = 0; i < length; i++) if (bytes[start + i] !== key[i]) return false
+  return true
 }
 
-function writeValues(first: number, second: number): void {
-  writer.varint(first)
-  if (second !== 0) writer.varint(second)
+function endOfEntry(bytes: Buffer, at: number): number {
+  reader.over(bytes, at + 1, bytes.length).skipBlock()
+  for (let values = bytes[at]! & valuePerColumn ? 3 : 1; values > 0; values--) reader.varint()
+  return reader.at
 }
 
 function varintBytes(value: number): number {

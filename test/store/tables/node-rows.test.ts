@@ -55,7 +55,7 @@ class RowStore {
   }
 }
 
-searchSeeds('checkpoints and the log keep all rows, while gossip changes the same keys', [6, 200], (seed) => {
+searchSeeds('checkpoints and the log keep all rows, while gossip and forwarding change the same keys', [6, 200], (seed) => {
   const random = new SimulationRandom(seed)
   const store = new RowStore()
   const model = new Map<string, number>()
@@ -70,6 +70,7 @@ searchSeeds('checkpoints and the log keep all rows, while gossip changes the sam
         model.delete(`${node}\0${one}`)
       })
     if (random.chance(0.7)) table.rows.keysOf(node).set(key, Column.current, value)
+    if (random.chance(0.7)) table.rows.keysOf(node).set(key, Column.routed, random.pick([value, 1]))
     if (random.chance(0.4)) return
     if (value === 0) expect(table.delete(row) !== 0).toBe(model.delete(row))
     else table.set(row, model.set(row, value).get(row)!)

@@ -3,18 +3,10 @@ import { KeyedHash } from '../../../src/base/util/keyed-hash.ts'
 import { Column, PackedKeys, positionBits } from '../../../src/store/tables/packed-keys.ts'
 import { SimulationRandom } from '../../sim/random.ts'
 import { searchSeeds } from '../../support/search.ts'
+import { WeakHash } from '../../support/weak-hash.ts'
 
-const columns = [Column.current, Column.stored]
+const columns = [Column.current, Column.stored, Column.routed]
 const values = [1, 3, 127, 128, 2 ** 25 + 1, 2 ** 53 - 1]
-
-/** Many keys have the same hash, and all are at two positions. */
-class WeakHash extends KeyedHash {
-  override update(text: string): void {
-    super.update(text)
-    this.low &= 0xff
-    this.high &= 1 << 22
-  }
-}
 
 function keyOf(number: number): string {
   if (number === 0) return ''
@@ -23,10 +15,14 @@ function keyOf(number: number): string {
   return [`Ã¼${number >> 2}`, `ü${number >> 2}`, `fd/${number}/😀`, `fd/${number}/set`][number % 4]!
 }
 
-/** A table beside two maps. */
+/** A table beside one map for each column. */
 class Modelled {
   readonly keys: PackedKeys
-  readonly model = { [Column.current]: new Map<string, number>(), [Column.stored]: new Map<string, number>() }
+  readonly model = {
+    [Column.current]: new Map<string, number>(),
+    [Column.stored]: new Map<string, number>(),
+    [Column.routed]: new Map<string, number>(),
+  }
   readonly random: SimulationRandom
   hash: KeyedHash
 
@@ -72,6 +68,11 @@ searchSeeds('has the contents of a model while it grows, shrinks and gets anothe
       const byPosition = Array.from({ length: 1 << positionBits }, (_, at) => [...keys.entriesAt(at, column)])
       expect(sorted(byPosition.flat())).toBe(sorted(model[column]))
       expect(byPosition.every((entries, at) => entries.every(([key]) => table.positionOf(key) === at))).toBe(true)
+      for (let number = 3; number < 2000; number += 4) {
+        const key = Buffer.from(keyOf(number))
+        const value = keys.getAscii(key, key.length, keys.hashAscii(key, key.length), column)
+        if (value !== (model[column].get(keyOf(number)) ?? 0)) expect.fail(`wrong value of ${keyOf(number)}`)
+      }
     }
   }
 })
