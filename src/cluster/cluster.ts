@@ -216,7 +216,7 @@ export class ClusterNode implements Cluster {
     return sharedMembersOf(this.forwarding)
   }
 
-  /** The memory of the gossip tables of all nodes, and of the tree of their filters. Nearly all of it is outside the heap. */
+  /** The memory of the gossip tables of all nodes, and of the tree for some of their filters. Nearly all of it is outside the heap. */
   get routeBytes(): number {
     return this.gossip.ownBytes + this.persistedTables.bytes + this.forwarding.subscriptions.bytes
   }
@@ -446,6 +446,8 @@ export class ClusterNode implements Cluster {
   #createForwarding(): Forwarding {
     const { random } = this.#shared
     const { node, links, membership } = this
+    const { rows } = this.#storedTables.peerValues
+    const hashKey = [random.below(0x1_0000_0000), random.below(0x1_0000_0000)] as const
     return new Forwarding({
       ...this.#shared,
       storedTables: this.#storedTables,
@@ -458,7 +460,7 @@ export class ClusterNode implements Cluster {
       keepForLost: (message, local, isRouted) => this.lostSubscribers.keepPublished(message, local, isRouted),
       barrierLsn: () => Math.max(this.persistedTables.barrierLsn, this.handover.exportedAt),
       exportedAt: () => this.handover.exportedAt,
-      subscriptions: new RemoteSubscriptions([random.below(0x1_0000_0000), random.below(0x1_0000_0000)]),
+      subscriptions: new RemoteSubscriptions(hashKey, (queue) => rows.keysOf(queue.node)),
     })
   }
 

@@ -3,11 +3,14 @@ import { awaitsQos0, isDestinationKey } from '../../destinations/address.ts'
 import { ChannelKind } from '../../coordination/port/channel.ts'
 import { channelKey, filterKey, groupKey, KeyKind, keyName } from '../gossip/keys.ts'
 import { type ParsedFilter, parseFilter, type Topic } from '../../base/message/topic.ts'
+import { CachedMatch, compact, LargeMatches } from '../../routing/cached-match.ts'
 import type { Match, Merger } from '../../routing/delivery.ts'
 import type { HashKey } from '../../routing/path.ts'
 import { SubscriptionTree } from '../../routing/tree.ts'
 import type { Session } from '../../sessions/session.ts'
+import type { PackedKeys } from '../../store/tables/packed-keys.ts'
 import { type RemoteNode, RemoteFullSubscriptions } from './full-subscriptions.ts'
+import { isLiteral, LiteralFilters } from './literal-filters.ts'
 
 // The subscriptions of a node in its table:
 //
@@ -250,12 +253,27 @@ export class NodeDelivery<P> implements Merger {
     this.hasOthers ||= (kinds & SubscriberKind.onlyAwaiting) === 0
     return this
   }
+
+  copy(): NodeDelivery<P> {
+    const copy = new NodeDelivery(this.subscriber)
+    copy.isPersistent = this.isPersistent
+    copy.hasAwaiting = this.hasAwaiting
+    copy.hasOthers = this.hasOthers
+    copy.recipients = this.recipients
+    return copy
+  }
 }
+
+type NodeMatch<P extends RemoteNode> = CachedMatch<P, NodeDelivery<P>>
+
+/** See `LargeMatches`. */
+const maxLargeMatchEntries = 250_000
 
 /**
  * The other nodes with subscribers for a topic.
  *
- *   tables of the other nodes ─▶ subscription tree with nodes as subscribers ─▶ match, cached on the topic
+ *   tables of the other nodes ─┬─▶ `LiteralFilters`, for most filters of single devices ─┬─▶ match, cached on the topic
+ *                              └─▶ subscription tree with nodes as subscribers ──────────┘
  */
 export class RemoteSubscriptions<P extends RemoteNode> {
   readonly full: RemoteFullSubscriptions<P>
@@ -264,18 +282,30 @@ export class RemoteSubscriptions<P extends RemoteNode> {
   readonly #tree: SubscriptionTree<P, NodeDelivery<P>>
   /** By `$share/<group>/<filter>`. */
   readonly #groups = new Map<string, RemoteGroup<P>>()
+  readonly #literals: LiteralFilters<P>
+  readonly #largeMatches = new LargeMatches<P, NodeDelivery<P>>(maxLargeMatchEntries)
+  /** By node: the last match that had one literal filter and no other. The topics of the node's devices share it. */
+  readonly #soleMatches = new Map<P, { readonly value: number; readonly deliveries: readonly NodeDelivery<P>[] }>()
+  /** Number of changes. A match with this version is up to date. */
+  #version = 0
 
-  constructor(hashKey: HashKey) {
+  /** @param keysOf see `LiteralFilters` */
+  constructor(hashKey: HashKey, keysOf: (node: P) => PackedKeys) {
+    this.#literals = new LiteralFilters(keysOf)
     this.#tree = new SubscriptionTree({ hashKey, newDelivery: (node: P) => new NodeDelivery(node) })
     this.full = new RemoteFullSubscriptions<P>(hashKey)
   }
 
+  /** Without the tables of the nodes. */
   get bytes(): number {
     return this.#tree.bytes
   }
 
+  /** The result is cached like that of `SubscriptionTree.match`, but until any filter changes. */
   match(topic: Topic): Match<P, NodeDelivery<P>> {
-    return this.#tree.match(topic)
+    let route = topic.route as NodeMatch<P> | undefined
+    while (route !== undefined && route.owner !== this) route = route.next as NodeMatch<P> | undefined
+    return route !== undefined && route.version === this.#version ? route : this.#refresh(topic, route)
   }
 
   hasPersistent(topic: Topic): boolean {
@@ -295,14 +325,60 @@ export class RemoteSubscriptions<P extends RemoteNode> {
   /** A value of a node's table has changed. @throws MqttError if the key has an invalid filter */
   changed(node: P, key: string, value: number): void {
     const name = keyName(key)
-    if (key.startsWith(KeyKind.filter)) return this.#plain(node, name, value)
+    if (key.startsWith(KeyKind.filter)) return this.#plain(node, key, value)
     if (key.startsWith(KeyKind.group)) this.#shared(node, name, 'any', value)
     else if (key.startsWith(KeyKind.persistentGroup)) this.#shared(node, name, 'persistent', value)
   }
 
-  #plain(node: P, name: string, value: number): void {
-    const filter = parseFilter(name)
-    if (value === 0) this.#tree.unsubscribe(node, filter)
+  checkInvariants(): void {
+    this.#literals.checkInvariants()
+  }
+
+  #refresh(topic: Topic, cached: NodeMatch<P> | undefined): NodeMatch<P> {
+    const { deliveries, groups } = this.#tree.match(topic)
+    const route = cached ?? this.#addMatch(topic)
+    this.#largeMatches.update(route, this.#withLiterals(topic, deliveries), groups)
+    route.version = this.#version
+    return route
+  }
+
+  /** The first match on the topic keeps its place, because `SubscriptionTree` finds that one fastest. */
+  #addMatch(topic: Topic): NodeMatch<P> {
+    const first = topic.route as NodeMatch<P>
+    const route = new CachedMatch<P, NodeDelivery<P>>(this)
+    route.next = first.next
+    return (first.next = route)
+  }
+
+  /** @param ofTree other matches share these, so they must not change */
+  #withLiterals(topic: Topic, ofTree: readonly NodeDelivery<P>[]): readonly NodeDelivery<P>[] {
+    const count = this.#literals.find(topic.bytes)
+    if (count === 0) return ofTree
+    const { foundNodes, foundValues } = this.#literals
+    if (count === 1 && ofTree.length === 0) return this.#soleMatch(foundNodes[0]!, foundValues[0]!)
+    const deliveries = ofTree.slice()
+    for (let i = 0; i < count; i++) {
+      const node = foundNodes[i]!
+      let at = 0
+      while (at < deliveries.length && deliveries[at]!.subscriber !== node) at++
+      deliveries[at] = (at < deliveries.length ? deliveries[at]!.copy() : new NodeDelivery(node)).add(foundValues[i]!)
+    }
+    return compact(deliveries)
+  }
+
+  #soleMatch(node: P, value: number): readonly NodeDelivery<P>[] {
+    const last = this.#soleMatches.get(node)
+    if (last?.value === value) return last.deliveries
+    const deliveries = [new NodeDelivery(node).add(value)]
+    this.#soleMatches.set(node, { value, deliveries })
+    return deliveries
+  }
+
+  #plain(node: P, key: string, value: number): void {
+    const filter = parseFilter(keyName(key))
+    this.#version++
+    if (isLiteral(filter)) this.#literals.set(node, key, value)
+    else if (value === 0) this.#tree.unsubscribe(node, filter)
     else this.#tree.subscribePacked(node, filter, value)
   }
 
@@ -312,6 +388,7 @@ export class RemoteSubscriptions<P extends RemoteNode> {
     const group = this.#groups.getOrInsertComputed(full, () => new RemoteGroup<P>(filter.group))
     const before = group.has(node)
     group.set(node, kind, value)
+    this.#version++
     if (!before && group.has(node)) this.#tree.subscribe(node, filter, grant)
     if (before && !group.has(node)) this.#tree.unsubscribe(node, filter)
     if (group.empty) this.#groups.delete(full)

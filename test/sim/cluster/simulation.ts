@@ -510,6 +510,7 @@ export class ClusterSimulation {
     if (copies !== delivered + broker.pending + undelivered)
       return `copies ${copies} ≠ delivered ${delivered} + pending ${broker.pending} + undelivered ${undelivered}`
     broker.checkInvariants()
+    cluster.forwarding.subscriptions.checkInvariants()
     const publication = cluster.forwarding.ledger
     if (publication.copies !== publication.delivered + publication.lostTotal)
       return `sent ${publication.copies} ≠ delivered ${publication.delivered} + lost ${publication.lostTotal}`
