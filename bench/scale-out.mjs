@@ -1,10 +1,12 @@
 // How many sleeping devices 1, 3 and 6 nodes hold, and what each new device costs them.
-//   npm run -s build && node bench/scale-out.mjs [--nodes 1,3,6] [--memory-limit 192MiB] [--devices N] [--at-once 180]
-//                                                [--main dist/main.js] [--before OTHER/dist/main.js]
-// All settings but the memory limit are the defaults, and a single node belongs to no cluster. The devices are those of large-fleet.mjs,
+//   npm run -s build && node bench/scale-out.mjs [--nodes 1,3,6] [--memory-limit 192MiB,512MiB] [--devices N]
+//                                                [--at-once 180] [--main dist/main.js] [--before OTHER/dist/main.js]
+// The default memory limit is 192MiB. With 512MiB, six nodes need about 3 GB of memory and 20 minutes of CPU time.
+// All other settings are the defaults, and a single node belongs to no cluster. The devices are those of large-fleet.mjs,
 // and connect to the nodes in turn, `--at-once` at a time. Refused devices try again after a pause. The nodes count as full when they
 // refuse those again, or need a third pause. `--devices` stops earlier. Then 200 known devices resume their sessions, and a new client
 // on the next node sends each a message. That is repeated after a restart of all nodes.
+// "Relative" compares the devices with the first entry of `--nodes`. The alarms of the full nodes name the limit that was reached.
 // CPU time and bytes are sums over all nodes, from the first device until two seconds after the last. "Stored" is the growth of the data
 // folders, and "disk" is what the kernel writes, in whole pages for each sync. The bytes on the links include TLS, and need `ss`.
 import { spawnSync } from 'node:child_process'
@@ -30,6 +32,7 @@ const { values } = parseArgs({
   },
 })
 const nodeCounts = values.nodes.split(',').map((text) => count('nodes', text))
+const memoryLimits = values['memory-limit'].split(',')
 const wantedDevices = values.devices === undefined ? Infinity : count('devices', values.devices)
 const devicesAtOnce = count('at-once', values['at-once'])
 const builds = Object.entries({ before: values.before, this: values.main }).filter(([, main]) => main !== undefined)
@@ -40,12 +43,16 @@ const knownDevices = 200
 const knownAtOnce = 20
 
 const rows = []
-for (const nodeCount of nodeCounts)
-  for (const [build, main] of builds) {
-    const row = { nodes: nodeCount, build, ...(await measure(path.resolve(main), nodeCount)) }
-    console.error(JSON.stringify(row))
-    rows.push(row)
-  }
+for (const limit of memoryLimits)
+  for (const nodeCount of nodeCounts)
+    for (const [build, main] of builds) {
+      const { devices, ...costs } = await measure(path.resolve(main), nodeCount, limit)
+      const first = rows.find((row) => row.limit === limit && row.build === build)
+      const relative = (devices / (first?.devices ?? devices)).toFixed(2)
+      const row = { limit, nodes: nodeCount, build, devices, relative, ...costs }
+      console.error(JSON.stringify(row))
+      rows.push(row)
+    }
 const lines = [Object.keys(rows[0]), ...rows.map((row) => Object.values(row).map(String))]
 console.log(aligned(lines, () => false))
 
@@ -54,8 +61,8 @@ function count(name, text) {
   return Number(text)
 }
 
-async function measure(main, nodeCount) {
-  const settings = { memory: { limitBytes: values['memory-limit'] } }
+async function measure(main, nodeCount, limitBytes) {
+  const settings = { memory: { limitBytes } }
   const names = Array.from({ length: nodeCount }, (_, at) => `n${at + 1}`)
   const cluster = await (nodeCount > 1 ? startCluster(main, names, { settings }) : startAlone(main, settings))
   const { nodes, stop } = cluster
@@ -71,6 +78,7 @@ async function measure(main, nodeCount) {
     const memory = nodes.map((node) =>
       node.isRunning ? Math.round(memoryOf(node.pid).residentBytes / 2 ** 20) : 'ended',
     )
+    if (devices < wantedDevices) await printAlarms(nodes)
     const asked = Math.min(knownDevices, devices)
     const served = await countServed(nodes, devices, asked)
     const servedAgain = (await restart(cluster)) ? await countServed(nodes, devices, asked) : 'no start'
@@ -88,6 +96,11 @@ async function measure(main, nodeCount) {
   } finally {
     await stop()
   }
+}
+
+async function printAlarms(nodes) {
+  const status = await nodes.find((node) => node.isRunning)?.get('/v1/status')
+  for (const { node, alarms } of status?.nodes ?? []) for (const { text } of alarms) console.error(`${node}: ${text}`)
 }
 
 /** The nodes are killed, because nodes that stop in order would move their sessions. @returns whether all have started */

@@ -4,7 +4,8 @@ import { readFileSync, writeFileSync } from 'node:fs'
 import path from 'node:path'
 import { freePorts, pinned, removeFolder, temporaryFolder } from '../support/processes.mjs'
 
-const startMs = 60_000
+/** Six nodes that share two cores may each have to load several hundred thousand devices. */
+const startMs = 300_000
 const running = new Set()
 process.on('exit', () => {
   for (const child of running) child.kill('SIGKILL')
@@ -147,7 +148,7 @@ export class Node {
   }
 
   /** Polls this node's member list until `done(members)` is true. @returns milliseconds */
-  async until(done, mostMs = 60_000) {
+  async until(done, mostMs = startMs) {
     const begun = performance.now()
     for (;;) {
       const { nodes } = await this.get('/v1/cluster')

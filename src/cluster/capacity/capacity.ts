@@ -14,7 +14,7 @@ type CapacityParts = Pick<
 const announceMs = 1000
 /** The other nodes store each announcement, so a change of less than this part of the limit is not announced. */
 const announcedChange = 1 / 256
-/** A session is about this much larger than its routes on another node, if they need the tree there. Most take half as much. */
+/** A session is at least about this much larger than its routes on another node. Routes that need no tree there are smaller still. */
 const sessionBytesPerRouteByte = 6
 /** With less than this part of the limit, devices are not the cause if memory is short. */
 const minMeasuredPart = 1 / 2
