@@ -96,11 +96,11 @@ export class HashIndex {
     this.size++
   }
 
-  /** Removes an entry, which must exist. */
+  /** Removes an entry, which must exist. Entries with other hashes may have the same id. */
   remove(hash: number, id: number): void {
     const slots = this.#segment(hash)
     let at = slotOf(slots, hash)
-    while (slots[at + 1] !== id) at = at + 2 === slots.length ? header : at + 2
+    while (slots[at + 1] !== id || slots[at] !== hash) at = at + 2 === slots.length ? header : at + 2
     removeAt(slots, at)
     this.size--
     if (slots[countField]! * 8 < slotsOf(slots)) this.#shrink(slots, hash)

@@ -64,6 +64,14 @@ test.each(Object.entries(hashes))(
   },
 )
 
+test('a removal leaves an entry that has the same id and another hash', () => {
+  const index = new HashIndex()
+  // Both searches begin at the same slot.
+  for (const hash of [1, 2]) index.insert(hash, 7)
+  index.remove(2, 7)
+  expect([index.first(1), index.first(2)]).toEqual([7, 0])
+})
+
 test('a million entries take 17 bytes each, and one segment remains after their removal', () => {
   const keys = new Keys(spread)
   const count = 1_000_000

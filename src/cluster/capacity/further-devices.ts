@@ -14,7 +14,7 @@ export interface FleetSize {
 /** With fewer devices, other data would distort the averages. */
 const minDevices = 1000
 /** A device with three short subscriptions and a small retained message. */
-const usual = { session: 2000, routes: 170, shared: 450, retained: 300 }
+const usual = { session: 2000, routes: 200, shared: 450, retained: 300 }
 
 /**
  * About how many more devices like the present ones fit, if they go to the nodes that have room.

@@ -1,19 +1,24 @@
 import { isFlatFilter } from '../../base/message/amqp/dotted-levels.ts'
 import { assert } from '../../base/message/reason.ts'
 import { levelsOf, type ParsedFilter } from '../../base/message/topic.ts'
+import type { KeyedHash } from '../../base/util/keyed-hash.ts'
+import { HashIndex } from '../../routing/hash-index.ts'
 import { Column, type PackedKeys } from '../../store/tables/packed-keys.ts'
 import { KeyKind } from '../gossip/keys.ts'
 
 /** Each level of a topic may need a hash of all levels up to it, so this limits the work for one topic. */
 const maxFilterLength = 256
 const shapeBits = 12
+const versionBits = 14
+const wholeName = 0
 const slash = 0x2f
 const hash = 0x23
 
-/** The table of a node that has at least one literal filter. */
 interface NodeKeys<P> {
   readonly node: P
-  readonly keys: PackedKeys
+  readonly number: number
+  /** Undefined: the node has no literal filter, and its table may be released. */
+  keys: PackedKeys | undefined
 }
 
 /** Whether `LiteralFilters` can have the filter. Those with a dot are left out, because `spellingsOf` needs them in a tree. */
@@ -26,11 +31,10 @@ export function isLiteral({ filter, group }: ParsedFilter): boolean {
 }
 
 /**
- * The filters of other nodes that have no wildcard but a final `#`. They take no memory here: each is a key of its node's table anyway,
- * where it gets a value in the `routed` column. A search hashes the keys that could match, and finds them in the index of each table.
- * The table compares the text, so a collision of hashes has no effect.
+ * The filters of other nodes that have no wildcard but a final `#`. Only a hash of each is kept here. Its text is a key of its node's
+ * table anyway, where it gets a value in the `routed` column. The table compares the text, so a collision of hashes has no effect.
  *
- *   topic d/7/set ─▶ d/7/set · d/#, d/7/#, d/7/set/# ─▶ those with a shape in use ─▶ table of each node
+ *   topic d/7/set ─▶ d/7/set · d/#, d/7/#, d/7/set/# ─▶ those with a shape in use ─▶ nodes with that hash ─▶ their tables
  *
  * The _shape_ of a filter is the length and the first and last character of its literal part, and whether `#` follows. A fleet has few
  * shapes, so most topics need one key or none.
@@ -39,70 +43,139 @@ export class LiteralFilters<P> {
   /** The results of the last `find`. A node is listed once for each of its filters that match. */
   readonly foundNodes: P[] = []
   readonly foundValues: number[] = []
+  readonly #hash: KeyedHash
   readonly #keysOf: (node: P) => PackedKeys
-  readonly #tables = new Map<P, PackedKeys>()
-  /** The same as a list, which a search reads without an iterator. */
-  #list: readonly NodeKeys<P>[] = []
+  /** From the hash of each filter to the number of its node. Searching all tables instead would cost a cache miss for each node. */
+  readonly #index = new HashIndex(8)
+  readonly #byNode = new Map<P, NodeKeys<P>>()
+  /** By number, from 1. */
+  readonly #byNumber: (NodeKeys<P> | undefined)[] = [undefined]
   /** The number of filters by `shapeOf`. */
   readonly #shapes = new Int32Array(1 << shapeBits)
+  /** By the upper bits of a hash: the version of the last change. */
+  readonly #versions = new Float64Array(1 << versionBits)
+  /** The version at which a shape last lost its last filter. `changedSince` does not look for keys of that shape. */
+  #shapeEndedVersion = 0
+  /** The result of `#listKeys`: `wholeName`, or the number of bytes of the name that `/#` follows. */
+  readonly #ends = new Int32Array(1 + maxFilterLength)
   /** The key that is searched for. */
   readonly #key = Buffer.alloc(1 + maxFilterLength + '/#'.length, KeyKind.filter)
 
-  /** @param keysOf the table of a node. All must have the same `KeyedHash` */
-  constructor(keysOf: (node: P) => PackedKeys) {
+  /** @param keysOf the table of a node. It must stay the same while it has a value in the `routed` column */
+  constructor(hash: KeyedHash, keysOf: (node: P) => PackedKeys) {
+    this.#hash = hash
     this.#keysOf = keysOf
   }
 
-  /** @param key of a filter for which `isLiteral` is true @param value 0 removes the filter */
-  set(node: P, key: string, value: number): void {
-    const keys = this.#tables.get(node) ?? (value === 0 ? undefined : this.#keysOf(node))
+  /** Without the tables of the nodes. */
+  get bytes(): number {
+    return this.#index.bytes
+  }
+
+  /**
+   * @param key of a filter for which `isLiteral` is true
+   * @param value 0 removes the filter
+   * @param version larger than in each earlier call
+   */
+  set(node: P, key: string, value: number, version: number): void {
+    const entry = this.#byNode.get(node) ?? this.#addNode(node)
+    const keys = entry.keys ?? (value === 0 ? undefined : this.#keysOf(node))
     if (keys === undefined) return
     const before = keys.set(key, Column.routed, value)
-    this.#shapes[shapeOfKey(key)]! += Number(value !== 0) - Number(before !== 0)
-    if (keys.size(Column.routed) === 0) this.#tables.delete(node)
-    else this.#tables.set(node, keys)
-    if (this.#tables.size !== this.#list.length)
-      this.#list = Array.from(this.#tables, ([one, ofOne]) => ({ node: one, keys: ofOne }))
+    if (before === value) return
+    entry.keys = keys.size(Column.routed) === 0 ? undefined : keys
+    this.#hash.update(key)
+    const { low } = this.#hash
+    this.#versions[low >>> (32 - versionBits)] = version
+    if (before === 0) {
+      this.#index.insert(low, entry.number)
+      this.#shapes[shapeOfKey(key)]!++
+    } else if (value === 0) {
+      this.#index.remove(low, entry.number)
+      if (--this.#shapes[shapeOfKey(key)]! === 0) this.#shapeEndedVersion = version
+    }
   }
 
   /** Fills `foundNodes` and `foundValues` with the filters that match a topic name. Returns their number. */
   find(name: Uint8Array): number {
-    if (this.#list.length === 0) return 0
-    const { length } = name
-    let count = length > maxFilterLength ? 0 : this.#findKey(name, length, false, 0)
-    const lastEnd = Math.min(length, maxFilterLength)
-    // `a/#` also matches `a` (MQTT 5.0, 4.7.1.2).
-    for (let end = 1; end <= lastEnd; end++)
-      if (end === length || name[end] === slash) count = this.#findKey(name, end, true, count)
+    let count = 0
+    for (let at = 0, keys = this.#listKeys(name); at < keys; at++)
+      count = this.#findKey(this.#hashKey(name, this.#ends[at]!), count)
     return count
+  }
+
+  /** Whether the result of `find` may have changed after `version`. This reads no table, so it is much faster. */
+  changedSince(version: number, name: Uint8Array): boolean {
+    if (this.#shapeEndedVersion > version) return true
+    for (let at = 0, keys = this.#listKeys(name); at < keys; at++) {
+      this.#hashKey(name, this.#ends[at]!)
+      if (this.#versions[this.#hash.low >>> (32 - versionBits)]! > version) return true
+    }
+    return false
   }
 
   checkInvariants(): void {
     const shapes = new Int32Array(this.#shapes.length)
-    assert(this.#list.length === this.#tables.size)
-    for (const { node, keys } of this.#list) {
-      assert(keys === this.#tables.get(node) && keys === this.#keysOf(node) && keys.size(Column.routed) > 0)
-      assert(keys.hashAscii(this.#key, 1) === this.#list[0]!.keys.hashAscii(this.#key, 1))
-      for (const [key] of keys.entries(Column.routed)) shapes[shapeOfKey(key)]!++
+    let filters = 0
+    for (const { node, number, keys } of this.#byNode.values()) {
+      if (keys === undefined) continue
+      assert(keys === this.#keysOf(node) && keys.size(Column.routed) > 0)
+      for (const [key] of keys.entries(Column.routed)) {
+        filters++
+        shapes[shapeOfKey(key)]!++
+        this.#hash.update(key)
+        let found = this.#index.first(this.#hash.low)
+        while (found !== 0 && found !== number) found = this.#index.next()
+        assert(found === number)
+      }
     }
-    assert(shapes.every((count, shape) => count === this.#shapes[shape]))
+    assert(filters === this.#index.size && shapes.every((count, shape) => count === this.#shapes[shape]))
   }
 
-  /** Adds the nodes with the filter whose literal part is `name[0, end)` to the first `count` results. Returns the new count. */
-  #findKey(name: Uint8Array, end: number, endsInHash: boolean, count: number): number {
-    if (this.#shapes[shapeOf(end, name[0]!, name[end - 1]!, endsInHash)] === 0) return count
+  #addNode(node: P): NodeKeys<P> {
+    const entry = { node, number: this.#byNumber.length, keys: undefined }
+    this.#byNode.set(node, entry)
+    this.#byNumber.push(entry)
+    return entry
+  }
+
+  /** Fills `#ends` with the keys that would match the name, and have a shape in use. Returns their number. */
+  #listKeys(name: Uint8Array): number {
+    if (this.#index.size === 0) return 0
+    const { length } = name
+    const shapes = this.#shapes
+    let count = 0
+    if (length <= maxFilterLength && shapes[shapeOf(length, name[0]!, name[length - 1]!, false)] !== 0)
+      this.#ends[count++] = wholeName
+    // `a/#` also matches `a` (MQTT 5.0, 4.7.1.2).
+    for (let end = 1, last = Math.min(length, maxFilterLength); end <= last; end++)
+      if ((end === length || name[end] === slash) && shapes[shapeOf(end, name[0]!, name[end - 1]!, true)] !== 0)
+        this.#ends[count++] = end
+    return count
+  }
+
+  /** Sets `#key` and `#hash` for an element of `#ends`. Returns the length of the key. */
+  #hashKey(name: Uint8Array, end: number): number {
     const key = this.#key
     let length = 1
-    for (let at = 0; at < end; at++) key[length++] = name[at]!
-    if (endsInHash) {
+    for (let at = 0, literal = end === wholeName ? name.length : end; at < literal; at++) key[length++] = name[at]!
+    if (end !== wholeName) {
       key[length++] = slash
       key[length++] = hash
     }
-    const list = this.#list
-    const keyHash = list[0]!.keys.hashAscii(key, length)
-    for (let i = 0; i < list.length; i++) {
-      const { node, keys } = list[i]!
-      const value = keys.getAscii(key, length, keyHash, Column.routed)
+    this.#hash.updateAscii(key, length)
+    return length
+  }
+
+  /** Adds the nodes that have `#key` to the first `before` results. Returns the new count. */
+  #findKey(length: number, before: number): number {
+    let count = before
+    for (let number = this.#index.first(this.#hash.low); number !== 0; number = this.#index.next()) {
+      const { node, keys } = this.#byNumber[number]!
+      // If two filters of a node have the same hash, the index has that node twice.
+      let at = before
+      while (at < count && this.foundNodes[at] !== node) at++
+      const value = at < count ? 0 : keys!.getAscii(this.#key, length, Column.routed)
       if (value === 0) continue
       this.foundNodes[count] = node
       this.foundValues[count++] = value

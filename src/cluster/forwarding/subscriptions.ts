@@ -3,6 +3,7 @@ import { awaitsQos0, isDestinationKey } from '../../destinations/address.ts'
 import { ChannelKind } from '../../coordination/port/channel.ts'
 import { channelKey, filterKey, groupKey, KeyKind, keyName } from '../gossip/keys.ts'
 import { type ParsedFilter, parseFilter, type Topic } from '../../base/message/topic.ts'
+import { KeyedHash } from '../../base/util/keyed-hash.ts'
 import { CachedMatch, compact, LargeMatches } from '../../routing/cached-match.ts'
 import type { Match, Merger } from '../../routing/delivery.ts'
 import type { HashKey } from '../../routing/path.ts'
@@ -288,20 +289,22 @@ export class RemoteSubscriptions<P extends RemoteNode> {
   readonly #soleMatches = new Map<P, { readonly value: number; readonly deliveries: readonly NodeDelivery<P>[] }>()
   /** Number of changes. A match with this version is up to date. */
   #version = 0
+  /** The version of the last change of the tree. */
+  #treeVersion = 0
 
   /** @param keysOf see `LiteralFilters` */
-  constructor(hashKey: HashKey, keysOf: (node: P) => PackedKeys) {
-    this.#literals = new LiteralFilters(keysOf)
+  constructor(hashKey: HashKey, keysOf: (node: P) => PackedKeys, hash = new KeyedHash(hashKey.join())) {
+    this.#literals = new LiteralFilters(hash, keysOf)
     this.#tree = new SubscriptionTree({ hashKey, newDelivery: (node: P) => new NodeDelivery(node) })
     this.full = new RemoteFullSubscriptions<P>(hashKey)
   }
 
   /** Without the tables of the nodes. */
   get bytes(): number {
-    return this.#tree.bytes
+    return this.#tree.bytes + this.#literals.bytes
   }
 
-  /** The result is cached like that of `SubscriptionTree.match`, but until any filter changes. */
+  /** The result is cached like that of `SubscriptionTree.match`. */
   match(topic: Topic): Match<P, NodeDelivery<P>> {
     let route = topic.route as NodeMatch<P> | undefined
     while (route !== undefined && route.owner !== this) route = route.next as NodeMatch<P> | undefined
@@ -335,11 +338,19 @@ export class RemoteSubscriptions<P extends RemoteNode> {
   }
 
   #refresh(topic: Topic, cached: NodeMatch<P> | undefined): NodeMatch<P> {
+    if (cached !== undefined && this.#isValid(cached, topic)) {
+      cached.version = this.#version
+      return cached
+    }
     const { deliveries, groups } = this.#tree.match(topic)
     const route = cached ?? this.#addMatch(topic)
     this.#largeMatches.update(route, this.#withLiterals(topic, deliveries), groups)
     route.version = this.#version
     return route
+  }
+
+  #isValid({ version }: NodeMatch<P>, topic: Topic): boolean {
+    return version >= this.#treeVersion && !this.#literals.changedSince(version, topic.bytes)
   }
 
   /** The first match on the topic keeps its place, because `SubscriptionTree` finds that one fastest. */
@@ -376,9 +387,9 @@ export class RemoteSubscriptions<P extends RemoteNode> {
 
   #plain(node: P, key: string, value: number): void {
     const filter = parseFilter(keyName(key))
-    this.#version++
-    if (isLiteral(filter)) this.#literals.set(node, key, value)
-    else if (value === 0) this.#tree.unsubscribe(node, filter)
+    if (isLiteral(filter)) return this.#literals.set(node, key, value, ++this.#version)
+    this.#treeVersion = ++this.#version
+    if (value === 0) this.#tree.unsubscribe(node, filter)
     else this.#tree.subscribePacked(node, filter, value)
   }
 
@@ -388,7 +399,7 @@ export class RemoteSubscriptions<P extends RemoteNode> {
     const group = this.#groups.getOrInsertComputed(full, () => new RemoteGroup<P>(filter.group))
     const before = group.has(node)
     group.set(node, kind, value)
-    this.#version++
+    this.#treeVersion = ++this.#version
     if (!before && group.has(node)) this.#tree.subscribe(node, filter, grant)
     if (before && !group.has(node)) this.#tree.unsubscribe(node, filter)
     if (group.empty) this.#groups.delete(full)

@@ -109,15 +109,10 @@ export class PackedKeys {
     return column === Column.current ? this.#current : column === Column.stored ? this.#stored : this.#routed
   }
 
-  /** For `getAscii` of each table that has the same `KeyedHash`. */
-  hashAscii(key: Uint8Array, length: number): number {
+  /** As `get`, for the ASCII key in the first `length` bytes. It allocates nothing. */
+  getAscii(key: Uint8Array, length: number, column: Column): number {
     this.#hash.updateAscii(key, length)
-    return indexHash(this.#hash)
-  }
-
-  /** As `get`, for the ASCII key in the first `length` bytes. It allocates nothing. @param hash see `hashAscii` */
-  getAscii(key: Uint8Array, length: number, hash: number, column: Column): number {
-    for (let id = this.#index.first(hash); id !== 0; id = this.#index.next()) {
+    for (let id = this.#index.first(indexHash(this.#hash)); id !== 0; id = this.#index.next()) {
       const { bytes } = this.#pageOf(id)
       if (hasKeyBytes(bytes, offsetOf(id), key, length)) return readValue(bytes[offsetOf(id)]!, column)
     }

@@ -30,7 +30,7 @@ const peer = peers[0]!
 function setUp(hash = new KeyedHash('cluster')) {
   const rows = new NodeRows()
   rows.useHash(hash)
-  const subscriptions = new RemoteSubscriptions<Peer>([1, 2], ({ name }) => rows.keysOf(name))
+  const subscriptions = new RemoteSubscriptions<Peer>([1, 2], ({ name }) => rows.keysOf(name), hash)
   return { rows, subscriptions, topics: new TopicTable() }
 }
 
@@ -77,6 +77,9 @@ searchSeeds('finds the same nodes as one tree of all filters, even if hashes col
     for (let left = 1500; left > 0; left--) {
       const [node, filter] = [random.pick(peers), random.pick(filters)]
       const value = random.chance(removals) ? 0 : random.pick([1, 3, 7, 15, 19, 3 + 16 * 200])
+      const matching = topics.named(filter.replace(/\/?#$/, '').replaceAll('+', 'a') || 'a')
+      // The change must outdate a match that is current.
+      check(matching)
       // The other columns change before or after the route, or not at all.
       for (const column of [Column.current, Column.stored])
         if (random.chance(0.7)) rows.keysOf(node.name).set(filterKey(filter), column, random.pick([value, 0, 3]))
@@ -91,7 +94,7 @@ searchSeeds('finds the same nodes as one tree of all filters, even if hashes col
         else model.subscribePacked(node, parseFilter(filter), value)
       }
       check(topics.named(nameOf(levels)))
-      check(topics.named(filter.replace(/\/?#$/, '').replaceAll('+', 'a') || 'a'))
+      check(matching)
     }
     subscriptions.checkInvariants()
   }
@@ -110,11 +113,13 @@ test('a route that outlasts the table of an evicted node keeps its key', () => {
   expect([nodesOf(), rows.byNode.size]).toEqual([[], 0])
 })
 
-test('the routes of devices take no memory beyond the table of their node', () => {
+test('the routes of devices take only an index beyond the table of their node', () => {
   const { rows, subscriptions } = setUp()
   const keys = Array.from({ length: 2000 }, (_, id) => [`fd/${id}/set`, `fd/${id}/update/#`]).flat()
   for (const key of keys) rows.keysOf(peer.name).set(key, Column.current, 3)
-  const before = rows.bytes + subscriptions.bytes
+  const [tables, before] = [rows.bytes, subscriptions.bytes]
   for (const key of keys) subscriptions.changed(peer, key, 3)
-  expect(rows.bytes + subscriptions.bytes).toBe(before)
+  expect(rows.bytes).toBe(tables)
+  expect((subscriptions.bytes - before) / keys.length).toBeGreaterThan(8)
+  expect((subscriptions.bytes - before) / keys.length).toBeLessThan(22)
 })

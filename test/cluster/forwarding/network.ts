@@ -7,7 +7,6 @@ import type { Log } from '../../../src/base/host.ts'
 import { TopicTable } from '../../../src/base/message/topic.ts'
 import { Forwarding } from '../../../src/cluster/forwarding/forwarding.ts'
 import { clusterTables } from '../../../src/cluster/tables.ts'
-import { KeyedHash } from '../../../src/base/util/keyed-hash.ts'
 import { LocalSubscriptions, RemoteSubscriptions } from '../../../src/cluster/forwarding/subscriptions.ts'
 import type { NodeQueue } from '../../../src/cluster/forwarding/node-queue.ts'
 import type { NodeId, Peers } from '../../../src/cluster/transport/peers.ts'
@@ -213,7 +212,6 @@ export class Node implements Peers {
     const { store, recovered } = habits.stores === 'disk' ? this.#open(topics) : memory()
     const clock = this.process
     const { rows } = clusterTables(store).peerValues
-    rows.useHash(new KeyedHash(''))
     this.interest = new RemoteSubscriptions<NodeQueue>([1, 2], ({ node }) => rows.keysOf(node))
     this.table.clear()
     const own = new LocalSubscriptions({

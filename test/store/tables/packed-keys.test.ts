@@ -70,7 +70,7 @@ searchSeeds('has the contents of a model while it grows, shrinks and gets anothe
       expect(byPosition.every((entries, at) => entries.every(([key]) => table.positionOf(key) === at))).toBe(true)
       for (let number = 3; number < 2000; number += 4) {
         const key = Buffer.from(keyOf(number))
-        const value = keys.getAscii(key, key.length, keys.hashAscii(key, key.length), column)
+        const value = keys.getAscii(key, key.length, column)
         if (value !== (model[column].get(keyOf(number)) ?? 0)) expect.fail(`wrong value of ${keyOf(number)}`)
       }
     }
