@@ -1,7 +1,7 @@
 // How many sleeping devices 1, 3 and 6 nodes hold, and what each new device costs them.
 //   npm run -s build && node bench/scale-out.mjs [--nodes 1,3,6] [--memory-limit 192MiB,512MiB] [--devices N]
 //                                                [--at-once 180] [--main dist/main.js] [--before OTHER/dist/main.js]
-// The default memory limit is 192MiB. With 512MiB, six nodes need about 3 GB of memory and 20 minutes of CPU time.
+// The default memory limit is 192MiB. With 512MiB, six nodes hold several times as many devices, and the run takes that much longer.
 // All other settings are the defaults, and a single node belongs to no cluster. The devices are those of large-fleet.mjs,
 // and connect to the nodes in turn, `--at-once` at a time. Refused devices try again after a pause. The nodes count as full when they
 // refuse those again, or need a third pause. `--devices` stops earlier. Then 200 known devices resume their sessions, and a new client

@@ -55,7 +55,7 @@ class RowStore {
   }
 }
 
-searchSeeds('checkpoints and the log keep all rows, while gossip and forwarding change the same keys', [6, 200], (seed) => {
+searchSeeds('checkpoints and the log keep all rows, while the other columns change', [6, 200], (seed) => {
   const random = new SimulationRandom(seed)
   const store = new RowStore()
   const model = new Map<string, number>()
