@@ -91,14 +91,9 @@ export class Ledger {
   keepLetter: ((loss: MessageLoss, key: string, message: Message | undefined) => boolean) | undefined = undefined
   /** Whether this node's ACL rules may be out of date, so that a denial may be a mistake. */
   doubtsRules = (): boolean => false
-  /** For alarms: called for each lost copy, and with its publisher for a withdrawn message. */
+  /** For alarms: called for each lost copy. */
   onLoss:
-    | ((
-        loss: MessageLoss | 'withdrawn',
-        subscriber: LosingSubscriber,
-        message: Message | undefined,
-        share?: string,
-      ) => void)
+    | ((loss: MessageLoss, subscriber: LosingSubscriber, message: Message | undefined, share?: string) => void)
     | undefined = undefined
 
   /**
@@ -148,7 +143,6 @@ export class Ledger {
     account.refused++
     this.refusal(reason)
     if (isKept) this.withdrawnLetters++
-    else if (problem === 'withdrawn') this.onLoss?.(problem, { clientId }, message)
     this.listener?.(problem, clientId, message, isKept)
   }
 

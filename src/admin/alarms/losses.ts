@@ -15,13 +15,11 @@ import { Increases, RecentEvents } from './recent.ts'
 import type { AlarmRemedy } from './remedy.ts'
 import { plural } from '../../base/util/quantities.ts'
 
-type Loss = MessageLoss | 'withdrawn'
-
 const checkDisk =
   'check the disk (smartctl, dmesg); the damaged data is in the quarantine subdirectory of the data directory'
 
 /** Undefined: the publisher, the subscriber or an operator has asked for it, so it raises no alarm. */
-const remedies: Readonly<Record<Loss, AlarmRemedy | undefined> & Record<LossOfKind<'lasting-shortage'>, AlarmRemedy>> =
+const remedies: Readonly<Record<MessageLoss, AlarmRemedy | undefined> & Record<LossOfKind<'lasting-shortage'>, AlarmRemedy>> =
   {
     // These two are deliveries with QoS 0.
     offline: undefined,
@@ -41,7 +39,6 @@ const remedies: Readonly<Record<Loss, AlarmRemedy | undefined> & Record<LossOfKi
       'unless the session was deleted on purpose or removed at a limit, make the client connect without Clean Start and with a longer session ' +
       'expiry (at most limits.sessionExpirySeconds)',
     damaged: checkDisk,
-    withdrawn: 'its publisher was banned: if that was a mistake, remove the ban, and publish the message again',
     'dead-letters-full':
       'new dead letters have replaced old ones: replay or remove some (godwit dlq ls), or raise deadLetters.messages and limits.deadLetterBytes',
     'too-many-attempts': "check the consumers' logs for the cause, or raise ackSeconds or maxDeliveries",
@@ -119,7 +116,7 @@ export class LossAlarms {
     yield { alarm: 'dead-letters', reason: 'expiring', text, remedy: replayRemedy() }
   }
 
-  #lost(loss: Loss, subscriber: LosingSubscriber, message: Message | undefined, share?: string): void {
+  #lost(loss: MessageLoss, subscriber: LosingSubscriber, message: Message | undefined, share?: string): void {
     const key = subscriber.clientId
     if (message !== undefined && (message.qos === 0 || reportsLoss(message))) return
     const mismatch = this.#mismatchOf(loss)
@@ -139,7 +136,6 @@ export class LossAlarms {
     if (internal !== undefined) this.#dropped.begin(id, 1, dropped(loss, {}, remedy, shortened(internal)))
     else if (isDestinationKey(key))
       this.#dropped.begin(id, 1, withDetail(dropped(loss, { source: clientIdOf(key) }, remedy), share ?? mismatch))
-    else if (loss === 'withdrawn') this.#dropped.begin(id, 1, withdrawn(key, remedy))
     else this.#dropped.begin(id, 1, withDetail(dropped(loss, clientNames(key), remedy), mismatch))
   }
 
@@ -148,7 +144,7 @@ export class LossAlarms {
   }
 
   /** @param key the name of a node, or the internal session of its queue */
-  #notForwarded(loss: Loss, key: string): void {
+  #notForwarded(loss: MessageLoss, key: string): void {
     // `offline` concerns only sessions that end with their connection. Their clients usually get the message on another node.
     if (loss === 'expired' || loss === 'offline') return
     if (loss === 'queue-full' && key.startsWith(internalQueues.orphans.prefix)) {
@@ -229,7 +225,7 @@ function reportsLoss({ topic }: Message): boolean {
   return lossEventTopics.has(topic.name)
 }
 
-function destinationRemedy(loss: Loss, message: Message | undefined, share: string | undefined): string | undefined {
+function destinationRemedy(loss: MessageLoss, message: Message | undefined, share: string | undefined): string | undefined {
   if (loss === 'queue-full') return share === undefined ? fullQueueRemedy : shareRemedy
   // The queue has expired, not the message.
   return loss === 'expired' && message === undefined ? abandonedRemedy : undefined
@@ -242,19 +238,6 @@ function expiredLetters(count: number): AlarmCause {
     remedy: 'replay or remove dead letters in time (godwit dlq ls), or raise deadLetters.days',
     text: `${plural(count, 'dead letter')} expired without being replayed`,
   }
-}
-
-/** @param key of the publisher; empty if it is not known */
-function withdrawn(key: string, remedy: AlarmRemedy) {
-  const names = clientIdOf(key) === '' ? {} : clientNames(key)
-  const publisher = namesText(names) || 'a publisher'
-  return (count: number): AlarmCause => ({
-    alarm: 'dropped',
-    reason: 'withdrawn',
-    names,
-    remedy,
-    text: `${plural(count, 'delayed message')} from ${publisher} rejected when due (withdrawn)`,
-  })
 }
 
 function dropped(reason: string, names: AlarmNames, remedy: AlarmRemedy, recipient = namesText(names)) {

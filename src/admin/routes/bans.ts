@@ -24,7 +24,7 @@ import { refuseFull, refuseStalled, untilStored } from '../full-disk.ts'
 
 const maxBans = 100_000
 const note =
-  'wills, delayed messages and open transactions are withdrawn; sessions, queued messages and retained messages remain'
+  'wills and open transactions are withdrawn, and delayed messages become dead letters; sessions, queued messages and retained messages remain'
 const addressNote = `${note}, and so do wills that were stored without an address`
 
 /** Each node has all bans, and its own loops. @param node the name of this one */

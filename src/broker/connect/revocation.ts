@@ -3,12 +3,7 @@ import { inSlices, itemsPerStep, type Steps } from '../../base/util/steps.ts'
 import { MqttError, Reason } from '../../base/message/reason.ts'
 import { checkClient } from '../../clients/connections/client.ts'
 import type { BrokerServices } from '../../clients/broker-services.ts'
-import {
-  banFactsOf,
-  BannedError,
-  type LeftBy,
-  userDeleted,
-} from '../../clients/access/authorization/stored-publisher.ts'
+import { banFactsOf, type LeftBy, userDeleted } from '../../clients/access/authorization/stored-publisher.ts'
 import { tenantOf } from '../../sessions/client-key.ts'
 import type { Session } from '../../sessions/session.ts'
 import type { Access } from './authentication.ts'
@@ -168,8 +163,7 @@ export class Revocation {
     const { bans } = this.#steps
     const ban = bans.withdrawsNothing ? undefined : bans.withdrawing(banFactsOf(by), by.leftMs)
     return (
-      ban &&
-      new BannedError(Reason.notAuthorized, 'godwit', `banned: ${banTargetText(ban)}`, { remedy: remedies.banned })
+      ban && new MqttError(Reason.notAuthorized, 'godwit', `banned: ${banTargetText(ban)}`, { remedy: remedies.banned })
     )
   }
 }

@@ -96,18 +96,18 @@ export class Receipts {
     if (message.qos > 0) this.#answer(from, message.qos, id, reason, denied.message)
   }
 
-  /** A will or a stored message is refused when it is to be published. @param isKept as a dead letter */
+  /** A will or a stored message is refused when it is to be published. A delayed message has become a dead letter. */
   refuseLater(
     ingress: Ingress,
     { client, username }: Pick<StoredPublisher, 'client' | 'username'>,
     message: Message,
     refusal: Refusal,
-    isKept = false,
   ): void {
     const { ledger, audit, refusals } = this.#parts
     const { reason, message: why } = refusal
     const cause = reason === Reason.topicNameInvalid ? 'invalid-topic' : problemOfDenial(reason)
-    const problem = ingress === 'delayed' ? 'withdrawn' : cause
+    const isKept = ingress === 'delayed'
+    const problem = isKept ? 'withdrawn' : cause
     // A commit is counted when its client gets the answer.
     if (ingress !== 'commit') ledger.refuse(reason, client, message, problem, isKept)
     if (client !== '') audit.refusedLater(ingress, client, username, message.topic.shown, why)

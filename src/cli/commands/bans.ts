@@ -70,7 +70,8 @@ export function bansCommand(io: Io): Command {
           })
           await warnOfUnknownTenant(client, target.tenant, io)
           note(io, `banned ${banTargetText(ban)} until ${ban.expiresAt ?? 'the ban is removed'}`)
-          if (ban.delayedMessages) note(io, `withdrew ${plural(ban.delayedMessages, 'delayed message')}`)
+          if (ban.delayedMessages)
+            note(io, `withdrew ${plural(ban.delayedMessages, 'delayed message')}: see godwit dlq ls --reason withdrawn`)
           if (ban.note) note(io, ban.note)
         }),
     )

@@ -26,7 +26,7 @@ function shortText(target: BanTarget): string {
 }
 
 const banEffects =
-  'Their last wills, delayed messages and open transactions are withdrawn. Their sessions and retained messages remain.'
+  'Their last wills and open transactions are withdrawn, and their delayed messages become dead letters. Their sessions and retained messages remain.'
 
 const durations = new Map([
   ['1 hour', 3600],

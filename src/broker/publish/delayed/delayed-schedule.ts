@@ -3,11 +3,7 @@ import type { Message } from '../../../base/message/message.ts'
 import type { MqttError } from '../../../base/message/reason.ts'
 import type { Timed, TimingWheel } from '../../../sessions/wheel.ts'
 import { Heap } from '../../../base/util/heap.ts'
-import {
-  type StoredPublisher,
-  type PublishVerdict,
-  userDeleted,
-} from '../../../clients/access/authorization/stored-publisher.ts'
+import type { StoredPublisher, PublishVerdict } from '../../../clients/access/authorization/stored-publisher.ts'
 import { isBacklogged, type Store } from '../../../store/port.ts'
 import { shortKey } from '../../../base/platform/fingerprint.ts'
 
@@ -86,8 +82,8 @@ export class DelayedSchedule implements Timed {
   readonly #lines = new Map<string, WaitingLine>()
   /** By the first message of each. */
   readonly #linesByFirst = new Map<number, WaitingLine>()
-  /** Messages of deleted users. Each has a further entry at the top of `#heap`. */
-  readonly #withdrawn = new Set<number>()
+  /** Messages of deleted users and banned clients, with the reason. Each has a further entry at the top of `#heap`. */
+  readonly #withdrawn = new Map<number, MqttError>()
   /** The messages of the last `#readAhead`. */
   readonly #requested = new Set<number>()
   /** It continues after a read from the disk, or in the next turn. */
@@ -108,10 +104,10 @@ export class DelayedSchedule implements Timed {
     this.#setTimer()
   }
 
-  /** Refuses the message of a deleted user before it is due, as fast as the disk takes the dead letters. */
-  withdraw(seq: number): void {
+  /** Refuses a message before it is due, as fast as the disk takes the dead letters. */
+  withdraw(seq: number, why: MqttError): void {
     if (this.#withdrawn.has(seq)) return
-    this.#withdrawn.add(seq)
+    this.#withdrawn.set(seq, why)
     this.#heap.add(0, seq)
     if (this.#withdrawn.size === 1) this.#context.clock.endOfTurn(() => this.due())
   }
@@ -164,9 +160,11 @@ export class DelayedSchedule implements Timed {
         this.#run()
       })
       if (due === undefined) return this.#readAhead(seq)
-      if (second === 0 && this.#withdrawn.delete(seq)) {
+      const why = second === 0 ? this.#withdrawn.get(seq) : undefined
+      if (why !== undefined) {
+        this.#withdrawn.delete(seq)
         // With a full disk it stays, and is refused when it is due.
-        if (messages.settle(seq, due, userDeleted)) this.#finish(seq)
+        if (messages.settle(seq, due, why)) this.#finish(seq)
         continue
       }
       const isEarly = from === this.#heap && second < due.seconds && !this.#linesByFirst.has(seq)

@@ -19,7 +19,6 @@ import {
   ownerOfPublisher,
   parsePublisher,
   type StoredPublisher,
-  userDeleted,
 } from '../../../clients/access/authorization/stored-publisher.ts'
 import { dated, isStoredAsUnixTime } from '../older-formats/stored-messages.ts'
 
@@ -159,16 +158,14 @@ export class DelayedMessages extends StoredMessages {
     return true
   }
 
-  /** Removes the messages of banned clients, and lets those of deleted users become dead letters soon. May wait for the disk. */
+  /** Lets the messages of banned clients and deleted users become dead letters soon. May wait for the disk. */
   *sweep(withdrawalOf: (publisher: StoredPublisher) => MqttError | undefined): Steps<void> {
     for (let seq = this.head, end = this.next; seq < end; seq++) {
       if (seq % itemsPerStep === 0) yield
       const copy = this.copyOf(seq, true)
       const publisher = parsePublisher(copy?.annotation)
       const why = publisher && withdrawalOf(publisher)
-      if (why === userDeleted) this.#schedule.withdraw(this.#entries.get(seq).arrival)
-      else if (why && this.#context.target().refuse(this.#dueMessage(seq, copy!.message, publisher), why))
-        this.remove(seq)
+      if (why) this.#schedule.withdraw(this.#entries.get(seq).arrival, why)
     }
   }
 

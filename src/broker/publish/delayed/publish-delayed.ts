@@ -10,11 +10,7 @@ import type { Client } from '../../../clients/connections/client.ts'
 import type { PublishOnce } from '../deduplication/publish-once.ts'
 import type { PublishSteps } from '../publish-port.ts'
 import { WithdrawnMessages, type WithdrawnParts } from './withdrawn-messages.ts'
-import {
-  BannedError,
-  type StoredPublisher,
-  type PublishVerdict,
-} from '../../../clients/access/authorization/stored-publisher.ts'
+import type { StoredPublisher, PublishVerdict } from '../../../clients/access/authorization/stored-publisher.ts'
 import type { BrokerServices } from '../../../clients/broker-services.ts'
 import type { Steps } from '../../../base/util/steps.ts'
 import { noCapacity } from '../../../base/message/remedies.ts'
@@ -132,9 +128,8 @@ export class PublishDelayed implements DueTarget {
 
   refuse(due: DueMessage, why: MqttError): boolean {
     const { message, publisher = { client: '', username: undefined } } = due
-    const isKept = !(why instanceof BannedError)
-    if (isKept && !this.#withdrawn.keep(due, why)) return false
-    this.#steps.receipts.refuseLater('delayed', publisher, message, why, isKept)
+    if (!this.#withdrawn.keep(due, why)) return false
+    this.#steps.receipts.refuseLater('delayed', publisher, message, why)
     return true
   }
 

@@ -83,9 +83,6 @@ export const userDeleted = new MqttError(Reason.notAuthorized, 'godwit', 'its us
   remedy: remedies.userSettings,
 })
 
-/** A ban discards what its client has left, so no dead letter is kept. */
-export class BannedError extends MqttError {}
-
 /** Whether a stored message may be published. `unknown`: the node cannot decide yet, so it is asked again later. */
 export type PublishVerdict = 'allowed' | 'refused' | 'unknown'
 

@@ -78,12 +78,17 @@ function loseRule({ operator, user }: Scene): void {
   operator.brokerOf('a').replacePermissions({ policies: [rules], named: (name) => ({ user: name }) })
 }
 
-const changes = { 'is deleted': (scene: Scene) => scene.deleteUser(), 'loses a rule': loseRule }
+function ban({ operator, user }: Scene): void {
+  operator.brokerOf('a').bans.stored.set('[null,"ann",null,null]', { user, reason: '', createdMs: 0 })
+}
+
+const changes = { 'is deleted': (scene: Scene) => scene.deleteUser(), 'loses a rule': loseRule, 'is banned': ban }
 
 test.for([
   ['is deleted', ''],
   ['is deleted', '@north'],
   ['loses a rule', ''],
+  ['is banned', ''],
 ] as const)('the job of a user who %s is kept for the operator alone (tenant "%s")', async ([how, tenant]) => {
   const scene = start('a', tenant)
   const { site, send, worker, letters, replay, user } = scene
@@ -141,15 +146,12 @@ test('a letter stays while no queue would get its job', async () => {
   expect([await replay(), worker().take('q')]).toEqual([{ messages: 1, remaining: 0 }, ['job']])
 })
 
-test('a ban and a cancellation keep nothing', async () => {
+test('a cancellation keeps nothing', async () => {
   const { operator, site, change, send, letters } = start()
   send('cancelled')
   expect(await change(api.delayed.deleteAll, { user: 'ann' })).toEqual({ messages: 1 })
-  send('banned')
-  const { bans, parts } = operator.brokerOf('a')
-  bans.stored.set('[null,"ann",null,null]', { user: 'ann', reason: '', createdMs: 0 })
   site.run(7000)
-  expect([parts.delayed.size, await letters()]).toEqual([0, []])
+  expect([operator.brokerOf('a').parts.delayed.size, await letters()]).toEqual([0, []])
 })
 
 test('the letters use the share of their user', () => {
