@@ -238,7 +238,7 @@ export class DeadLetters extends StoredMessages {
   }
 
   /**
-   * As `lost`, for a message that a full queue has not taken, and whose publisher cannot be told.
+   * As `lost`, for a message that a full queue, stream or output has not taken, and whose publisher cannot be told.
    * @param detail the share that is used up
    */
   missed(address: string, message: Message, detail: string | undefined): boolean {

@@ -111,12 +111,25 @@ export abstract class Destination<Kind extends Definition = Definition> implemen
 
   /** A message is not added for lack of space. Called while its record is being written. @returns as `append` */
   refuse(message: Message): false {
-    const { ledger } = this.context.queues
-    // A message from another node can arrive when there is space again. One with QoS 0 raises no alarm.
-    if (this.host.isFull && message.qos > 0) this.#usedUpShare = this.rejects ? undefined : this.host.shares.usedUp
-    ledger.copies++
-    ledger.lose('queue-full', this, message, this.#usedUpShare)
+    this.miss(message)
     return false
+  }
+
+  /**
+   * A will, an event or a message that only matches a filter or binding has no publisher that could keep it.
+   * @returns whether it has become a dead letter
+   */
+  protected miss(message: Message): boolean {
+    const { deadLetters, queues } = this.context
+    const share = this.rejects ? undefined : this.host.shares.usedUp
+    // A message from another node can arrive when there is space again. One with QoS 0 raises no alarm.
+    if (this.host.isFull && message.qos > 0) this.#usedUpShare = share
+    // `refusedBy` tells that an AMQP or STOMP publisher was answered.
+    const isKept = message.origin.refusedBy.length === 0 && deadLetters.missed(this.address, message, share)
+    queues.ledger.copies++
+    if (isKept) queues.ledger.countLetter('queue-full', this, message)
+    else queues.ledger.lose('queue-full', this, message, this.#usedUpShare)
+    return isKept
   }
 
   /** Called when it may have begun or ceased to take messages. */

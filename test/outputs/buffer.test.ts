@@ -1,4 +1,5 @@
 import { describe, expect, test } from 'vitest'
+import { defaultDeadLetterPolicy } from '../../src/destinations/dead-letters.ts'
 import { streamDefaults } from '../../src/destinations/definition.ts'
 import { Message } from '../../src/base/message/message.ts'
 import { noOrigin } from '../../src/base/message/origin.ts'
@@ -163,6 +164,30 @@ describe('the limits of a buffer', () => {
     cluster.run(300)
     expect(table.texts).toEqual([...numbers(10), ...numbers(20)])
     expect([figures().lagMessages, storedBytes()]).toEqual([0, 9027])
+  })
+
+  test.for([
+    ['will', 'a', false],
+    ['will', 'b', false],
+    ['will', 'a', true],
+    ['presence', 'a', false],
+  ] as const)('reject: a message of the kind %s from node %s becomes a dead letter (retain: %s)', (row) => {
+    const [ingress, from, retain] = row
+    const { cluster, table, figures, send } = setUp('ab', { node: 'a', maxBytes: 1000 })
+    const { deadLetters } = cluster.machine('a').broker.parts
+    deadLetters.policy = defaultDeadLetterPolicy
+    table.isUp = false
+    send('a', numbers(1, 1000))
+    cluster.run(2000)
+    const { process, broker } = cluster.machine(from)
+    const message = new Message(broker.parts.topics.named('t/gone'), 1, retain, Buffer.from('gone'))
+    process.enter(() => broker.publishing.submit(ingress, message))
+    cluster.run(2000)
+    // A message from another node exceeds the limit instead.
+    const letters = from === 'a' ? [{ reason: 'queue-full', client: address, topic: 't/gone' }] : []
+    expect([...deadLetters.numbers()].map((id) => deadLetters.letter(id))).toMatchObject(letters)
+    expect(figures()).toMatchObject({ lagMessages: 2 - letters.length, dropped: retain ? 1 : 0 })
+    cluster.audit()
   })
 
   test('drop-oldest: the oldest messages are removed and counted', () => {

@@ -92,8 +92,9 @@ export class OutputBuffer extends Destination<OutputBufferDefinition> {
   }
 
   override refuse(message: Message): false {
-    this.#newlyDropped++
-    return super.refuse(message)
+    // A dead letter is not retained, so a bridge must copy its retained messages again, which it does when this count grows.
+    if (!this.miss(message) || message.retain) this.#newlyDropped++
+    return false
   }
 
   /**

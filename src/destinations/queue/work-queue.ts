@@ -107,21 +107,11 @@ export class WorkQueue extends Destination<QueueDefinition> implements DispatchP
     const { hasDeaths, isOfDelayedExchange } = amqpFactsOf(message.origin)
     const isWanted = this.#deadLettersRefused
     const isLetter = refusedBy.length > 0 ? isWanted || hasDeaths || isOfDelayedExchange : isWanted && this.host.isFull
-    // `refusedBy` tells that an AMQP or STOMP publisher was answered.
-    if (!isLetter) return refusedBy.length === 0 && this.#keepMissed(message) ? false : super.refuse(message)
+    if (!isLetter) return super.refuse(message)
     this.context.queues.ledger.copies++
     this.context.queues.ledger.delivered++
     this.letters.addRefused(message)
     return false
-  }
-
-  /** A message that only matches a filter or binding, a will and an event are acknowledged, or have no publisher. */
-  #keepMissed(message: Message): boolean {
-    const { deadLetters, queues } = this.context
-    if (!deadLetters.missed(this.address, message, this.rejects ? undefined : this.host.shares.usedUp)) return false
-    queues.ledger.copies++
-    queues.ledger.countLetter('queue-full', this, message)
-    return true
   }
 
   /** Whether a client has asked for a single message since the last call. */

@@ -129,3 +129,13 @@ test.for([
   expect(letters()).toMatchObject([{ reason: 'queue-full', topic, text: '2' }])
   cluster.audit()
 })
+
+test('a full stream keeps a will', () => {
+  const { cluster, letters } = start()
+  cluster.configure('$stream/s', { maxBytes: 1000, compact: true, keepsKeys: true })
+  expect(['x'.repeat(2000), 'rejected'].flatMap((text) => cluster.send('a', [text]))).toEqual([0, 0x97])
+  cluster.client('a', 'device', { will: { topic: 't/gone', payload: 'gone' } }).drop()
+  cluster.run(1000)
+  expect(letters()).toMatchObject([{ reason: 'queue-full', topic: 't/gone', text: 'gone' }])
+  cluster.audit()
+})
