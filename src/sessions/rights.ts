@@ -16,6 +16,8 @@ export interface Rights {
   /** True when the client may publish to every topic that the filter matches. @param filter without the tenant */
   publishesAll(filter: string): boolean
   receives(topic: Topic): boolean
+  /** Whether a rule explicitly denies receiving the topic. */
+  deniesReceiving(topic: Topic): boolean
   /** True when every topic that the filter matches is allowed. When false, each message must be checked. */
   receivesAll(filter: TopicFilter): boolean
   /** False when no rule allows any topic that the filter matches. Rules that deny do not count. */

@@ -168,7 +168,7 @@ export abstract class SessionDelivery extends SessionRights implements LocalSubs
     else this.#drop('too-large', message)
   }
 
-  /** Counts a denied message from another queue of this client. It is part of a backlog, so it can become a dead letter. */
+  /** Counts a denied message that this client was entitled to, such as one from another of its queues. It can become a dead letter. */
   discardDenied(message: Message): void {
     this.context.ledger.copies++
     this.copies++
@@ -290,8 +290,11 @@ export abstract class SessionDelivery extends SessionRights implements LocalSubs
     isLimited: boolean,
     skipsFullQueues?: boolean,
   ): boolean {
-    if (message.qos > 0 && delivery.qos > 0 && this.isSuspended(message.topic))
-      return this.#deliverToOutbox(undefined, message, delivery, retain, isLimited, skipsFullQueues)
+    if (message.qos > 0 && delivery.qos > 0) {
+      if (this.isSuspended(message.topic))
+        return this.#deliverToOutbox(undefined, message, delivery, retain, isLimited, skipsFullQueues)
+      if (this.hasLostRule(message.topic)) return this.#drop('not-allowed', message)
+    }
     this.context.ledger.withhold(this, message)
     return false
   }

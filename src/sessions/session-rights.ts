@@ -1,4 +1,4 @@
-import { parseFilter, type PermissionKey, type Topic } from '../base/message/topic.ts'
+import { parseFilter, type PermissionKey, type Topic, topicMatches } from '../base/message/topic.ts'
 import type { Rights } from './rights.ts'
 import type { SessionContext, SessionSubscriptions } from './session-context.ts'
 
@@ -11,6 +11,8 @@ type DeliveryRights = Pick<Rights, 'receives' | 'receivesAll'>
 const noTopic: PermissionKey = { owner: {} }
 /** The token of sessions without restrictions. It is never set on a topic. */
 const unrestricted = {}
+/** By permission token, the subscriptions that those rights would not grant. Few sessions need the list, so it is no field. */
+const revokedFilters = new WeakMap<object, readonly string[]>()
 
 /**
  * The part of a `Session` that checks its permissions, and caches the results for the PUBLISH path. It is a base class, and
@@ -100,6 +102,24 @@ export abstract class SessionRights {
     return this.mayPublishByRules(topic, rights)
   }
 
+  /**
+   * Whether a topic is withheld only because the rule that granted its subscription is gone, which may be a mistake. A rule that
+   * denies the topic, or that allows a subscription but only some of its topics, is deliberate.
+   */
+  hasLostRule(topic: Topic): boolean {
+    const { rights, subscriptions } = this
+    if (rights === undefined) return false
+    let revoked = revokedFilters.get(this.#permissionToken)
+    if (revoked === undefined) {
+      revoked = [...subscriptions.keys()].filter((text) => !isGranted(rights, text))
+      revokedFilters.set(this.#permissionToken, revoked)
+    }
+    for (const text of revoked)
+      if (subscriptions.has(text) && topicMatches(parseFilter(text).filter, topic.name))
+        return !rights.deniesReceiving(topic)
+    return false
+  }
+
   /** The rights under the current rules. @param before those under the previous ones */
   protected abstract computeRights(before: Rights | undefined): Rights | undefined
 
@@ -137,6 +157,11 @@ export abstract class SessionRights {
     for (const filter of this.subscriptions.keys()) if (!rights.receivesAll(parseFilter(filter).filter)) return
     this.#deliveryRights = undefined
   }
+}
+
+function isGranted(rights: Rights, subscription: string): boolean {
+  const { filter, group } = parseFilter(subscription)
+  return rights.mayFilter(filter, group !== undefined)
 }
 
 function except(rights: Rights | undefined, isSuspended: (topic: Topic) => boolean): DeliveryRights {

@@ -12,11 +12,12 @@ import { passwordLine } from './kit.ts'
 const hash = passwordLine('ann', 'pw').trim().slice('ann:'.length)
 const texts = ['1', '2', '3']
 
-function configWith({ topic = 'readings/#', group = 'backends', more = {} } = {}): Config {
+function configWith({ topic = 'readings/#', group = 'backends', more = {}, rules = [] as object[] } = {}): Config {
   const permissions = [
     { effect: 'allow', who: 'everybody', actions: ['publish'], topics: ['#'] },
     { effect: 'allow', who: 'everybody', actions: ['subscribe', 'receive'], topics: ['$dlq/#'] },
     { effect: 'allow', who: { groups: ['backends'] }, actions: ['subscribe', 'shared', 'receive'], topics: [topic] },
+    ...rules,
   ]
   const users = JSON.stringify({ users: { ann: { password: hash, groups: [group] } } })
   return parseConfig({ auth: { users: '/users.yaml' }, permissions, ...more }, { '/users.yaml': users })
@@ -173,29 +174,50 @@ test.for([[['a', 'b', 'c']], [['a']]])('a revocation on all of %j keeps the back
   expect(alarms()).toMatchObject([{ alarm: 'dead-letters', reason: 'not-allowed', names: { client: 'backend' } }])
 })
 
-test.for([
-  ['an offline client', () => {}],
-  ['a connected client', (s: Scene): void => void s.connect('a')],
-  [
-    'a shared subscription',
-    (s: Scene) => {
-      const client = s.connect('a')
-      s.cluster.subscribe(client, '$share/g/readings/#')
-    },
-  ],
-] as const)(
-  'a new message that the rules withhold from %s is counted, without a letter or alarm',
-  ([name, prepare]) => {
-    const s = scene('a', ['a'])
-    const alarms = s.watch('a')
-    prepare(s)
-    s.use('a', configWith({ topic: 'readings/2' }))
-    s.publish()
-    expect([s.letters('a'), alarms()]).toEqual([[], []])
-    expect(s.partsOf('a').ledger.lost['not-allowed']).toBe(texts.length * (name === 'a shared subscription' ? 2 : 1))
-    s.cluster.audit()
-  },
-)
+const subscribers: [string, copies: number, prepare: (s: Scene) => void][] = [
+  ['an offline client', 1, () => {}],
+  ['a connected client', 1, (s) => void s.connect('a')],
+  ['a shared subscription', 2, (s) => void s.cluster.subscribe(s.connect('a'), '$share/g/readings/#')],
+]
+const ruleFor = (effect: string, actions: string[], topic: string) => ({
+  effect,
+  who: 'everybody',
+  actions,
+  topics: [topic],
+})
+const deliberate = {
+  'a deny rule for the topic': configWith({ rules: [ruleFor('deny', ['receive'], 'readings/1')] }),
+  'a deny rule for the whole filter': configWith({ rules: [ruleFor('deny', ['subscribe', 'receive'], 'readings/#')] }),
+  'a narrow rule for receiving': configWith({
+    topic: 'readings/2',
+    rules: [ruleFor('allow', ['subscribe', 'shared'], '#')],
+  }),
+}
+
+test.for(
+  Object.entries(deliberate).flatMap(([how, config]) => subscribers.map((row) => [how, ...row, config] as const)),
+)('a new message that %s withholds from %s is counted, without a letter or alarm', ([, , copies, prepare, config]) => {
+  const s = scene('a', ['a'])
+  const alarms = s.watch('a')
+  prepare(s)
+  s.use('a', config)
+  s.publish()
+  expect([s.letters('a'), alarms()]).toEqual([[], []])
+  expect(s.partsOf('a').ledger.lost['not-allowed']).toBe(texts.length * copies)
+  s.cluster.audit()
+})
+
+test.for(subscribers)('a typo in the rule of %s makes dead letters of new messages', ([, copies, prepare]) => {
+  const s = scene('a', ['a'])
+  const alarms = s.watch('a')
+  prepare(s)
+  s.use('a', configWith({ topic: 'reading/#' }))
+  s.publish()
+  expect(s.letters('a')).toMatchObject(Array(texts.length * copies).fill({ reason: 'not-allowed', client: 'backend' }))
+  expect(alarms()).toMatchObject([{ alarm: 'dead-letters', reason: 'not-allowed', names: { client: 'backend' } }])
+  expect(s.partsOf('a').ledger.lost['not-allowed']).toBe(0)
+  s.cluster.audit()
+})
 
 test('a denied backlog that does not become dead letters raises an alarm', () => {
   const s = scene('a', ['a'])

@@ -19,30 +19,31 @@ const checkDisk =
   'check the disk (smartctl, dmesg); the damaged data is in the quarantine subdirectory of the data directory'
 
 /** Undefined: the publisher, the subscriber or an operator has asked for it, so it raises no alarm. */
-const remedies: Readonly<Record<MessageLoss, AlarmRemedy | undefined> & Record<LossOfKind<'lasting-shortage'>, AlarmRemedy>> =
-  {
-    // These two are deliveries with QoS 0.
-    offline: undefined,
-    congested: undefined,
-    expired: undefined,
-    purged: undefined,
-    'not-allowed':
-      'they were queued before an ACL rule denied them, and were not kept as dead letters: if the rule is a mistake, correct it ' +
-      'and publish them again',
-    'queue-full': ({ client }) =>
-      'reconnect or speed up the client, raise the limit shown by godwit events --type limit, or delete its session ' +
-      `(godwit sessions rm ${client})`,
-    'too-large': "raise the client's Maximum Packet Size, or publish smaller messages",
-    'refused-by-client': 'the client responded with an error code: see its log',
-    'output-rejected': 'an output could not convert it, or its target rejected it: see godwit dlq show',
-    'session-ended':
-      'unless the session was deleted on purpose or removed at a limit, make the client connect without Clean Start and with a longer session ' +
-      'expiry (at most limits.sessionExpirySeconds)',
-    damaged: checkDisk,
-    'dead-letters-full':
-      'new dead letters have replaced old ones: replay or remove some (godwit dlq ls), or raise deadLetters.messages and limits.deadLetterBytes',
-    'too-many-attempts': "check the consumers' logs for the cause, or raise ackSeconds or maxDeliveries",
-  }
+const remedies: Readonly<
+  Record<MessageLoss, AlarmRemedy | undefined> & Record<LossOfKind<'lasting-shortage'>, AlarmRemedy>
+> = {
+  // These two are deliveries with QoS 0.
+  offline: undefined,
+  congested: undefined,
+  expired: undefined,
+  purged: undefined,
+  'not-allowed':
+    'the ACL rules no longer allow them, and they were not kept as dead letters: if that is a mistake, correct the rules ' +
+    'and publish them again',
+  'queue-full': ({ client }) =>
+    'reconnect or speed up the client, raise the limit shown by godwit events --type limit, or delete its session ' +
+    `(godwit sessions rm ${client})`,
+  'too-large': "raise the client's Maximum Packet Size, or publish smaller messages",
+  'refused-by-client': 'the client responded with an error code: see its log',
+  'output-rejected': 'an output could not convert it, or its target rejected it: see godwit dlq show',
+  'session-ended':
+    'unless the session was deleted on purpose or removed at a limit, make the client connect without Clean Start and with a longer session ' +
+    'expiry (at most limits.sessionExpirySeconds)',
+  damaged: checkDisk,
+  'dead-letters-full':
+    'new dead letters have replaced old ones: replay or remove some (godwit dlq ls), or raise deadLetters.messages and limits.deadLetterBytes',
+  'too-many-attempts': "check the consumers' logs for the cause, or raise ackSeconds or maxDeliveries",
+}
 const fullQueueRemedy = "add consumers, raise the queue's maxMessages and maxBytes, or set its overflow to reject"
 const shareRemedy = "consume or delete the queue's messages, or raise the limit named in the alarm"
 const abandonedRemedy = 'nobody had read the queue: raise its x-expires'
@@ -50,6 +51,9 @@ const deniedRemedy =
   'MQTT 3 cannot report a denial: allow the topic and use godwit dlq replay --reason publish-denied, ' +
   'or correct the client and use godwit dlq rm --reason publish-denied'
 const largeDeniedRemedy = 'MQTT 3 cannot report a denial: allow the topic, or correct the client'
+const revokedRemedy: AlarmRemedy = ({ client }) =>
+  'the ACL rules no longer allow them: correct the rules and use godwit dlq replay --reason not-allowed, ' +
+  `or delete the session (godwit sessions rm ${client}) and use godwit dlq rm --reason not-allowed`
 const mismatchRemedy = 'give all nodes the same ACL rules and users, and reload them'
 const mismatchReplayRemedy = `${mismatchRemedy}; then use godwit dlq replay --reason not-allowed, or godwit dlq rm if the denial was intended`
 /** An output that reads a stream has no buffer to which a dead letter could return. */
@@ -175,7 +179,7 @@ export class LossAlarms {
         alarm: 'dead-letters',
         reason,
         names,
-        remedy: mismatch === undefined ? this.#letterRemedy(names) : mismatchReplayRemedy,
+        remedy: mismatch === undefined ? this.#letterRemedy(reason, names) : mismatchReplayRemedy,
         text: `${plural(count, 'new dead letter')} for ${namesText(names)} (${reason}), ${waiting} waiting${mismatch === undefined ? '' : `: ${mismatch}`}`,
       }
     })
@@ -200,7 +204,8 @@ export class LossAlarms {
     })
   }
 
-  #letterRemedy(names: AlarmNames): AlarmRemedy {
+  #letterRemedy(reason: string, names: AlarmNames): AlarmRemedy {
+    if (reason === 'not-allowed' && names.client !== undefined) return revokedRemedy
     const output = outputOfAddress(names.source ?? '')
     if (output !== undefined && this.#node.outputs.configured.get(output)?.stream !== undefined) return rewindRemedy
     return replayRemedy(names)
@@ -225,7 +230,11 @@ function reportsLoss({ topic }: Message): boolean {
   return lossEventTopics.has(topic.name)
 }
 
-function destinationRemedy(loss: MessageLoss, message: Message | undefined, share: string | undefined): string | undefined {
+function destinationRemedy(
+  loss: MessageLoss,
+  message: Message | undefined,
+  share: string | undefined,
+): string | undefined {
   if (loss === 'queue-full') return share === undefined ? fullQueueRemedy : shareRemedy
   // The queue has expired, not the message.
   return loss === 'expired' && message === undefined ? abandonedRemedy : undefined

@@ -309,8 +309,12 @@ export class MessageRouter {
     for (const group of groups) {
       if (group.peek(message.topic) !== undefined) continue
       if (this.#clustered && cluster.forwarding.move(message, durability, group.name)) continue
-      ledger.copies++
-      ledger.withhold({ clientId: group.name }, message)
+      const member = message.qos > 0 ? memberWithLostRule(group.deliveries, message) : undefined
+      if (member !== undefined) member.discardDenied(message)
+      else {
+        ledger.copies++
+        ledger.withhold({ clientId: group.name }, message)
+      }
     }
   }
 
@@ -589,4 +593,11 @@ function both(first: AwaitedStorage, second: AwaitedStorage): AwaitedStorage {
   if (typeof first === 'number') return typeof second === 'number' ? Math.max(first, second) : second.including(first)
   assert(typeof second === 'number', 'a receipt waits for one counter')
   return first.including(second)
+}
+
+/** The member of a shared subscription that gets the dead letter, so that a replay has a recipient. */
+function memberWithLostRule(members: readonly Delivery<LocalSubscriber>[], { topic }: Message): Session | undefined {
+  for (const { subscriber, qos } of members)
+    if (qos > 0 && subscriber instanceof Session && subscriber.hasLostRule(topic)) return subscriber
+  return undefined
 }

@@ -203,6 +203,7 @@ const untilLogIn: Rights = {
   publishes: () => false,
   publishesAll: () => false,
   receives: () => true,
+  deniesReceiving: () => false,
   receivesAll: () => true,
   receivesAny: () => true,
 }

@@ -209,6 +209,10 @@ export class ClientPermissions {
     return this.may(Act.receive, topic)
   }
 
+  deniesReceiving(topic: Topic): boolean {
+    return this.denies(Act.receive, topic.shown)
+  }
+
   /**
    * Whether the client may subscribe to a filter. A rule must allow the whole filter. Parts that are denied are checked
    * for each message.
