@@ -89,10 +89,9 @@ export interface DeadLetterContext extends StoredContext {
 /** The default of the configuration. Its limits also apply to a broker without a policy. */
 export const defaultDeadLetterPolicy: DeadLetterPolicy = { filters: ['#'], messages: 100_000, seconds: 30 * 86_400 }
 
-/** Any client can send denied messages, so their letters have small limits of their own: a part of the others', and a most for each user. */
+/** Any client can send denied messages, so their letters have limits of their own, which are this part of the others'. */
 const deniedPart = 1 / 4
-const deniedOfUser = { messages: 1000, bytes: 4 * MiB }
-/** A larger one would replace most letters of its user. */
+/** A larger one would replace many letters of its user. */
 const maxDeniedBytes = MiB
 
 /** The part that letters may take of the disk space which other data leaves. */
@@ -159,8 +158,8 @@ export class DeadLetters extends StoredMessages {
       this.#replace(seq, this.#pool.isExpendable(seq) ? 'expired' : 'dead-letters-full'),
     )
     const partOf = (total: Quota): Quota => quotas.unlisted(total.key, () => Math.ceil(total.limit * deniedPart))
-    const denied = { countQuota: partOf(this.countQuota), bytesQuota: partOf(this.bytesQuota), ofOwner: deniedOfUser }
-    this.#deniedPool = new LetterPool(denied, (seq) => this.#replace(seq, 'not-allowed'))
+    const denied = { countQuota: partOf(this.countQuota), bytesQuota: partOf(this.bytesQuota) }
+    this.#deniedPool = new LetterPool(denied, (seq) => this.#replace(seq, 'dead-letters-full'))
   }
 
   /** A queue at its quota leaves little of the disk, and its letters must not fill the rest. On a full disk, they stay in memory. */

@@ -9,25 +9,21 @@ export interface PoolCharge extends LetterCharge {
 interface PoolLimits {
   readonly countQuota: Quota
   readonly bytesQuota: Quota
-  /** The most for one owner, if that is less than its share. */
-  readonly ofOwner?: Readonly<Record<LetterMeasure, number>>
 }
 
 /** Dead letters that share limits. It decides which of them a new one replaces. */
 export class LetterPool {
   readonly countQuota: Quota
   readonly bytesQuota: Quota
-  readonly #ofOwner: PoolLimits['ofOwner']
   readonly #letters = new LetterHolders()
   readonly #expendable = new LetterHolders()
   readonly #drop: (seq: number) => void
   #largest = { owner: anonymous, calls: 0 }
 
   /** @param drop removes a letter that is replaced, and must lead to `delete` */
-  constructor({ countQuota, bytesQuota, ofOwner }: PoolLimits, drop: (seq: number) => void) {
+  constructor({ countQuota, bytesQuota }: PoolLimits, drop: (seq: number) => void) {
     this.countQuota = countQuota
     this.bytesQuota = bytesQuota
-    this.#ofOwner = ofOwner
     this.#drop = drop
   }
 
@@ -118,9 +114,7 @@ export class LetterPool {
   }
 
   #lacks(measure: LetterMeasure, owner: string, amount: number): boolean {
-    const quota = this.#quotaOf(measure)
-    if (quota.of(owner) + amount > (this.#ofOwner?.[measure] ?? Infinity)) return true
-    return quota.refusal(owner, amount) !== undefined
+    return this.#quotaOf(measure).refusal(owner, amount) !== undefined
   }
 
   #quotaOf(measure: LetterMeasure): Quota {

@@ -107,14 +107,25 @@ test('a message that is too large to keep raises the alarm for dropped messages'
   expect([s.letters(), [...watcher.problems(0)]]).toMatchObject([[], [{ alarm: 'dropped', reason: 'publish-denied' }]])
 })
 
-test('a client that keeps sending denied messages replaces only its own letters', () => {
+test('the backlog of a gateway is kept whole', () => {
   const s = start()
+  s.cluster.publish(s.connect('meter'), 'readings/1', Array(3000).fill('x'))
+  expect(s.parts().deadLetters.size).toBe(3000)
+})
+
+test('a client that keeps sending denied messages replaces only its own letters, with an alarm', () => {
+  const s = start({ config: configWith('typo/#', { deadLetters: { messages: 400 } }) })
+  const watcher = new LossAlarms({} as WatchedNode, s.parts())
   s.cluster.publish(s.connect('other'), 'readings/1', ['of another user'])
   s.cluster.publish(s.connect('quiet', { username: 'meter' }), 'readings/1', ['of another client'])
-  const meter = s.connect('meter')
-  s.cluster.publish(meter, 'readings/1', Array(1100).fill('x'))
-  const counts = Object.groupBy(s.letters(), ({ publisher }) => publisher!.client)
-  expect(Object.values(counts).map((letters) => letters!.length)).toEqual([1, 1, 999])
+  s.cluster.publish(s.connect('meter'), 'readings/1', Array(150).fill('x'))
+  const letters = s.letters().map(({ publisher }) => publisher!.client)
+  expect(letters.slice(0, 3)).toEqual(['other', 'quiet', 'meter'])
+  expect(letters.length).toBeLessThanOrEqual(100)
+  expect(letters.length + s.parts().ledger.lost['dead-letters-full']).toBe(152)
+  expect([...watcher.problems(s.parts().clock.now())]).toContainEqual(
+    expect.objectContaining({ alarm: 'dropped', reason: 'dead-letters-full' }),
+  )
   expect(s.parts().deadLetters.countQuota.used).toBe(0)
 })
 
