@@ -51,7 +51,7 @@ const commonShape = {
     .optional()
     .describe(
       'Time zone for payload timestamps that do not specify one, such as `Europe/Berlin` or `"+02:00"`. ' +
-        "Default: UTC, or the database's time zone for a string written to a PostgreSQL column.",
+        'Without it, a message with such a timestamp becomes a dead letter.',
     ),
   batch: wholeNumber(1, 100_000)
     .optional()

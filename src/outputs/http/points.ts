@@ -5,7 +5,7 @@ import { isList } from '../../payloads/expressions/json.ts'
 import { isNanText } from '../../payloads/expressions/payload.ts'
 import { copyOfText } from '../../payloads/expressions/payload-text.ts'
 import { NothingToSend, type OutputRecord, RecordError } from '../../payloads/expressions/record.ts'
-import { instantOf } from '../../payloads/expressions/time-value.ts'
+import { checkZone, instantOf } from '../../payloads/expressions/time-value.ts'
 import {
   type Field,
   fieldOf,
@@ -246,5 +246,7 @@ function checkName(name: string): void {
 /** Unix milliseconds. */
 function timeOf(record: OutputRecord, expression: Expression | undefined): number {
   const value = expression?.evaluate(record) ?? null
-  return value === null ? record.atMs : instantOf(value, expression!.timezone, record.atMs).ms
+  if (value === null) return record.atMs
+  checkZone(value, expression!.timezone)
+  return instantOf(value, expression!.timezone, record.atMs).ms
 }

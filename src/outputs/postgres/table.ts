@@ -72,6 +72,7 @@ const catalogColumns = `
       and (tgrelid = c.oid or c.oid in (select relid from pg_partition_ancestors(tgrelid)))) as "hasAfterInsert",
     case when t.typcategory = 'C' then format('%s.%I', t.typnamespace::regnamespace, t.typname) end as composite,
     t.typcategory = 'A' as "isArray", current_setting('DateStyle') like '%MDY' as "isMonthFirst",
+    btrim(e.typoutput::text, '"') = 'timestamptz_out' as "isInstant",
     (select array_agg(btrim(f.typoutput::text, '"') in ${timeOutputs} order by place) from (
         select a.atttypid, a.attnum from pg_attribute a where a.attrelid = e.typrelid and a.attnum > 0 and not a.attisdropped
         union all select rngsubtype, generate_series(1, 2) from pg_range where rngtypid = e.oid) fields (id, place)
@@ -208,10 +209,11 @@ function tableOf(
     columns: filled.map(({ column }) => pg.escapeIdentifier(column)),
     hasExtra: extra !== undefined,
     isUnicode,
-    types: filled.map(({ typeName, kind, isArray, timeFields, isMonthFirst }) => ({
+    types: filled.map(({ typeName, kind, isArray, isInstant, timeFields, isMonthFirst }) => ({
       typeName,
       kind,
       isArray,
+      isInstant,
       timeFields,
       isMonthFirst,
     })),

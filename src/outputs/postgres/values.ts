@@ -11,7 +11,7 @@ import { isList, toJson } from '../../payloads/expressions/json.ts'
 import { isNanText, Payload, payloadOf } from '../../payloads/expressions/payload.ts'
 import { readPaths } from '../../payloads/expressions/read-paths.ts'
 import { type OutputRecord, RecordError, unlessFailing } from '../../payloads/expressions/record.ts'
-import { instantOf } from '../../payloads/expressions/time-value.ts'
+import { checkZone, instantOf } from '../../payloads/expressions/time-value.ts'
 import { fixedType } from '../proposal/types.ts'
 import { extraColumn } from './alter-table.ts'
 import { quoted } from './array-literal.ts'
@@ -26,6 +26,8 @@ export interface ColumnType {
   /** For an array, that of the elements. */
   readonly kind: ColumnKind
   readonly isArray: boolean
+  /** It is `timestamptz`, so a local time needs a zone. */
+  readonly isInstant?: boolean | undefined
   /** For each field of a composite type or a range: whether it is a timestamp or a date. Null: none is. */
   readonly timeFields?: readonly boolean[] | null | undefined
   /** The database reads `05.12.2026` as a day in May. */
@@ -123,6 +125,7 @@ export function shapeOf(expressions: ReadonlyMap<string, Expression>, each?: str
 /** @throws RecordError, with the expression and both types */
 function convertedCell(value: Value, { source, timezone }: Expression, type: ColumnType, arrivalMs: number): Cell {
   try {
+    if (type.isInstant) for (const one of isList(value) ? value.flat() : [value]) checkZone(one, timezone)
     if (type.timeFields) return cellOf(fieldTimesOf(value, type, timezone, arrivalMs), type)
     const text = cellOf(type.kind === 'time' ? timesOf(value, type.isArray, timezone, arrivalMs) : value, type)
     return text !== null && hasZone(type.kind) ? checkedDates(text, type) : text

@@ -31,23 +31,30 @@ export interface Expression {
   evaluate(record: OutputRecord): Value | undefined
 }
 
-/** Loads the CEL library on first use. @throws ExpressionError */
-export const compileExpression = portable('compileExpression', (source: string, timezone?: TimeZone): Expression => {
-  try {
-    return compile(source, timezone)
-  } catch (error) {
-    // The library limits brackets, but a chain like `1 + 1 + …` needs the stack just as much.
-    throw error instanceof RangeError ? new ExpressionError('it has too many operators', 0) : error
-  }
-})
+/**
+ * Loads the CEL library on first use.
+ * @param needsZone without `timezone`, a time of day in a message must have its own zone. Otherwise it is in UTC
+ * @throws ExpressionError
+ */
+export const compileExpression = portable(
+  'compileExpression',
+  (source: string, timezone?: TimeZone, needsZone: boolean = false): Expression => {
+    try {
+      return compile(source, timezone, needsZone)
+    } catch (error) {
+      // The library limits brackets, but a chain like `1 + 1 + …` needs the stack just as much.
+      throw error instanceof RangeError ? new ExpressionError('it has too many operators', 0) : error
+    }
+  },
+)
 
 /** A zone for `compileExpression` that can be sent to the payload worker. */
 export const expressionZone = portable('expressionZone', findTimeZone)
 
-function compile(source: string, timezone: TimeZone | undefined): Expression {
+function compile(source: string, timezone: TimeZone | undefined, needsZone: boolean): Expression {
   const tree = parse(source)
   const budget = new CostBudget()
-  const compiler = new CelCompiler(budget, timezone)
+  const compiler = new CelCompiler(budget, timezone, needsZone)
   const run = compiler.compile(tree)
   // A variable is as large as the message. Any other result may contain the message many times.
   const isVariable = tree.op === 'id' && compiler.used.size === 1

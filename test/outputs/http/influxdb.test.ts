@@ -71,6 +71,8 @@ test.each<[string, object, string]>([
   ['{"a":1}', { measurement: 'payload.none' }, 'the measurement is empty'],
   ['{"a":1,', {}, 'the payload is invalid JSON'],
   ['13.09.2020 14:26', { timestamp: 'payload' }, '"13.09.2020 14:26" is not a time'],
+  ['2020-09-13T14:26:40', { timestamp: 'payload' }, 'has no time zone'],
+  ['2020-09-13T14:26:40', { timestamp: 'timestamp(payload)' }, 'has no time zone'],
   ['9999999999999', { timestamp: 'payload' }, 'the timestamp is not between the years'],
 ])('dead letter %#', async (payload, settings, why) => {
   await expect(lineOf(settings, recordOf(payload))).rejects.toMatchObject({

@@ -100,6 +100,32 @@ test.for<[string | undefined, unknown, string]>([
   expect(shape.row(recordOf(JSON.stringify({ t })), [{ kind: 'time', isArray: Array.isArray(t) }])).toEqual([cell])
 })
 
+test.for<[unknown, boolean]>([
+  ['2026-01-15T10:00:00', true],
+  [' 2026/1/15 10:00', true],
+  ['20260115T1000', true],
+  [20260115100000, true],
+  ['2026-01-15T10:00:00Z', false],
+  ['2026-01-15 11:00:00 GMT+0100', false],
+  ['2026-01-15', false],
+  [20260115, false],
+  [1768471200, false],
+  ['1768471200000', false],
+])('an output needs a zone for %j: %s', ([t, needsZone]) => {
+  const cell = (source: string, isInstant: boolean, zone?: string) => () => {
+    const expression = compileExpression(source, zone === undefined ? zone : findTimeZone(zone), true)
+    const type = { kind: 'time', isArray: source.startsWith('['), isInstant } as const
+    return shapeOf(new Map([['t', expression]])).row(recordOf(JSON.stringify({ t })), [type])
+  }
+  for (const source of ['timestamp(payload.t)', 'payload.t', '[payload.t]']) {
+    if (needsZone) expect(cell(source, true)).toThrow("has no time zone: set the output's timezone")
+    else expect(cell(source, true)).not.toThrow()
+    expect(cell(source, true, 'UTC')).not.toThrow()
+  }
+  expect(cell('payload.t', false)).not.toThrow()
+  expect(cell(`timestamp(${JSON.stringify(t)})`, true)).not.toThrow()
+})
+
 test('a number is an offset if the stream has reached it, or if it is too small for a time', () => {
   expect(resolvedStart({ offset: 2e9 }, 2e9)).toEqual({ offset: 2e9 })
   expect(resolvedStart({ offset: 999_999_999 }, 5)).toEqual({ offset: 999_999_999 })

@@ -39,6 +39,7 @@ test('an offset after UTC or GMT has the sign of ISO 8601', async () => {
   expect(await send(values)).toBe('ok')
   for (const [at, [, , stored]] of rows.entries())
     expect.soft(await query(`select c${at}::text from t where c${at} <> '${stored}'`)).toEqual([])
+  await expect(send(values.with(0, '2026-01-15 07:30'))).rejects.toThrow('has no time zone')
   for (const zone of ['CET+01:00', 'CET+1', 'CET+01', 'EST-5', 'CST+8', 'IST+5:30', 'ET-5', 'Europe/Berlin+1'])
     for (const text of [`2026-01-15 07:30:00 ${zone}`, `Jan 15 07:30 2026 ${zone}`])
       await expect(send(values.with(0, text))).rejects.toThrow(`"${zone}" is ambiguous`)

@@ -42,11 +42,23 @@ export function isInYearRange(ms: number): boolean {
 export function parseTime(value: string | number | bigint, zone = utc, nowMs = -Infinity): Instant | undefined {
   const text = String(value).trim()
   if (text.length > maxLength) return undefined
-  const parts = compact.exec(text) ?? (typeof value === 'string' && (extended.exec(text) ?? basic.exec(text)))
+  const parts = calendarParts(text, typeof value === 'string')
   if (parts) return fromCalendar(parts, zone, nowMs)
   const day = text.length === 8 ? fromCompact(text, zone, nowMs) : undefined
   if (day || mayBeCurrentDate(text, nowMs)) return day
   return typeof value === 'number' ? fromDouble(value) : fromDigits(text)
+}
+
+/** Whether `parseTime` reads a time of day that has no zone. */
+export function isLocalTime(value: string | number | bigint): boolean {
+  const text = String(value).trim()
+  const parts = text.length > maxLength ? null : calendarParts(text, typeof value === 'string')
+  const [hour, offset] = [parts?.[4], parts?.[8]]
+  return hour !== undefined && offset === undefined
+}
+
+function calendarParts(text: string, isString: boolean): RegExpExecArray | null {
+  return compact.exec(text) ?? (isString ? (extended.exec(text) ?? basic.exec(text)) : null)
 }
 
 /** Meters send YYMMDDhhmmss, YYMMDDhhmm, YYMMDDhh and YYYYMMDDhh, which cannot be told from DDMMYY… or from a Unix time. */

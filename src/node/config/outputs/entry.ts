@@ -118,7 +118,7 @@ export class Entry {
   /** Compiles an expression that the schema has checked. */
   expression(key: string | KeyPath, source: string): Expression {
     const { timezone } = this.#values
-    const expression = compileExpression(source, timezone === undefined ? undefined : expressionZone(timezone))
+    const expression = compileExpression(source, timezone === undefined ? undefined : expressionZone(timezone), true)
     if (expression.usesPublisher && this.#values.stream !== undefined)
       this.wrong(
         key,

@@ -3,7 +3,7 @@ import type { ASTNode } from '@marcbachmann/cel-js'
 import type { TimeZone } from '../../../base/platform/text/time-zone.ts'
 import { isList } from '../json.ts'
 import { NoFields, type OutputRecord, RecordError } from '../record.ts'
-import { instantOf } from '../time-value.ts'
+import { checkZone, instantOf } from '../time-value.ts'
 import { type CostBudget, CostError } from './cost.ts'
 import { namespaces } from './extensions.ts'
 import { findFunction } from './functions.ts'
@@ -37,12 +37,14 @@ export class CelCompiler {
   readonly #budget: CostBudget
   readonly #scope: MacroVariable[] = []
   readonly #timezone: TimeZone | undefined
+  readonly #needsZone: boolean
   #nodes = 0
   /** The default that the expression has for the fields that are being compiled. */
   #default: ASTNode | undefined = undefined
 
-  constructor(budget: CostBudget, timezone: TimeZone | undefined) {
+  constructor(budget: CostBudget, timezone: TimeZone | undefined, needsZone: boolean) {
     this.#timezone = timezone
+    this.#needsZone = needsZone
     this.#budget = budget
   }
 
@@ -225,10 +227,12 @@ export class CelCompiler {
     }
     if (name === 'timestamp' && !isMethod && nodes.length === 1) {
       const operand = this.compile(last!)
+      const needsZone = this.#needsZone && last!.op !== 'value'
       return (record) => {
         const value = operand(record)
         this.#budget.spend(timestampSteps)
         if (value === undefined || value instanceof Date) return value
+        if (needsZone) checkZone(withoutUint(value), this.#timezone)
         return timestampAt(instantOf(withoutUint(value), this.#timezone, record.atMs))
       }
     }
