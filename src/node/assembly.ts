@@ -104,7 +104,7 @@ export function storedPartsOf(
 ): StoredParts {
   const collections = new Collections(store, clock)
   const storedOutputs = new NodeStoredOutputs(collections)
-  storedOutputs.configure(outputs, config.connectors)
+  storedOutputs.configure(outputs, config)
   return { store, collections, storedOutputs }
 }
 

@@ -329,7 +329,7 @@ export class RunningNode {
       ['listeners', changeListeners],
       ['connection rates', () => this.#connectionRates.relimit(next.connectionRates, this.#host.clock.now())],
       ['pending connections', () => (this.#pending.limits = next.limits)],
-      ['outputs', () => storedOutputs.configure(outputs, next.connectors)],
+      ['outputs', () => storedOutputs.configure(outputs, next)],
     ]
     return [...this.definitionSteps(next, ofProcess), ...(replication?.reloadSteps(next, outputs) ?? [])]
   }
@@ -341,9 +341,7 @@ export class RunningNode {
 
   /** A stand-in has no listeners, and uses the outputs that its host has loaded. */
   standInSteps(next: Config, outputs: readonly LoadedOutput[]): ReloadStep[] {
-    return this.definitionSteps(next, [
-      ['outputs', () => this.#parts.storedOutputs.configure(outputs, next.connectors)],
-    ])
+    return this.definitionSteps(next, [['outputs', () => this.#parts.storedOutputs.configure(outputs, next)]])
   }
 
   // Callers may take the following functions from the object, so they are fields.

@@ -5,7 +5,7 @@ import { type ChannelMember, ChannelKind, noChannel, type OpenChannel } from '..
 import type { Collection, Collections } from '../coordination/collections/collections.ts'
 import type { Config } from './config/config.ts'
 import { type Connectors, storedOutputOf } from './config/connectors.ts'
-import { filterWarnings } from './config/filter-warnings.ts'
+import { filterMistakes, filterWarnings } from './config/filter-warnings.ts'
 import { loopProblem } from './config/outputs/conflicts.ts'
 import { type BufferDefinition, type LoadedOutput, loadOutputs, type OutputDefinition } from '../outputs/definition.ts'
 import type { Outputs } from '../outputs/outputs.ts'
@@ -42,6 +42,7 @@ export class NodeStoredOutputs implements OutputStore {
   #inFile: readonly LoadedOutput[] = []
   #adapt = (inFile: readonly LoadedOutput[]): readonly LoadedOutput[] => inFile
   #connectors: Connectors | undefined = undefined
+  #presence: boolean | undefined = undefined
   #loaded = new Map<string, LoadedRow>()
   /** The hash of the rows from which `#loaded` was made. */
   #hash = revisionsHash([])
@@ -56,9 +57,10 @@ export class NodeStoredOutputs implements OutputStore {
   }
 
   /** At the start and at each reload. Stored outputs use the new connectors after `applied`. */
-  configure(inFile: readonly LoadedOutput[], connectors: Connectors | undefined): void {
+  configure(inFile: readonly LoadedOutput[], { connectors, presence }: Pick<Config, 'connectors' | 'presence'>): void {
     this.#inFile = this.#adapt(inFile)
     this.#connectors = connectors
+    this.#presence = presence
     this.#apply()
     if (this.#rows.size > 0) this.#loadSoon()
   }
@@ -126,12 +128,18 @@ export class NodeStoredOutputs implements OutputStore {
   }
 
   warningsOf(definition: StoredDefinition): Pick<StoredOutput, 'warnings'> {
-    // The configuration is not known here, so `presence` is not reported as missing.
-    const found = filterWarnings({
-      presence: true,
-      [definition.filter === undefined ? 'bridges' : 'outputs']: { definition },
-    })
-    return found.length === 0 ? {} : { warnings: found.map(([path, text]) => `${path.slice(1).join('.')}: ${text}`) }
+    const warnings = this.#review(definition, filterWarnings)
+    return warnings.length === 0 ? {} : { warnings }
+  }
+
+  filterProblemOf(definition: StoredDefinition): string | undefined {
+    return this.#review(definition, filterMistakes)[0]
+  }
+
+  #review(definition: StoredDefinition, find: typeof filterMistakes): string[] {
+    const section = definition.filter === undefined ? 'bridges' : 'outputs'
+    const found = find({ presence: this.#presence, [section]: { definition } })
+    return found.map(([path, text]) => `${path.slice(1).join('.')}: ${text}`)
   }
 
   isInFile(name: string): boolean {

@@ -158,7 +158,7 @@ test('acl set and the check warn about a rule that probably matches nothing', as
 test('the check and the start warn about each filter that joins several', { tags: ['slow'] }, async () => {
   await initialized()
   const added = `
-outputs: { o: { filter: [ok/+, 'a/+/x, b/+'], to: topic, topic: "'c,d'" } }
+outputs: { o: { filter: [ok/+, 'a/+/x, b'], to: topic, topic: "'c,d'" } }
 queues: { q: { filter: 'a;b' }, fine: { filter: 'a b/#' } }
 streams: { s: { filter: 'a,b' } }
 durabilityByTopic: [{ filter: 'a, b', durability: os }]

@@ -167,9 +167,15 @@ test('a wrong key of a definition gets the right one', async () => {
     await expect(stored.create('o', { connector: 'far', [key]: 'a' })).rejects.toThrow(advice)
 })
 
+test('a filter that would collect nothing is not stored', async () => {
+  const { stored } = await outputNode({})
+  for (const [filter, advice] of Object.entries({ 'a/*': 'use +', '$events/connected/#': 'presence: true' }))
+    await expect(stored.create('o', { to: 'topic', filter, topic: "'c'" })).rejects.toThrow(advice)
+})
+
 test('the commands warn about doubtful filters and keys, and list conditions', async () => {
   const { run } = await startAdministered()
-  const file = new AuthFiles().write('o.json', JSON.stringify({ to: 'topic', filter: 'a, b/#', topic: "'c'" }))
+  const file = new AuthFiles().write('o.json', JSON.stringify({ to: 'topic', filter: 'a, b', topic: "'c'" }))
   for (const words of [['add', '--dry-run'], ['add'], ['update']])
     expect.soft((await run(['outputs', ...words, 'o', file])).err).toMatch(/warning: definition.filter: .* comma/)
   const filter = '{"topic":"o/#","match":{"p":["x"]}}'

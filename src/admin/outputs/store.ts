@@ -19,6 +19,8 @@ export interface OutputStore {
   isInFile(name: string): boolean
   /** @returns the mistake, if there is one */
   compile(name: string, definition: StoredDefinition): OutputDefinition | string
+  /** Why the filters must not be stored. `compile` accepts them, because an earlier release may have stored them. */
+  filterProblemOf(definition: StoredDefinition): string | undefined
   /** Why a bridge must not run beside the others. */
   loopProblemOf(output: OutputDefinition): string | undefined
   /** The lineage of the output with this name, or else for a new one. See `BufferDefinition.lineage`. */

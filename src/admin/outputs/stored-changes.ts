@@ -186,6 +186,8 @@ export class StoredOutputChanges {
     }
     const output = this.#store.compile(name, definition)
     if (typeof output === 'string') throw malformed(output)
+    const mistake = this.#store.filterProblemOf(definition)
+    if (mistake !== undefined) throw malformed(mistake)
     const loop = this.#store.loopProblemOf(output)
     if (loop !== undefined) throw malformed(`definition: ${loop}`)
     const refusal = output.tenant && this.#broker.parts.tenants.refusal(output.tenant)

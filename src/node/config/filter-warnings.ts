@@ -6,14 +6,23 @@ import type { KeyPath } from './problem.ts'
 
 // Filters that are valid, but probably match nothing. In YAML, `a, b` is one filter.
 
-/** The keys that take topic filters. `*` is any name. A list stands for its items. */
-const filterKeys = [
+const bridgeKeys = (direction: string): string[][] => [
+  ['bridges', '*', direction],
+  ['bridges', '*', direction, 'filter'],
+]
+
+/** The keys whose filters select the local messages to keep. `*` is any name. A list stands for its items. */
+const collectingKeys = [
   ...['outputs', 'queues', 'streams'].map((section) => [section, '*', 'filter']),
-  ...['in', 'out', 'both'].flatMap((direction) => [
-    ['bridges', '*', direction],
-    ['bridges', '*', direction, 'filter'],
-  ]),
+  ...['out', 'both'].flatMap(bridgeKeys),
   ...['queues', 'streams'].map((section) => [section, '*', 'filter', 'topic']),
+]
+
+/** All keys that take topic filters. */
+const filterKeys = [
+  ...collectingKeys,
+  // The remote broker may have other wildcards.
+  ...bridgeKeys('in'),
   ['deadLetters', 'filters'],
   ['devices', 'attributes', '*', 'filter'],
   ['devices', 'topics'],
@@ -27,10 +36,13 @@ const prefixKeys = ['localPrefix', 'remotePrefix'].flatMap((key) => [
   ['bridges', '*', '*', key],
 ])
 
+const starLevel = /(^|\/)\*+(\/|$)/
+/** A comma in the last level may be part of a name, such as `Kitchen, left`. */
+const joinedFilters = /[,;].*\//
+
 /** @param remedy how to give several filters */
 export function filterWarning(filter: string, remedy = 'write each as its own list item'): string | undefined {
-  if (/(^|\/)\*+(\/|$)/.test(filter))
-    return '* is not an MQTT wildcard; use + for one level, or # for all remaining levels'
+  if (starLevel.test(filter)) return '* is not an MQTT wildcard; use + for one level, or # for all remaining levels'
   if (!/[,;]/.test(filter)) return undefined
   return `this is one topic filter that contains a ${filter.includes(',') ? 'comma' : 'semicolon'}; for several, ${remedy}`
 }
@@ -51,6 +63,22 @@ export function filterWarnings(written: unknown, remedy?: string): [KeyPath, str
     ...attributeWarnings(written),
     ...nameWarnings(written),
   ]
+}
+
+/** The warnings that are errors in a configuration, because messages would be acknowledged and kept nowhere. */
+export function filterMistakes(written: unknown): [KeyPath, string][] {
+  const { presence } = (written ?? {}) as { presence?: unknown }
+  const spellings = collectingKeys
+    .flatMap((keys) => textsAt(written, keys, []))
+    .filter(([, filter]) => starLevel.test(filter) || joinedFilters.test(filter))
+    .map(([path, filter]): [KeyPath, string] => [
+      path,
+      `${filterWarning(filter)}; if a topic level contains this character, write + for that level`,
+    ])
+  // Without presence, these are ordinary topics, which a bridge may bring from another broker.
+  const remedy = presence ? '' : '; if clients or bridges publish this topic, write presence: false'
+  const events = presence === false ? [] : eventWarnings(written)
+  return [...spellings, ...events.map(([path, warning]): [KeyPath, string] => [path, warning + remedy])]
 }
 
 /** Finds outputs that wait for events which the broker does not publish. */

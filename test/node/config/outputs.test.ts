@@ -1,7 +1,6 @@
 import { expect, onTestFinished, test } from 'vitest'
 import { bundledSetting } from '../../../src/cli/commands/doctor/bundle-fields.ts'
 import { type Config, loadConfig } from '../../../src/node/config/config.ts'
-import { filterWarnings } from '../../../src/node/config/filter-warnings.ts'
 import { outputWarnings } from '../../../src/node/config/outputs.ts'
 import { settingsOf } from '../../../src/node/config/settings.ts'
 import { createBroker } from '../../../src/index.ts'
@@ -59,7 +58,8 @@ test('warns of a stream or tenant that is not configured, and of a broker withou
 
 test.for([
   ['$events/disconnected/#', '', 'presence: true'],
-  ['$events/connected/m1', 'presence: false', 'presence: true'],
+  ['$events/client_connected', '', 'write presence: false'],
+  ['$events/connected/m1', 'presence: false', undefined],
   ['$events/client_disconnected', 'presence: true', '$events/disconnected/#'],
   ['$events/disconnected', 'presence: true', '$events/disconnected/#'],
   ['$events/disconnected/#', 'presence: true', undefined],
@@ -68,10 +68,22 @@ test.for([
   ['$events/#', '', undefined],
   ['events/disconnected/#', '', undefined],
 ] as const)('the filter %s with "%s" gets the advice %s', ([filter, setting, advice]) => {
-  const { file } = load(`${setting}\noutputs: { o: { filter: '${filter}', to: 'http://127.0.0.1/' } }`)
-  expect(filterWarnings(file!.written)).toEqual(
-    advice === undefined ? [] : [[['outputs', 'o', 'filter'], expect.stringContaining(advice)]],
-  )
+  const read = () => load(`${setting}\noutputs: { o: { filter: '${filter}', ${hook} } }`)
+  if (advice === undefined) expect(read).not.toThrow()
+  else expect(read).toThrow(advice)
+})
+
+test.for([
+  [`outputs: { o: { filter: 'a/*/b', ${hook} } }`, 'outputs.o.filter: * is not an MQTT wildcard'],
+  [`outputs: { o: { filter: [a, 'b/+/t, c/+/t'], ${hook} } }`, 'outputs.o.filter.1: this is one topic filter'],
+  [`queues: { q: { filter: 'a/b;c/d' } }`, 'queues.q.filter: this is one topic filter'],
+  [`streams: { s: { filter: [{ topic: 'a/*' }] } }`, 'streams.s.filter.0.topic: * is not'],
+  [`bridges: { b: { url: 'mqtt://127.0.0.1:9', both: 'a/*' } }`, 'bridges.b.both: * is not'],
+  [`bridges: { b: { url: 'mqtt://127.0.0.1:9', in: 'a/*' } }`, undefined],
+  [`outputs: { o: { filter: ['lamps/Kitchen, left', 'meter/1.8.0*255'], ${hook} } }`, undefined],
+] as const)('%s has the mistake %s', ([text, mistake]) => {
+  if (mistake === undefined) expect(() => load(text)).not.toThrow()
+  else expect(() => load(text)).toThrow(mistake)
 })
 
 const secret = 'S3cretS3cretS3cretS3cretS3cretS3cret'

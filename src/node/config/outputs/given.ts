@@ -1,6 +1,7 @@
 import type { OutputDefinition } from '../../../outputs/definition.ts'
 import { type ParsedFile, parseFile } from '../file.ts'
 import type { ReadFile } from '../files.ts'
+import { filterMistakes } from '../filter-warnings.ts'
 import { optionPrefix } from '../options.ts'
 import { outputsOf } from '../outputs.ts'
 import type { Problem } from '../problem.ts'
@@ -27,8 +28,14 @@ export function allOutputs(
   readFile: ReadFile,
   problems: Problem[],
 ): readonly OutputDefinition[] {
-  const inFile = outputsOf(file, readFile, problems)
-  const given = readGiven({ outputs, bridges }, problems, (own, found) => outputsOf(own, readFile, found))
+  const read = (own: ParsedFile | undefined, found: Problem[]): OutputDefinition[] => {
+    if (own === undefined) return []
+    for (const [path, message] of filterMistakes({ ...(own.written as object), presence: file?.values.presence }))
+      found.push({ ...own.where(path), message })
+    return outputsOf(own, readFile, found)
+  }
+  const inFile = read(file, problems)
+  const given = readGiven({ outputs, bridges }, problems, read)
   const byName = new Map([...inFile, ...given].map((output) => [output.name, output]))
   return withConflictsChecked([...byName.values()], problems)
 }
