@@ -1,6 +1,7 @@
-import { bucketCount, bucketOf } from './bucket-map.ts'
+import { bucketCount, bucketOf, bucketOfHash } from './bucket-map.ts'
+import { fnvSeed, fnvStep } from './hash.ts'
 import { overrunBytes, TextPacker } from './text-packer.ts'
-import { writeVarint } from '../message/bytes.ts'
+import { copyInto, writeVarint } from '../message/bytes.ts'
 
 // A shard has the entries of 16 adjacent buckets in one buffer, in the order of their writes:
 //
@@ -20,8 +21,10 @@ const removed = -2
 const maxChainLength = 3
 /** A shard is compacted when it is full, and then gets this much free room. */
 const sparePart = 1 / 8
+/** While a map is loaded, `sparePart` would copy each entry nine times. */
+const loadingSparePart = 1
 
-/** The key that was last given to `encodeKey`. */
+/** The key that was last given to `encodeKey` or `copyKey`. */
 let keyBuffer = Buffer.alloc(1024)
 let keyLength = 0
 
@@ -36,6 +39,7 @@ export class PackedMap {
   readonly #secret: number
   #size = 0
   #entryBytes = 0
+  #sparePart = sparePart
   /** A change reads its entry several times. */
   #lastKey: string | undefined = undefined
   #lastValue: string | undefined = undefined
@@ -74,15 +78,20 @@ export class PackedMap {
   }
 
   set(key: string, value: string): void {
-    const at = this.#find(key)
-    const shard = (this.#shards[this.#shardNumber] ??= new Shard())
-    const { liveBytes } = shard
-    if (at === none) this.#size++
-    else shard.remove(at)
-    const length = this.#packer.pack(value)
-    shard.add(this.#label, this.#packer.packed, length)
-    this.#entryBytes += shard.liveBytes - liveBytes
-    this.#lastKey = undefined
+    this.#put(this.#find(key), this.#packer.pack(value))
+  }
+
+  /** As `set`, for a key and a value that are ranges of UTF-8 in `bytes`. Call `endLoad` after the last one. */
+  load(bytes: Buffer, keyFrom: number, keyTo: number, valueFrom: number, valueTo: number): void {
+    this.#sparePart = loadingSparePart
+    this.#put(this.#findIn(copyKey(bytes, keyFrom, keyTo)), this.#packer.packBytes(bytes, valueFrom, valueTo))
+  }
+
+  /** Frees the room that `load` has reserved. */
+  endLoad(): void {
+    if (this.#sparePart === sparePart) return
+    this.#sparePart = sparePart
+    for (const shard of this.#shards) shard?.compact(0, sparePart / 2)
   }
 
   delete(key: string): boolean {
@@ -90,7 +99,7 @@ export class PackedMap {
     if (at === none) return false
     const shard = this.#shards[this.#shardNumber]!
     this.#entryBytes -= shard.remove(at)
-    shard.shrink()
+    if (this.#sparePart === sparePart) shard.shrink()
     this.#size--
     this.#lastKey = undefined
     return true
@@ -140,9 +149,24 @@ export class PackedMap {
     return numbers
   }
 
+  /** Stores the last result of the packer. @param at the result of the last search */
+  #put(at: number, valueLength: number): void {
+    const shard = (this.#shards[this.#shardNumber] ??= new Shard())
+    const { liveBytes } = shard
+    if (at === none) this.#size++
+    else shard.remove(at)
+    shard.add(this.#label, this.#packer.packed, valueLength, this.#sparePart)
+    this.#entryBytes += shard.liveBytes - liveBytes
+    this.#lastKey = undefined
+  }
+
   /** @returns the place of the entry in its shard, or `none` */
   #find(key: string): number {
-    const bucket = bucketOf(encodeKey(key))
+    return this.#findIn(bucketOf(encodeKey(key)))
+  }
+
+  /** As `#find`, for the key in `keyBuffer`. */
+  #findIn(bucket: number): number {
     let hash = this.#secret
     for (let at = 0; at < keyLength; at++) {
       hash = Math.imul(hash ^ keyBuffer[at]!, 0x9e3779b1)
@@ -161,6 +185,20 @@ function encodeKey(key: string): string {
   for (let at = 0; at < key.length; at++) codes |= keyBuffer[at] = key.charCodeAt(at)
   keyLength = codes < 0x80 ? key.length : keyBuffer.write(key)
   return codes < 0x80 ? key : keyBuffer.toString('utf8', 0, keyLength)
+}
+
+/** Fills `keyBuffer`. @returns the bucket of the key */
+function copyKey(bytes: Buffer, from: number, to: number): number {
+  keyLength = to - from
+  if (keyBuffer.length < keyLength) keyBuffer = Buffer.alloc(keyLength)
+  let codes = 0
+  let hash = fnvSeed
+  for (let at = 0; at < keyLength; at++) {
+    const code = (keyBuffer[at] = bytes[from + at]!)
+    codes |= code
+    hash = fnvStep(hash, code)
+  }
+  return codes < 0x80 ? bucketOfHash(hash) : bucketOf(encodeKey(bytes.toString('utf8', from, to)))
 }
 
 const noBytes = Buffer.alloc(0)
@@ -226,17 +264,17 @@ class Shard {
   }
 
   /** Adds the key in `keyBuffer`, which must be missing. */
-  add(label: number, value: Uint8Array, valueLength: number): void {
+  add(label: number, value: Uint8Array, valueLength: number, spare: number): void {
     const size = lengthsAt + varintBytes(keyLength) + varintBytes(valueLength) + keyLength + valueLength
-    if (this.#end + size + overrunBytes > this.#bytes.length) this.#compact(size)
+    if (this.#end + size + overrunBytes > this.#bytes.length) this.compact(size, spare)
     const bytes = this.#bytes
     const start = this.#end
     this.#view.setUint16(start + labelAt, label, true)
-    let to = writeVarint(bytes, writeVarint(bytes, start + lengthsAt, keyLength), valueLength)
-    for (let at = 0; at < keyLength; at++) bytes[to++] = keyBuffer[at]!
-    for (let at = 0; at < valueLength; at++) bytes[to++] = value[at]!
+    const keyAt = writeVarint(bytes, writeVarint(bytes, start + lengthsAt, keyLength), valueLength)
+    copyInto(bytes, keyAt, keyBuffer, 0, keyLength)
+    copyInto(bytes, keyAt + keyLength, value, 0, valueLength)
     this.#link(start)
-    this.#end = to
+    this.#end = start + size
     this.liveBytes += size
     this.#count++
     this.version++
@@ -261,24 +299,27 @@ class Shard {
 
   /** Frees memory after deletions, which no write may follow. */
   shrink(): void {
-    if ((this.liveBytes + overrunBytes) * (1 + 2 * sparePart) < this.#bytes.length) this.#compact(0)
+    if ((this.liveBytes + overrunBytes) * (1 + 2 * sparePart) < this.#bytes.length) this.compact(0, sparePart)
   }
 
-  /** Drops the removed entries, and fits the buffer and the number of chains to the others. */
-  #compact(addedBytes: number): void {
+  /** Drops the removed entries, and fits the buffer and the number of chains to the others. @param spare as `sparePart` */
+  compact(addedBytes: number, spare: number): void {
     const old = this.#bytes
     const needed = this.liveBytes + addedBytes + overrunBytes
     // Entries that only change need no new buffer.
-    const fits = old.length >= needed * (1 + sparePart / 2) && old.length <= needed * (1 + 1.5 * sparePart)
-    const bytes = fits ? old : Buffer.allocUnsafeSlow(Math.ceil(needed * (1 + sparePart)))
+    const fits = old.length >= needed * (1 + spare / 2) && old.length <= needed * (1 + 1.5 * spare)
+    const bytes = fits ? old : Buffer.allocUnsafeSlow(Math.ceil(needed * (1 + spare)))
     const hasGaps = this.#end > this.liveBytes
     if (hasGaps) this.#copyLive(bytes)
-    else old.copy(bytes, 0, 0, this.#end)
+    else if (!fits) old.copy(bytes, 0, 0, this.#end)
     this.#bytes = bytes
     if (!fits) this.#view = new DataView(bytes.buffer, bytes.byteOffset, bytes.length)
     this.#end = this.liveBytes
+    this.version++
     let shift = hashBits
-    while (shift > 0 && maxChainLength << (labelBits - shift) < this.#count) shift--
+    // A load searches a whole chain for each new key, and misses the CPU's cache at each entry.
+    const entries = spare === loadingSparePart ? 2 * maxChainLength * this.#count : this.#count
+    while (shift > 0 && maxChainLength << (labelBits - shift) < entries) shift--
     if (!hasGaps && shift === this.#shift) return
     if (shift !== this.#shift) this.#heads = new Int32Array(1 << (labelBits - shift))
     this.#shift = shift

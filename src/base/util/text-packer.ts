@@ -33,12 +33,15 @@ export class TextPacker {
   pack(text: string): number {
     if (text === '') return 0
     // UTF-8 has at most three bytes for a code unit.
-    const mostBytes = 3 * text.length + overrunBytes
-    if (this.#window.length < samplesBytes + mostBytes) this.#grow(mostBytes)
-    const end = samplesBytes + this.#window.write(text, samplesBytes)
-    const length = this.#encode(end)
-    if (++this.#texts === this.#nextSample) this.#addSample(end)
-    return length
+    this.#reserve(3 * text.length)
+    return this.#packWindow(samplesBytes + this.#window.write(text, samplesBytes))
+  }
+
+  /** As `pack`, for the UTF-8 in `bytes[from, to)`. */
+  packBytes(bytes: Buffer, from: number, to: number): number {
+    if (from === to) return 0
+    this.#reserve(to - from)
+    return this.#packWindow(samplesBytes + bytes.copy(this.#window, samplesBytes, from, to))
   }
 
   /** Reverses `pack` of this object. @param from must have `overrunBytes` after `end` */
@@ -74,6 +77,16 @@ export class TextPacker {
       to += length
     }
     return this.#window.toString(undefined, samplesBytes, to)
+  }
+
+  #reserve(textBytes: number): void {
+    if (this.#window.length < samplesBytes + textBytes + overrunBytes) this.#grow(textBytes + overrunBytes)
+  }
+
+  #packWindow(end: number): number {
+    const length = this.#encode(end)
+    if (++this.#texts === this.#nextSample) this.#addSample(end)
+    return length
   }
 
   #encode(end: number): number {

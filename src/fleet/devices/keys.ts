@@ -72,6 +72,11 @@ export function nameOf(key: string): DeviceName {
   }
 }
 
+/** Whether this is the key of a device without a tenant, whose id is its only name. */
+export function hasSingleName(key: string): boolean {
+  return key.startsWith(`d${separator}`) && key.indexOf(separator, 2) <= 2
+}
+
 export interface RunName {
   readonly node: string
   /** Tells the processes of a node apart, and grows with each start. */

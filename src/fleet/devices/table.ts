@@ -6,7 +6,8 @@ import type { Store } from '../../store/port.ts'
 import { textCodec } from '../../store/tables/codecs.ts'
 import type { DeviceOwner } from './device.ts'
 import { GatewayIndex } from './gateways/gateway-index.ts'
-import { kindOf, nameOf } from './keys.ts'
+import { hasSingleName, kindOf, nameOf } from './keys.ts'
+import { gatewayIn } from './lazy-row.ts'
 import { mergeRows } from './merge.ts'
 import { decodeRecord, encodeRecord, mergeRecords } from './nameless-record.ts'
 import { RowIndex } from './row-index.ts'
@@ -27,7 +28,7 @@ export class DeviceTable {
   readonly rows: ReplicatedTable<string>
   readonly index = new RowIndex()
   /** The keys of the devices' rows. `DeviceView` adds the users. */
-  readonly byId = new IdWindows<string>([{}, { natural: true }])
+  readonly byId: IdWindows<string>
   readonly gateways = new GatewayIndex()
   /** The rows of `Runs` that the store had, so that the start passes over the table only once. */
   readonly loadedRuns = new Map<string, string>()
@@ -43,6 +44,8 @@ export class DeviceTable {
     this.#memory = memory
     this.rows = new ReplicatedTable(store, { name: 'devices', isStored: true, codec: textCodec, merge: mergeTexts })
     for (const bucket of this.rows.buckets(0, bucketCount)) this.#load(bucket)
+    // After a start, the first reader fills its window.
+    this.byId = new IdWindows(this.rows.size === 0 ? [{}, { natural: true }] : [])
     this.rows.onChange(({ key, row, before }) => this.#changed(key, before, row))
   }
 
@@ -85,12 +88,20 @@ export class DeviceTable {
 
   #load(bucket: Iterable<[key: string, row: string]>): void {
     for (const [key, row] of bucket) {
-      this.#changed(key, undefined, row)
+      // Most devices are in no index.
+      if (hasSingleName(key) && gatewayIn(row) === '') this.#heapBytes += summaryBytes
+      else this.#index(key, undefined, row)
       if (kindOf(key) === 'run') this.loadedRuns.set(key, row)
     }
   }
 
   #changed(key: string, before: string | undefined, row: string | undefined): void {
+    this.#index(key, before, row)
+    if (kindOf(key) === 'device' && (before === undefined || row === undefined))
+      this.byId[row === undefined ? 'delete' : 'add']({ id: nameOf(key).id, key })
+  }
+
+  #index(key: string, before: string | undefined, row: string | undefined): void {
     const bytesBefore = bytesOf(key, before)
     const bytes = bytesOf(key, row)
     if (kindOf(key) === 'gateway') this.#heapBytes += bytes - bytesBefore
@@ -98,8 +109,6 @@ export class DeviceTable {
       this.#heapBytes += heapBytesOf(key) * (Number(row !== undefined) - Number(before !== undefined))
     this.gateways.replace(key, before, row, bytesBefore, bytes)
     this.index.replace(key, before, row)
-    if (kindOf(key) === 'device' && (before === undefined || row === undefined))
-      this.byId[row === undefined ? 'delete' : 'add']({ id: nameOf(key).id, key })
     this.hasUserRows ||= kindOf(key) === 'user'
   }
 }

@@ -112,6 +112,7 @@ export class StoredTable implements Table<unknown> {
 
   /** Decodes the recovered rows, at the first call. @throws CorruptRecordError */
   open(codec: Codec<unknown>): void {
+    for (const map of [this.rows, this.#dirty]) if (map instanceof PackedMap) map.endLoad()
     if (this.#codec !== encoded) return
     this.#codec = codec
     const reader = new RecordReader()
@@ -123,6 +124,7 @@ export class StoredTable implements Table<unknown> {
 
   /** Applies a row from its key on. See `Tables.load`. */
   load(reader: RecordReader, isIndexed: boolean): void {
+    if (this.rows instanceof PackedMap) return this.#loadPacked(this.rows, reader, isIndexed)
     const key = reader.text()
     if (reader.u8() === 0) this.rows.delete(key)
     else this.rows.set(key, this.#codec.read(reader))
@@ -138,6 +140,16 @@ export class StoredTable implements Table<unknown> {
     writer.text(key)
     writer.u8(exists ? 1 : 0)
     if (exists) this.#codec.write(writer, value)
+  }
+
+  /** Creates no strings, which would take most of the time. */
+  #loadPacked(rows: PackedMap, reader: RecordReader, isIndexed: boolean): void {
+    const { buffer } = reader
+    const keyFrom = reader.skipBlock()
+    const keyTo = reader.at
+    if (reader.u8() === 0) rows.delete(buffer.toString('utf8', keyFrom, keyTo))
+    else rows.load(buffer, keyFrom, keyTo, reader.skipBlock(), reader.at)
+    if (!isIndexed) (this.#dirty as PackedMap).load(buffer, keyFrom, keyTo, 0, 0)
   }
 
   #newMap(): RowMap<string> {

@@ -26,6 +26,12 @@ const text = fc.array(piece, { maxLength: 8 }).map((pieces) => pieces.join(''))
 const rowOf = (at: number, round = 0) =>
   `\u0001myf${(mix(at + round) >>> 8).toString(36)}\u0002node-a\u000210.0.${at >> 8}.${at & 255}:40000\u0002disconnected\u0001firmware=1.${at % 7}`
 
+function load(map: PackedMap, key: string, value: string): void {
+  const bytes = Buffer.from(`<${key}|${value}>`)
+  const keyTo = 1 + Buffer.byteLength(key)
+  map.load(bytes, 1, keyTo, keyTo + 1, bytes.length - 1)
+}
+
 test('each packed text stays readable while later ones add samples', async () => {
   await fc.assert(
     fc.property(fc.array(text, { maxLength: 40, size: 'max' }), (texts) => {
@@ -60,7 +66,7 @@ test('long texts are packed, also when the samples are full', () => {
 
 test('runs of changes agree with a map, also during an iteration', async () => {
   const run = fc.record({
-    action: fc.constantFrom('set', 'set', 'delete', 'next'),
+    action: fc.constantFrom('set', 'load', 'delete', 'next', 'endLoad'),
     first: fc.nat(keys.length),
     count: fc.nat(200),
     value: text,
@@ -88,8 +94,10 @@ test('runs of changes agree with a map, also during an iteration', async () => {
           const key = keys[at % keys.length]!
           assert.equal(map.get(key), model.get(key))
           if (action === 'next') next()
-          else if (action === 'set') {
-            map.set(key, value + at)
+          else if (action === 'endLoad') map.endLoad()
+          else if (action === 'set' || action === 'load') {
+            if (action === 'set') map.set(key, value + at)
+            else load(map, key, value + at)
             // The order is that of the last writes.
             model.delete(key)
             model.set(key, value + at)
@@ -140,4 +148,16 @@ test('changed and deleted entries leave no garbage, and `bytes` follows the memo
   for (let at = 0; at < count / 4; at++) map.delete(`device-${at}`)
   expect(map.bytes).toBe(0)
   expect(map.allocatedBytes).toBeLessThan(20_000)
+})
+
+test('a loaded map takes no more memory than one that was filled with `set`', () => {
+  const [loaded, filled] = [new PackedMap(0x5eed), new PackedMap(0x5eed)]
+  for (let at = 0; at < 30_000; at++) {
+    load(loaded, `device-${at % 20_000}`, rowOf(at))
+    filled.set(`device-${at % 20_000}`, rowOf(at))
+  }
+  loaded.endLoad()
+  assert.deepEqual([...loaded.entries()], [...filled.entries()])
+  expect(loaded.bytes).toBe(filled.bytes)
+  expect(loaded.allocatedBytes).toBeLessThan(1.1 * filled.allocatedBytes)
 })
