@@ -94,8 +94,10 @@ export function growYoungGeneration(limitBytes = Infinity): () => Promise<void> 
 /** A small heap may grow by this part of the memory limit, within these bounds, so that a connecting fleet causes few major collections. */
 const headroom = { part: 1 / 16, minBytes: 32 * MiB, maxBytes: 96 * MiB } as const
 const standInHeadroomPercent = 20
-/** A large heap may double between two major collections if the memory limit is so many times its size. */
+/** A large heap gets `largeHeadroom` if the memory limit is so many times its size. */
 const ampleMemoryFactor = 8
+/** Doubling a heap of any size would add 12% to the peak of 600,000 devices, and save no CPU time. */
+const largeHeadroom = { bytes: 160 * MiB, minPercent: 25, maxPercent: 100 } as const
 
 let memoryLimitBytes = 0
 
@@ -126,7 +128,9 @@ export function headroomPercent(bytes: number, limitBytes: number, hasStandIn: b
   const wantedBytes = hasStandIn ? 0 : Math.min(limitBytes * headroom.part, headroom.maxBytes)
   const percent = Math.round((100 * Math.max(wantedBytes, headroom.minBytes)) / bytes)
   const withLittleMemory = hasStandIn ? standInHeadroomPercent : 0
-  const ofLargeHeap = bytes * ampleMemoryFactor <= limitBytes ? 100 : withLittleMemory
+  const { minPercent, maxPercent } = largeHeadroom
+  const withAmpleMemory = Math.min(maxPercent, Math.max(minPercent, Math.round((100 * largeHeadroom.bytes) / bytes)))
+  const ofLargeHeap = bytes * ampleMemoryFactor <= limitBytes ? withAmpleMemory : withLittleMemory
   return percent < 50 ? ofLargeHeap : Math.max(percent, ofLargeHeap)
 }
 
