@@ -65,6 +65,29 @@ test('the young generation stays small after a thread has started', async () => 
   expect(broker.out.text).toContain('growth 0 with')
 })
 
+test('the young generation grows beside a large old one', { tags: ['full'] }, async () => {
+  const script = join(temporary(), 'large.cjs')
+  writeFileSync(
+    script,
+    `process.on('SIGUSR2', () => {
+      const size = () => require('node:v8').getHeapSpaceStatistics().find((space) => space.space_name === 'new_space').space_size
+      const old = Array.from({ length: 25_000 }, () => new Array(1000).fill(0))
+      setTimeout(() => {
+        const before = size()
+        const kept = Array.from({ length: 1e6 }, (_, at) => ({ at }))
+        console.log('has grown:', size() >= 2 * before, 'with', old.length + kept.length)
+        process.exit()
+      }, 1000)
+    })`,
+  )
+  const start = ['start', '--listen', 'tcp://127.0.0.1:0', '--admin', 'off']
+  const broker = new Program(process.execPath, ['--require', script, main, ...start])
+  await broker.out.until('tcp://127.0.0.1:')
+  broker.signal('SIGUSR2')
+  await broker.code
+  expect(broker.out.text).toContain('has grown: true')
+})
+
 test.skipIf(process.platform !== 'linux').each([1, 2])(
   "on %i cores, V8's helper threads have a lower priority, and a still lower one for a fleet",
   async (count) => {

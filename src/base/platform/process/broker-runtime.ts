@@ -72,10 +72,13 @@ export function helpersAmong(threads: readonly number[], statusOf: (thread: numb
 
 const maxYoungBytes = 3 * 1024 * 1024
 const promotion = { bytes: 2 * 1024 * 1024, withinMs: 100, bytesPerClient: 4096 }
+/** The young generation doubles while the old one is over so many times its size. */
+const oldPerYoung = 128
 
 /**
  * Lets the young generation grow to 4 MiB while many objects outlive it, such as briefly queued messages. V8 shrinks it when idle.
  * That saves 12% of the CPU time while 15,000 clients connect and disconnect in waves.
+ * It also grows with the old generation, because each minor collection takes a millisecond or more beside a large one.
  */
 function adaptYoungGeneration(clients: () => number): () => void {
   let lastOldBytes = Infinity
@@ -85,10 +88,11 @@ function adaptYoungGeneration(clients: () => number): () => void {
     const spaces = getHeapSpaceStatistics()
     const [young, old] = ['new_space', 'old_space'].map((name) => spaces.find((one) => one.space_name === name))
     if (!young || !old) return
-    const isSmall = young.space_used_size + young.space_available_size < maxYoungBytes
+    const youngBytes = young.space_used_size + young.space_available_size
     // The objects of new clients outlive a young generation of any size, so a larger one would only lengthen its collections.
     const ofNewClients = Math.max(0, clients() - lastClients) * promotion.bytesPerClient
-    const grows = isSmall && old.space_used_size - lastOldBytes - ofNewClients > promotion.bytes
+    const promotes = old.space_used_size - lastOldBytes - ofNewClients > promotion.bytes
+    const grows = (promotes && youngBytes < maxYoungBytes) || youngBytes * oldPerYoung < old.space_used_size
     if (!grows) endGrowth?.()
     endGrowth = grows ? (endGrowth ?? allowYoungGrowth()) : undefined
     lastOldBytes = old.space_used_size
