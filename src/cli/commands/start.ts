@@ -15,6 +15,7 @@ import { lazyModule } from '../../base/platform/process/descriptors.ts'
 import { clock } from '../../base/platform/host.ts'
 import { availableMemory } from '../../base/platform/process/memory.ts'
 import {
+  deferMajorCollections,
   fitHeadroomTo,
   growYoungGeneration,
   tuneForStandIn,
@@ -142,7 +143,9 @@ async function openNode(
   const shrinkYoungGeneration = io.sharesProcess
     ? () => Promise.resolve()
     : growYoungGeneration(config.memory?.limitBytes)
+  const resumeCollections = io.sharesProcess ? undefined : deferMajorCollections(config.memory?.limitBytes)
   const restored = (): Promise<void> => {
+    resumeCollections?.()
     // The rest of the start runs once, unless other nodes send their state.
     if (!config.cluster) useCompilers(false)
     // V8 applies the headroom at a major collection, and `shrinkYoungGeneration` causes one.

@@ -91,6 +91,27 @@ export function growYoungGeneration(limitBytes = Infinity): () => Promise<void> 
   }
 }
 
+/** With a memory limit of so many times V8's heap limit, the garbage of a start always fits. */
+const heapLimitsForLateCollections = 2.5
+const startGrowthFactor = 4
+let defersCollections = false
+
+/**
+ * Makes major collections rare while a start reads its state. V8 would begin one for each 64 MiB of buffers, although almost everything
+ * survives. With a million devices, that saves 13% of the CPU time, and adds 8% to the peak. @returns a function that ends it
+ */
+export function deferMajorCollections(limitBytes = 0): () => void {
+  if (limitBytes < heapLimitsForLateCollections * getHeapStatistics().heap_size_limit) return () => {}
+  const defer = (isOn: boolean): void => {
+    defersCollections = isOn
+    tuneV8(`--${isOn ? '' : 'no-'}external-memory-accounted-in-global-limit`)
+    adjustHeadroom()
+  }
+  tuneV8(`--external-memory-max-growing-factor=${startGrowthFactor}`)
+  defer(true)
+  return () => defer(false)
+}
+
 /** A small heap may grow by this part of the memory limit, within these bounds, so that a connecting fleet causes few major collections. */
 const headroom = { part: 1 / 16, minBytes: 32 * MiB, maxBytes: 96 * MiB } as const
 const standInHeadroomPercent = 20
@@ -120,7 +141,8 @@ export function fitHeadroomTo(limitBytes: number): void {
 }
 
 function adjustHeadroom(): void {
-  tuneV8(`--heap-growing-percent=${headroomPercent(heapBytes(), memoryLimitBytes, standIns > 0)}`)
+  const percent = headroomPercent(heapBytes(), memoryLimitBytes, standIns > 0)
+  tuneV8(`--heap-growing-percent=${defersCollections ? 100 * (startGrowthFactor - 1) : percent}`)
 }
 
 /** By how much a heap may grow before the next major collection; 0: V8 decides. */
