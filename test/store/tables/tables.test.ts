@@ -57,8 +57,13 @@ class TableStore {
     return this.store.table('transactions', jsonCodec<string>())
   }
 
+  /** A packed table. */
+  get devices() {
+    return this.store.table('devices', textCodec)
+  }
+
   get content() {
-    return JSON.stringify([[...this.numbers].sort(), [...this.texts].sort()])
+    return JSON.stringify([[...this.numbers].sort(), [...this.texts].sort(), [...this.devices].sort()])
   }
 
   run(ms: number) {
@@ -83,10 +88,10 @@ describe('tables', () => {
     const node = new TableStore(seed)
     const { random } = node
     const change = () => {
-      const key = `ü${random.below(30)}`
-      if (random.chance(0.3)) random.pick([node.numbers, node.texts]).delete(key)
+      const key = `${random.pick(['u', 'ü'])}${random.below(15)}`
+      if (random.chance(0.3)) random.pick([node.numbers, node.texts, node.devices]).delete(key)
       else if (random.chance(0.5)) node.numbers.set(key, random.between(-1e15, 1e15))
-      else node.texts.set(key, '\0é'.repeat(random.pick([0, 3, 400])))
+      else random.pick([node.texts, node.devices]).set(key, '\0é'.repeat(random.pick([0, 3, 400])))
     }
     for (let life = 0; life < 4; life++) {
       const states = [{ end: 0, content: node.content }]
