@@ -60,6 +60,7 @@ const attempt = {
   sentMs: 1,
   sinceMs: 0,
   relapses: 0,
+  mayBeMissed: false,
 } as const
 const shelves = ['a', 'b', 'c', 'd']
 

@@ -1,7 +1,7 @@
 import { parseJson } from '../../base/util/attempt.ts'
 import { compare } from '../../base/util/compare.ts'
 import type { BrokerServices } from '../../clients/broker-services.ts'
-import { array, boolean, number, oneOf, string, tuple } from '../../coordination/port/wire/shapes.ts'
+import { array, boolean, number, oneOf, optional, string, tuple } from '../../coordination/port/wire/shapes.ts'
 import { ReplicatedTable } from '../../coordination/tables/table.ts'
 import { textCodec } from '../../store/tables/codecs.ts'
 import { type DesiredReason, desiredReasons, type DesiredState } from '../devices/desired-status.ts'
@@ -20,6 +20,8 @@ export interface Attempt {
   readonly sinceMs: number
   /** How often in a row the device has drifted again soon after it was in sync. */
   readonly relapses: number
+  /** The device may have been asleep when the last copy was sent, so its next wake-up repeats that copy. */
+  readonly mayBeMissed: boolean
 }
 
 /** By the name of the entry. */
@@ -47,7 +49,7 @@ export function attemptFor(before: Attempt | undefined, signature: number, nowMs
   const isRelapse = isSame && nowMs - before.sinceMs < relapseWithinMs
   const relapses = isRelapse ? before.relapses + Math.sign(before.copies) : 0
   const how = relapses > freeRelapses ? (['stuck', 'reverts'] as const) : (['pending', 'due'] as const)
-  return { signature, state: how[0], reason: how[1], copies: 0, sentMs: 0, sinceMs: nowMs, relapses }
+  return { signature, state: how[0], reason: how[1], copies: 0, sentMs: 0, sinceMs: nowMs, relapses, mayBeMissed: false }
 }
 
 /** How long the next copy must still wait. */
@@ -58,7 +60,7 @@ export function remainingPauseMs({ copies, sentMs, sinceMs, relapses }: Attempt,
   return fromMs > nowMs + lengthMs ? 0 : Math.max(0, fromMs + lengthMs - nowMs)
 }
 
-export function afterCopy(attempt: Attempt, nowMs: number): Attempt {
+export function afterCopy(attempt: Attempt, nowMs: number, mayBeMissed: boolean): Attempt {
   const { copies, relapses, reason } = attempt
   const state = copies >= stuckAfterCopies || relapses > freeRelapses ? 'stuck' : 'pending'
   const keepsReason = reason === 'no-acknowledgement' || reason === 'reverts'
@@ -69,6 +71,7 @@ export function afterCopy(attempt: Attempt, nowMs: number): Attempt {
     copies: copies + 1,
     sentMs: nowMs,
     sinceMs: 0,
+    mayBeMissed,
   }
 }
 
@@ -77,7 +80,8 @@ export function stateOf(attempts: Iterable<Attempt>): DesiredState {
   return states.includes('stuck') ? 'stuck' : states.includes('pending') ? 'pending' : 'in-sync'
 }
 
-type Fields = [string, number, DesiredState, DesiredReason, number, number, number, number]
+type Fields = [string, number, DesiredState, DesiredReason, number, number, number, number, ...Flags]
+type Flags = [mayBeMissed: boolean | undefined]
 /** The later time wins. */
 type Row = [atMs: number, attempts: readonly Readonly<Fields>[], isClosed: boolean]
 
@@ -87,7 +91,7 @@ const [state, reason] = [
 ]
 const rowShape = tuple<Row>(
   number,
-  array(tuple<Fields>(string, number, state, reason, number, number, number, number)),
+  array(tuple<Fields>(string, number, state, reason, number, number, number, number, optional(boolean))),
   boolean,
 )
 const none: DeviceAttempts = new Map()
@@ -124,9 +128,9 @@ export class Attempts {
     const row = this.rows.size > 0 ? this.rows.get(key) : undefined
     if (row === undefined) return none
     return new Map(
-      (JSON.parse(row) as Row)[1].map(([name, signature, state, reason, copies, sentMs, sinceMs, relapses]) => [
+      (JSON.parse(row) as Row)[1].map(([name, signature, state, reason, copies, sentMs, sinceMs, relapses, mayBeMissed = false]) => [
         name,
-        { signature, state, reason, copies, sentMs, sinceMs, relapses },
+        { signature, state, reason, copies, sentMs, sinceMs, relapses, mayBeMissed },
       ]),
     )
   }
@@ -141,6 +145,7 @@ export class Attempts {
       one.sentMs,
       one.sinceMs,
       one.relapses,
+      one.mayBeMissed,
     ])
     const atMs = Math.max(Math.floor(this.#parts.clock.wall()), timeOf(this.rows.get(key) ?? '[0') + 1)
     const row: Row = [atMs, fields, stateOf(attempts.values()) === 'in-sync']

@@ -179,6 +179,11 @@ export class Desired {
         if (!routine || !this.#looksInSync(key, routine)) this.#reconciler.add(key, { isInformed: true })
       },
     }
+    devices.reports.listeners.push((name) => {
+      if (this.attempts.rows.size === 0) return
+      const key = deviceKey(name)
+      if (this.attempts.has(key)) this.#reconciler.add(key)
+    })
     devices.live.onChange({
       device: (key) => {
         this.#reconciler.add(key)

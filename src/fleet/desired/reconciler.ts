@@ -52,6 +52,8 @@ interface Visit {
 /** A device that may already have the values gets this long after CONNACK to report them. */
 const reportWithinMs = 1000
 const retainedWithinMs = 100
+/** A copy that follows a packet of the device so soon is not repeated at its next wake-up, but only after the pause. */
+const awakeWithinMs = 1000
 /** The timers of devices that have left end within this time. */
 const maxTimerMs = 60_000
 
@@ -175,8 +177,11 @@ export class Reconciler {
     const { device, wanted, job, nowMs } = visit
     if (attempts.fill >= 1 && !attempts.has(device.key)) return known
     const attempt = attemptFor(known, signatureOf(message, wanted), nowMs)
-    const pauseMs = remainingPauseMs(attempt, nowMs)
+    // The time of the copy may be from a clock that was ahead.
+    const isRepeat = attempt.mayBeMissed && (device.wokeMs > attempt.sentMs || attempt.sentMs > nowMs)
+    const pauseMs = isRepeat ? 0 : remainingPauseMs(attempt, nowMs)
     if (pauseMs > 0) return this.#later(device, pauseMs, attempt)
+    if (!isRepeat && this.#maySleep(device, attempt)) return attempt
     const copy = this.sender.prepare(device, message, wanted.now)
     // Devices that cannot be reached must leave room for the others.
     if (typeof copy === 'string') return known || attempts.fill < 0.5 ? this.#obstructed(visit, attempt, copy) : known
@@ -187,8 +192,19 @@ export class Reconciler {
     const isUnacknowledged = attempt.copies > 0 && this.sender.isInFlight(device)
     if (!this.sender.send(copy, { device: device.key, name: message.name, signature: attempt.signature }, job))
       return known
-    const sent = afterCopy(isUnacknowledged ? { ...attempt, reason: 'no-acknowledgement' } : attempt, nowMs)
+    const reason = isUnacknowledged ? 'no-acknowledgement' : attempt.reason
+    const mayBeMissed = !isRepeat && nowMs - device.heardMs > awakeWithinMs
+    if (mayBeMissed) device.awaitReport()
+    // A repeat takes the place of the missed copy.
+    const sent = afterCopy({ ...attempt, reason, copies: attempt.copies - Number(isRepeat) }, nowMs, mayBeMissed)
     return this.#later(device, remainingPauseMs(sent, nowMs), sent)
+  }
+
+  /** Further copies would be missed too, and make a healthy device stuck. Its wake-up or a survey brings the next look. */
+  #maySleep(device: LiveDevice, { mayBeMissed, sentMs, reason }: Attempt): boolean {
+    if (!mayBeMissed || (!device.isBehindGateway && device.heardMs >= sentMs)) return false
+    // A gateway that has not taken the copy gets another one.
+    return !device.isBehindGateway || (reason === 'no-report' && !this.sender.isInFlight(device))
   }
 
   #obstructed({ device, nowMs }: Visit, attempt: Attempt, reason: DesiredReason): Attempt {

@@ -84,6 +84,23 @@ export class LiveDevice implements DeviceDescription {
     return Math.max(...times)
   }
 
+  /** The Unix time at which its last connection began. Undefined: it is behind a gateway, or has never connected. */
+  get connectedMs(): number | undefined {
+    if (this.isBehindGateway) return undefined
+    const [newest] = this.clients
+    return newest ? this.#parts.connections.startOf(newest) : this.#row.connection?.atMs
+  }
+
+  /** The Unix time at which it may last have woken up. Behind a gateway, each report may be a wake-up. */
+  get wokeMs(): number {
+    return this.connectedMs ?? this.heardMs
+  }
+
+  /** Makes its next report through a gateway known, even if that has no new value. */
+  awaitReport(): void {
+    if (this.isBehindGateway) this.#parts.reports.announceNext(this.key)
+  }
+
   reported(name: string): string | undefined {
     for (const { values } of this.#sources) if (values?.has(name)) return values.get(name)
     return this.#parts.changes.get(this.key)?.attributes?.get(name) ?? this.#row.attribute(name)

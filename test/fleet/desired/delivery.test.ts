@@ -124,6 +124,24 @@ test('the pause holds across connections and restarts', async () => {
   expect([wake(), wake()]).toEqual([[300], []])
 })
 
+test.each([
+  [0, 3],
+  [1, 3],
+  [0, 200],
+  [1, 200],
+] as const)('a sleeper that leaves its connection open gets the value at its next wake-up (QoS %i, %i s)', async (qos, seconds) => {
+  const meters = new Meters()
+  const asleep = meters.cluster.client('a', 'm1', { username: 'm1', acks: false })
+  meters.cluster.subscribe(asleep, 'config/m1', qos)
+  meters.report(asleep, { interval: 900 })
+  meters.cluster.run(2000)
+  await meters.want(300)
+  meters.cluster.run(seconds * 1000)
+  expect([intervalsOf(asleep), meters.states()]).toEqual([[300], { m1: 'pending no-report' }])
+  const wake = () => meters.wake('m1', 900, { obeys: false })
+  expect([wake(), wake()]).toEqual([[300], []])
+})
+
 test('a device that confirms the value and forgets it at once causes no loop', async () => {
   const meters = new Meters()
   await meters.want(300)
@@ -252,6 +270,25 @@ test.each([
   meters.report(gateway, { interval }, 'site/t1')
   meters.cluster.run(withinMs)
   expect(intervalsOf(gateway)).toEqual([300])
+})
+
+test.each([
+  [{ interval: 900 }, 3],
+  [{ interval: 900 }, 200],
+  [{ kwh: 1 }, 3],
+  [{ kwh: 1 }, 200],
+])('a sleeper behind a gateway gets the value when it reports %j after %i s', async (reading, seconds) => {
+  const meters = new Meters()
+  const gateway = gatewayOf(meters)
+  for (const _ of [1, 2]) meters.report(gateway, { interval: 900 }, 'site/t1')
+  meters.cluster.run(2000)
+  await meters.want(300, { id: 't1' })
+  meters.cluster.run(seconds * 1000)
+  expect([intervalsOf(gateway), meters.states()]).toEqual([[300], { t1: 'pending no-report' }])
+  for (const _ of [1, 2]) {
+    meters.report(gateway, reading, 'site/t1')
+    expect(intervalsOf(gateway)).toEqual([300, 300])
+  }
 })
 
 test('a topic that does not name the device is not sent to a gateway of several', async () => {

@@ -14,6 +14,8 @@ export class RecentReport implements ReadingSource {
   hasRepeated = false
   /** It has gone from one open connection to another in this period. */
   hasMoved = false
+  /** See `TopicReports.announceNext`. */
+  isAwaited = false
   /** The key of the device that had its name at the last write, and belongs to another user. */
   foreignKey: string | undefined = undefined
   /** What it takes of the share of its owner while it has no row. */

@@ -29,7 +29,7 @@ const staysAfterMs = 60_000
  * first report, and then once in a period. A device without a report for a whole period causes no more work.
  */
 export class TopicReports {
-  /** They are called when a client may have become the gateway of a device. */
+  /** They are called when a client may have become the gateway of a device, and after `announceNext`. */
   readonly listeners: ((name: DeviceName, client: MqttClient) => void)[] = []
   /** The last user whose share had no room for a new name. */
   crowded: DeviceOwner | undefined = undefined
@@ -93,6 +93,12 @@ export class TopicReports {
   lastReportMs(key: string): number {
     const recent = this.#recent.byKey.get(key)
     return recent ? this.#writer.timeOf(this.#recent.settle(recent)) : 0
+  }
+
+  /** Calls the `listeners` at the next report of a device. Without a recent one, they are called anyway. */
+  announceNext(key: string): void {
+    const recent = this.#recent.byKey.get(key)
+    if (recent) this.#recent.settle(recent).isAwaited = true
   }
 
   /** Writes the first reports of devices, and those through another connection, one in each step. */
@@ -161,7 +167,8 @@ export class TopicReports {
       reporter.hasRepeated = true
       if (reporter.held.size === 0) this.#urgent.add(recent)
       this.#announce(recent)
-    }
+    } else if (recent.isAwaited) this.#announce(recent)
+    recent.isAwaited = false
   }
 
   #compareReadings(recent: RecentReport, values: ReportedValues, isFirst: boolean): void {
