@@ -61,6 +61,7 @@ const attempt = {
   sinceMs: 0,
   relapses: 0,
   mayBeMissed: false,
+  isCorrection: false,
 } as const
 const shelves = ['a', 'b', 'c', 'd']
 

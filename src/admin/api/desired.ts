@@ -52,7 +52,7 @@ const acceptance = z.object({
   selection: z.string().describe('The selection for people, such as `site=north`.'),
   values: z.record(z.string(), z.string()),
   total: counted.describe('The devices that match now.'),
-  drifted: counted.describe('Those of them that report other values, or none.'),
+  drifted: counted.describe('Those of them that report other values or none, or have not yet reported the values that they were last sent.'),
   warnings,
 })
 

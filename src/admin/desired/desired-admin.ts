@@ -199,10 +199,12 @@ export class DesiredAdmin {
       .filter(({ attributes }) => attributes.some((name) => values.has(name)))
       .map(({ topic }) => new ForbiddenTopics(this.#services, topic, 'the values'))
     const first: Device[] = []
+    const names = [...values.keys()]
     let [total, drifted] = [0, 0]
     const visit = (device: Device): void => {
       if (total++ < 10) first.push(device)
-      if (values.entries().some(([name, value]) => device.reported(name) !== value)) drifted++
+      const differs = values.entries().some(([name, value]) => device.reported(name) !== value)
+      if (differs || desired.isUnconfirmed(device, names)) drifted++
       for (const topics of forbidden) topics.check(device)
     }
     const parts = { clock, scans: this.#scans }

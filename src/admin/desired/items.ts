@@ -20,12 +20,12 @@ export function desiredItemOf(device: Device): Pick<DeviceItem, 'desired'> {
   const status = device.desired
   if (status === undefined) return {}
   const { state, reason, copies } = status
-  const values = status.values.map(({ name, desired, reported, change, isForDevice }) => {
+  const values = status.values.map(({ name, desired, reported, change, isForDevice, state: own }) => {
     const reportedMs = device.reportedMs(name)
     const value = {
       desired,
       reported: reported ?? null,
-      inSync: desired === reported,
+      inSync: own === 'in-sync',
       desiredSince: timeText(timeOfChange(change)),
       reportedSince: reportedMs === undefined ? null : timeText(reportedMs),
       change,

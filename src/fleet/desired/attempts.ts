@@ -22,6 +22,8 @@ export interface Attempt {
   readonly relapses: number
   /** The device may have been asleep when the last copy was sent, so its next wake-up repeats that copy. */
   readonly mayBeMissed: boolean
+  /** The device may have applied an earlier copy with other values, so its last report does not show that it is in sync. */
+  readonly isCorrection: boolean
 }
 
 /** By the name of the entry. */
@@ -37,6 +39,8 @@ const freeRelapses = 5
 const relapseWithinMs = 60_000
 /** The row of a device in sync stays until the other nodes have it, and a relapse no longer counts. */
 const keptMs = 2 * relapseWithinMs
+/** If a value is removed before the device has reported it, a value that is set within this time is still a correction. */
+const doubtKeptMs = 86_400_000
 
 function pauseMs(count: number): number {
   return Math.min(maxPauseMs, firstPauseMs * 3 ** (count - 1))
@@ -49,7 +53,18 @@ export function attemptFor(before: Attempt | undefined, signature: number, nowMs
   const isRelapse = isSame && nowMs - before.sinceMs < relapseWithinMs
   const relapses = isRelapse ? before.relapses + Math.sign(before.copies) : 0
   const how = relapses > freeRelapses ? (['stuck', 'reverts'] as const) : (['pending', 'due'] as const)
-  return { signature, state: how[0], reason: how[1], copies: 0, sentMs: 0, sinceMs: nowMs, relapses, mayBeMissed: false }
+  const isCorrection = before !== undefined && isInDoubt(before, signature)
+  return { signature, state: how[0], reason: how[1], copies: 0, sentMs: 0, sinceMs: nowMs, relapses, mayBeMissed: false, isCorrection }
+}
+
+/** Whether the device was sent values that it has not reported. */
+export function isUnconfirmed({ isCorrection, copies, state }: Attempt): boolean {
+  return isCorrection || (copies > 0 && state !== 'in-sync')
+}
+
+/** Whether the device may have other values than both the reported ones and those with this signature. */
+export function isInDoubt(attempt: Attempt, signature: number): boolean {
+  return attempt.signature === signature ? attempt.isCorrection : isUnconfirmed(attempt)
 }
 
 /** How long the next copy must still wait. */
@@ -81,7 +96,7 @@ export function stateOf(attempts: Iterable<Attempt>): DesiredState {
 }
 
 type Fields = [string, number, DesiredState, DesiredReason, number, number, number, number, ...Flags]
-type Flags = [mayBeMissed: boolean | undefined]
+type Flags = [mayBeMissed: boolean | undefined, isCorrection: boolean | undefined]
 /** The later time wins. */
 type Row = [atMs: number, attempts: readonly Readonly<Fields>[], isClosed: boolean]
 
@@ -91,7 +106,7 @@ const [state, reason] = [
 ]
 const rowShape = tuple<Row>(
   number,
-  array(tuple<Fields>(string, number, state, reason, number, number, number, number, optional(boolean))),
+  array(tuple<Fields>(string, number, state, reason, number, number, number, number, optional(boolean), optional(boolean))),
   boolean,
 )
 const none: DeviceAttempts = new Map()
@@ -126,13 +141,7 @@ export class Attempts {
 
   get(key: string): DeviceAttempts {
     const row = this.rows.size > 0 ? this.rows.get(key) : undefined
-    if (row === undefined) return none
-    return new Map(
-      (JSON.parse(row) as Row)[1].map(([name, signature, state, reason, copies, sentMs, sinceMs, relapses, mayBeMissed = false]) => [
-        name,
-        { signature, state, reason, copies, sentMs, sinceMs, relapses, mayBeMissed },
-      ]),
-    )
+    return row === undefined ? none : attemptsIn(row)
   }
 
   set(key: string, attempts: DeviceAttempts): void {
@@ -146,6 +155,7 @@ export class Attempts {
       one.sinceMs,
       one.relapses,
       one.mayBeMissed,
+      one.isCorrection,
     ])
     const atMs = Math.max(Math.floor(this.#parts.clock.wall()), timeOf(this.rows.get(key) ?? '[0') + 1)
     const row: Row = [atMs, fields, stateOf(attempts.values()) === 'in-sync']
@@ -154,14 +164,25 @@ export class Attempts {
 
   /** Each node forgets such a row by itself. `old`: the device had drifted, and all nodes have long known what it reported then. */
   ageOf(row: string): 'recent' | 'old' | 'expired' {
-    if (this.#parts.clock.wall() - timeOf(row) < keptMs) return 'recent'
-    return row.endsWith('true]') ? 'expired' : 'old'
+    const ageMs = this.#parts.clock.wall() - timeOf(row)
+    if (ageMs < keptMs) return 'recent'
+    if (!row.endsWith('true]')) return 'old'
+    return ageMs < doubtKeptMs && attemptsIn(row).values().some(isUnconfirmed) ? 'recent' : 'expired'
   }
 
   /** Whether the row of another node is merged. An expired one still closes the row that this node has. */
   accepts(key: string, row: string): boolean {
     return rowShape.fault(parseJson(row)) === undefined && (this.ageOf(row) !== 'expired' || this.has(key))
   }
+}
+
+function attemptsIn(row: string): DeviceAttempts {
+  return new Map(
+    (JSON.parse(row) as Row)[1].map(([name, signature, state, reason, copies, sentMs, sinceMs, relapses, ...flags]) => {
+      const [mayBeMissed = false, isCorrection = false] = flags
+      return [name, { signature, state, reason, copies, sentMs, sinceMs, relapses, mayBeMissed, isCorrection }]
+    }),
+  )
 }
 
 function timeOf(row: string): number {

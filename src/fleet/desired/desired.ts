@@ -10,7 +10,7 @@ import { deviceKey, nameOf } from '../devices/keys.ts'
 import type { ReportedValues } from '../devices/readings.ts'
 import type { DesiredMessage, DeviceSettings } from '../devices/settings.ts'
 import { Agreement } from './agreement.ts'
-import { Attempts } from './attempts.ts'
+import { Attempts, isUnconfirmed } from './attempts.ts'
 import { Reconciler, type ReconcilerParts } from './reconciler.ts'
 import { Rollouts } from './rollouts.ts'
 import { trialNameOf } from './rows.ts'
@@ -109,6 +109,16 @@ export class Desired {
       handOver: (nodes) => void (targets = nodes),
       left: () => Number(this.values.rows.size > 0 && !targets.some((node) => sync.isCopiedBy(node))),
       describe: () => ['desired values that no other node has copied'],
+    })
+  }
+
+  /** Whether a device was sent a message with one of these attributes, and has not reported its values. */
+  isUnconfirmed(device: Device, names: readonly string[]): boolean {
+    if (this.attempts.rows.size === 0) return false
+    const attempts = this.attempts.get(deviceKey(device))
+    return this.messages.some(({ name, attributes }) => {
+      const attempt = attempts.get(name)
+      return attempt !== undefined && isUnconfirmed(attempt) && attributes.some((one) => names.includes(one))
     })
   }
 

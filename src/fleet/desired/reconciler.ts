@@ -11,6 +11,7 @@ import {
   attemptFor,
   type Attempts,
   type DeviceAttempts,
+  isUnconfirmed,
   remainingPauseMs,
   stateOf,
   stuckAfterMs,
@@ -18,7 +19,7 @@ import {
 import type { Rollouts } from './rollouts.ts'
 import { type Copy, DesiredSender, type Receipt, type SenderParts } from './sender.ts'
 import type { DesiredReason, DesiredStatus } from '../devices/desired-status.ts'
-import { hasDrifted, signatureOf, statusOf } from './status.ts'
+import { hasDrifted, needsCorrection, signatureOf, statusOf } from './status.ts'
 import type { DesiredValues, Wanted } from './values.ts'
 
 export interface ReconcilerParts extends SenderParts {
@@ -120,12 +121,15 @@ export class Reconciler {
   }
 
   /** Records how a copy has ended. */
-  ended({ device, name, signature }: Receipt, reason: DesiredReason): void {
+  ended({ device, name, signature, corrects }: Receipt, reason: DesiredReason): void {
     const { attempts, store } = this.#parts
     const all = attempts.get(device)
     const attempt = all.get(name)
     if (attempt?.signature !== signature || attempt.state === 'in-sync' || store.full) return
-    if (attempt.reason !== reason && attempt.reason !== 'reverts')
+    if (corrects && reason === 'no-report') {
+      attempts.set(device, new Map(all).set(name, { ...attempt, isCorrection: false }))
+      this.add(device, { isInformed: true })
+    } else if (attempt.reason !== reason && attempt.reason !== 'reverts')
       attempts.set(device, new Map(all).set(name, { ...attempt, reason }))
   }
 
@@ -159,8 +163,8 @@ export class Reconciler {
     const after = new Map<string, Attempt>()
     for (const message of this.messages) {
       const known = before.get(message.name)
-      const attempt = !hasDrifted(message, device, visit.wanted)
-        ? known && closed(known, visit.nowMs)
+      const attempt = isInSync(visit, message, known)
+        ? known && closed(visit, message, known)
         : isHere && !values.isPaused
           ? this.#attempt(visit, message, known)
           : known
@@ -190,13 +194,18 @@ export class Reconciler {
     if (this.sender.awaitsRetained(copy)) return this.#later(device, retainedWithinMs, known)
     if (!this.#isConfirmed(visit)) return known
     const isUnacknowledged = attempt.copies > 0 && this.sender.isInFlight(device)
-    if (!this.sender.send(copy, { device: device.key, name: message.name, signature: attempt.signature }, job))
+    // If the device reports other values, a report of the desired ones will be new anyway.
+    const isCorrection = attempt.isCorrection && !hasDrifted(message, device, wanted)
+    const corrects = isCorrection && !device.isBehindGateway
+    if (!this.sender.send(copy, { device: device.key, name: message.name, signature: attempt.signature, corrects }, job))
       return known
+    if (isCorrection) device.forgetReadings(message.attributes)
     const reason = isUnacknowledged ? 'no-acknowledgement' : attempt.reason
     const mayBeMissed = !isRepeat && nowMs - device.heardMs > awakeWithinMs
     if (mayBeMissed) device.awaitReport()
     // A repeat takes the place of the missed copy.
-    const sent = afterCopy({ ...attempt, reason, copies: attempt.copies - Number(isRepeat) }, nowMs, mayBeMissed)
+    const copies = attempt.copies - Number(isRepeat)
+    const sent = afterCopy({ ...attempt, reason, copies, isCorrection }, nowMs, mayBeMissed)
     return this.#later(device, remainingPauseMs(sent, nowMs), sent)
   }
 
@@ -276,6 +285,17 @@ export class Reconciler {
   }
 }
 
-function closed(attempt: Attempt, nowMs: number): Attempt {
-  return attempt.state === 'in-sync' ? attempt : { ...attempt, state: 'in-sync', sinceMs: nowMs }
+/** A correction ends with a report that follows its copy. */
+function isInSync({ device, wanted }: Visit, message: DesiredMessage, known: Attempt | undefined): boolean {
+  if (hasDrifted(message, device, wanted)) return false
+  if (known === undefined || !needsCorrection(message, wanted, known)) return true
+  const isSent = known.copies > 0 && known.state !== 'in-sync' && known.signature === signatureOf(message, wanted)
+  return isSent && message.attributes.some((name) => wanted.now.has(name) && device.hasJustReported(name))
+}
+
+/** The removal of a value does not undo its copies, so a later value must still correct them. */
+function closed({ wanted, nowMs }: Visit, { attributes }: DesiredMessage, attempt: Attempt): Attempt {
+  if (attempt.state === 'in-sync') return attempt
+  const isCorrection = isUnconfirmed(attempt) && !attributes.some((name) => wanted.now.has(name))
+  return { ...attempt, state: 'in-sync', sinceMs: nowMs, isCorrection }
 }

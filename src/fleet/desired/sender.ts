@@ -28,6 +28,8 @@ export interface Receipt {
   readonly device: string
   readonly name: string
   readonly signature: number
+  /** The device has reported these values before, so its own PUBACK completes the correction. */
+  readonly corrects: boolean
 }
 
 export interface SenderParts extends BrokerServices {

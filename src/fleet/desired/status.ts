@@ -1,7 +1,7 @@
 import { hashOf } from '../../base/util/hash.ts'
 import type { DeviceDescription } from '../devices/device.ts'
 import type { DesiredMessage } from '../devices/settings.ts'
-import type { Attempt, DeviceAttempts } from './attempts.ts'
+import { type Attempt, type DeviceAttempts, isInDoubt } from './attempts.ts'
 import type { DesiredReason, DesiredState, DesiredStatus, DesiredValue } from '../devices/desired-status.ts'
 import { isForDevice } from './rows.ts'
 import type { Wanted } from './values.ts'
@@ -9,6 +9,12 @@ import type { Wanted } from './values.ts'
 /** Whether a message has a value that the device does not report. */
 export function hasDrifted({ attributes }: DesiredMessage, device: DeviceDescription, { now }: Wanted): boolean {
   return attributes.some((name) => now.has(name) && now.get(name)!.values.get(name) !== device.reported(name))
+}
+
+/** Whether a message must be sent even if the device has reported its values. See `Attempt.isCorrection`. */
+export function needsCorrection(message: DesiredMessage, wanted: Wanted, known: Attempt | undefined): boolean {
+  if (known === undefined || !message.attributes.some((name) => wanted.now.has(name))) return false
+  return isInDoubt(known, signatureOf(message, wanted))
 }
 
 /** See `Attempt.signature`. Setting the same value again also counts, so that an operator can force a retry. */
@@ -31,12 +37,13 @@ export function statusOf(
     const attempt =
       known && known.state !== 'in-sync' && known.signature === signatureOf(message, wanted) ? known : undefined
     copies = Math.max(copies, attempt?.copies ?? 0)
+    const isOutdated = needsCorrection(message, wanted, known) && !hasDrifted(message, device, wanted)
     for (const name of message.attributes) {
       const change = wanted.later.get(name) ?? wanted.now.get(name)
       if (change === undefined) continue
       const [desired, reported] = [change.values.get(name)!, device.reported(name)]
       const [state, reason] =
-        desired === reported
+        desired === reported && !isOutdated
           ? (['in-sync'] as const)
           : wanted.later.has(name)
             ? (['pending', 'stage'] as const)

@@ -111,6 +111,11 @@ export class LiveDevice implements DeviceDescription {
     return this.#sources.some(({ lastReadings }) => valueIn(lastReadings, name) !== undefined)
   }
 
+  /** Makes the next report of these attributes count as a new one, even if it repeats their values. */
+  forgetReadings(names: readonly string[]): void {
+    for (const source of this.#sources) source.lastReadings = source.lastReadings?.filter(([name]) => !names.includes(name))
+  }
+
   attribute(name: string): string | undefined {
     const { table, settings } = this.#parts.context
     const own = this.reported(name)

@@ -149,6 +149,39 @@ test('a device that confirms the value and forgets it at once causes no loop', a
   expect([copies.length, meters.states()]).toEqual([6, { m1: 'stuck reverts' }])
 })
 
+test.each([
+  [1, 'replaced', 'in-sync'],
+  [0, 'replaced', 'pending no-report'],
+  [1, 'removed', 'in-sync'],
+] as const)('a device that has not reported a mistyped value gets the old one again (QoS %i, %s)', async (qos, how, state) => {
+  const meters = new Meters()
+  const client = meters.cluster.client('a', 'm1', { username: 'm1' })
+  meters.cluster.subscribe(client, 'config/m1', qos)
+  meters.report(client, { interval: 900 })
+  const id = await meters.want(90_000)
+  meters.cluster.run(100)
+  if (how === 'removed') {
+    await meters.ask((admin) => admin.delete(id))
+    meters.cluster.run(300_000)
+  }
+  const { drifted } = await meters.ask((admin) => admin.set({ to: { all: true }, values: { interval: 900 } }))
+  meters.cluster.run(100)
+  expect([drifted, intervalsOf(client), meters.states()]).toEqual([1, [90_000, 900], { m1: state }])
+  meters.report(client, { interval: 900 })
+  meters.cluster.run(15_000)
+  expect([intervalsOf(client), meters.states()]).toEqual([[90_000, 900], { m1: 'in-sync' }])
+})
+
+test('a correction waits for a sleeper, also across a restart', async () => {
+  const meters = new Meters()
+  await meters.want(90_000)
+  meters.wake('m1', 900, { obeys: false })
+  await meters.want(900)
+  meters.restart('a')
+  expect(meters.states()).toEqual({ m1: 'pending offline' })
+  expect([meters.wake('m1', 900), meters.states()]).toEqual([[900], { m1: 'in-sync' }])
+})
+
 test('a rejection in PUBACK is the reason', async () => {
   const meters = new Meters()
   await meters.want(300)
@@ -289,6 +322,19 @@ test.each([
     meters.report(gateway, reading, 'site/t1')
     expect(intervalsOf(gateway)).toEqual([300, 300])
   }
+})
+
+test('the PUBACK of a gateway does not complete a correction', async () => {
+  const meters = new Meters()
+  const gateway = gatewayOf(meters)
+  meters.report(gateway, { interval: 900 }, 'site/t1')
+  for (const interval of [90_000, 900]) {
+    await meters.want(interval, { id: 't1' })
+    meters.cluster.run(100)
+  }
+  expect([intervalsOf(gateway), meters.states()]).toEqual([[90_000, 900], { t1: 'pending no-report' }])
+  meters.report(gateway, { interval: 900 }, 'site/t1')
+  expect(meters.states()).toEqual({ t1: 'in-sync' })
 })
 
 test('a topic that does not name the device is not sent to a gateway of several', async () => {
