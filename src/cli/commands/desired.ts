@@ -48,8 +48,8 @@ const setHelp = `
 The values hold for present and future devices, and never expire. A value for one device (--id without *) beats one for
 a selection, and otherwise the newer wins. The attributes must be in devices.desired. The change ID is printed.
 
-In a staged change, a device succeeds when it has reported the values and is heard from again. It fails when it is stuck
-or falls silent.`
+In a staged change, a device succeeds when it has reported the values and is heard from again, a sleeper only in a
+later wake-up. It fails when it is stuck or falls silent.`
 
 function setCommand(io: Io): Command {
   return selectionFlags(adminCommand('set', 'set desired values for devices').argument('<values...>', 'NAME=VALUE'))

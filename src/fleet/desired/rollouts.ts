@@ -8,6 +8,8 @@ import type { Wanted } from './values.ts'
 
 /** A sign of life counts this long after the report, because a device often confirms a setting before it uses it. */
 const aliveAfterMs = 5000
+/** A wake-up is taken to be over after this time, or after half of `silentAfter`. */
+const maxWakeMs = 600_000
 /** For a device that was already silent at its turn. */
 const silentWithinMs = 600_000
 const maxAsked = 256
@@ -108,7 +110,7 @@ export class Rollouts {
       const hasValues = values.every(([name, value]) => device.reported(name) === value)
       const hasReported = trial.state === 'reported' || trial.state === 'lapsed'
       if (hasValues && !hasReported) this.#advance(id, device.key, 'reported')
-      else if (hasValues && device.heardMs >= trial.atMs + aliveAfterMs) this.#advance(id, device.key, 'succeeded')
+      else if (hasValues && hasSurvived(device, trial.atMs)) this.#advance(id, device.key, 'succeeded')
     }
   }
 
@@ -222,4 +224,12 @@ export class Rollouts {
     if (row === undefined || trialIn(row).state === 'succeeded') tally.open.delete(device)
     else tally.open.add(device)
   }
+}
+
+/** Settings such as an APN take effect at the next wake-up, so the packets of the wake-up that has reported them prove nothing. */
+function hasSurvived({ heardMs, connectedMs, silentAfterMs }: LiveDevice, reportedMs: number): boolean {
+  if (heardMs < reportedMs + aliveAfterMs) return false
+  // A gateway does not show the connections of its devices.
+  const sinceMs = connectedMs ?? reportedMs
+  return sinceMs > reportedMs || heardMs - sinceMs >= Math.min(maxWakeMs, silentAfterMs / 2)
 }

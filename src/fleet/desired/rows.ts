@@ -68,7 +68,7 @@ const pauseShape = objectWith({ revision: number, isPaused: boolean })
 /**
  * A later state wins.
  *
- *   admitted ─▶ reported ─▶ succeeded      it has reported the values, and was heard again later
+ *   admitted ─▶ reported ─▶ succeeded      it has reported the values, and was heard again after that wake-up
  *      └▶ failed   └▶ lapsed               it is stuck, late or silent. It can still recover.
  */
 const trialStates = ['admitted', 'failed', 'reported', 'lapsed', 'succeeded'] as const

@@ -5,7 +5,7 @@ import { type DeviceContext, hasEnded } from './context.ts'
 import type { Device, DeviceDescription, DeviceName } from './device.ts'
 import { entryFor } from './gateways/device-topic.ts'
 import type { TopicReports } from './gateways/topic-reports.ts'
-import { settingsFor } from './groups.ts'
+import { settingsFor, silenceOf } from './groups.ts'
 import { deviceKey, gatewayKey, kindOf, nameOf, namelessKey, userDeviceKey, userKey } from './keys.ts'
 import { attributesIn, gatewayIn, LazyRow } from './lazy-row.ts'
 import { type ReadingSource, valueIn } from './readings.ts'
@@ -63,6 +63,13 @@ export class LiveDevice implements DeviceDescription {
     const identity = this.clients[0] && identities.get(this.clients[0])?.identity
     const ofUser = listed !== undefined && listed.tenant === this.tenant ? listed : (identity ?? connection)
     return [...(ofUser?.groups ?? []), ...ofEntry]
+  }
+
+  get silentAfterMs(): number {
+    const { settings } = this.#parts.context
+    const { report } = this.#row
+    const entry = report && entryFor(settings.topics, report.topic)
+    return silenceOf(settings, this.groups, entry)
   }
 
   /** Only an MQTT client can take a message for the devices behind it. */

@@ -134,3 +134,20 @@ test('a sleeper gets its turn within a short wake-up, and succeeds with a later 
   meters.cluster.run(60_000)
   expect([meters.wake('m1', 900), meters.wake('m2', 300), meters.wake('m1', 900)]).toEqual([[], [], [300]])
 })
+
+test.each(['status', 'site'])('a late packet in the same wake-up is no success (reports on %s/m1)', async (level) => {
+  const meters = Meters.with({ silentAfter: '2m' })
+  const client = meters.cluster.client('a', level === 'site' ? 'gateway' : 'm1', { username: 'm1' })
+  meters.cluster.subscribe(client, 'config/m1', 1)
+  meters.report(client, { interval: 900 }, `${level}/m1`)
+  meters.wake('m2', 900)
+  const id = await meters.want(300, { id: 'm*' }, { stopAfterFailures: 1 })
+  const succeededAfter = async (seconds: number) => {
+    meters.cluster.run(seconds * 1000)
+    meters.report(client, { interval: 300 }, `${level}/m1`)
+    meters.cluster.run(2000)
+    return (await meters.ask((admin) => admin.show(id))).stages?.succeeded
+  }
+  expect([await succeededAfter(1), await succeededAfter(30), meters.wake('m2', 900)]).toEqual([0, 0, []])
+  expect([await succeededAfter(30), meters.wake('m2', 900)]).toEqual([1, [300]])
+})

@@ -89,7 +89,9 @@ export class DesiredSimulation implements Surroundings {
 
   constructor(nodes: readonly string[], seed: number, print?: (line: string) => void) {
     const networkConditions = { latencyMs: [1, 10], syncMs: [1, 10], spikeProbability: 0.02 } as const
-    const cluster = (this.#cluster = new TestCluster(nodes, { ...meterOptions(), networkConditions }, seed))
+    // With the default, a stage behind the gateway would take ten minutes.
+    const options = { ...meterOptions({ silentAfter: '2m' }), networkConditions }
+    const cluster = (this.#cluster = new TestCluster(nodes, options, seed))
     const random = (this.random = cluster.random.fork(77))
     this.log = (line) => print?.(`${cluster.time.now()} ${line}`)
     const meter = (id: string, level: string): Meter =>
