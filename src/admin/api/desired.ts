@@ -32,7 +32,9 @@ const request = z.strictObject({
         valueRule,
       ),
     )
-    .describe('By attribute. Values are stored as text, and compared with the reported text.'),
+    .describe(
+      'By attribute. Values are stored as text, and compared with the reported value. Their JSON type here does not decide the type that a device gets.',
+    ),
   stopAfterFailures: failures
     .optional()
     .describe(
@@ -52,7 +54,9 @@ const acceptance = z.object({
   selection: z.string().describe('The selection for people, such as `site=north`.'),
   values: z.record(z.string(), z.string()),
   total: counted.describe('The devices that match now.'),
-  drifted: counted.describe('Those of them that report other values or none, or have not yet reported the values that they were last sent.'),
+  drifted: counted.describe(
+    'Those of them that report other values or none, or have not yet reported the values that they were last sent.',
+  ),
   warnings,
 })
 

@@ -13,6 +13,7 @@ import {
 import { worstOf } from '../../fleet/desired/status.ts'
 import type { Change } from '../../fleet/desired/values.ts'
 import type { Device } from '../../fleet/devices/device.ts'
+import { hasReported, reportedType, valueAs } from '../../fleet/devices/reported-types.ts'
 import type {
   DesiredAcceptance,
   DesiredChange,
@@ -200,11 +201,22 @@ export class DesiredAdmin {
       .map(({ topic }) => new ForbiddenTopics(this.#services, topic, 'the values'))
     const first: Device[] = []
     const names = [...values.keys()]
+    const typed = [...values].filter(([name]) =>
+      desired.messages.some(({ source, attributes }) => source === undefined && attributes.includes(name)),
+    )
+    const mistyped = new Set<string>()
     let [total, drifted] = [0, 0]
     const visit = (device: Device): void => {
       if (total++ < 10) first.push(device)
-      const differs = values.entries().some(([name, value]) => device.reported(name) !== value)
+      const differs = values.entries().some(([name, value]) => !hasReported(device, name, value))
       if (differs || desired.isUnconfirmed(device, names)) drifted++
+      for (const [name, value] of differs ? typed : []) {
+        const type = reportedType(device, name)
+        if (type && valueAs(type, value) === undefined)
+          mistyped.add(
+            `Devices that report ${name} as a ${type} will not get ${JSON.stringify(value)}, which is not one.`,
+          )
+      }
       for (const topics of forbidden) topics.check(device)
     }
     const parts = { clock, scans: this.#scans }
@@ -219,7 +231,7 @@ export class DesiredAdmin {
       total,
       drifted,
       first,
-      warnings: [...none, ...doubts.incomplete, ...forbidden.flatMap((one) => one.warnings)],
+      warnings: [...none, ...mistyped, ...doubts.incomplete, ...forbidden.flatMap((one) => one.warnings)],
     }
   }
 

@@ -54,7 +54,17 @@ export function attemptFor(before: Attempt | undefined, signature: number, nowMs
   const relapses = isRelapse ? before.relapses + Math.sign(before.copies) : 0
   const how = relapses > freeRelapses ? (['stuck', 'reverts'] as const) : (['pending', 'due'] as const)
   const isCorrection = before !== undefined && isInDoubt(before, signature)
-  return { signature, state: how[0], reason: how[1], copies: 0, sentMs: 0, sinceMs: nowMs, relapses, mayBeMissed: false, isCorrection }
+  return {
+    signature,
+    state: how[0],
+    reason: how[1],
+    copies: 0,
+    sentMs: 0,
+    sinceMs: nowMs,
+    relapses,
+    mayBeMissed: false,
+    isCorrection,
+  }
 }
 
 /** Whether the device was sent values that it has not reported. */
@@ -106,7 +116,9 @@ const [state, reason] = [
 ]
 const rowShape = tuple<Row>(
   number,
-  array(tuple<Fields>(string, number, state, reason, number, number, number, number, optional(boolean), optional(boolean))),
+  array(
+    tuple<Fields>(string, number, state, reason, number, number, number, number, optional(boolean), optional(boolean)),
+  ),
   boolean,
 )
 const none: DeviceAttempts = new Map()

@@ -12,13 +12,13 @@ const [prefix, suffix] = ['[item].map(desired, (', '\n))[0]']
 
 /** @param source undefined: the payload is a JSON object of the values @throws ExpressionError */
 export function payloadWriter(source: string | undefined): DesiredMessage['payloadOf'] {
-  if (source === undefined) return (values) => bytesOf(objectOf(values, typedValue))
+  if (source === undefined) return (values) => bytesOf(Object.fromEntries(values))
   const [foreign] = messageVariablesIn(parse(source))
   if (foreign !== undefined) throw new ExpressionError(`it can use only desired, not ${foreign.args}`, foreign.start)
   const expression = compileBound(source)
   const message = new Message(new TopicTable().named('desired'), 0, false, new Uint8Array())
   return (values) => {
-    const element = { key: '', item: objectOf(values, (text) => text), index: 0, shared: new Map() }
+    const element = { key: '', item: Object.fromEntries(values), index: 0, shared: new Map() }
     try {
       const result = expression.evaluate({ message, element, offset: 0, atMs: 0, id: () => '' })
       return result === undefined ? undefined : bytesOf(result)
@@ -46,16 +46,6 @@ function messageVariablesIn(node: unknown): { readonly args: string; readonly st
   if (typeof node !== 'object' || node === null || !('op' in node && 'args' in node && 'start' in node)) return []
   if (node.op !== 'id') return messageVariablesIn(node.args)
   return variables.has(node.args as string) ? [{ args: node.args as string, start: node.start as number }] : []
-}
-
-function objectOf(values: ReadonlyMap<string, string>, convert: (text: string) => Value): Value {
-  return Object.fromEntries([...values].map(([name, text]) => [name, convert(text)]))
-}
-
-/** A number or a boolean only if a report of it would give the same text, so that `1.10` and `007` stay strings. */
-function typedValue(text: string): Value {
-  if (text === 'true' || text === 'false') return text === 'true'
-  return Number.isFinite(Number(text)) && String(Number(text)) === text ? Number(text) : text
 }
 
 function bytesOf(value: Value): Uint8Array {

@@ -197,7 +197,9 @@ export class Reconciler {
     // If the device reports other values, a report of the desired ones will be new anyway.
     const isCorrection = attempt.isCorrection && !hasDrifted(message, device, wanted)
     const corrects = isCorrection && !device.isBehindGateway
-    if (!this.sender.send(copy, { device: device.key, name: message.name, signature: attempt.signature, corrects }, job))
+    if (
+      !this.sender.send(copy, { device: device.key, name: message.name, signature: attempt.signature, corrects }, job)
+    )
       return known
     if (isCorrection) device.forgetReadings(message.attributes)
     const reason = isUnacknowledged ? 'no-acknowledgement' : attempt.reason

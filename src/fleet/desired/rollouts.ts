@@ -1,6 +1,7 @@
 import { type Steps, visitInSteps } from '../../base/util/steps.ts'
 import { isSuspended, roomOf } from '../commands/stages.ts'
 import type { LiveDevice, LiveDevices } from '../devices/live-devices.ts'
+import { hasReported } from '../devices/reported-types.ts'
 import { stateOf } from './attempts.ts'
 import type { ReconcilerParts } from './reconciler.ts'
 import { type Rollout, type Trial, trialIn, trialKey, trialNameOf, trialRow, type TrialState } from './rows.ts'
@@ -107,9 +108,9 @@ export class Rollouts {
       const trial = this.#trialOf(id, device.key)
       if (trial === undefined || trial.state === 'succeeded') continue
       const values = Object.entries(rollout.values).filter(([name]) => wanted.now.get(name)?.id === id)
-      const hasValues = values.every(([name, value]) => device.reported(name) === value)
-      const hasReported = trial.state === 'reported' || trial.state === 'lapsed'
-      if (hasValues && !hasReported) this.#advance(id, device.key, 'reported')
+      const hasValues = values.every(([name, value]) => hasReported(device, name, value))
+      const wasReported = trial.state === 'reported' || trial.state === 'lapsed'
+      if (hasValues && !wasReported) this.#advance(id, device.key, 'reported')
       else if (hasValues && hasSurvived(device, trial.atMs)) this.#advance(id, device.key, 'succeeded')
     }
   }

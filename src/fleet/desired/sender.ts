@@ -11,6 +11,7 @@ import type { Session } from '../../sessions/session.ts'
 import { deliveryOf, sendCopy } from '../commands/delivery/command-message.ts'
 import { namesDevice, topicFor } from '../commands/topic-template.ts'
 import type { LiveDevice } from '../devices/live-devices.ts'
+import { type ReportedValue, reportedType, valueAs } from '../devices/reported-types.ts'
 import type { DesiredMessage } from '../devices/settings.ts'
 import type { DesiredReason } from '../devices/desired-status.ts'
 import { isForDevice } from './rows.ts'
@@ -81,8 +82,8 @@ export class DesiredSender<Job> {
   prepare(device: LiveDevice, entry: DesiredMessage, changes: ReadonlyMap<string, Change>): Copy | DesiredReason {
     if (device.hasUnsupportedGateway) return 'unsupported-gateway'
     if (device.sharesGateway && !namesDevice(entry.topic)) return 'unnamed-device'
-    const payload = payloadFor(device, entry, changes)
-    if (payload === undefined) return 'bad-value'
+    const payload = (entry.source === undefined ? typedPayloadFor : payloadFor)(device, entry, changes) ?? 'bad-value'
+    if (typeof payload === 'string') return payload
     const isProven =
       device.isBehindGateway ||
       entry.attributes.some((name) => device.reported(name) !== undefined || isForDevice(changes.get(name)?.to ?? {}))
@@ -199,6 +200,24 @@ function hasOwnSubscription({ client, message }: Copy, template: string): boolea
   const [own, ofOther] = [message.topic.name, client.topicPrefix?.topic(shown) ?? shown]
   const filters = [...client.session!.subscriptions.keys()]
   return own === ofOther || filters.some((filter) => topicMatches(filter, own) && !topicMatches(filter, ofOther))
+}
+
+/** The text of a value does not tell a number from a PIN, so the reports of the device decide. */
+function typedPayloadFor(
+  device: LiveDevice,
+  { attributes, payloadOf }: DesiredMessage,
+  changes: ReadonlyMap<string, Change>,
+): Uint8Array | DesiredReason | undefined {
+  const values = new Map<string, ReportedValue>()
+  for (const name of attributes) {
+    const text = changes.get(name)?.values.get(name)
+    if (text === undefined) continue
+    const type = reportedType(device, name)
+    const value = valueAs(type, text)
+    if (value === undefined) return type === undefined ? 'unknown-type' : 'wrong-type'
+    values.set(name, value)
+  }
+  return payloadOf(values)
 }
 
 /** If the expression needs attributes that have no desired value, the device gets back what it has reported for them. */

@@ -1,5 +1,6 @@
 import { hashOf } from '../../base/util/hash.ts'
 import type { DeviceDescription } from '../devices/device.ts'
+import { hasReported } from '../devices/reported-types.ts'
 import type { DesiredMessage } from '../devices/settings.ts'
 import { type Attempt, type DeviceAttempts, isInDoubt } from './attempts.ts'
 import type { DesiredReason, DesiredState, DesiredStatus, DesiredValue } from '../devices/desired-status.ts'
@@ -8,7 +9,7 @@ import type { Wanted } from './values.ts'
 
 /** Whether a message has a value that the device does not report. */
 export function hasDrifted({ attributes }: DesiredMessage, device: DeviceDescription, { now }: Wanted): boolean {
-  return attributes.some((name) => now.has(name) && now.get(name)!.values.get(name) !== device.reported(name))
+  return attributes.some((name) => now.has(name) && !hasReported(device, name, now.get(name)!.values.get(name)!))
 }
 
 /** Whether a message must be sent even if the device has reported its values. See `Attempt.isCorrection`. */
@@ -43,7 +44,7 @@ export function statusOf(
       if (change === undefined) continue
       const [desired, reported] = [change.values.get(name)!, device.reported(name)]
       const [state, reason] =
-        desired === reported && !isOutdated
+        hasReported(device, name, desired) && !isOutdated
           ? (['in-sync'] as const)
           : wanted.later.has(name)
             ? (['pending', 'stage'] as const)

@@ -5,6 +5,7 @@ import { ReplicatedTable } from '../../coordination/tables/table.ts'
 import { textCodec } from '../../store/tables/codecs.ts'
 import type { DeviceDescription } from '../devices/device.ts'
 import { nameOf } from '../devices/keys.ts'
+import { hasReported } from '../devices/reported-types.ts'
 import {
   changeIdOf,
   isValidRow,
@@ -150,7 +151,7 @@ export class DesiredValues {
       for (const [name, value] of rule.values) {
         if (now.has(name)) continue
         // A device that already has the value needs no turn, and must not get the earlier one.
-        if (!isHeld || device.reported(name) === value) now.set(name, rule)
+        if (!isHeld || hasReported(device, name, value)) now.set(name, rule)
         else if (!later.has(name)) later.set(name, rule)
       }
     }

@@ -2,15 +2,16 @@ import { type DeviceContext, hasEnded } from './context.ts'
 import type { AttributeChanges, DeviceName } from './device.ts'
 import { deviceKey, nameOf } from './keys.ts'
 import { sortedByName } from './merge.ts'
+import { isTypeName } from './reported-types.ts'
 import { type DeviceRow, emptyRow, type RowAttribute, rowText } from './row.ts'
 import { attributeLimits } from './states.ts'
 
-/** Adds the attributes of a row to `values`. */
+/** Adds the attributes of a row to `values`, without the hidden ones. */
 export function valuesOf(
   { attributes }: Pick<DeviceRow, 'attributes'>,
   values = new Map<string, string>(),
 ): Map<string, string> {
-  for (const { name, value } of attributes) if (value !== undefined) values.set(name, value)
+  for (const { name, value } of attributes) if (value !== undefined && !isTypeName(name)) values.set(name, value)
   return values
 }
 
@@ -22,8 +23,9 @@ export function withAttributes(context: DeviceContext, row: DeviceRow, changes: 
   // Removals come first, because they make room.
   for (const [name, value] of [...changes].sort(([, a], [, b]) => Number(a !== undefined) - Number(b !== undefined))) {
     const known = byName.get(name)
-    if (known?.value === value || (known?.value === undefined && count >= attributeLimits.count)) continue
-    count += Number(value !== undefined) - Number(known?.value !== undefined)
+    const added = isTypeName(name) ? 0 : Number(value !== undefined) - Number(known?.value !== undefined)
+    if (known?.value === value || (added > 0 && count >= attributeLimits.count)) continue
+    count += added
     byName.set(name, { name, value, atMs: Math.max(Math.floor(context.clock.wall()), (known?.atMs ?? 0) + 1) })
     hasChanged = true
   }
@@ -71,6 +73,7 @@ function problemOf(values: Map<string, string>, changes: AttributeChanges): stri
   for (const [name, value] of changes) {
     if (value === undefined) continue
     if (name === '' || name.length > nameChars) return `${name}: a name must have 1 to ${nameChars} characters`
+    if (isTypeName(name)) return `${name}: a name cannot begin with U+0003`
     if (value.length > valueChars) return `${name}: a value may have at most ${valueChars} characters`
     if (rowText(name) !== name || rowText(value) !== value)
       return `${name}: U+0001, U+0002 and halves of surrogate pairs are not allowed`

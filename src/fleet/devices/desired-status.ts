@@ -22,6 +22,10 @@ export const desiredReasons = {
   'too-large': "the message is larger than the device's maximum packet size",
   'bad-name': 'the topic needs a user name or client ID that is missing, or contains /, + or #',
   'bad-value': 'the payload expression needs a value that is missing, or that it cannot convert',
+  'unknown-type':
+    'the device has not reported the attribute, so its JSON type is unknown: wait for a report, or add a payload expression to devices.desired',
+  'wrong-type':
+    'the device reports a number or a boolean, and the value is not one: correct it, or add a payload expression to devices.desired',
   'unnamed-device': 'the device is behind a gateway, so the topic must name it with %d',
   'reserved-topic': 'the topic begins with $, and is reserved for the broker, or the device is in a tenant',
   'unsupported-gateway':

@@ -120,7 +120,8 @@ export class LiveDevice implements DeviceDescription {
 
   /** Makes the next report of these attributes count as a new one, even if it repeats their values. */
   forgetReadings(names: readonly string[]): void {
-    for (const source of this.#sources) source.lastReadings = source.lastReadings?.filter(([name]) => !names.includes(name))
+    for (const source of this.#sources)
+      source.lastReadings = source.lastReadings?.filter(([name]) => !names.includes(name))
   }
 
   attribute(name: string): string | undefined {

@@ -2,6 +2,7 @@ import { contentBytesOf, decodedPayload } from '../../payloads/expressions/decod
 import type { Expression, Value } from '../../payloads/expressions/expression.ts'
 import { type OutputRecord, RecordError } from '../../payloads/expressions/record.ts'
 import type { Formats } from '../../payloads/formats/formats.ts'
+import type { ReportedValue } from './reported-types.ts'
 import type { PayloadAttribute } from './settings.ts'
 import { attributeLimits } from './states.ts'
 
@@ -14,7 +15,7 @@ export function attributeReader(expression: Expression, formats: Formats): Paylo
     if (message.payloadLength > maxAttributePayloadBytes) return undefined
     const record: OutputRecord = { message, decoded: decodedPayload(formats, message), offset: 0, atMs: 0, id: noId }
     try {
-      return contentBytesOf(record) > maxAttributePayloadBytes ? undefined : textOf(expression.evaluate(record))
+      return contentBytesOf(record) > maxAttributePayloadBytes ? undefined : scalarOf(expression.evaluate(record))
     } catch (error) {
       if (error instanceof RecordError) return undefined
       throw error
@@ -24,13 +25,13 @@ export function attributeReader(expression: Expression, formats: Formats): Paylo
 
 const noId = (): string => ''
 
-function textOf(value: Value | undefined): string | undefined {
+function scalarOf(value: Value | undefined): ReportedValue | undefined {
   if (value instanceof Date) return value.toISOString()
   if (typeof value === 'object' || value === undefined) return undefined
-  if (typeof value === 'number' && !Number.isFinite(value)) return undefined
-  const text = String(value)
+  if (typeof value === 'number') return Number.isFinite(value) ? value : undefined
+  if (typeof value !== 'string') return value
   // An empty payload deletes a retained message, and says nothing about the device.
-  if (text === '' || text.length > attributeLimits.valueChars) return undefined
+  if (value === '' || value.length > attributeLimits.valueChars) return undefined
   // The copy frees the payload that the text may be a part of, and replaces half a surrogate pair.
-  return Buffer.from(text).toString()
+  return Buffer.from(value).toString()
 }

@@ -1,6 +1,7 @@
 import type { Message } from '../../base/message/message.ts'
 import { cutText } from '../../base/message/own-text.ts'
 import { topicMatches } from '../../base/message/topic.ts'
+import { typeOfValue } from './reported-types.ts'
 import { rowText } from './row.ts'
 import type { PayloadAttribute } from './settings.ts'
 import { attributeLimits } from './states.ts'
@@ -18,7 +19,9 @@ export function readValues(
     if (!topicMatches(attribute.filter, name)) continue
     values ??= []
     const value = attribute.valueOf(message)
-    if (value !== undefined) values.push([rowText(attribute.name), rowText(cutText(value, attributeLimits.valueChars))])
+    if (value === undefined) continue
+    values.push([rowText(attribute.name), rowText(cutText(String(value), attributeLimits.valueChars))])
+    if (attribute.typeName !== undefined) values.push([attribute.typeName, typeOfValue(value)])
   }
   if (values === undefined) topic.withoutAttributes = attributes
   return values

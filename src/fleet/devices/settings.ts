@@ -1,6 +1,7 @@
 import type { Message } from '../../base/message/message.ts'
 import type { TopicFilter } from '../../base/message/topic.ts'
 import type { DeviceTopic } from './gateways/device-topic.ts'
+import type { ReportedValue } from './reported-types.ts'
 
 /** The settings that a group of users can have for itself. */
 export interface GroupSettings {
@@ -17,7 +18,9 @@ export interface PayloadAttribute {
   readonly name: string
   readonly filter: TopicFilter
   /** Undefined: the message has no readable value, so the device keeps its old one. */
-  readonly valueOf: (message: Message) => string | undefined
+  readonly valueOf: (message: Message) => ReportedValue | undefined
+  /** The hidden attribute that records the type of the value, if desired state needs it. */
+  readonly typeName?: string | undefined
 }
 
 /** An entry of `devices.desired`: the message with which a device takes some attributes. */
@@ -26,10 +29,10 @@ export interface DesiredMessage {
   readonly attributes: readonly string[]
   /** With the placeholders of a command's topic. */
   readonly topic: string
-  /** The expression for the payload. */
+  /** The expression for the payload. Undefined: each value has the type in which the device reports it. */
   readonly source: string | undefined
   /** Undefined: it needs a value that is missing. @throws RecordError when it cannot convert a value */
-  readonly payloadOf: (values: ReadonlyMap<string, string>) => Uint8Array | undefined
+  readonly payloadOf: (values: ReadonlyMap<string, ReportedValue>) => Uint8Array | undefined
 }
 
 /** The section `devices` of the configuration. */

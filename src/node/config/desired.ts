@@ -19,7 +19,7 @@ export const desiredMessageSchema = object(
     payload: nonEmptyText
       .optional()
       .describe(
-        "Expression for the payload, in which `desired` has the values as strings, such as `{'interval': int(desired.interval)}`. Default: a JSON object of the desired values.",
+        "Expression for the payload, in which `desired` has the values as strings, such as `{'interval': int(desired.interval)}`. Default: a JSON object of the desired values, each with the type in which the device reports it.",
       ),
   },
   'a map with attributes, topic and payload',

@@ -3,6 +3,8 @@ import { durationWithUnit } from '../../admin/api/fields.ts'
 import { DeviceTopic, maxDeviceTopics, nameLevel, nameLevels } from '../../fleet/devices/gateways/device-topic.ts'
 import { desiredLimits } from '../../fleet/devices/desired-status.ts'
 import { attributeReader } from '../../fleet/devices/payload-attributes.ts'
+import { typeNameOf } from '../../fleet/devices/reported-types.ts'
+import { rowText } from '../../fleet/devices/row.ts'
 import type { DeviceSettings, GroupSettings, PayloadAttribute } from '../../fleet/devices/settings.ts'
 import { attributeLimits } from '../../fleet/devices/states.ts'
 import { compileExpression } from '../../payloads/expressions/expression.ts'
@@ -172,6 +174,7 @@ export function devicesOf(
     if (Object.hasOwn(written[section] ?? {}, '__proto__'))
       problems.push({ ...file.where(['devices', section, '__proto__']), message: 'is reserved' })
   const formats = new Formats(formatRules)
+  const typed = Object.values(values.desired ?? {}).flatMap(({ attributes, payload }) => (payload ? [] : attributes))
   const attributes = Object.entries(values.attributes ?? {}).map(([name, { filter, value }]) => {
     const compiled = compileExpression(value)
     const wrong = (message: string): void =>
@@ -179,7 +182,8 @@ export function devicesOf(
     if (compiled.usesElement || compiled.usesTime) wrong('cannot use time, item or key')
     else if (/^(list|map|bytes)/.test(compiled.type))
       wrong(`must return a string, number or boolean, not a value of type ${compiled.type}`)
-    return { name, filter, source: value, valueOf: attributeReader(compiled, formats) }
+    const typeName = typed.includes(name) ? typeNameOf(rowText(name)) : undefined
+    return { name, filter, source: value, valueOf: attributeReader(compiled, formats), typeName }
   })
   const groups = Object.entries(values.groups ?? {}).map(([name, group]) => [name, settingsOf(group)] as const)
   return {

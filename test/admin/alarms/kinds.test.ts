@@ -101,7 +101,9 @@ function withCertificate(days: number): Cause {
 const { devices: meterSettings } = parseConfig({
   devices: {
     attributes: { interval: { filter: 'status/+', value: 'payload.interval' } },
-    desired: { config: { attributes: ['interval'], topic: 'config/%c' } },
+    desired: {
+      config: { attributes: ['interval'], topic: 'config/%c', payload: "{'interval': int(desired.interval)}" },
+    },
   },
 })
 

@@ -9,7 +9,7 @@ export const deviceSettings = {
   topics: ['up/%d+'],
   groups: { staff: { listed: false } },
   attributes: { interval: { filter: 'status/+', value: 'payload.interval' } },
-  desired: { config: { attributes: ['interval'], topic: 'config/%d' } },
+  desired: { config: { attributes: ['interval'], topic: 'config/%d', payload: "{'interval': int(desired.interval)}" } },
 }
 
 const users = {

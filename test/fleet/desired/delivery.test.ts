@@ -1,4 +1,6 @@
 import { expect, test } from 'vitest'
+import type { Device } from '../../../src/fleet/devices/device.ts'
+import { listOf } from '../devices/kit.ts'
 import { intervalsOf, Meters } from './kit.ts'
 
 test.each(['kill', 'power'] as const)('a sleeper gets only the newest value, also after a crash (%s)', async (how) => {
@@ -129,18 +131,21 @@ test.each([
   [1, 3],
   [0, 200],
   [1, 200],
-] as const)('a sleeper that leaves its connection open gets the value at its next wake-up (QoS %i, %i s)', async (qos, seconds) => {
-  const meters = new Meters()
-  const asleep = meters.cluster.client('a', 'm1', { username: 'm1', acks: false })
-  meters.cluster.subscribe(asleep, 'config/m1', qos)
-  meters.report(asleep, { interval: 900 })
-  meters.cluster.run(2000)
-  await meters.want(300)
-  meters.cluster.run(seconds * 1000)
-  expect([intervalsOf(asleep), meters.states()]).toEqual([[300], { m1: 'pending no-report' }])
-  const wake = () => meters.wake('m1', 900, { obeys: false })
-  expect([wake(), wake()]).toEqual([[300], []])
-})
+] as const)(
+  'a sleeper that leaves its connection open gets the value at its next wake-up (QoS %i, %i s)',
+  async (qos, seconds) => {
+    const meters = new Meters()
+    const asleep = meters.cluster.client('a', 'm1', { username: 'm1', acks: false })
+    meters.cluster.subscribe(asleep, 'config/m1', qos)
+    meters.report(asleep, { interval: 900 })
+    meters.cluster.run(2000)
+    await meters.want(300)
+    meters.cluster.run(seconds * 1000)
+    expect([intervalsOf(asleep), meters.states()]).toEqual([[300], { m1: 'pending no-report' }])
+    const wake = () => meters.wake('m1', 900, { obeys: false })
+    expect([wake(), wake()]).toEqual([[300], []])
+  },
+)
 
 test('a device that confirms the value and forgets it at once causes no loop', async () => {
   const meters = new Meters()
@@ -153,24 +158,27 @@ test.each([
   [1, 'replaced', 'in-sync'],
   [0, 'replaced', 'pending no-report'],
   [1, 'removed', 'in-sync'],
-] as const)('a device that has not reported a mistyped value gets the old one again (QoS %i, %s)', async (qos, how, state) => {
-  const meters = new Meters()
-  const client = meters.cluster.client('a', 'm1', { username: 'm1' })
-  meters.cluster.subscribe(client, 'config/m1', qos)
-  meters.report(client, { interval: 900 })
-  const id = await meters.want(90_000)
-  meters.cluster.run(100)
-  if (how === 'removed') {
-    await meters.ask((admin) => admin.delete(id))
-    meters.cluster.run(300_000)
-  }
-  const { drifted } = await meters.ask((admin) => admin.set({ to: { all: true }, values: { interval: 900 } }))
-  meters.cluster.run(100)
-  expect([drifted, intervalsOf(client), meters.states()]).toEqual([1, [90_000, 900], { m1: state }])
-  meters.report(client, { interval: 900 })
-  meters.cluster.run(15_000)
-  expect([intervalsOf(client), meters.states()]).toEqual([[90_000, 900], { m1: 'in-sync' }])
-})
+] as const)(
+  'a device that has not reported a mistyped value gets the old one again (QoS %i, %s)',
+  async (qos, how, state) => {
+    const meters = new Meters()
+    const client = meters.cluster.client('a', 'm1', { username: 'm1' })
+    meters.cluster.subscribe(client, 'config/m1', qos)
+    meters.report(client, { interval: 900 })
+    const id = await meters.want(90_000)
+    meters.cluster.run(100)
+    if (how === 'removed') {
+      await meters.ask((admin) => admin.delete(id))
+      meters.cluster.run(300_000)
+    }
+    const { drifted } = await meters.ask((admin) => admin.set({ to: { all: true }, values: { interval: 900 } }))
+    meters.cluster.run(100)
+    expect([drifted, intervalsOf(client), meters.states()]).toEqual([1, [90_000, 900], { m1: state }])
+    meters.report(client, { interval: 900 })
+    meters.cluster.run(15_000)
+    expect([intervalsOf(client), meters.states()]).toEqual([[90_000, 900], { m1: 'in-sync' }])
+  },
+)
 
 test('a correction waits for a sleeper, also across a restart', async () => {
   const meters = new Meters()
@@ -262,6 +270,56 @@ test.each([
   meters.report(client, { interval: 900, mode: 'eco' })
   expect(client.texts).toEqual([text])
 })
+
+const withoutPayload = { desired: { config: { attributes: ['mode'], topic: 'config/%d' } } }
+
+test.each([
+  [900, '300', '300'],
+  [1, '-0.5', '-0.5'],
+  [19.5, '21.0', '21'],
+  [1, '9007199254740993', '9007199254740993'],
+  [false, 'True', 'true'],
+  ['1111', '4711', '"4711"'],
+  ['1.9', '1.10', '"1.10"'],
+  ['eco', 'true', '"true"'],
+  [undefined, 'say "ü"', '"say \\"ü\\""'],
+])('without an expression, a device that has reported %j gets %s as %s', async (reported, value, json) => {
+  const meters = Meters.with(withoutPayload)
+  const before = meters.connect('m1')
+  meters.report(before, { mode: reported })
+  before.disconnect()
+  meters.cluster.run(3000)
+  await meters.ask((admin) => admin.set({ to: { all: true }, values: { mode: value } }))
+  meters.restart('a')
+  const client = meters.connect('m1')
+  meters.cluster.run(1500)
+  client.publish('status/m1', `{"mode":${json}}`, 0)
+  meters.cluster.run(50)
+  const [{ attributes }] = listOf(meters.cluster.machine('a').broker) as [Device]
+  expect([client.texts, meters.states(), [...attributes.keys()]]).toEqual([
+    [`{"mode":${json}}`],
+    { m1: 'in-sync' },
+    ['mode'],
+  ])
+})
+
+test.each([
+  [undefined, '4711', 'unknown-type', []],
+  [900, '30o', 'wrong-type', ['Devices that report mode as a number will not get "30o", which is not one.']],
+  [true, '1', 'wrong-type', ['Devices that report mode as a boolean will not get "1", which is not one.']],
+])(
+  'without an expression, a device that has reported %j does not get %s',
+  async (reported, value, reason, expected) => {
+    const meters = Meters.with(withoutPayload)
+    const client = meters.connect('m1')
+    meters.report(client, { mode: reported })
+    const { warnings } = await meters.ask((admin) => admin.set({ to: { all: true }, values: { mode: value } }))
+    meters.cluster.run(1500)
+    expect([warnings, client.texts, meters.states()]).toEqual([expected, [], { m1: `pending ${reason}` }])
+    meters.report(client, { mode: 'eco' })
+    expect(client.texts).toEqual([`{"mode":"${value}"}`])
+  },
+)
 
 function gatewayOf(meters: Meters, receiveMaximum = 10) {
   const gateway = meters.cluster.client('a', 'gateway', { username: 'site', receiveMaximum })

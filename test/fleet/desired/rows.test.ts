@@ -1,7 +1,6 @@
 import * as fc from 'fast-check'
 import { expect, test } from 'vitest'
 import { noControl } from '../../../src/fleet/commands/rows.ts'
-import { payloadWriter } from '../../../src/fleet/desired/payload.ts'
 import { isValidRow, mergeRows, settingsRow, trialRow } from '../../../src/fleet/desired/rows.ts'
 
 const small = fc.nat(3)
@@ -39,17 +38,4 @@ test.each([
   ['x', '[]'],
 ])('the row %s = %s of another node is ignored', (key, row) => {
   expect(isValidRow(key, row)).toBe(false)
-})
-
-test.each([
-  ['300', '300'],
-  ['-0.5', '-0.5'],
-  ['true', 'true'],
-  ['1.10', '"1.10"'],
-  ['007', '"007"'],
-  ['Infinity', '"Infinity"'],
-  ['9007199254740993', '"9007199254740993"'],
-  ['say "ü"', '"say \\"ü\\""'],
-])('without an expression, the value %s is sent as %s', (value, json) => {
-  expect(Buffer.from(payloadWriter(undefined)(new Map([['a', value]]))!).toString()).toBe(`{"a":${json}}`)
 })

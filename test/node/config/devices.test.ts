@@ -103,14 +103,14 @@ test.for<[string, string, string | Uint8Array, string | undefined]>([
   ['a larger payload', 'payload.fw', padded(maxAttributePayloadBytes + 1), undefined],
 ])('the attribute for %s', ([, value, payload, wanted]) => {
   const [attribute] = load({ file: withValue(value) }).devices!.attributes
-  expect(attribute!.valueOf(recordOf(payload).message)).toBe(wanted)
+  expect(attribute!.valueOf(recordOf(payload).message)?.toString()).toBe(wanted)
 })
 
 test('an attribute reads the binary format of its topic', () => {
   const file = withValue('payload.fw', { formats: [{ filter: '#', format: 'cbor' }] })
   const [attribute] = load({ file }).devices!.attributes
   const values = ['a162667707', 'a1626677'].map((hex) => attribute!.valueOf(recordOf(Buffer.from(hex, 'hex')).message))
-  expect(values).toEqual(['7', undefined])
+  expect(values.map((value) => value?.toString())).toEqual(['7', undefined])
 })
 
 test.for<[string, unknown[], string | undefined]>([

@@ -16,7 +16,7 @@ admin:
   groups: { acme: { scope: operate, where: customer=acme } }
 devices:
   attributes: { interval: { filter: 'status/+', value: payload.interval } }
-  desired: { config: { attributes: [interval], topic: 'set/%c/config' } }
+  desired: { config: { attributes: [interval], topic: 'set/%c/config', payload: "{'interval': int(desired.interval)}" } }
 `
 
 test('a customer logs in, and sees only its devices, their commands and their desired values', async () => {
