@@ -2,14 +2,23 @@ import { AdminProblem, malformed } from '../../admin/api/admin-problem.ts'
 import type { RecipientItem } from '../../admin/api/commands.ts'
 import { api } from '../../admin/api/index.ts'
 import { parseMilliseconds } from '../../admin/api/units.ts'
-import { commandMethods, type CommandOptions, commandRequestOf } from '../../admin/commands/methods.ts'
+import {
+  type CommandMethods,
+  commandMethods,
+  type CommandOptions,
+  commandRequestOf,
+} from '../../admin/commands/methods.ts'
 import { type Api, localCalls } from '../../admin/http/requests.ts'
 import { parseJson } from '../../base/util/attempt.ts'
+import { backOff } from '../../base/util/back-off.ts'
 import { isOutage } from './http-calls.ts'
 import { pause, withTimeLimit } from './waiting.ts'
 
-/** Gives an API whose requests end when the signal is aborted. */
-export type ApiOf = (signal: AbortSignal | undefined) => Api
+/**
+ * Gives an API whose requests end when the signal is aborted.
+ * @param canPoll the caller repeats its requests itself, and one that finds no room to wait fails at once with `too-many-waits`
+ */
+export type ApiOf = (signal: AbortSignal | undefined, canPoll?: boolean) => Api
 
 /** A device ID. Add `user` or `tenant` if several devices share it. */
 export type CalledDevice = NonNullable<CommandOptions['to']['devices']>[number]
@@ -38,8 +47,8 @@ export interface CallOptions extends Pick<CommandOptions, (typeof commandFields)
 const maxWithinMs = 86_400_000
 /** Of one request. Proxies close a connection that is silent for a minute. */
 const waitSeconds = 25
-/** A node that is stopping ends each wait at once. */
-const waitAgainMs = 200
+/** Between two attempts. A node that is stopping ends each wait at once, and so does a lack of room to wait. */
+const againMs = { first: 200, most: 3000 } as const
 /** The time for the cancellation. The command expires after it, in case this program has ended or cannot reach the broker. */
 const cancelSeconds = 5
 
@@ -94,20 +103,34 @@ class DeviceCall {
   }
 
   async untilFinished(signal: AbortSignal): Promise<RecipientItem | undefined> {
-    const commands = commandMethods(localCalls(this.#apiOf(signal)))
     // The first request does not wait, so that the ID is known when the command must be cancelled.
-    this.#id = (await commands.send(this.#command)).id
-    for (;;) {
+    this.#id = (await commandMethods(localCalls(this.#apiOf(signal))).send(this.#command)).id
+    const commands = commandMethods(localCalls(this.#apiOf(signal, true)))
+    for (let attempts = 0; ; attempts++) {
+      const beganMs = performance.now()
       try {
-        const { id, finished, devices = [] } = await commands.send({ ...this.#command, wait: waitSeconds })
-        this.#id = id
-        this.#isFinished = finished
-        if (finished) return decisive(devices)
+        const recipients = await this.#waitOrPoll(commands)
+        if (this.#isFinished) return decisive(recipients)
       } catch (error) {
         // The command outlasts a restart of the broker.
-        if (!isOutage(error)) throw error
+        if (!isOutage(error) && !(error instanceof AdminProblem && error.code === 'no-answer')) throw error
       }
-      await pause(waitAgainMs, signal)
+      await pause(Math.max(0, beganMs + backOff(againMs.first, againMs.most, attempts) - performance.now()), signal)
+    }
+  }
+
+  /** Calls to sleeping devices can take all the room to wait, which must not delay the response of a device that is awake. */
+  async #waitOrPoll(commands: CommandMethods): Promise<readonly RecipientItem[]> {
+    try {
+      const { id, finished, devices = [] } = await commands.send({ ...this.#command, wait: waitSeconds })
+      this.#id = id
+      this.#isFinished = finished
+      return devices
+    } catch (error) {
+      if (!(error instanceof AdminProblem && error.code === 'too-many-waits')) throw error
+      const { items } = await commands.devices(this.#id!)
+      this.#isFinished = items.every(({ result }) => result !== 'open')
+      return items
     }
   }
 
@@ -140,9 +163,8 @@ class DeviceCall {
         {},
         { id: this.#id, recipient },
       )
-    const late = `did not respond within ${within}`
     if (recipient === undefined) {
-      const detail = `${late}, and the broker did not confirm a cancellation; the command expires ${String(this.#command.expires)} s after the broker accepted it`
+      const detail = `may or may not have responded within ${within}, because the broker did not confirm a cancellation; the command expires ${String(this.#command.expires)} s after the broker accepted it`
       throw problem(504, 'timed-out', detail)
     }
     const { state, result, answer } = recipient
@@ -153,7 +175,7 @@ class DeviceCall {
     const hasExpired = state === 'expired' || recipient.reason === 'no-answer'
     if (state === 'answered' || (this.#isFinished && !hasExpired))
       throw problem(409, 'command-failed', `has not succeeded, and its state is ${state}: ${why}`)
-    throw problem(504, 'timed-out', `${late}, so the command is no longer sent: ${why}`)
+    throw problem(504, 'timed-out', `did not respond within ${within}, so the command is no longer sent: ${why}`)
   }
 }
 

@@ -42,7 +42,9 @@ export function connect(options: ConnectOptions): GodwitClient {
 }
 
 function clientOf(http: HttpCalls, signal: AbortSignal | undefined): GodwitClient {
-  const apiOf: ApiOf = (given) => () => ({ call: (method, target, body) => http.call(method, target, body, given) })
+  const apiOf: ApiOf = (given, canPoll) => () => ({
+    call: (method, target, body) => http.call(method, target, body, given, canPoll),
+  })
   return {
     ...brokerMethods(apiOf, signal),
     async publishAsync(message) {

@@ -17,6 +17,8 @@ export interface HttpSettings {
 
 /** Requests that wait for devices have their own slots, so that they delay no others. A node serves 1,000 of them. */
 const maxWaits = 200
+/** The calls that find no free slot for waiting poll through these, which also keeps them from delaying other requests. */
+const maxPolls = 8
 /** `fetch` gives up after 300 s, which is also the broker's limit for `wait`. */
 const maxWaitSeconds = 290
 
@@ -44,18 +46,20 @@ export class HttpCalls {
   readonly #settings: HttpSettings
   readonly #slots: TaskSlots
   readonly #waitSlots = new TaskSlots(maxWaits)
+  readonly #pollSlots = new TaskSlots(maxPolls)
 
   constructor(settings: HttpSettings) {
     this.#settings = settings
     this.#slots = new TaskSlots(settings.connections)
   }
 
-  /** @throws AdminProblem, or the reason of `signal` */
+  /** @param canPoll see `ApiOf` @throws AdminProblem, or the reason of `signal` */
   async call(
     method: string,
     target: string,
     body: object | undefined,
     signal: AbortSignal | undefined,
+    canPoll = false,
   ): Promise<unknown> {
     const path = target.split('?', 1)[0]!
     const { wait = 0, idempotencyKey }: SendFields = (path === paths.commands.send.path && body) || {}
@@ -63,7 +67,9 @@ export class HttpCalls {
     // The broker rejects an invalid `wait`.
     const waitSeconds = seconds > 0 && seconds <= 300 ? Math.min(seconds, maxWaitSeconds) : 0
     const request = fetchRequestOf(method, target, waitSeconds > 0 ? { ...body, wait: waitSeconds } : body)
-    const slots = waitSeconds > 0 ? this.#waitSlots : this.#slots
+    const slots = waitSeconds > 0 ? this.#waitSlots : canPoll ? this.#pollSlots : this.#slots
+    if (canPoll && waitSeconds > 0 && slots.isFull)
+      throw new AdminProblem(429, 'too-many-waits', `${maxWaits} requests of this client are already waiting`)
     const onlyReads = method === 'GET' || readPaths.includes(path)
     const isRepeatable = onlyReads || idempotencyKey !== undefined
     let lost: Interruption | undefined
@@ -74,7 +80,7 @@ export class HttpCalls {
         signal?.throwIfAborted()
         if (error instanceof Interruption && error.mayHaveArrived && !onlyReads) lost = error
         const isTemporary = allowsRetry(error, isRepeatable)
-        if (isTemporary && retries < this.#settings.retries) await pause(delayMs(error, retries), signal)
+        if (isTemporary && !canPoll && retries < this.#settings.retries) await pause(delayMs(error, retries), signal)
         // A later attempt that had no effect says nothing about the one whose response was lost.
         else throw this.#problemOf(isTemporary ? (lost ?? error) : error, lost !== undefined)
       }

@@ -50,6 +50,10 @@ export class TaskSlots {
     this.#free = count
   }
 
+  get isFull(): boolean {
+    return this.#free === 0
+  }
+
   /** @throws the reason of `signal` if it is aborted before the task starts */
   async run<T>(signal: AbortSignal | undefined, task: () => Promise<T>): Promise<T> {
     signal?.throwIfAborted()

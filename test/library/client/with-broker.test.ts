@@ -141,6 +141,19 @@ describe('commands.call', () => {
     expect(await Promise.all(calls)).toEqual([2, 3])
   })
 
+  test('returns a response while calls to a sleeping device take all the room to wait', async () => {
+    const { url, api } = await testBroker()
+    await (await connectDevice(url, { clientId: 'sleeper' })).endAsync()
+    await pump(url, '1')
+    const controller = new AbortController()
+    const { commands } = api.withSignal(controller.signal)
+    const request = { ...ask, to: { devices: ['sleeper'] }, idempotencyKey: 'same', wait: '5m' }
+    const waits = Promise.allSettled(Array.from({ length: 200 }, () => commands.send(request)))
+    expect(await api.commands.call('pump', { ...ask, within: '1h' })).toBe(1)
+    controller.abort()
+    await waits
+  })
+
   test('times out when the clock of the test broker advances', async () => {
     const { broker, url, api } = await testBroker()
     await (await pump(url)).client.endAsync()
