@@ -188,7 +188,7 @@ const command = z.object({
     .literal(true)
     .optional()
     .describe(
-      'Only for a limited caller: the command has another sender, and shows only the recipients within the limit.',
+      'Only for a limited caller: the command has another sender, and shows only the recipients within the limit, without the payload and the answers.',
     ),
   stages: z
     .array(z.object({ size: counted, statuses: z.record(status, counted) }))

@@ -80,3 +80,7 @@ export function recipientItem(
     }),
   }
 }
+
+export function withoutAnswer({ answer: _, progress: __, ...recipient }: RecipientItem): RecipientItem {
+  return recipient
+}

@@ -13,7 +13,7 @@ import { missing } from '../http/problem.ts'
 import { pageSteps, showPage, wholePage } from '../pages.ts'
 import { pick } from '../pick.ts'
 import type { CommandAdmin, CommandServices, RecipientTest } from './command-admin.ts'
-import { commandItem, payloadFields } from './items.ts'
+import { commandItem, withoutAnswer } from './items.ts'
 import { commandBy, searchTest } from './names.ts'
 
 /** For up to so many recipients, looking them up is faster than a scan of all devices. */
@@ -22,7 +22,8 @@ const hiddenSelection = 'selected by another sender'
 
 /**
  * The commands as a limited caller sees them. Its own commands, which were sent with the same limit, are complete. Another command
- * exists only if it has a recipient within the limit, shows only those recipients, and cannot be changed.
+ * exists only if it has a recipient within the limit, shows only those recipients, and cannot be changed. Its payload and
+ * answers are hidden, because nothing records whose device a recipient was when the command was sent.
  */
 export class LimitedCommands {
   readonly #services: CommandServices
@@ -63,7 +64,7 @@ export class LimitedCommands {
   /** @throws AdminProblem */
   async show(id: string): Promise<CommandItem> {
     const { command, item } = await this.#find(id)
-    if (!this.#isOwn(command)) return { ...item, ...payloadFields(command.payload) }
+    if (!this.#isOwn(command)) return item
     const shown = await this.#admin.showWithOtherIds(command)
     if (shown.retries === undefined) return shown
     // Another sender can link it to commands for other devices.
@@ -74,7 +75,9 @@ export class LimitedCommands {
   /** @throws AdminProblem */
   async devices(id: string, request: PageRequest & RecipientFilter): Promise<ListPage<RecipientItem>> {
     const { command } = await this.#find(id)
-    return this.#admin.devices(command, request, this.#isOwn(command) ? undefined : await this.#testFor([command]))
+    if (this.#isOwn(command)) return this.#admin.devices(command, request)
+    const page = await this.#admin.devices(command, request, await this.#testFor([command]))
+    return { ...page, items: page.items.map(withoutAnswer) }
   }
 
   /** @param device is within the limit */
@@ -83,7 +86,7 @@ export class LimitedCommands {
     const shown = await this.#itemsOf(this.#commandsOf(page.items.map(({ command }) => command)))
     const items = page.items.flatMap((item) => {
       const command = shown.get(item.command.id)
-      return command ? [{ ...item, command }] : []
+      return command ? [{ ...(command.readOnly ? withoutAnswer(item) : item), command }] : []
     })
     return { ...page, items }
   }

@@ -1,8 +1,9 @@
-import { commandContract, type CommandItem, type DeviceCommand, type RecipientItem } from '../api/commands.ts'
+import { commandContract, type CommandItem, type DeviceCommand } from '../api/commands.ts'
 import type { ListPage } from '../api/pages.ts'
 import type { RequestSender } from '../cluster/across-nodes.ts'
 import { CommandAdmin, type CommandServices } from '../commands/command-admin.ts'
 import type { RuleServices } from '../commands/forbidden-topics.ts'
+import { withoutAnswer } from '../commands/items.ts'
 import { LimitedCommands } from '../commands/limited-commands.ts'
 import { CommandSender } from '../commands/sender.ts'
 import { DeviceAdmin, type DeviceServices } from '../devices/device-admin.ts'
@@ -57,10 +58,6 @@ export function commandRoutes(
 /** The conditions quote the payload of the command or of its answers. */
 function withoutContent({ payload: _, encoding: __, ...command }: CommandItem): CommandItem {
   return { ...command, answerIf: undefined, succeedsIf: undefined, failsIf: undefined }
-}
-
-function withoutAnswer({ answer: _, progress: __, ...recipient }: RecipientItem): RecipientItem {
-  return recipient
 }
 
 function forEachItem<Item>(change: (item: Item) => Item): (page: ListPage<Item>) => ListPage<Item> {

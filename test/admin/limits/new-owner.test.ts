@@ -26,7 +26,7 @@ test("the new owner of a device does not see the former owner's commands, and a 
   const north = await withToken({ name: 'north', scope: 'inspect', group: 'north' })
   const { id } = await acme.call(api.commands.send, { ...off, name: 'secret', devicesPerMinute: 1 })
   await acme.call(api.commands.pause, { id })
-  expect(await north.call(api.commands.show, { id })).toMatchObject({ payload: 'off', total: 1 })
+  expect(await north.call(api.commands.show, { id })).toMatchObject({ name: 'secret', total: 1 })
 
   await operator.call(api.devices.set, toGlobex('acme-1'))
   expect(await globex.call(api.commands.list, {})).toMatchObject({ items: [], total: 0 })
@@ -34,6 +34,26 @@ test("the new owner of a device does not see the former owner's commands, and a 
   for (const route of [api.commands.show, api.commands.devices])
     expect(await globex.send(route, { id })).toMatchObject({ status: 404 })
   expect(JSON.stringify(await globex.call(api.commands.preview, off))).not.toContain('secret')
+})
+
+test("the new owner of a device reads neither the payload of the operator's command nor its answer", async () => {
+  const { globex, operator, connect } = await customerNode()
+  const device = await connect('acme-1')
+  const question = { ...off, payload: 'secret key', answerTopic: 'result/%d', anyAnswer: true }
+  const { id } = await operator.call(api.commands.send, question)
+  await expect.poll(() => device.received).toHaveLength(1)
+  await device.publish('result/acme-1', 'secret position')
+  await operator.call(api.devices.set, toGlobex('acme-1'))
+  for (const [route, input] of [
+    [api.commands.show, { id }],
+    [api.commands.devices, { id }],
+    [api.commands.ofDevice, { id: 'acme-1' }],
+  ] as const) {
+    expect(JSON.stringify(await operator.send(route, input))).toContain('secret')
+    const shown = await globex.send(route, input)
+    expect(shown.status).toBe(200)
+    expect(JSON.stringify(shown)).not.toContain('secret')
+  }
 })
 
 test('the new owner of an imported device does not see the name of the former one', async () => {
