@@ -81,8 +81,10 @@ export class Silences {
           const progress = isReached(outcome) ? deriveProgress(outcome, command, parts) : undefined
           if (progress?.result !== 'open' || progress.atMs > latestMs) continue
           const recipient = { command, index: chunk.number * chunkSize + offset }
+          // The device behind a gateway may be asleep, so its silence holds a rollout back, and does not stop it.
+          const mayBeAsleep = isBounded(command) && progress.reason === 'gateway-acknowledged'
           // A reservation must not become `sent`, because a repeat needs no turn.
-          if (isReserved(outcome) || command.answerWithinSeconds === undefined) {
+          if (mayBeAsleep || isReserved(outcome) || command.answerWithinSeconds === undefined) {
             if (progress.reason !== 'no-acknowledgement') (stored.overdue ??= new Set()).add(recipient.index)
           } else if (!decides) continue
           else if (isDelivered(progress)) parts.advance(recipient, progress.state, 'no-answer')

@@ -61,7 +61,7 @@ interface ReasonContext {
 export function reasonSentence(reason: RecipientReason, context: ReasonContext): string {
   const { stopped, succeedsIf, failsIf, states } = context
   if (reason === 'no-answer' && states && !states.sent)
-    return 'the device has acknowledged the command, but has not answered in time'
+    return 'the device or its gateway has acknowledged the command, but the device has not answered in time'
   if (reason === 'no-answer' && states && !states.acknowledged)
     return 'the device has not answered in time; it subscribes with QoS 0, so it may have been asleep and missed the command'
   if (reason === 'rate' && stopped) return 'the rollout stopped at its failure limit before reaching the device'

@@ -169,6 +169,30 @@ describe('a limit of failures with an expected answer', () => {
     })
     expect(rounds).toEqual([2, 4, 4])
   })
+
+  test.each([
+    ['waits for devices whose gateway alone has acknowledged', undefined, 0, 4],
+    ['fails devices behind a gateway that fall silent after a progress report', '2', 2, 0],
+  ])('%s', (_, report, failed, nextStage) => {
+    const plant = new Plant({ pump: {} }, { topics: [new DeviceTopic('z/%d')] })
+    const hub = plant.logIn('hub', 'pump').subscribe('z/+/set', 1)
+    for (let at = 0; at < 6; at++) hub.publish(`z/s${at}`, 'state')
+    plant.advance(6000)
+    const draft = { ...update, topic: 'z/%d/set', answerTopic: 'z/%d/done', failsIf: 'payload == 0', ...limit(2) }
+    const command = plant.command('update', { ...draft, answerWithinSeconds: 5 }, ({ id }) => id !== 'hub')
+    plant.advance(500)
+    const messages = messagesOf(hub)
+    const answer = (text: string): void => {
+      for (const { topic } of messages) hub.publish(topic.replace('set', 'done'), text)
+    }
+    for (const message of messages) puback(hub, message)
+    if (report) answer(report)
+    plant.advance(10_000)
+    expect([plant.broker.commands.countsOf(command).statuses.failed, messagesOf(hub)]).toEqual([failed, []])
+    answer('1')
+    plant.advance(3000)
+    expect(messagesOf(hub)).toHaveLength(nextStage)
+  })
 })
 
 describe('pause and resume', () => {
