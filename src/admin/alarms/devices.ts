@@ -1,6 +1,6 @@
 import type { LostGateway, Outage } from '../../fleet/devices/census.ts'
 import type { AttributeValue, ListGap } from '../../fleet/devices/device.ts'
-import type { ValueOutage } from '../../fleet/devices/value-outages.ts'
+import type { SilentCounts, ValueOutage } from '../../fleet/devices/value-outages.ts'
 import { pastedArgument } from '../../base/message/pasted-argument.ts'
 import { equalsCondition } from '../api/attribute-conditions.ts'
 import { definedOnly } from '../../base/util/defined-only.ts'
@@ -10,12 +10,13 @@ import { plural } from '../../base/util/quantities.ts'
 
 const remedy =
   'check what they have in common (godwit devices summary --state silent --by ATTRIBUTE); ' +
-  'devices that are locked out are in the state refused; ' +
   'if such pauses are normal, raise devices.silentAfter'
+const refusedRemedy = 'correct the credentials or permissions that the broker rejects'
 
 export function deviceAlarms(outages: readonly Outage[]): AlarmCause[] {
   // Two more than fit are enough for the alarm that stands for the others.
-  return outages.slice(0, maxPerKind + 2).map(({ group, tenant, isOfAll, silent, of }) => {
+  return outages.slice(0, maxPerKind + 2).map((outage) => {
+    const { group, tenant, isOfAll, silent, refused, of } = outage
     const names = definedOnly({ group: group && shortened(group), tenant })
     const places = [
       ...(names.group === undefined ? [] : [`in group ${names.group}`]),
@@ -24,30 +25,42 @@ export function deviceAlarms(outages: readonly Outage[]): AlarmCause[] {
     ]
     const flags = Object.entries(names).map(([flag, name]) => ` --${flag} ${quoted(name)}`)
     const who = [`${silent} of ${of} devices`, ...places].join(' ')
+    const states = [...(silent > refused ? ['silent'] : []), ...(refused > 0 ? ['refused'] : [])]
+    const lists = states.map((state) => `godwit devices ls --state ${state}${flags.join('')}`)
     return {
       alarm: 'devices-silent',
       ...(flags.length > 0 && { names }),
-      text: `${who} have gone silent: see godwit devices ls --state silent${flags.join('')}`,
-      remedy,
+      text: `${who} ${conditionText(outage, 'have gone silent')}: see ${lists.join(' and ')}`,
+      remedy: [...(refused > 0 ? [refusedRemedy] : []), ...(silent > refused ? [remedy] : [])].join('; '),
     }
   })
 }
 
 export function valueAlarms(outages: readonly ValueOutage[]): AlarmCause[] {
   return outages.slice(0, maxPerKind + 2).map((outage) => {
-    const { attribute, value, tenant, silent, of } = outage
+    const { attribute, value, tenant, silent, refused, of } = outage
     const where = pastedArgument(equalsCondition(attribute, value)) ?? 'NAME=VALUE'
     const [place, flag] = tenant === undefined ? ['', ''] : [` of ${namesText({ tenant })}`, ` --tenant ${tenant}`]
+    const list = (state: string): string => `godwit devices ls --state ${state} --where ${where}${flag} lists`
+    const steps = [
+      ...(refused > 0 ? [refusedRemedy, `${list('refused')} the devices that are locked out, with the reason`] : []),
+      ...(silent > refused ? [`check the power and network of the devices that ${list('silent')}`] : []),
+    ]
     return {
       alarm: 'devices-silent',
       reason: 'attribute',
       names: definedOnly({ attribute, value, tenant }),
-      text: `${silent} of ${plural(of, 'device')} with ${valueText(outage)}${place} ${silent === 1 ? 'is' : 'are'} silent`,
-      remedy:
-        `check their power and network; godwit devices ls --state silent --where ${where}${flag} lists them; ` +
-        'remove retired devices with godwit devices rm',
+      text: `${silent} of ${plural(of, 'device')} with ${valueText(outage)}${place} ${conditionText(outage, silent === 1 ? 'is silent' : 'are silent')}`,
+      remedy: [...steps, 'remove retired devices with godwit devices rm'].join('; '),
     }
   })
+}
+
+/** A device that the broker rejects has power and a network, so the alarm must not only call it silent. */
+function conditionText({ silent, refused }: SilentCounts, whenSilent: string): string {
+  const lockedOut = `${refused === 1 ? 'is' : 'are'} locked out`
+  if (refused === 0) return whenSilent
+  return refused === silent ? lockedOut : `${whenSilent}, of which ${refused} ${lockedOut}`
 }
 
 /** Devices choose their values, so the quotes keep one from posing as part of the message. */

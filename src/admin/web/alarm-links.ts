@@ -88,7 +88,10 @@ const linksOfKinds: Readonly<Record<AlarmKind, LinksOf>> = {
   'stand-in': ({ names }) => [node(names?.node)],
   'devices-silent': ({ names: { group, tenant, attribute, value = '' } = {} }) => {
     const where = attribute && equalsCondition(attribute, value)
-    return [{ text: 'Silent devices', page: 'devices', query: { state: 'silent', group, tenant, where } }]
+    return [
+      { text: 'Silent devices', page: 'devices', query: { state: 'silent', group, tenant, where } },
+      { text: 'Locked-out devices', page: 'devices', query: { state: 'refused', group, tenant, where } },
+    ]
   },
   'device-certificates': () => [
     { text: 'Devices with expiring certificates', page: 'devices', query: { certificateExpiring: 'true' } },

@@ -13,7 +13,14 @@ import {
 import { gatewayKey, userDeviceKey } from './keys.ts'
 import { earlierPeriods, isRecentlySilent, periodOf } from './standing.ts'
 import { type DeviceState, deviceStates } from './states.ts'
-import { countedValuesOf, isSameValue, ValueCensus, type ValueOutage } from './value-outages.ts'
+import {
+  countedValuesOf,
+  isSameValue,
+  noneSilent,
+  type SilentCounts,
+  ValueCensus,
+  type ValueOutage,
+} from './value-outages.ts'
 
 export type StateCounts = Record<DeviceState, number>
 
@@ -25,13 +32,12 @@ export interface DeviceCounts {
 }
 
 /** Devices that have fallen silent together. */
-export interface Outage {
+export interface Outage extends Readonly<SilentCounts> {
   /** Undefined: the devices are in no group, or `isOfAll`. */
   readonly group: string | undefined
   readonly tenant: string | undefined
   /** No single group stands out, but all devices together do. */
   readonly isOfAll: boolean
-  readonly silent: number
   /** The devices that have reported until recently, including the silent ones. */
   readonly of: number
 }
@@ -61,6 +67,8 @@ class Tally {
   reporting = 0
   /** Established silent devices, by the period in which they fell silent. The latest period is the first. */
   readonly silent = new Array<number>(1 + earlierPeriods).fill(0)
+  /** The devices of the latest period that are locked out. */
+  refused = 0
 
   constructor(
     readonly group?: string,
@@ -71,20 +79,22 @@ class Tally {
     this.states[state] += count
     if (period === 'reporting') this.reporting += count
     else if (period !== undefined) this.silent[period]! += count
+    if (period === 0 && state === 'refused') this.refused += count
   }
 
   /**
    * @param isKnown the last scan has found an outage; it then lasts down to half the threshold, so that it does not flap
    * @param explained the silent devices that another alarm is about
    */
-  outage(isKnown: boolean, explained = 0): Omit<Outage, 'isOfAll'> | undefined {
+  outage(isKnown: boolean, explained = noneSilent()): Omit<Outage, 'isOfAll'> | undefined {
     const [latest = 0, ...earlier] = this.silent
-    const silent = latest - explained
+    const silent = latest - explained.silent
+    const refused = this.refused - explained.refused
     const of = this.reporting + silent
     // A fleet that retires many devices in every period has as many in each earlier one. A past outage fills at most two.
     const threshold = Math.max(2 + unusualShare * of, 2 * Math.min(...earlier))
     const isUnusual = silent >= Math.max(minSilent, isKnown ? threshold / 2 : threshold)
-    return isUnusual ? { group: this.group, tenant: this.tenant, silent, of } : undefined
+    return isUnusual ? { group: this.group, tenant: this.tenant, silent, refused, of } : undefined
   }
 }
 
@@ -203,7 +213,7 @@ export class Census implements DeviceObserver {
     return tally
   }
 
-  #outagesOf(tallies: readonly Tally[], explained: ReadonlyMap<Tally, number>): Outage[] {
+  #outagesOf(tallies: readonly Tally[], explained: ReadonlyMap<Tally, SilentCounts>): Outage[] {
     const known = new Set(
       this.outages.map(({ isOfAll, tenant, group }) => (isOfAll ? undefined : this.#tallies.get(tenant)?.get(group))),
     )

@@ -1,20 +1,23 @@
-import { addCount } from '../../base/util/add-count.ts'
 import { type AttributeValue, type Device, noValues, type Standing } from './device.ts'
 
+export interface SilentCounts {
+  silent: number
+  /** The silent devices that are locked out, and so have the state `refused`. */
+  refused: number
+}
+
 /** Most devices with one value are silent. */
-export interface ValueOutage extends AttributeValue {
+export interface ValueOutage extends AttributeValue, Readonly<SilentCounts> {
   readonly tenant: string | undefined
-  readonly silent: number
   /** The established devices with this value. */
   readonly of: number
 }
 
-interface ValueTally<Group> extends AttributeValue {
+interface ValueTally<Group> extends AttributeValue, SilentCounts {
   readonly tenant: string | undefined
-  silent: number
   of: number
   /** How many of the silent devices count towards an outage of each group. */
-  inGroups: Map<Group, number> | undefined
+  inGroups: Map<Group, SilentCounts> | undefined
 }
 
 /** Further values raise no alarm. */
@@ -39,36 +42,47 @@ export class ValueCensus<Group> {
   readonly #tallies = new Map<string, ValueTally<Group>>()
 
   /** @param groups those in which the devices count */
-  add({ tenant, values, period }: Standing, count: number, groups: readonly Group[]): void {
+  add({ tenant, values, period, state }: Standing, count: number, groups: readonly Group[]): void {
+    const added = { silent: count, refused: state === 'refused' ? count : 0 }
     for (const { attribute, value } of values) {
       const key = JSON.stringify([tenant, attribute, value])
       if (this.#tallies.size === maxValues && !this.#tallies.has(key)) continue
-      const empty = { attribute, value, tenant, silent: 0, of: 0, inGroups: undefined }
+      const empty = { attribute, value, tenant, silent: 0, refused: 0, of: 0, inGroups: undefined }
       const tally = this.#tallies.getOrInsert(key, empty)
       tally.of += count
-      if (period !== 'reporting') tally.silent += count
+      if (period !== 'reporting') addTo(tally, added)
       if (period !== 0) continue
-      const inGroups = (tally.inGroups ??= new Map<Group, number>())
-      for (const group of groups) addCount(inGroups, group, count)
+      const inGroups = (tally.inGroups ??= new Map<Group, SilentCounts>())
+      for (const group of groups) addTo(inGroups.getOrInsertComputed(group, noneSilent), added)
     }
   }
 
   /** @returns the outages, the largest first, and how many recently silent devices of each group they explain */
-  result(): { outages: ValueOutage[]; explained: ReadonlyMap<Group, number> } {
+  result(): { outages: ValueOutage[]; explained: ReadonlyMap<Group, SilentCounts> } {
     const failed = this.#tallies
       .values()
       .filter(({ silent, of }) => silent > of / 2)
       .toArray()
       .sort((one, other) => other.silent - one.silent)
-    const explained = new Map<Group, number>()
+    const explained = new Map<Group, SilentCounts>()
     // A device has one value of each attribute, so only the counts of one attribute add up.
     for (const tallies of Map.groupBy(failed, ({ attribute }) => attribute).values()) {
       const recent = tallies.filter(({ inGroups }) => inGroups !== undefined)
       if (recent.length > maxSeparateOutages) continue
-      const sums = new Map<Group, number>()
-      for (const [group, count] of recent.flatMap(({ inGroups }) => [...inGroups!])) addCount(sums, group, count)
-      for (const [group, sum] of sums) explained.set(group, Math.max(sum, explained.get(group) ?? 0))
+      const sums = new Map<Group, SilentCounts>()
+      for (const [group, counts] of recent.flatMap(({ inGroups }) => [...inGroups!]))
+        addTo(sums.getOrInsertComputed(group, noneSilent), counts)
+      for (const [group, sum] of sums) if (sum.silent > (explained.get(group)?.silent ?? 0)) explained.set(group, sum)
     }
     return { outages: failed, explained }
   }
+}
+
+export function noneSilent(): SilentCounts {
+  return { silent: 0, refused: 0 }
+}
+
+function addTo(sum: SilentCounts, { silent, refused }: SilentCounts): void {
+  sum.silent += silent
+  sum.refused += refused
 }

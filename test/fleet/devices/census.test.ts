@@ -50,7 +50,14 @@ test.for<[string, Part[], string[]]>([
   [
     '3 of 5 that are locked out',
     [{ count: 2 }, failed(3, { state: 'refused' })],
-    [`3 of 5 devices in group meters ${listing} --group meters`],
+    ['3 of 5 devices in group meters are locked out: see godwit devices ls --state refused --group meters'],
+  ],
+  [
+    'silent and locked-out devices',
+    [failed(2, { groups: [] }), failed(1, { groups: [], state: 'refused' })],
+    [
+      '3 of 3 devices without a group have gone silent, of which 1 is locked out: see godwit devices ls --state silent and godwit devices ls --state refused',
+    ],
   ],
   ['2 of 2', [failed(2)], []],
   ['3 of 50', [{ count: 47 }, failed(3)], []],

@@ -65,6 +65,14 @@ test.for<[string, Part[], string[]]>([
     ['30 of 182 devices without a group have gone silent', quarry(80, 80)],
   ],
   [
+    'a locked-out site beside another outage',
+    [
+      [80, 'quarry', 1.5, { state: 'refused' }],
+      [30, 'north', 1.5],
+    ],
+    ['30 of 182 devices without a group have gone silent', '80 of 80 devices with site "quarry" are locked out'],
+  ],
+  [
     'the same site in two tenants',
     [
       [3, 'quarry', 1.5, { tenant: 'acme' }],
@@ -89,6 +97,20 @@ test.for([
   ["x'; rm -r ~", '--where NAME=VALUE lists'],
 ] as const)('the remedy for the site %s is safe to paste', ([site, words]) => {
   expect(valueAlarms(scan([[3, site, 2]]).valueOutages)[0]!.remedy).toContain(words)
+})
+
+test.for([
+  [3, 0, ['power', '--state silent']],
+  [0, 3, ['credentials', '--state refused']],
+  [2, 1, ['credentials', '--state refused', 'power', '--state silent']],
+] as const)('the remedy for %i silent and %i locked-out devices names %j', ([silent, refused, words]) => {
+  const { valueOutages } = scan([
+    [silent, 'quarry', 2],
+    [refused, 'quarry', 2, { state: 'refused' }],
+  ])
+  expect(valueAlarms(valueOutages)[0]!.remedy).toSatisfy(
+    (text: string) => text.match(/power|credentials|--state \w+/g)?.join() === words.join(),
+  )
 })
 
 function start() {
