@@ -1,6 +1,7 @@
 import { existsSync, mkdirSync, renameSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { expect, test } from 'vitest'
+import { writeConfigPath } from '../../src/base/platform/files/config-path.ts'
 import { banKey } from '../../src/clients/access/bans/bans.ts'
 import { ruleId, type StoredRule } from '../../src/clients/access/stored-access.ts'
 import type { Collections } from '../../src/coordination/collections/collections.ts'
@@ -128,6 +129,40 @@ test.each([
   }
   expect(await restore(flags)).not.toContain('cannot be read')
   expect(await withCollections(data, stateOf)).toEqual(expected)
+})
+
+test.each([
+  ['a token', [[]], ['globex', 'globex', undefined]],
+  ['a token', [[], []], ['globex', 'globex', undefined]],
+  ['a token', [['--exact']], ['acme', 'acme', 'acme']],
+  ['admin.groups', [[]], ['globex', 'globex', undefined]],
+  ['nothing', [[]], ['acme', 'acme', 'acme']],
+])('with a device limit in %s, restores with %j leave the customers %j', async (limit, restores, expected) => {
+  const data = temporaryFolder()
+  const users = ['a', 'b', 'c']
+  const assign = async (site: string, customers: readonly (string | undefined)[]): Promise<void> => {
+    const { node } = await startBroker({ data })
+    const rights = { scope: 'read', limit: { where: 'customer=acme' } }
+    if (limit === 'a token')
+      node.broker.parts.collections.of('api-tokens').set('key', { name: 'acme', rights, createdMs: 1 })
+    for (const [at, user] of users.entries())
+      node.broker.devices.setUserAttributes(user, undefined, new Map(Object.entries({ site, customer: customers[at] })))
+    await node.close()
+  }
+  await assign('old', ['acme', 'acme', 'acme'])
+  const backup = (await godwit(['backup', 'create', temporaryFolder(), '--data', data])).out.trim()
+  await assign('new', ['globex', 'globex', undefined])
+  const config = join(temporaryFolder(), 'godwit.yaml')
+  writeFileSync(config, 'admin: { groups: { acme: { scope: read, where: customer=acme } } }')
+  if (limit === 'admin.groups') writeConfigPath(data, config)
+  for (const flags of restores) {
+    const { err } = await godwit(['restore', backup, '--data', data, '--replace', '--yes', ...flags])
+    expect(err.includes('changed the attribute customer of 3 devices'), err).toBe(expected[0] === 'globex')
+  }
+  const { devices } = (await startBroker({ data })).node.broker
+  expect(users.map((user) => Object.fromEntries(devices.userAttributes(user, undefined)))).toEqual(
+    expected.map((customer) => ({ site: 'old', customer })),
+  )
 })
 
 test('data that cannot be read is replaced with a warning', async () => {

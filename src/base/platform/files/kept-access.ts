@@ -7,7 +7,7 @@ import { parseJson } from '../../util/attempt.ts'
 import { DataFolderError } from './data-folder.ts'
 import { ifPresent, sync, writeAtomically } from './file-system.ts'
 
-/** A row of a collection, with its history. */
+/** A row of a collection, with its history, or of the device registry. */
 export type KeptRow = readonly [table: string, key: string, row: string]
 
 export const keptAccessName = 'restored-access'

@@ -10,6 +10,7 @@ import { Collections } from '../../../coordination/collections/collections.ts'
 import { MemoryStore } from '../../../store/memory-store.ts'
 import { asError } from '../../../base/message/reason.ts'
 import { withStore } from '../store/open.ts'
+import { configuredLimits, laterOwners } from './later-owners.ts'
 
 // Finds what has taken access away since a backup. What has granted access is not kept, so a restore still undoes that.
 
@@ -76,9 +77,13 @@ export async function laterAccess(backup: string, data: string): Promise<LaterAc
   })
   const replacements = replacementsOfRules(changes.filter(({ table }) => table === 'stored-rules'))
   const kept = changes.filter((change) => isKept(change) || replacements.has(change))
+  const tokenRows = [saved, current].flatMap(({ rows }) => [...(rows.get('api-tokens')?.values() ?? [])])
+  const tokenLimits = tokenRows.flatMap((row) => valueOfRow<StoredToken>(row)?.rights.limit ?? [])
+  const limits = saved.storeId === undefined ? [] : [...tokenLimits, ...configuredLimits(data)]
+  const owners = await laterOwners(join(backup, 'data'), isSameStore ? data : undefined, limits, pending)
   return {
-    rows: kept.map(({ table, key, row }) => [table, key, row]),
-    lines: kept.flatMap((change) => lineOf(change) ?? []).sort(),
+    rows: [...kept.map(({ table, key, row }): KeptRow => [table, key, row]), ...owners.rows],
+    lines: [...kept.flatMap((change) => lineOf(change) ?? []), ...owners.lines].sort(),
     // An interrupted restore has read the data before it moved it.
     doubt: pending.length > 0 && current.storeId === undefined ? undefined : current.fault,
   }

@@ -68,7 +68,7 @@ export function restore(backup: string, flags: RestoreFlags, io: Io): Promise<vo
 /** Lists the revocations that the restore does not undo. */
 async function keptAccess(backup: string, data: string, { exact }: RestoreFlags, io: Io): Promise<readonly KeptRow[]> {
   if (exact) {
-    warn(io, 'stored users, passwords, rules and bans all revert to the time of the backup')
+    warn(io, 'stored users, passwords, rules, bans and device attributes all revert to the time of the backup')
     return []
   }
   const { rows, lines, doubt } = await laterAccess(backup, data)
