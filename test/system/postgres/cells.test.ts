@@ -27,7 +27,7 @@ function startCell(name: string, databasePort: number): Promise<Cluster> {
     .replaceAll(/mqtt@[\w.]+\/\w+/g, `godwit@${host}:${databasePort}/postgres`)
     .replaceAll(/10\.0\.0\.\d/g, host)
     .replace('cell1', name)
-  const file = new AuthFiles().write('godwit.yaml', local)
+  const file = new AuthFiles().write('godwit.yaml', `${local}permissions: allow-all\n`)
   return Cluster.start(['a', 'b', 'c'], undefined, ['-c', file, '--listen', direct])
 }
 
