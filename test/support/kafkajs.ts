@@ -3,9 +3,15 @@
 import { createRequire } from 'node:module'
 import kafkajs from 'kafkajs'
 
-const { prototype } = createRequire(import.meta.url)('kafkajs/src/network/requestQueue/index.js')
+interface RequestQueue {
+  pending: unknown[]
+  scheduleCheckPendingRequests: (this: RequestQueue) => void
+}
+
+const require = createRequire(import.meta.url)
+const { prototype } = require('kafkajs/src/network/requestQueue/index.js') as { prototype: RequestQueue }
 const schedule = prototype.scheduleCheckPendingRequests
-prototype.scheduleCheckPendingRequests = function (this: { pending: unknown[] }) {
+prototype.scheduleCheckPendingRequests = function () {
   if (this.pending.length > 0) schedule.call(this)
 }
 
