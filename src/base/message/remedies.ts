@@ -90,7 +90,7 @@ export const remedies = {
   consumerQos:
     'subscribe with QoS 1, or set allowQos0 with godwit queues add or godwit streams add if its messages may be lost',
   rewrite: 'correct the client, or the rule in rewrite or autoSubscribe; godwit acl test shows what a rule does',
-  mountPoint: 'connect with MQTT, or exclude the client with who in the rule in rewrite',
+  mountPoint: 'connect with MQTT, or exclude the client with rewrite.who',
   emqxFilter:
     'change the filter in the client, or keep it with a rule in rewrite; godwit acl test shows what a rule does',
   noDestination: 'create it with godwit queues add or godwit streams add',
