@@ -24,6 +24,7 @@ import { handlings } from './admission/ingresses.ts'
 import { type CapacityParts, identifyForGroups, withoutFullGroups } from './capacity.ts'
 import type { BridgeMesh } from './deduplication/bridge-mesh.ts'
 import { type LocalDelivery, Outcome } from './local-delivery.ts'
+import { memberWithLostRule } from './lost-rule.ts'
 import { PartitionCopies } from './partition-copies.ts'
 import type { Publisher } from '../../base/message/publisher.ts'
 
@@ -593,11 +594,4 @@ function both(first: AwaitedStorage, second: AwaitedStorage): AwaitedStorage {
   if (typeof first === 'number') return typeof second === 'number' ? Math.max(first, second) : second.including(first)
   assert(typeof second === 'number', 'a receipt waits for one counter')
   return first.including(second)
-}
-
-/** The member of a shared subscription that gets the dead letter, so that a replay has a recipient. */
-function memberWithLostRule(members: readonly Delivery<LocalSubscriber>[], { topic }: Message): Session | undefined {
-  for (const { subscriber, qos } of members)
-    if (qos > 0 && subscriber instanceof Session && subscriber.hasLostRule(topic)) return subscriber
-  return undefined
 }
