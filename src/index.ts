@@ -21,6 +21,7 @@ import type { AdminApi } from './admin/http/api.ts'
 import { AdminProblem } from './admin/http/problem.ts'
 import { startNode } from './node/node.ts'
 import { availableMemory } from './base/platform/process/memory.ts'
+import { containsStore } from './base/platform/files/data-location.ts'
 import { readText } from './base/platform/files/read-file.ts'
 
 export type { ClientCertificate } from './clients/connections/certificate-facts.ts'
@@ -198,6 +199,7 @@ export async function createBroker(options: BrokerOptions = {}): Promise<GodwitB
     sections: options,
     env: {},
     readFile: readText,
+    containsStore,
     memory: availableMemory(),
     adminByDefault: false,
     hooks: options,

@@ -1,6 +1,7 @@
 import { basename, relative } from 'node:path'
 import type { Io, Signal } from './support/io.ts'
 import { shellWord } from './support/text.ts'
+import { containsStore } from '../base/platform/files/data-location.ts'
 import { expandHome } from '../base/platform/files/home.ts'
 
 /** The real process, for `main.ts`. */
@@ -16,6 +17,7 @@ export function processIo(): Io {
     stderr: process.stderr,
     env: withHomePaths(process.env),
     invocation: invocation(process.argv[1] ?? '', process.cwd(), process.env),
+    containsStore,
     onSignal(signal, run) {
       const names = systemSignals(signal, process.platform)
       for (const name of names) process.on(name, run)

@@ -38,6 +38,7 @@ async function bench(...args: string[]): Promise<Result> {
     stderr: screen('stderr'),
     env: {},
     invocation: 'godwit',
+    containsStore: () => false,
     onSignal: () => () => {},
     exit: () => {},
   }

@@ -1,6 +1,9 @@
+import { resolve } from 'node:path'
 import { PassThrough, Writable } from 'node:stream'
+import { containsStore } from '../../src/base/platform/files/data-location.ts'
 import type { Exit, Io, OutputStream, Signal } from '../../src/cli/support/io.ts'
 import { run } from '../../src/cli/program.ts'
+import { root } from '../support/program.ts'
 
 /** Records the output of a stream, and waits for further output. */
 class Transcript {
@@ -27,11 +30,11 @@ class Transcript {
 
   /** Resolves when `text` has been written. */
   async until(text: string): Promise<void> {
-    await new Promise<void>((resolve) => {
+    await new Promise<void>((done) => {
       const watch = (): void => {
         if (!this.text.includes(text)) return
         this.#watchers.delete(watch)
-        resolve()
+        done()
       }
       this.#watchers.add(watch)
       watch()
@@ -74,6 +77,8 @@ export class Godwit {
       env: { GODWIT_DURABILITY: 'memory', ...env },
       invocation: 'godwit',
       sharesProcess: true,
+      // `npm start` leaves its data in the checkout, which is the working directory of the tests.
+      containsStore: (directory) => !resolve(directory).startsWith(root) && containsStore(directory),
       onSignal: (signal, handler) => {
         const entry: [Signal, () => void] = [signal, handler]
         this.#handlers.push(entry)

@@ -85,9 +85,10 @@ export class Program {
   #isOver = false
 
   constructor(command: string, args: readonly string[] = [], options: ProgramOptions = {}) {
-    const { cwd = root, env = {}, input = '', group = false } = options
-    // The default data directory would be in the working directory.
+    const { env = {}, input = '', group = false } = options
+    // The default data directory is in the working directory, and the checkout may have the data of `npm start`.
     const ours = { GODWIT_DATA: join(temporary(), 'data') }
+    const cwd = options.cwd ?? (env.GODWIT_DATA === '' ? temporary() : root)
     const child = spawn(command, args, { cwd, env: { ...plainEnvironment(command), ...ours, ...env }, detached: group })
     this.#child = child
     this.#group = group

@@ -102,7 +102,8 @@ async function openNode(
   ])
   useCompilers(true)
   const memory = availableMemory()
-  const sources = { flags, env: io.env, readFile: readTextFile, readPieces: readTextPieces, memory }
+  const { env, containsStore } = io
+  const sources = { flags, env, readFile: readTextFile, readPieces: readTextPieces, containsStore, memory }
   const config = loadConfig(sources)
   // Before the start, which may fail, and not in the log, which may be a file.
   for (const line of notesOf(config)) io.stdout.write(`${escapeControls(line)}\n`)

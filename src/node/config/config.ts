@@ -15,7 +15,7 @@ import { type AdminConfig, adminListener, needsAllowPublic } from './admin.ts'
 import { type AuthConfig, authOf, listenerAuthOf } from './auth.ts'
 import { type ClusterConfig, clusterOf } from './cluster.ts'
 import { type Connectors, connectorsOf } from './connectors.ts'
-import { checkData, checkHomeData, dataOf } from './data-directory.ts'
+import { checkData, checkHomeData, type ContainsStore, dataOf } from './data-directory.ts'
 import { type DevicesConfig, devicesOf } from './devices.ts'
 import { durabilitiesOf } from './durability.ts'
 import { type ParsedFile, parseFile, parseFileInSteps, withoutPastedSecret } from './file.ts'
@@ -163,6 +163,8 @@ export interface ConfigSources {
   readonly readFile: ReadFile
   /** For files with users and rules. Default: `readFile`. */
   readonly readPieces?: ReadPieces
+  /** Finds data that a start would leave behind in another directory. Default: there is none. */
+  readonly containsStore?: ContainsStore
   /** For the default memory limit; without it, only a configured limit applies. */
   readonly memory?: AvailableMemory
   /** Open the admin listener without any configuration. Default: true. */
@@ -266,9 +268,14 @@ export function* readConfig(sources: ConfigSources): Steps<Config> {
   const destinationEntries = [...(values?.queues ?? []), ...(values?.streams ?? [])]
   const choosesData = onDisk && (fromFlags.data ?? fromEnv.data) === undefined
   const data = expandHome(fromFlags.data ?? fromEnv.data ?? dataOf(file, env))
-  if (onDisk && !running) checkHomeData(data, file, problems)
+  const { containsStore = () => false } = sources
+  if (onDisk && !running) checkHomeData(data, file, containsStore, problems)
   // A reload keeps the directory of the start.
-  const dataWarning = running ? running.config.dataWarning : choosesData ? checkData(file, env, problems) : undefined
+  const dataWarning = running
+    ? running.config.dataWarning
+    : choosesData
+      ? checkData(file, env, containsStore, problems)
+      : undefined
   if (problems.length > 0) throw configError(problems, file)
 
   return {

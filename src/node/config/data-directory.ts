@@ -1,5 +1,4 @@
 import { absolutePath } from '../../base/platform/files/absolute-path.ts'
-import { containsStore } from '../../base/platform/files/data-location.ts'
 import { expandHome } from '../../base/platform/files/home.ts'
 import { shellWord } from '../../base/platform/files/shell-word.ts'
 import { isSameDirectory } from '../../base/platform/files/same-path.ts'
@@ -8,6 +7,9 @@ import type { ParsedFile } from './file.ts'
 import { besideFile } from './files.ts'
 import type { Environment } from './overrides.ts'
 import type { Problem } from './problem.ts'
+
+/** Whether a directory has a broker's data. */
+export type ContainsStore = (directory: string) => boolean
 
 /** Beside the configuration file, or else in the working directory. */
 const defaultData = './godwit-data'
@@ -28,7 +30,12 @@ export function namesData(file: ParsedFile | undefined): boolean {
  * there may be this broker's. Adds a mistake to `problems` if the broker would start empty instead.
  * @returns a warning
  */
-export function checkData(file: ParsedFile | undefined, env: Environment, problems: Problem[]): string | undefined {
+export function checkData(
+  file: ParsedFile | undefined,
+  env: Environment,
+  containsStore: ContainsStore,
+  problems: Problem[],
+): string | undefined {
   if (file === undefined) return undefined
   const [used, inImage] = [dataOf(file, env), env['GODWIT_DEFAULT_DATA']]
   const isDefault = !file.values.data && !inImage
@@ -49,7 +56,12 @@ export function checkData(file: ParsedFile | undefined, env: Environment, proble
 }
 
 /** Earlier releases kept using a directory named `~`. Adds a mistake to `problems` if the broker would leave its data there behind. */
-export function checkHomeData(data: string, file: ParsedFile | undefined, problems: Problem[]): void {
+export function checkHomeData(
+  data: string,
+  file: ParsedFile | undefined,
+  containsStore: ContainsStore,
+  problems: Problem[],
+): void {
   // A container's user may have no home directory.
   const home = attempt(() => expandHome('~'))
   if (home === undefined || !data.startsWith(home)) return

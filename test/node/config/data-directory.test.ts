@@ -1,13 +1,15 @@
 import { mkdirSync, realpathSync, writeFileSync } from 'node:fs'
 import { join, resolve } from 'node:path'
 import { expect, onTestFinished, test } from 'vitest'
+import { containsStore } from '../../../src/base/platform/files/data-location.ts'
 import { defaultsFrom } from '../../../src/cli/commands/config/location.ts'
 import { readTextFile } from '../../../src/cli/support/read-file.ts'
 import { loadConfig } from '../../../src/node/config/config.ts'
 import { temporary } from '../../support/program.ts'
 
 const mosquitto = 'listener 1883 127.0.0.1\nallow_anonymous true\npersistence true\n'
-const files = {
+const files = { readFile: readTextFile, containsStore }
+const kinds = {
   'no data': ['godwit.yaml', 'logLevel: info'],
   data: ['godwit.yaml', 'data: /mounted/godwit'],
   'the default as data': ['godwit.yaml', 'data: image'],
@@ -16,9 +18,9 @@ const files = {
   'a path as persistence_file': ['mosquitto.conf', `${mosquitto}persistence_file /mounted/m.db\n`],
 } as const
 
-function prepare(kind: keyof typeof files, hasStore: boolean) {
+function prepare(kind: keyof typeof kinds, hasStore: boolean) {
   const folder = temporary()
-  const [name, text] = files[kind]
+  const [name, text] = kinds[kind]
   const [config, image] = [join(folder, name), join(folder, 'image')]
   writeFileSync(config, text)
   mkdirSync(join(image, 'lost+found'), { recursive: true })
@@ -40,7 +42,7 @@ test.for([
 ] as const)('a file with %s; a store in the default: %s; means %s; stops: %s', ([kind, hasStore, expected, stops]) => {
   const { folder, config, image, env } = prepare(kind, hasStore)
   const chosen = (flags: { data?: string }, more: Record<string, string>) => {
-    const loaded = loadConfig({ flags: { config, ...flags }, env: { ...env, ...more }, readFile: readTextFile })
+    const loaded = loadConfig({ flags: { config, ...flags }, env: { ...env, ...more }, ...files })
     return [loaded.data, loaded.dataWarning !== undefined]
   }
   if (stops) expect(() => chosen({}, {})).toThrow(`set GODWIT_DATA='${image}'`)
@@ -60,7 +62,7 @@ test.for(['file', 'flag'])('a store below a directory named ~ stops the start, w
   onTestFinished(() => process.chdir(before))
   const load = (data: string) => {
     writeFileSync(config, `data: ${data}`)
-    return loadConfig({ flags: place === 'flag' ? { data } : { config }, env: {}, readFile: readTextFile })
+    return loadConfig({ flags: place === 'flag' ? { data } : { config }, env: {}, ...files })
   }
   expect(() => load('~/godwit')).toThrow(`${old} has a broker's data`)
   expect(load(old).data).toBe(old)
@@ -83,7 +85,8 @@ test.for<[stores: string[], text: string, data: string | undefined, outcome: 'st
   const before = process.cwd()
   process.chdir(join(folder, 'shell'))
   onTestFinished(() => process.chdir(before))
-  const load = () => loadConfig({ flags: { config, data }, env: {}, readFile: readTextFile })
+  const load = () => loadConfig({ flags: { config, data }, env: {}, ...files })
+  expect(loadConfig({ flags: { config, data }, env: {}, readFile: () => text }).dataWarning).toBeUndefined()
   const line = `data: "${join(folder, 'shell/godwit-data')}"`
   if (outcome === 'stops') return expect(load).toThrow(line)
   const { data: used, dataWarning } = load()

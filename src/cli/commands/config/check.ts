@@ -41,7 +41,7 @@ export async function check(flags: Flags & { readonly json?: true }, io: Io): Pr
   let problems: readonly Problem[] = []
   let warnings: readonly Problem[] = []
   try {
-    const { config, paths } = loadWithPaths(flags, io.env)
+    const { config, paths } = loadWithPaths(flags, io)
     const user = brokerUserOf(config)
     ;({ problems, warnings } = await checkNamedFiles(config, io.env, await startObstacles(config, user, io.env)))
     await loadHooks(config)

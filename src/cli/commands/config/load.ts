@@ -7,15 +7,18 @@ import { availableMemory } from '../../../base/platform/process/memory.ts'
 import { CliError, Exit, type Io } from '../../support/io.ts'
 import { readWith, recordingReaders } from '../../support/read-file.ts'
 
-/** Loads a configuration as `godwit start` does. @throws ConfigError */
+/** Loads a configuration as `godwit start` does, for a command that does not use its data directory. @throws ConfigError */
 export function loadAsStart(flags: Flags, env: Io['env']): Config {
-  return loadWithPaths(flags, env).config
+  return loadWithPaths(flags, { env, containsStore: () => false }).config
 }
 
-/** `loadAsStart`, with the paths of the files that it has read. @throws ConfigError */
-export function loadWithPaths(flags: Flags, env: Io['env']): { config: Config; paths: readonly string[] } {
+/** `loadAsStart`, with the checks of the data directory and the paths of the files that it has read. @throws ConfigError */
+export function loadWithPaths(
+  flags: Flags,
+  { env, containsStore }: Pick<Io, 'env' | 'containsStore'>,
+): { config: Config; paths: readonly string[] } {
   const { readers, paths } = recordingReaders()
-  return { config: loadConfig({ flags, env, ...readers, memory: availableMemory() }), paths }
+  return { config: loadConfig({ flags, env, ...readers, containsStore, memory: availableMemory() }), paths }
 }
 
 export interface ConfigFile extends ParsedFile {

@@ -23,7 +23,7 @@ export async function runDoctor(flags: DoctorFlags, io: Io): Promise<void> {
   const findings: Finding[] = []
   let config
   try {
-    const loaded = loadWithPaths(flags, io.env)
+    const loaded = loadWithPaths(flags, io)
     config = loaded.config
     for (const { file, message, advice } of unreadableFiles(config, loaded.paths))
       findings.push(warning('permissions', `${file}: ${message}`, advice))

@@ -14,7 +14,7 @@ import { CliError, Exit, type Io, noteLines, warn } from '../../support/io.ts'
 import { printRecord } from '../../support/output.ts'
 import { Progress } from '../../support/progress.ts'
 import { countText, escapeControls, plural } from '../../support/text.ts'
-import { loadAsStart } from '../config/load.ts'
+import { loadWithPaths } from '../config/load.ts'
 import type { StoreImportFlags } from '../store.ts'
 import { AedesModule } from './aedes-source.ts'
 import { silentLog } from '../../../admin/api/log-level.ts'
@@ -28,7 +28,7 @@ const claimNote =
 
 /** Gives a new data directory the content of an Aedes persistence. @throws CliError; nothing is imported then */
 export async function importStore({ aedes, config: file, data, json }: StoreImportFlags, io: Io): Promise<void> {
-  const config = loadAsStart(definedOnly({ config: file, data }), io.env)
+  const { config } = loadWithPaths(definedOnly({ config: file, data }), io)
   const obstacle = obstacleIn(config)
   if (obstacle !== undefined) throw new CliError(Exit.config, `nothing was imported: ${obstacle}`)
   const report = await importInto(config, aedes, io).catch((error: unknown) => {
