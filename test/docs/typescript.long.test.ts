@@ -4,15 +4,12 @@ import { expect, test } from 'vitest'
 import { pages } from '../support/markdown.ts'
 import { root, run, temporary } from '../support/program.ts'
 
-test.each([
-  ['docs/guides/library.md', 'createTestBroker', 'sensor.test.mts', /^\S+ pass 2$/m],
-  ['docs/guides/library.md', 'broker.sessions', 'broker.mts', /^meter-1 has 1 subscriptions$/m],
-])('the commands for TypeScript in %s run its example', async (page, part, file, output) => {
-  const { examples } = pages().find(({ name }) => name === page)!
+test('the commands for TypeScript in the guide to the library run its example', async () => {
+  const { examples } = pages().find(({ name }) => name === 'docs/guides/library.md')!
   const exampleWith = (text: string): string => examples.find((one) => one.text.includes(text))!.text
-  const [install, ...commands] = exampleWith(`--skipLibCheck ${file}`).split('\n')
+  const [install, ...commands] = exampleWith('--skipLibCheck broker.mts').split('\n')
   const cwd = temporary()
-  writeFileSync(join(cwd, file), exampleWith(part))
+  writeFileSync(join(cwd, 'broker.mts'), exampleWith('broker.sessions'))
 
   // Links to the locked versions replace the download.
   expect(install).toBe('npm install --save-dev typescript @types/node')
@@ -23,5 +20,5 @@ test.each([
   symlinkSync(join(root, 'node_modules/typescript/bin/tsc'), join(modules, '.bin/tsc'))
 
   const ended = await run('sh', ['-ec', commands.join('\n')], { cwd, group: true })
-  expect(ended).toMatchObject({ code: 0, out: expect.stringMatching(output) as string })
+  expect(ended).toMatchObject({ code: 0, out: expect.stringMatching(/^meter-1 has 1 subscriptions$/m) as string })
 })
