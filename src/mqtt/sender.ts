@@ -82,6 +82,10 @@ export class PacketSender extends SendBuffer {
     packetId: number,
     subscriptionIds: readonly number[] | undefined,
   ): boolean {
+    if (subscriptionIds !== undefined && subscriptionIds.length > 1) {
+      if (!this.fits(message, qos, subscriptionIds)) return false
+      subscriptionIds = this.#sendFurtherIds(message, retain, subscriptionIds)
+    }
     if (this.expectedTopics !== undefined) message = this.#asExpected(message, retain, subscriptionIds)
     if (message.properties !== undefined || message.topic.hasDisallowedText)
       message = this.#guarded(message, dup, packetId)
@@ -112,6 +116,18 @@ export class PacketSender extends SendBuffer {
     for (let at = 1; at < topics.length; at++)
       this.#encode(this.#guarded(under(topics[at]!, message), false, 0), retain ? 0x31 : 0x30, 0, subscriptionIds)
     return under(topics[0]!, message)
+  }
+
+  /**
+   * A command, or a message that was imported or that 0.9.0 has queued, has one packet id for several subscription ids. Node-RED
+   * would discard it, so the further ids get copies as in `#asExpected`.
+   * @returns the id that is left
+   */
+  #sendFurtherIds(message: Message, retain: boolean, subscriptionIds: readonly number[]): number[] {
+    const further = [...new Set(subscriptionIds)]
+    const last = further.splice(-1)
+    for (const id of further) this.send(message, 0, retain, false, 0, [id])
+    return last
   }
 
   #guarded(message: Message, dup: boolean, packetId: number): Message {

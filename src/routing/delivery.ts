@@ -30,15 +30,20 @@ export interface Grant {
   readonly subscriptionId: number
 }
 
-/** One copy for one subscriber, merged from all its overlapping subscriptions [MQTT-3.3.4-2]. */
+/** What one subscriber gets, merged from all its overlapping subscriptions [MQTT-3.3.4-2]. One copy, unless it has `byId`. */
 export interface Delivery<S> {
   readonly subscriber: S
   /** The highest QoS of the subscriptions. */
   readonly qos: QoS
   /** Whether any of the subscriptions has this option. */
   readonly retainAsPublished: boolean
-  /** The ids of all subscriptions that have one [MQTT-3.3.4-3]; undefined when none has. */
+  /** The different ids of the subscriptions [MQTT-3.3.4-3]; undefined when none has one. */
   readonly subscriptionIds: readonly number[] | undefined
+  /**
+   * With several ids: a copy for each [MQTT-3.3.4-5], as Mosquitto sends, because Node-RED discards a message with more than one.
+   * Subscriptions without an id are merged into the first copy.
+   */
+  readonly byId?: ReadonlyMap<number, Delivery<S>> | undefined
   /**
    * The delivery for messages that the subscriber published itself: without its No Local subscriptions [MQTT-3.8.3-3].
    * Undefined when it has no others; the delivery itself when it has no No Local subscriptions.
@@ -91,6 +96,7 @@ export class MergedDelivery<S> implements Delivery<S>, Merger {
   qos: QoS = 0
   retainAsPublished = false
   subscriptionIds: number[] | undefined = undefined
+  byId: Map<number, MergedDelivery<S>> | undefined = undefined
   own: MergedDelivery<S> | undefined = this
   #started = false
 
@@ -105,10 +111,21 @@ export class MergedDelivery<S> implements Delivery<S>, Merger {
       if (this.own === this) this.own = this.#started ? this.#clone() : undefined
     } else if (this.own !== this) this.own = (this.own ?? new MergedDelivery(this.subscriber)).add(packed)
     this.#started = true
+    if (this.subscriptionIds !== undefined) this.#addToCopy(packed & ~noLocalBit, this.subscriptionIds)
+    else if (!isPlain(packed)) this.subscriptionIds = [packed >>> idShift]
     this.qos = Math.max(this.qos, packed & 3) as QoS
     if ((packed & retainBit) !== 0) this.retainAsPublished = true
-    if (!isPlain(packed)) (this.subscriptionIds ??= []).push(packed >>> idShift)
     return this
+  }
+
+  /** Call it before the options are merged into this delivery. */
+  #addToCopy(packed: number, ids: number[]): void {
+    const first = ids[0]!
+    const id = packed >>> idShift || first
+    if (id === first) return void this.byId?.get(first)!.add(packed)
+    this.byId ??= new Map([[first, this.#clone()]])
+    if (!this.byId.has(id)) ids.push(id)
+    this.byId.getOrInsertComputed(id, () => new MergedDelivery(this.subscriber)).add(packed)
   }
 
   #clone(): MergedDelivery<S> {
@@ -116,6 +133,7 @@ export class MergedDelivery<S> implements Delivery<S>, Merger {
     clone.qos = this.qos
     clone.retainAsPublished = this.retainAsPublished
     clone.subscriptionIds = this.subscriptionIds?.slice()
+    clone.byId = this.byId && new Map(this.byId.entries().map(([id, copy]) => [id, copy.#clone()]))
     clone.#started = true
     return clone
   }

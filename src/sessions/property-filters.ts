@@ -108,6 +108,13 @@ export class PropertyFilters {
     }
     return hasFailed
   }
+
+  /** The subscriptions whose filter and conditions a message meets. Undefined: none has properties. */
+  accepting(message: Message): string[] | undefined {
+    if (this.#matrices.length === 0) return undefined
+    const decoded = DecodedMessage.of(message)
+    return this.#matrices.flatMap((matrix) => matrix.accepting(decoded))
+  }
 }
 
 /** Undefined: all messages pass. */

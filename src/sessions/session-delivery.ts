@@ -130,6 +130,7 @@ export abstract class SessionDelivery extends SessionRights implements LocalSubs
     isLimited = true,
     skipsFullQueues?: boolean,
   ): boolean {
+    if (delivery.byId !== undefined) return this.#deliverById(message, delivery, retain, isLimited, skipsFullQueues)
     if (this.propertyFilters !== undefined && delivery.group === undefined && this.excludes(message)) return false
     const { ledger } = this.context
     ledger.copies++
@@ -151,6 +152,28 @@ export abstract class SessionDelivery extends SessionRights implements LocalSubs
       return this.#drop('too-large', message)
     ledger.delivered++
     return false
+  }
+
+  /** Each copy has its own options, place in the queue and packet id. All are in one record. */
+  #deliverById(
+    message: Message,
+    { byId, subscriptionIds, retainAsPublished }: Delivery<LocalSubscriber>,
+    retain: boolean,
+    isLimited: boolean,
+    skipsFullQueues?: boolean,
+  ): boolean {
+    const accepting = this.propertyFilters?.accepting(message)
+    const wanted =
+      accepting && new Set(accepting.map((one) => unpackGrant(this.subscriptions.get(one)!).subscriptionId))
+    if (wanted?.has(0)) wanted.add(subscriptionIds![0]!)
+    let isRecorded = false
+    for (const copy of byId!.values()) {
+      if (wanted?.has(copy.subscriptionIds![0]!) === false) continue
+      // A retain flag that no subscription has asked for marks a stored message, and so applies to all copies.
+      const isRetained = retain && (copy.retainAsPublished || !retainAsPublished)
+      if (this.deliverUnfiltered(message, copy, isRetained, isLimited, skipsFullQueues)) isRecorded = true
+    }
+    return isRecorded
   }
 
   /** Completes the delivery of a copy that waited for retained messages. It was accepted then, so no limit applies now. */

@@ -64,6 +64,8 @@ export class SubscriptionMatrix {
   readonly #names = new Map<string, BitsByText>()
   /** The number of names in the conditions of each subscription, in binary: element `i` has the bits of value 2^i. */
   readonly #counts: bigint[] = []
+  /** By the position of the bit. */
+  readonly #filters: string[] = []
   #used = 0n
 
   get isFull(): boolean {
@@ -76,8 +78,13 @@ export class SubscriptionMatrix {
    */
   add(filter: string, conditions: () => PropertyValues): () => void {
     const bit = ~this.#used & (this.#used + 1n)
+    const position = bit.toString(2).length - 1
+    this.#filters[position] = filter
     this.#toggle(bit, filter, conditions())
-    return () => this.#toggle(bit, filter, conditions())
+    return () => {
+      this.#filters[position] = ''
+      this.#toggle(bit, filter, conditions())
+    }
   }
 
   /** The subscriptions whose filter matches the topic. */
@@ -100,7 +107,21 @@ export class SubscriptionMatrix {
   /** Whether the message meets all conditions of one of these subscriptions. */
   accepts(subscriptions: bigint, message: DecodedMessage): boolean {
     if (hasZero(subscriptions, this.#counts)) return true
-    const { properties } = message
+    const unmet = this.#unmet(message)
+    return unmet !== undefined && hasZero(subscriptions, unmet)
+  }
+
+  /** The filters of the subscriptions that match the topic, and whose conditions the message meets. */
+  accepting(message: DecodedMessage): string[] {
+    let bits = this.matching(message)
+    if (bits === 0n) return []
+    for (const digit of this.#unmet(message) ?? this.#counts) bits &= ~digit
+    const digits = bits.toString(2)
+    return this.#filters.filter((_, position) => digits[digits.length - 1 - position] === '1')
+  }
+
+  /** `#counts` without the conditions that the message meets. Undefined: it meets none. */
+  #unmet({ properties }: DecodedMessage): bigint[] | undefined {
     let unmet: bigint[] | undefined
     for (const name of (properties.size < this.#names.size ? properties : this.#names).keys()) {
       // Subtracts 1 for each subscription whose condition on this name is met.
@@ -110,7 +131,7 @@ export class SubscriptionMatrix {
         borrow &= unmet[digit]! ^= borrow
       }
     }
-    return unmet !== undefined && hasZero(subscriptions, unmet)
+    return unmet
   }
 
   #toggle(bit: bigint, filter: string, conditions: PropertyValues): void {

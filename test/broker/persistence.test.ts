@@ -93,11 +93,15 @@ describe('after a restart, the broker', () => {
     await publisher.expect('puback')
 
     const next = await again()
-    expect(next.node.broker.pending).toBe(3)
+    expect(next.node.broker.pending).toBe(4)
     const back = await joinKept(next, 'away')
-    const first = await back.expect('publish')
-    expect(publishText(first)).toBe('a/b=first q1 retain')
-    expect(first.properties).toEqual({ subscriptionIdentifier: [7, 9] })
+    const first = await publishes(back, 2)
+    expect(new Map(first.map((copy) => [publishText(copy), copy.properties]))).toEqual(
+      new Map([
+        ['a/b=first q1 retain', { subscriptionIdentifier: 7 }],
+        ['a/b=first q1', { subscriptionIdentifier: 9 }],
+      ]),
+    )
     const second = await back.expect('publish')
     expect(publishText(second)).toBe('a/c=second q2')
     expect(second.properties).toEqual({ subscriptionIdentifier: 7 })

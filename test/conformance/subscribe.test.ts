@@ -302,99 +302,42 @@ covers(
 
 covers(
   ['5:MQTT-3.3.4-2', '5:MQTT-3.3.4-3', '5:MQTT-3.3.4-4', '5:MQTT-3.3.4-5', '3.1.1:MQTT-3.3.5-1'],
-  'delivers one copy for overlapping subscriptions: with the highest granted QoS, and all subscription ids',
+  'delivers one copy for each subscription id of overlapping subscriptions, and otherwise one with the highest granted QoS',
   async () => {
     const broker = await startBroker()
     const pub = await join(broker, 'pub')
     type FilterRequest = readonly [filter: string, qos: 0 | 1 | 2, id?: number]
-    await eachRow<[FilterRequest[], number, number[]]>(
-      [
-        [[['t', 1, 5]], 1, [5]],
-        [
-          [
-            ['t', 0],
-            ['+', 1],
-          ],
-          1,
-          [],
-        ],
-        [
-          [
-            ['t', 2, 1],
-            ['+', 0, 2],
-            ['#', 1, 3],
-          ],
-          2,
-          [1, 2, 3],
-        ],
-        [
-          [
-            ['t', 0, 1],
-            ['+', 2],
-            ['#', 1, 3],
-          ],
-          2,
-          [1, 3],
-        ],
-        [
-          [
-            ['t', 1, 7],
-            ['#', 1, 7],
-          ],
-          1,
-          [7, 7],
-        ],
-        [
-          [
-            ['t', 0, 1],
-            ['u', 2, 2],
-            ['t/#', 1, 268_435_455],
-          ],
-          1,
-          [1, 268_435_455],
-        ],
-        // Subscribing to the same filter again also replaces the subscription id.
-        [
-          [
-            ['t', 2, 1],
-            ['t', 1, 2],
-          ],
-          1,
-          [2],
-        ],
-        [
-          [
-            ['t', 2, 1],
-            ['t', 0],
-          ],
-          0,
-          [],
-        ],
-        [
-          [
-            ['#', 2, 128],
-            ['t', 0, 16_384],
-          ],
-          2,
-          [128, 16_384],
-        ],
-      ],
-      async (wished, qos, ids) => {
-        for (const version of versions) {
-          const sub = await join(broker, 'sub', version)
-          for (const [filter, granted, id] of wished)
-            await sub.subscribe(filter, granted, version === 5 && id !== undefined ? { id } : {})
-          for (const published of [2, 0]) {
-            await publishEach(pub, [['x', published]])
-            const [received] = await publishes(sub, 1)
-            expect(publishText(received!)).toBe(`t=x q${Math.min(qos, published)}`)
-            expect(idsOf(received!)).toEqual(version === 5 ? ids : [])
-            await acknowledge(sub, received!)
-          }
-          await sub.expectQuiet()
+    type Copy = readonly [qos: number, id?: number]
+    // prettier-ignore
+    const rows: [FilterRequest[], Copy[]][] = [
+      [[['t', 1, 5]], [[1, 5]]],
+      [[['t', 0], ['+', 1]], [[1]]],
+      [[['t', 2, 1], ['+', 0, 2], ['#', 1, 3]], [[2, 1], [0, 2], [1, 3]]],
+      [[['t', 0, 1], ['+', 2]], [[2, 1]]],
+      [[['t', 1, 7], ['#', 1, 7]], [[1, 7]]],
+      [[['t', 0, 1], ['u', 2, 2], ['t/#', 1, 268_435_455]], [[0, 1], [1, 268_435_455]]],
+      // Subscribing to the same filter again also replaces the subscription id.
+      [[['t', 2, 1], ['t', 1, 2]], [[1, 2]]],
+      [[['t', 2, 1], ['t', 0]], [[0]]],
+      [[['#', 2, 128], ['t', 0, 16_384]], [[2, 128], [0, 16_384]]],
+    ]
+    await eachRow(rows, async (wished, copies) => {
+      for (const version of versions) {
+        const sub = await join(broker, 'sub', version)
+        for (const [filter, granted, id] of wished)
+          await sub.subscribe(filter, granted, version === 5 && id !== undefined ? { id } : {})
+        const expected: Copy[] = version === 5 ? copies : [[Math.max(...copies.map(([qos]) => qos))]]
+        for (const published of [2, 0]) {
+          await publishEach(pub, [['x', published]])
+          const received = await publishes(sub, expected.length)
+          expect(received.map((one) => `${publishText(one)} ${idsOf(one).join()}`).sort()).toEqual(
+            expected.map(([qos, id]) => `t=x q${Math.min(qos, published)} ${id ?? ''}`).sort(),
+          )
+          for (const one of received) await acknowledge(sub, one)
         }
-      },
-    )
+        await sub.expectQuiet()
+      }
+    })
   },
 )
 
@@ -464,7 +407,10 @@ covers(['5:MQTT-3.8.3-3'], "no local: does not return a client's own messages", 
   const broker = await startBroker()
   const other = await join(broker, 'other')
   const heard = async (client: RawClient) =>
-    (await client.remaining()).filter(({ cmd }) => cmd === 'publish').map(idsOf)
+    (await client.remaining())
+      .filter(({ cmd }) => cmd === 'publish')
+      .map(idsOf)
+      .sort(([a], [b]) => a! - b!)
   type FilterRequest = readonly [filter: string, qos: 0 | 1 | 2, nl: boolean, id: number]
   await eachRow<[FilterRequest[], own: number[][], others: number[][]]>(
     [
@@ -476,7 +422,7 @@ covers(['5:MQTT-3.8.3-3'], "no local: does not return a client's own messages", 
           ['+', 1, true, 2],
         ],
         [],
-        [[1, 2]],
+        [[1], [2]],
       ],
       // Only the subscription without no local delivers the message.
       [
@@ -485,7 +431,7 @@ covers(['5:MQTT-3.8.3-3'], "no local: does not return a client's own messages", 
           ['+', 1, false, 2],
         ],
         [[2]],
-        [[1, 2]],
+        [[1], [2]],
       ],
       [
         [
@@ -493,8 +439,8 @@ covers(['5:MQTT-3.8.3-3'], "no local: does not return a client's own messages", 
           ['t', 2, true, 2],
           ['+', 1, false, 3],
         ],
-        [[1, 3]],
-        [[1, 2, 3]],
+        [[1], [3]],
+        [[1], [2], [3]],
       ],
     ],
     async (wished, own, others) => {

@@ -71,7 +71,7 @@ function split(text: string): { filter: string; group: string | undefined } {
 }
 
 function merge(session: Session, held: readonly { grant: Grant }[]): object {
-  const ids = held.map(({ grant }) => grant.subscriptionId).filter((id) => id > 0)
+  const ids = [...new Set(held.map(({ grant }) => grant.subscriptionId))].filter((id) => id > 0)
   return {
     to: session.name,
     qos: Math.max(...held.map(({ grant }) => grant.qos)),

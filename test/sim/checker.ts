@@ -37,7 +37,8 @@ export class Checker {
         if (known) known.push(delivery)
         else copies.set(publication, [delivery])
       }
-      for (const [publication, deliveries] of copies) this.#checkCopyCount(session, publication, deliveries)
+      for (const [publication, deliveries] of copies)
+        for (const ofOneId of byId(deliveries)) this.#checkCopyCount(session, publication, ofOneId)
       this.#inOrder(session)
       this.#neverStale(session)
       // Kind 1: a clean start or an expiry has ended it.
@@ -90,7 +91,7 @@ export class Checker {
     return live
   }
 
-  /** Overlapping subscriptions give one copy with the highest QoS and all subscription ids [MQTT-3.3.4-2, -3]. */
+  /** Overlapping subscriptions give one copy for each subscription id, with the highest QoS of that id [MQTT-3.3.4-2, -3, -5]. */
   #checkMerged(
     session: SessionHistory,
     delivery: Delivery,
@@ -101,11 +102,18 @@ export class Checker {
     const ids = delivery.subscriptionIds
     const strange = ids.find((id) => !sources.some(({ subscriptionId }) => subscriptionId === id))
     if (strange !== undefined) this.#fail('MQTT-3.3.4-3', `${about} came with subscription id ${strange}`)
+    if (ids.length > 1) this.#fail('MQTT-3.3.4-5', `${about} came with the subscription ids ${ids.join()}`)
+    const own = sources.filter(({ subscriptionId }) => subscriptionId === 0 || ids.includes(subscriptionId))
+    if (ids.length > 0 && own.every(({ qos }) => qos < delivery.qos))
+      this.#fail('MQTT-3.3.4-2', `${about} came with QoS ${delivery.qos} for subscription id ${ids.join()}`)
     if (delivery.retain) return
+    const hasOtherCopy = sources.some(({ subscriptionId }) => subscriptionId > 0 && !ids.includes(subscriptionId))
     for (const subscription of certainSubscriptions(session, publication, delivery.seq)) {
       const { subscriptionId, qos, retainAsPublished } = subscription
-      if (subscriptionId > 0 && !ids.includes(subscriptionId))
+      if (subscriptionId > 0 && ids.length === 0)
         this.#fail('MQTT-3.3.4-3', `${about} came without subscription id ${subscriptionId}`)
+      // `#arrivedForEach` checks the other copies.
+      if (subscriptionId === 0 ? hasOtherCopy : !ids.includes(subscriptionId)) continue
       if (delivery.qos < Math.min(qos, publication.qos))
         this.#fail('MQTT-3.3.4-2', `${about} came with QoS ${delivery.qos} in spite of ${subscription.name}`)
       if (publication.retain && retainAsPublished) this.#fail('MQTT-3.3.1-13', `${about} came as not retained`)
@@ -245,9 +253,27 @@ export class Checker {
     const recorded = !session.persistent || this.#simulation.records.recordedFor(id, clientId)
     if (granted > 0 && !publication.isWill && !recorded && !this.#excused(session, publication))
       this.#fail('not recorded', `${about} was acknowledged`)
-    if (copies || (granted === 0 && !isQuiet)) return
+    if (copies) return this.#arrivedForEach(session, publication, subscriptions, copies)
+    if (granted === 0 && !isQuiet) return
     const lost = publication.isWill ? 'will lost' : granted > 0 ? `QoS ${granted} lost` : 'QoS 0 lost in quiet'
     if (!this.#excused(session, publication)) this.#fail(lost, about)
+  }
+
+  /** Each subscription must have a copy with its id and its QoS. */
+  #arrivedForEach(
+    session: SessionHistory,
+    publication: Publication,
+    subscriptions: readonly SubscriptionHistory[],
+    copies: readonly Delivery[],
+  ): void {
+    for (const { name, subscriptionId, qos } of subscriptions) {
+      const granted = Math.min(qos, publication.qos)
+      if (granted === 0 && publication.number < this.#quietFrom) continue
+      const isFor = (copy: Delivery): boolean =>
+        (subscriptionId === 0 || copy.subscriptionIds.includes(subscriptionId)) && copy.qos >= granted
+      if (!copies.some(isFor) && !this.#excused(session, publication))
+        this.#fail('MQTT-3.3.4-2', `${this.#about(session, publication)} has no copy for ${name}`)
+    }
   }
 
   /** A new subscription must deliver the retained messages [MQTT-3.3.1-9, -10]. */
@@ -332,4 +358,11 @@ export class Checker {
   #fail(rule: string, what: string): never {
     this.#simulation.fail(rule, what)
   }
+}
+
+/** The copies for each subscription id. One without an id is never a further copy, so it counts for all. */
+function byId(deliveries: readonly Delivery[]): (readonly Delivery[])[] {
+  const ids = [...new Set(deliveries.flatMap(({ subscriptionIds }) => subscriptionIds))]
+  if (ids.length === 0) return [deliveries]
+  return ids.map((id) => deliveries.filter(({ subscriptionIds: [own = id] }) => own === id))
 }

@@ -389,7 +389,7 @@ function connackProperties(
     topicAliasMaximum: limits.topicAliases,
     ...(listener.maxQos < 2 && { maximumQoS: listener.maxQos }),
     ...(!listener.retainAvailable && { retainAvailable: false }),
-    // Node-RED discards a message with two identifiers, which overlapping subscriptions cause. Without them, it compares topics.
+    // A running Node-RED that 0.9.0 has told this ignores identifiers until it restarts, and would give each copy to all its nodes.
     ...(/node[-_ ]?red/i.test(packet.clientId) && { subscriptionIdentifiersAvailable: false }),
     ...(packet.clientId === '' && { assignedClientIdentifier: clientId }),
     ...(expirySeconds !== packet.sessionExpirySeconds && { sessionExpiryInterval: expirySeconds }),

@@ -14,6 +14,8 @@ interface FilteredSession {
   readonly received: ReceivedMessages
   /** Nodes that may still send messages from the time before the filter began. */
   readonly pendingNodes: Set<NodeId>
+  /** The last message with subscription ids that `accept` has accepted, and the ids of its copies so far. */
+  lastAccepted?: Pick<Message, 'firstNode' | 'serial'> & { readonly ids: Set<number> }
 }
 
 export interface DuplicateFilterParts {
@@ -192,10 +194,19 @@ export class DuplicateFilter {
   /**
    * Records a message. False if it is a duplicate.
    * @param group the shared subscription of this copy: the session may get another one by its other subscriptions
+   * @param ids its subscription ids. A queue has a copy for each, one after the other
    */
-  accept(session: Session, message: Message, group?: string): boolean {
+  accept(session: Session, message: Message, group?: string, ids?: readonly number[]): boolean {
     this.#finishReading(session)
-    return this.#record(session, message, group)
+    const isNew = this.#record(session, message, group)
+    const filtered = this.#sessions.get(session)
+    if (filtered === undefined || group !== undefined || ids === undefined) return isNew
+    const { firstNode, serial } = message
+    if (isNew) filtered.lastAccepted = { firstNode, serial, ids: new Set() }
+    const last = filtered.lastAccepted
+    if (last?.serial !== serial || last.firstNode !== firstNode || ids.some((id) => last.ids.has(id))) return false
+    for (const id of ids) last.ids.add(id)
+    return true
   }
 
   #record(session: Session, { qos, serial, firstNode = this.#parts.self }: Message, group?: string): boolean {

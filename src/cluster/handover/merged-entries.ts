@@ -17,7 +17,8 @@ export function mergeEntry(session: Session, merged: MergedEntry, packetId: numb
   // If a crash left the note of the duplicate filter without the message, the repeated message would be dropped.
   context.parts.store.atomically(() => {
     // The client has received a released message, and only PUBCOMP is missing.
-    const isNew = context.duplicates.accept(session, message, options.shared) && state !== Entry.released
+    const isNew =
+      context.duplicates.accept(session, message, options.shared, options.subscriptionIds) && state !== Entry.released
     const holdsId = packetId !== 0 && (entry & Entry.qos2) !== 0 && state !== Entry.waiting
     if (isNew) context.counts.mergedMessages++
     if (isNew) context.parts.corrections.merged(session, message)
@@ -33,7 +34,9 @@ export function copyOf(from: Session, seq: number, { parts, sessions }: Handover
   if ((entry & Entry.stateBits) === Entry.gone) return undefined
   const lsn = outbox.lsnOf(seq)
   const copy = lsn === 0 ? outbox.messageAt(seq) : parts.store.readNow(lsn, from.number, seq)
-  return copy && { entry, message: copy.message.keep(sessions.slab), options: noOptions }
+  if (copy === undefined) return undefined
+  const { subscriptionIds } = 'options' in copy ? copy.options : copy
+  return { entry, message: copy.message.keep(sessions.slab), options: { subscriptionIds } }
 }
 
 function append(

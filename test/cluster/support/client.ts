@@ -9,6 +9,8 @@ export interface ReceivedMessage {
   readonly qos: number
   readonly retain: boolean
   readonly dup: boolean
+  /** The subscription identifiers. */
+  readonly ids?: readonly number[]
 }
 
 /** The environment of a simulated client. */
@@ -136,13 +138,21 @@ export class TestClient {
   }
 
   /** @returns the packet id; `subacks` has it when SUBACK has arrived */
-  subscribe(filter: string, qos: 0 | 1 | 2 = 1, userProperties?: UserProperties): number {
+  subscribe(
+    filter: string,
+    qos: 0 | 1 | 2 = 1,
+    userProperties?: UserProperties,
+    subscriptionIdentifier?: number,
+  ): number {
     const messageId = this.#nextId++
     this.#send({
       cmd: 'subscribe',
       messageId,
       subscriptions: [{ topic: filter, qos, nl: false, rap: true, rh: 0 }],
-      ...(userProperties && { properties: { userProperties } }),
+      properties: {
+        ...(userProperties && { userProperties }),
+        ...(subscriptionIdentifier && { subscriptionIdentifier }),
+      },
     })
     return messageId
   }
@@ -225,6 +235,7 @@ export class TestClient {
           qos: packet.qos,
           retain: packet.retain === true,
           dup: packet.dup === true,
+          ...(packet.properties?.subscriptionIdentifier && { ids: [packet.properties.subscriptionIdentifier].flat() }),
         })
         if (!this.acks || packet.qos === 0) return
         return this.#sendAck(packet.qos === 1 ? 'puback' : 'pubrec', id)

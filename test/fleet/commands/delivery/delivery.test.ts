@@ -169,7 +169,7 @@ describe('subscriptions', () => {
     expect(pump.takePackets().map(({ cmd }) => cmd)).toEqual(['suback', 'publish'])
   })
 
-  test('give one copy with their highest QoS, their identifiers and the remaining lifetime', () => {
+  test('give a copy for each identifier, the last with their highest QoS, and the remaining lifetime', () => {
     const plant = new Plant()
     const pump = plant.connect()
     for (const [topic, qos, subscriptionIdentifier] of [['set/#', 0, 7] as const, ['+/pump', 1, 8] as const])
@@ -181,7 +181,8 @@ describe('subscriptions', () => {
       })
     plant.command('off', { expiresSeconds: 60 })
     expect(messagesOf(pump)).toMatchObject([
-      { qos: 1, properties: { subscriptionIdentifier: [7, 8], messageExpiryInterval: 60 } },
+      { qos: 0, properties: { subscriptionIdentifier: 7, messageExpiryInterval: 60 } },
+      { qos: 1, properties: { subscriptionIdentifier: 8, messageExpiryInterval: 60 } },
     ])
   })
 
