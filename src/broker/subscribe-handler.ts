@@ -5,7 +5,7 @@ import { MqttError, Reason, allowedReason, subscribeReasons, errorOf } from '../
 import { maxTopicBytes, parseFilter, type QoS, type TopicFilter } from '../base/message/topic.ts'
 import { clientFilter } from '../mqtt/tenant-topic-prefix.ts'
 import { hasInvalidName, invalidNameText, parseDestinationFilter, shownAddress } from '../destinations/address.ts'
-import { substituteTopic } from '../destinations/consumers/consumer-filters.ts'
+import { asReadBy, discardedRefusal, substituteTopic } from '../destinations/consumers/consumer-filters.ts'
 import type { StreamStart } from '../destinations/consumer.ts'
 import { maxPartitions } from '../destinations/definition.ts'
 import { hideOwnRetainedFilter } from '../routing/bridge-id.ts'
@@ -29,7 +29,7 @@ import type { BrokerServices } from '../clients/broker-services.ts'
 import { isDefinite } from '../clients/connections/hook-results.ts'
 import { holdWhileConnected } from '../clients/connections/client.ts'
 import type { SentFilter } from '../base/message/topic-mapping.ts'
-import { emqxFilterRefusal, queueCreationRefusal } from './rewrite/emqx-filters.ts'
+import { ambiguousQueueRefusal, continuesName, emqxFilterRefusal } from './rewrite/emqx-filters.ts'
 import { otherSources, removeSource, sourceOf, subscriptionsFor, withSources } from './rewrite/sources.ts'
 import type { TopicRewriting } from './rewrite/topic-rewriting.ts'
 import { remedies, raiseLimit } from '../base/message/remedies.ts'
@@ -233,6 +233,7 @@ export class SubscribeHandler {
       (lacksStore && !skipsRecord ? errorOf(fullStore(store), 'MQTT-3.9.3') : undefined) ??
       (existed ? undefined : this.#newFilterRefusal(session, request)) ??
       this.#sizeRefusal(session, request) ??
+      (destination && discardedRefusal(session.clientId, destination)) ??
       (destination && this.#consuming.port.memoryRefusal(from, filter, request.conditions?.partition))
     if (denied || !parsed) {
       if (existed && request.denied) this.#consuming.review.repeatDenied(from, filter, entry.qos, request.denied)
@@ -257,18 +258,14 @@ export class SubscribeHandler {
   }
 
   /** SUBACK waits for the node that has the queue or stream, which may refuse. */
-  #consume(
-    from: MqttClient,
-    { entry, filter, destination, start, starts, fixedPrefetch, closesOnDelete, mayCreate }: RequestedFilter,
-    existed: boolean,
-    answer: SubscribeAnswer,
-  ): void {
+  #consume(from: MqttClient, request: RequestedFilter, existed: boolean, answer: SubscribeAnswer): void {
+    const { entry, filter, destination, start, starts, fixedPrefetch, closesOnDelete, mayCreate } = request
     const at = answer.codes.push(grantedQos(from.session!, filter, entry.qos)) - 1
     const wait = (answer.wait ??= new RemoteAckCounter())
-    const { kind, name, address, filter: named, routesByFilter } = destination!
-    // godwit's own client library asks to be disconnected when its queue is deleted, and needs no protection from EMQX's syntax.
-    const mayBeEmqx = kind === 'queue' && !routesByFilter && !closesOnDelete && !from.listener.isProgram
-    const notCreated = mayBeEmqx && named ? queueCreationRefusal(name, clientFilter(named as TopicFilter)) : undefined
+    const asRead = asReadBy(from.session!.clientId, destination!)
+    const { name, address, filter: named, routesByFilter } = asRead
+    const isAmbiguous = mayMeanEmqx(request, from)
+    const isNotCreated = asRead !== destination || (isAmbiguous && continuesName(clientFilter(named as TopicFilter)))
     const options = {
       start,
       starts,
@@ -276,8 +273,8 @@ export class SubscribeHandler {
       closesOnDelete,
       // The stored offset may be that of the client's other session.
       resets: start !== undefined || !(existed || this.#parts.cluster.handover.awaitsMerge(from.session!)),
-      create: mayCreate && !notCreated ? named : undefined,
-      expects: named === undefined ? undefined : { filter: named, mustCover: routesByFilter },
+      create: mayCreate && !isNotCreated ? named : undefined,
+      expects: named === undefined ? undefined : { filter: named, mustCover: routesByFilter, mustOverlap: isAmbiguous },
     }
     const opened = (refusal: MqttError | undefined, offset?: number, warning?: string, offsets?: number[]): void => {
       if (warning !== undefined) answer.userProperties = { ...answer.userProperties, 'filter-warning': warning }
@@ -287,7 +284,8 @@ export class SubscribeHandler {
       if (start === 'latest' && offsets !== undefined && answer.codes.length === 1)
         answer.userProperties = { ...answer.userProperties, 'stream-offsets': offsets.join() }
       if (refusal) {
-        if (notCreated && refusal.reason === Reason.topicFilterInvalid) refusal = notCreated
+        if (isAmbiguous && refusal.reason === Reason.topicFilterInvalid)
+          refusal = ambiguousQueueRefusal(name, clientFilter(destination!.filter as TopicFilter), refusal)
         answer.why ??= refusal.message.replaceAll(address, () => shownAddress(address))
         answer.codes[at] = this.#refuse(from, entry.filter, refusal)
         this.#consuming.unsubscribe(from, filter)
@@ -340,6 +338,20 @@ const olderNodes = new MqttError(
   'the subscriptions of a persistent session cannot be rewritten while a node runs 0.9.0',
   { remedy: 'upgrade all nodes; godwit cluster status lists their versions' },
 )
+
+/**
+ * Whether `$queue/NAME/FILTER` may be EMQX's shared subscription to `NAME/FILTER`. It is not if the client uses godwit's user
+ * properties, as godwit's library does, or may not subscribe to those topics.
+ */
+function mayMeanEmqx({ destination, closesOnDelete, fixedPrefetch }: RequestedFilter, from: MqttClient): boolean {
+  const { kind, name, filter, routesByFilter } = destination!
+  if (kind !== 'queue' || filter === undefined || routesByFilter) return false
+  if (closesOnDelete || fixedPrefetch !== undefined || from.listener.isProgram) return false
+  const isShared = false
+  return (
+    from.session!.rights?.mayFilter(`${name}/${clientFilter(filter as TopicFilter)}` as TopicFilter, isShared) !== false
+  )
+}
 
 function grantOf({ qos, noLocal, retainAsPublished }: SubscribeEntry, subscriptionId: number): Grant {
   return { qos, noLocal, retainAsPublished, subscriptionId }

@@ -62,6 +62,14 @@ export function parseDestinationFilter({ filter, group }: ParsedFilter): Destina
   return { ...named, group: group && ownText(group), filter: match[3] && prefix + match[3], routesByFilter: false }
 }
 
+/** The subscription that `routesByFilter`. Node-RED needs `+/#` for `#`. @param filter without the prefix of a tenant */
+export function routedForm(
+  { kind, name, group }: { readonly kind: string; readonly name: string; readonly group?: string | undefined },
+  filter: string,
+): string {
+  return `$share/$${kind}:${name}${group === undefined ? '' : `:${group}`}/${filter === '#' ? '+/#' : filter}`
+}
+
 export function destinationOf(subscription: string): DestinationFilter | undefined {
   return parseDestinationFilter(parseFilter(subscription))
 }
@@ -199,7 +207,7 @@ export function noSuchDestination(address: string): MqttError {
   return new MqttError(
     Reason.topicFilterInvalid,
     'MQTT-3.9.3',
-    `${address} does not exist; ${shownAddress(address)}/FILTER creates it`,
+    `${address} does not exist; $share/${shownAddress(address).replace('/', ':')}/FILTER creates it`,
     { remedy: remedies.noDestination },
   )
 }

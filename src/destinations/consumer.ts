@@ -148,8 +148,8 @@ export const attachRequestShape = objectWith({
   create: optional(string),
   /** Its connection is closed when the destination no longer exists. */
   closesOnDelete: optional(boolean),
-  /** The filter in a new subscription, which is compared with that of the destination. */
-  expects: optional(objectWith({ filter: string, mustCover: boolean })),
+  /** The filter in a new subscription, which is compared with that of the destination. 0.9.0 ignores `mustOverlap`. */
+  expects: optional(objectWith({ filter: string, mustCover: boolean, mustOverlap: optional(boolean) })),
   // For streams.
   group: optional(string),
   /** Where to begin when no offset is stored, or with `resets`. Default: latest. */

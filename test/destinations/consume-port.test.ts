@@ -129,7 +129,9 @@ test('a consumer reads only the queue of its tenant, on any node', () => {
 })
 
 test('the advice for a missing queue of a tenant has the filter as its clients write it', () => {
-  expect(noSuchDestination('$queue/q@north').message).toBe('$queue/q@north does not exist; $queue/q/FILTER creates it')
+  expect(noSuchDestination('$queue/q@north').message).toBe(
+    '$queue/q@north does not exist; $share/$queue:q/FILTER creates it',
+  )
 })
 
 test.each([

@@ -284,7 +284,7 @@ test.each([queue, stream])('SUBACK warns on each node of a filter that %s does n
     client.onPacket = (packet) => {
       if (packet.cmd === 'suback') warnings.push(packet.properties?.userProperties?.['filter-warning'])
     }
-    client.subscribe(`${address}/other`, 1)
+    client.subscribe(`${address}/+/other`, 1)
     cluster.run(500)
   }
   expect(warnings).toEqual(Array(2).fill(expect.stringContaining(`${address} has the filter t/#`)))

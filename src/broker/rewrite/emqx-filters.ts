@@ -1,5 +1,6 @@
 import { MqttError, Reason } from '../../base/message/reason.ts'
 import { remedies } from '../../base/message/remedies.ts'
+import { routedForm } from '../../destinations/address.ts'
 
 // Filters that have a meaning in EMQX, and would be granted here without delivering what their authors expect.
 
@@ -22,14 +23,16 @@ export function emqxFilterRefusal(filter: string): MqttError | undefined {
   )
 }
 
-/**
- * For `$queue/NAME/FILTER` if no such queue exists. A filter that begins with a wildcard almost always continues a topic that
- * begins with NAME, and a queue for it would collect unrelated messages.
- * @returns undefined if the subscription may create the queue
- */
-export function queueCreationRefusal(name: string, filter: string): MqttError | undefined {
-  if (!/^[+#]/.test(filter)) return undefined
-  return refusal(`${sharedText(`${name}/${filter}`)}; $share/$queue:${name}/${filter} creates the queue ${name}`)
+/** A filter that begins with a wildcard almost always continues a topic that begins with NAME, and a queue for it would collect unrelated messages. */
+export function continuesName(filter: string): boolean {
+  return /^[+#]/.test(filter)
+}
+
+/** For `$queue/NAME/FILTER`, which may mean EMQX's shared subscription to `NAME/FILTER`. @param ofQueue why the queue has rejected it */
+export function ambiguousQueueRefusal(name: string, filter: string, ofQueue: MqttError): MqttError {
+  const isMissing = ofQueue.facts?.remedy === remedies.noDestination
+  const why = isMissing ? `${routedForm({ kind: 'queue', name }, filter)} creates the queue ${name}` : ofQueue.message
+  return refusal(`${sharedText(`${name}/${filter}`)}; ${why}`)
 }
 
 function sharedText(filter: string): string {

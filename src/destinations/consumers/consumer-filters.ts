@@ -1,4 +1,4 @@
-import { filterCovers } from '../../base/message/filter-cover.ts'
+import { filterCovers, filterIntersection } from '../../base/message/filter-cover.ts'
 import { LogThrottle } from '../../base/util/log-throttle.ts'
 import { Message } from '../../base/message/message.ts'
 import { MqttError, Reason } from '../../base/message/reason.ts'
@@ -6,7 +6,14 @@ import { clientFilter } from '../../mqtt/tenant-topic-prefix.ts'
 import { type TopicFilter, topicMatches } from '../../base/message/topic.ts'
 import type { BrokerServices } from '../../clients/broker-services.ts'
 import { clientIdOf } from '../../sessions/client-key.ts'
-import { type DestinationFilter, nameOfAddress, shownAddress, topicOfAddress, topicPrefixOf } from '../address.ts'
+import {
+  type DestinationFilter,
+  nameOfAddress,
+  routedForm,
+  shownAddress,
+  topicOfAddress,
+  topicPrefixOf,
+} from '../address.ts'
 import type { AttachRequest } from '../consumer.ts'
 import { bindingsOf, type Definition } from '../definition.ts'
 import type { HostedDestination } from '../hosted-destination.ts'
@@ -18,6 +25,8 @@ export type ConsumerFilterParts = Pick<BrokerServices, 'host' | 'clock' | 'event
 const maxListedChars = 1000
 /** It tests for "#" before it removes the group. Other libraries can use the filter, so it is not refused. */
 const nodeRedDiscards = 'Node-RED discards all messages of a shared subscription to a bare "#": use "+/#" instead'
+/** What Node-RED generates unless a client ID is configured. Nothing else in its packets differs from those of mqtt.js. */
+const nodeRedId = /^nodered_?[0-9a-f]{16}$/
 
 /**
  * Compares the filter in a subscription with what its queue or stream delivers. Some libraries acknowledge and discard a
@@ -33,23 +42,22 @@ export class ConsumerFilters {
   }
 
   /** Checks a new subscription on the node of its destination. @returns a warning for the client @throws MqttError 0x8F */
-  check({ address, client, expects }: AttachRequest, definition: Definition): string | undefined {
+  check({ address, client, group, expects }: AttachRequest, definition: Definition): string | undefined {
     if (expects === undefined || definition.kind === 'buffer') return undefined
     const given = shown(expects.filter)
     const own = [...new Set(bindingsOf(definition).map(({ filter }) => shown(filter)))]
     if (own.length === 1 && own[0] === given) return undefined
     const listed = `the filter${own.length > 1 ? 's' : ''} ${own.join(', ').slice(0, maxListedChars)}`
     const has = `${shownAddress(address)} has ${own.length === 0 ? 'no filter' : listed}`
-    if (!expects.mustCover)
-      return this.#warn(client, address, given, `${has}, and the one in the subscription has no effect`)
-    if (!own.every((filter) => filterCovers(given, filter)))
-      throw new MqttError(
-        Reason.topicFilterInvalid,
-        'MQTT-3.9.3',
-        `${has}, which the filter in the subscription must cover`,
-        { remedy: remedies.destinationFilter },
-      )
-    return undefined
+    if (expects.mustCover) {
+      if (own.every((filter) => filterCovers(given, filter))) return undefined
+      const destination = { kind: definition.kind, name: nameOfAddress(shownAddress(address)), group }
+      const form = routedForm(destination, own.length === 1 ? own[0]!.slice(0, maxListedChars) : 'FILTER')
+      throw filterRefusal(`${has}, which the filter in the subscription must cover: subscribe to ${form}`)
+    }
+    if (expects.mustOverlap && given !== '#' && !own.some((filter) => filterIntersection(given, filter) !== undefined))
+      throw filterRefusal(`${has}, so it collects nothing that the filter in the subscription matches`)
+    return this.#warn(client, address, given, `${has}, and the one in the subscription has no effect`)
   }
 
   /** `$queue/plant/hall/#` is also EMQX's shared subscription to `plant/hall/#`, and only its author knows which is meant. */
@@ -97,6 +105,28 @@ export class ConsumerFilters {
     )
     return reason
   }
+}
+
+/**
+ * Node-RED compares each topic with its subscription. Without a form that routes by filter, it accepts only the messages that are
+ * published to the address.
+ * @param client session key
+ */
+export function asReadBy(client: string, destination: DestinationFilter): DestinationFilter {
+  if (destination.routesByFilter || !nodeRedId.test(clientIdOf(client))) return destination
+  return { ...destination, filter: topicOfAddress(destination.address), routesByFilter: true }
+}
+
+/** For a subscription whose client would discard even the messages that are published to the address. */
+export function discardedRefusal(client: string, destination: DestinationFilter): MqttError | undefined {
+  const { filter } = destination
+  if (filter === undefined || shown(filter) === '#' || asReadBy(client, destination) === destination) return undefined
+  const form = routedForm(destination, shown(filter))
+  return filterRefusal(`Node-RED would discard all messages of this subscription: subscribe to ${form}`)
+}
+
+function filterRefusal(why: string): MqttError {
+  return new MqttError(Reason.topicFilterInvalid, 'MQTT-3.9.3', why, { remedy: remedies.destinationFilter })
 }
 
 /** For a subscription that creates a destination. @throws MqttError 0x97 */

@@ -6,6 +6,7 @@ import type { Session } from '../../sessions/session.ts'
 import type { MqttClient } from '../../clients/connections/mqtt-client.ts'
 import { ClientFeeds, ClientTarget, type ClientFeedParts } from './client-feeds.ts'
 import { ConsumePort, type ConsumePortParts, type FeedOptions } from './consume-port.ts'
+import { asReadBy } from './consumer-filters.ts'
 import { Feed, type FeedOpened } from './feed.ts'
 import { type ReplayResult, SessionReplay, type SessionReplayParts } from './replay.ts'
 import { SubscriptionReview, type SubscriptionReviewParts } from './subscription-review.ts'
@@ -67,7 +68,7 @@ export class ConsumerRegistry {
       client,
       () => new ClientFeeds(client, this.port.feedsOf(client), this.#parts),
     )
-    const destination = destinationOf(filter)!
+    const destination = asReadBy(session.clientId, destinationOf(filter)!)
     const { qos, subscriptionId } = unpackGrant(session.subscriptions.get(filter)!)
     const ids = subscriptionId === 0 ? undefined : [subscriptionId]
     const target = new ClientTarget(feeds, grantedQos(session, filter, qos), ids, isShared(destination))
