@@ -45,6 +45,7 @@ const anyPort = ['--listen', 'tcp://127.0.0.1:0']
 describe('the startup output', () => {
   test.each([
     [{ terminal: true }, /dashboard: http:\S+\/#login=\S+\n/],
+    [{ terminal: true, env: { GODWIT_DEFAULT_DATA: '/data' } }, /dashboard: http:[^#]+\/ \(for a login link: /],
     [{ env: { npm_lifecycle_event: 'start' } }, /dashboard: http:[^#]+\/ \(for a login link: /],
     [{}, /dashboard: http:[^#]+\/ \(for a login link: godwit dashboard --data \S+linked\)\n/],
   ])('has a log-in link only on a terminal: %j', async (given, line) => {

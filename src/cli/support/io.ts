@@ -21,7 +21,11 @@ export interface Io {
   /** Ends the process at once; only for a second signal. */
   exit(code: Exit): void
 }
-export type OutputStream = Writable & { readonly isTTY?: boolean | undefined; readonly columns?: number | undefined }
+export type OutputStream = Writable & {
+  readonly isTTY?: boolean | undefined
+  readonly columns?: number | undefined
+  readonly fd?: number
+}
 export type Signal = 'SIGINT' | 'SIGTERM' | 'SIGHUP'
 
 /** Exit codes, the same for every command. */

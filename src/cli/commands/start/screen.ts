@@ -6,6 +6,7 @@ import { isLoopback, parseAddress, type ListenAddress } from '../../../node/conf
 import { allowAllLine } from '../../../node/config/open-access.ts'
 import { protocolNameOf } from '../../../node/config/protocols.ts'
 import type { RunningNode } from '../../../node/node.ts'
+import { isContainerLog } from '../../../base/platform/process/container-log.ts'
 import { version } from '../../../base/version.ts'
 import type { Io } from '../../support/io.ts'
 import { shellWord } from '../../support/text.ts'
@@ -123,9 +124,11 @@ function brokerFlags(addresses: readonly ListenAddress[], certificate: string | 
   return `-L ${shellWord(url)}${transport === 'ws' ? '' : trust}`
 }
 
-function dashboardText(admin: string, node: RunningNode, { stdout, invocation }: Io): string {
+function dashboardText(admin: string, node: RunningNode, { stdout, invocation, env }: Io): string {
   // systemd and Docker record the output of a service, and whoever reads the link can log in.
-  if (stdout.isTTY === true) return node.dashboardLink()!
+  // Docker does so even for a terminal. Only godwit's image sets the variable.
+  const isLogged = Boolean(env['GODWIT_DEFAULT_DATA']) || (stdout.fd !== undefined && isContainerLog(stdout.fd))
+  if (stdout.isTTY === true && !isLogged) return node.dashboardLink()!
   const { data } = node
   const how =
     data === undefined
