@@ -394,6 +394,7 @@ export class Broker implements BrokerSide {
   replacePermissions(policySet: PolicySet): void {
     this.sessions.rulesVersion++
     this.parts.permissions.reload(policySet, this.sessions.values())
+    this.rewriting.usersChanged()
   }
 
   /** The users or rules behind the current policies have changed. */

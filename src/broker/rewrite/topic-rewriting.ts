@@ -43,6 +43,8 @@ export class TopicRewriting {
   #automatic: readonly CompiledSubscription[] = []
   /** Renews the clients and sessions that may have earlier rules. Each step yields the number of its subscriptions. */
   #renewal: Iterator<number, void> | undefined = undefined
+  /** Users have changed during the renewal, which may have passed their clients. */
+  #isRenewalOutdated = false
 
   constructor(parts: BrokerServices, consuming: ConsumerRegistry) {
     this.#parts = { ...parts, consuming }
@@ -61,6 +63,14 @@ export class TopicRewriting {
   *restore(): Steps<void> {
     if (this.#rules !== undefined) this.#startRenewal()
     yield
+  }
+
+  /** The groups of users may have changed. A running renewal is not restarted, because frequent changes would keep it from ending. */
+  usersChanged(): void {
+    const { sessions, watchdogs } = this.#parts
+    if (sessions.size + watchdogs.size === 0 || !this.#rules?.all.some(({ who }) => who?.groups)) return
+    if (this.#renewal) this.#isRenewalOutdated = true
+    else this.#startRenewal()
   }
 
   stop(): void {
@@ -124,10 +134,11 @@ export class TopicRewriting {
   #startRenewal(): void {
     const { clock } = this.#parts
     const renewal = (this.#renewal = this.#renewAll())
+    this.#isRenewalOutdated = false
     const proceed = (): void => {
       for (let left = renewalsPerTurn; this.#renewal === renewal;) {
         const step = renewal.next()
-        if (step.done === true) return
+        if (step.done === true) return this.#isRenewalOutdated ? this.#startRenewal() : this.stop()
         if ((left -= 1 + step.value) <= 0) return clock.endOfTurn(proceed)
       }
     }
