@@ -1,11 +1,17 @@
 import { existsSync, mkdirSync, renameSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { expect, test } from 'vitest'
+import { expect, onTestFinished, test, vi } from 'vitest'
 import { writeConfigPath } from '../../src/base/platform/files/config-path.ts'
+import { clock } from '../../src/base/platform/host.ts'
+import { finish } from '../../src/base/util/steps.ts'
 import { banKey } from '../../src/clients/access/bans/bans.ts'
 import { ruleId, type StoredRule } from '../../src/clients/access/stored-access.ts'
 import type { Collections } from '../../src/coordination/collections/collections.ts'
-import { startBroker, temporaryFolder } from '../support/broker.ts'
+import type { Device } from '../../src/fleet/devices/device.ts'
+import { deviceKey } from '../../src/fleet/devices/keys.ts'
+import { textCodec } from '../../src/store/tables/codecs.ts'
+import { startBroker, temporaryFolder, type TestBroker } from '../support/broker.ts'
+import { RawClient } from '../support/raw.ts'
 import { hash } from '../support/stored-access.ts'
 import { godwit } from './godwit.ts'
 
@@ -164,6 +170,53 @@ test.each([
     expected.map((customer) => ({ site: 'old', customer })),
   )
 })
+
+test.for<[owner: 'device' | 'user', since: string, flags: string[], customer: string | undefined]>([
+  ['device', 'removed', [], 'unlisted'],
+  ['user', 'removed', [], 'unlisted'],
+  ['device', 'removed and connected again', [], undefined],
+  ['device', 'removed more than a week ago', [], undefined],
+  ['device', 'removed', ['--exact'], 'acme'],
+  ['device', 'left alone', [], 'acme'],
+])(
+  'a device with the customer of its %s that was %s, after restores with %j: %s',
+  async ([owner, since, flags, customer]) => {
+    const data = temporaryFolder()
+    const lamp = { id: 'lamp', user: 'fleet', tenant: undefined }
+    const attributes = new Map([['customer', 'acme']])
+    const connect = (broker: TestBroker) => RawClient.connect(broker, 5, { clientId: 'lamp', username: 'fleet' })
+    const find = ({ node: { broker } }: TestBroker): Device | undefined => {
+      const found: Device[] = []
+      finish(broker.devices.refresh())
+      finish(broker.devices.visit((device) => void found.push(device)))
+      return found.find(({ id }) => id === 'lamp')
+    }
+    const first = await startBroker({ data })
+    const rights = { scope: 'read', limit: { where: 'customer=acme' } }
+    first.node.broker.parts.collections.of('api-tokens').set('key', { name: 'acme', rights, createdMs: 1 })
+    await connect(first)
+    const device = find(first)!
+    if (owner === 'device') first.node.broker.devices.setAttributes(device, attributes)
+    else first.node.broker.devices.setUserAttributes('fleet', undefined, attributes)
+    await first.node.close()
+    const backup = (await godwit(['backup', 'create', temporaryFolder(), '--data', data])).out.trim()
+
+    const second = await startBroker({ data })
+    if (since !== 'left alone') second.node.broker.devices.remove(lamp)
+    if (since.endsWith('again')) await connect(second)
+    if (since.endsWith('ago')) {
+      const nowMs = Date.now() + 8 * 86_400_000
+      const spy = vi.spyOn(clock, 'wall').mockReturnValue(nowMs)
+      onTestFinished(() => spy.mockRestore())
+      second.node.broker.parts.store.table('devices', textCodec).delete(deviceKey(lamp))
+    }
+    await second.node.close()
+    for (const _ of ['first', 'repeated'])
+      await godwit(['restore', backup, '--data', data, '--replace', '--yes', ...flags])
+    const restored = find(await startBroker({ data }))
+    expect(restored ? restored.attribute('customer') : 'unlisted').toBe(customer)
+  },
+)
 
 test('data that cannot be read is replaced with a warning', async () => {
   const { data, restore } = await changedAfterBackup()

@@ -9,7 +9,7 @@ import { isValidRun } from './runs.ts'
 // Which rows the list keeps. Each node forgets rows by these rules, and does not take such rows from the others.
 
 const dayMs = 86_400_000
-const tombstoneMs = 7 * dayMs
+export const tombstoneMs = 7 * dayMs
 /** A nameless connection that has ended, or a gateway without devices, stays until each node has scanned it. */
 const namelessMs = 2 * 60_000
 /** When the list is full, an established device gives way after this time without contact. */

@@ -7,6 +7,7 @@ import { ruleText } from '../../../clients/access/rules/rules.ts'
 import type { StoredRule } from '../../../clients/access/stored-access.ts'
 import { entryOf, valueOfRow } from '../../../coordination/collections/collection-row.ts'
 import { Collections } from '../../../coordination/collections/collections.ts'
+import { tombstoneMs } from '../../../fleet/devices/retention.ts'
 import { MemoryStore } from '../../../store/memory-store.ts'
 import { asError } from '../../../base/message/reason.ts'
 import { withStore } from '../store/open.ts'
@@ -46,8 +47,8 @@ interface Change {
   readonly after: object | undefined
 }
 
-/** Compares a backup with the data that it will replace. Neither may be in use. */
-export async function laterAccess(backup: string, data: string): Promise<LaterAccess> {
+/** Compares a backup with the data that it will replace. Neither may be in use. @param createdMs when the backup was made */
+export async function laterAccess(backup: string, data: string, createdMs: number): Promise<LaterAccess> {
   const pending = readKeptAccess(data)
   const saved = await readAccess(join(backup, 'data'))
   const current = await readAccess(data)
@@ -80,7 +81,13 @@ export async function laterAccess(backup: string, data: string): Promise<LaterAc
   const tokenRows = [saved, current].flatMap(({ rows }) => [...(rows.get('api-tokens')?.values() ?? [])])
   const tokenLimits = tokenRows.flatMap((row) => valueOfRow<StoredToken>(row)?.rights.limit ?? [])
   const limits = saved.storeId === undefined ? [] : [...tokenLimits, ...configuredLimits(data)]
-  const owners = await laterOwners(join(backup, 'data'), isSameStore ? data : undefined, limits, pending)
+  const mayLackTombstones = current.fault === undefined && clock.wall() - createdMs > tombstoneMs
+  const owners = await laterOwners(
+    join(backup, 'data'),
+    isSameStore ? { path: data, mayLackTombstones } : undefined,
+    limits,
+    pending,
+  )
   return {
     rows: [...kept.map(({ table, key, row }): KeptRow => [table, key, row]), ...owners.rows],
     lines: [...kept.flatMap((change) => lineOf(change) ?? []), ...owners.lines].sort(),

@@ -45,7 +45,7 @@ export function restore(backup: string, flags: RestoreFlags, io: Io): Promise<vo
     if (manifest.commands) note(io, commandsWarning(manifest.commands))
     if ((manifest.streamed ?? manifest.queued) > 0) note(io, outputsWarning)
     const content = `${contentText(manifest)} from ${manifest.created} to ${data}`
-    const kept = replaces ? await keptAccess(backup, data, flags, io) : []
+    const kept = replaces ? await keptAccess(backup, manifest.created, data, flags, io) : []
     if (flags.dryRun) {
       await readBackup(backup, manifest, undefined, io)
       note(io, `would restore ${content}`)
@@ -66,12 +66,18 @@ export function restore(backup: string, flags: RestoreFlags, io: Io): Promise<vo
 }
 
 /** Lists the revocations that the restore does not undo. */
-async function keptAccess(backup: string, data: string, { exact }: RestoreFlags, io: Io): Promise<readonly KeptRow[]> {
+async function keptAccess(
+  backup: string,
+  created: string,
+  data: string,
+  { exact }: RestoreFlags,
+  io: Io,
+): Promise<readonly KeptRow[]> {
   if (exact) {
     warn(io, 'stored users, passwords, rules, bans and device attributes all revert to the time of the backup')
     return []
   }
-  const { rows, lines, doubt } = await laterAccess(backup, data)
+  const { rows, lines, doubt } = await laterAccess(backup, data, Date.parse(created))
   if (doubt !== undefined)
     warn(
       io,
