@@ -30,6 +30,7 @@ import { getJwks, type LogInHost, type LogIns, openLogIns } from './log-ins.ts'
 import { isOvertaken, reviewOf } from './review.ts'
 import { reviewStored, type UserLookup } from './stored-users.ts'
 import { sectionsOf } from './user-files.ts'
+import { isPerson } from './user-directory.ts'
 
 /** Hashes passwords on threads that `close` ends. */
 export interface OpenHasher extends PasswordHasher {
@@ -248,7 +249,7 @@ function recentBytesOf({ memory }: Config): number {
 
 /** @param policies the compiled rules of the configuration */
 export function accessInUse(
-  { auth, listenerAuth, permissions, tenants, presence, formats, rewrite, file }: Config,
+  { auth, listenerAuth, permissions, tenants, presence, formats, rewrite, people, file }: Config,
   policies: readonly Policy[],
   stored: StoredAccess,
 ): AccessInUse {
@@ -270,6 +271,7 @@ export function accessInUse(
     tenants,
     reservations: reservationsOf({ presence, formats }),
     rewrite,
+    isPerson: (user) => isPerson(people, user),
   }
 }
 

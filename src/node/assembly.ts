@@ -20,6 +20,7 @@ import { policySetOf, type StoredView } from './policy-set.ts'
 import { SettingsComparison } from './settings-comparison.ts'
 import { recordedSettings } from './recorded-settings.ts'
 import type { ReloadStep } from './reload-steps.ts'
+import { PasswordClients } from './password-clients.ts'
 import { RestrictedListeners } from './restricted-listeners.ts'
 import { addStarterRules } from './starter-rules.ts'
 import { StandInSettings } from './stand-in-settings.ts'
@@ -132,6 +133,7 @@ export class NodeAssembly<L extends Listeners = Listeners> {
   readonly #host: NodeHost<L>
   /** Undefined for a stand-in, which has the configuration of another node. */
   readonly #restricted: RestrictedListeners | undefined
+  readonly #passwordClients: PasswordClients
   #stopSqlClients: (() => void) | undefined
 
   /** @throws AuditError, ClusterIdentityError */
@@ -183,6 +185,8 @@ export class NodeAssembly<L extends Listeners = Listeners> {
     this.#followLogIns()
     this.#configureCluster(config)
     this.fileUsers.configure(config)
+    this.#passwordClients = new PasswordClients(broker)
+    if (!standIn) this.#passwordClients.configure(config)
     for (const [name, createServer] of host.protocols ?? []) broker.protocols.set(name, createServer(broker))
     standIn?.runner.serveFor(broker)
     this.listeners = host.listenersOf(broker)
@@ -313,6 +317,7 @@ export class NodeAssembly<L extends Listeners = Listeners> {
       ['users files', () => this.fileUsers.configure(next)],
       ['auth.sql', () => this.#followSql()],
       ['device registry', () => broker.devices.useUsers(userDirectoryOf(next, broker.parts, oldPasswords))],
+      ['password clients', () => this.#host.standIn ?? this.#passwordClients.configure(next)],
       ['restricted listeners', () => this.#restricted?.record(next)],
       ['permissions', () => this.#usePolicies(next, policySet)],
       // After the permissions, which decide about the wills.
@@ -385,6 +390,7 @@ export class NodeAssembly<L extends Listeners = Listeners> {
     this.fileUsers.stop()
     this.stored.oldPasswords.stop()
     this.#stopSqlClients?.()
+    this.#passwordClients.stop()
     broker.revocation.stop()
     replication?.requireCopy()
     yield cluster?.close()

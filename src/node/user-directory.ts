@@ -6,6 +6,7 @@ import type { BrokerServices } from '../clients/broker-services.ts'
 import type { Config } from './config/config.ts'
 import { firstUserGroup } from './config/first-user.ts'
 import type { DirectoryUser, UserDirectory } from '../fleet/devices/context.ts'
+import type { Device } from '../fleet/devices/device.ts'
 import { filesOf, has, sectionsOf } from './user-files.ts'
 
 /** The users that can log in with a configuration, for the list of devices. A user of a file hides a stored one with its name. */
@@ -42,9 +43,16 @@ export function userDirectoryOf(
       function* () {
         for (const file of files) yield* file.keys()
       },
-    isPerson: ({ tenant, groups = [] }) =>
-      tenant === undefined && groups.some((group) => group === firstUserGroup || config.people?.groups.has(group)),
+    isPerson: (user) => isPerson(config.people, user),
     isValid: (user, rotation) => oldPasswords.isValid(user, rotation),
     accountOf: (user) => (has(files, user) ? accounts.ofFile(user) : stored?.has(user) ? accounts.ofStored(user) : ''),
   }
+}
+
+/** Whether a user may log in to the dashboard with its password. */
+export function isPerson(
+  people: Config['people'],
+  { tenant, groups = [] }: Pick<Device, 'tenant' | 'groups'> | Affiliation,
+): boolean {
+  return tenant === undefined && groups.some((group) => group === firstUserGroup || people?.groups.has(group))
 }

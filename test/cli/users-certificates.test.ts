@@ -1,9 +1,13 @@
+import { once } from 'node:events'
+import { createConnection } from 'node:net'
 import { connectAsync, type IClientOptions } from 'mqtt'
 import { describe, expect, onTestFinished, test, vi } from 'vitest'
 import { usersByAuthentication } from '../../src/admin/devices/user-authentication.ts'
 import { proofWarning } from '../../src/admin/api/name-proofs.ts'
+import { clock } from '../../src/base/platform/host.ts'
 import { PasswordPool } from '../../src/base/platform/passwords/password-pool.ts'
 import { blockingHasher } from '../../src/base/platform/passwords/password-work.ts'
+import { firstUserGroup } from '../../src/node/config/first-user.ts'
 import { enabledUsersWarning } from '../../src/node/listed-users.ts'
 import { passwordLine } from '../node/kit.ts'
 import { AuthFiles } from '../support/auth.ts'
@@ -62,8 +66,8 @@ async function brokerOf(yaml: string, place = 'file') {
       write(text)
       return run('config', 'reload', '--yes')
     },
-    byPassword: (username: string, clientId = username) =>
-      open(`mqtt://127.0.0.1:${plain}`, { username, password: 'x', clientId }),
+    byPassword: (username: string, clientId = username, options: IClientOptions = {}) =>
+      open(`mqtt://127.0.0.1:${plain}`, { username, password: 'x', clientId, ...options }),
     byCertificate: async (name: string, clientId = name, given?: typeof authority) =>
       open(`mqtts://127.0.0.1:${secure}`, {
         ...(given ?? (await datedCertificate(name, -1, 300, authority))),
@@ -172,6 +176,55 @@ describe.each(['file', 'store'])('users in the %s', (place) => {
   })
 })
 
+test.for<[how: string, devices: string, byPassword: string[], byCertificate: string, isKept: boolean]>([
+  ['another ID of the same device', 'identifyBy: user', ['old'], 'new', true],
+  ['the same ID and another one', 'identifyBy: user', ['old', 'new'], 'new', true],
+  ['the same ID', 'identifyBy: user', ['new', 'new'], 'new', false],
+  ['no ID', '', [''], 'lamp', true],
+  ['a generated ID', '', ['mqttjs_0123abcd'], '', true],
+  ['STOMP', '', ['stomp'], 'lamp', true],
+  ['STOMP, since before the certificates were configured', '', ['stomp', 'reload'], 'lamp', true],
+  ['the same ID, between two certificates', '', ['certificate', 'lamp'], 'lamp', true],
+  ['the same ID', '', ['lamp'], 'lamp', false],
+])('--migrated after a password with %s and { %s }', async ([, devices, steps, clientId, isKept]) => {
+  const port = await freePort()
+  const yaml = (auth: string) =>
+    `${listeners().replace(/]\n$/, `, { url: 'stomp://127.0.0.1:${port}' }]`)}\nauth: { users: users.yaml, ${auth} }\ndevices: { ${devices} }`
+  const { users, byPassword, byCertificate, reload } = await brokerOf(yaml(steps.includes('reload') ? '' : certificate))
+  await users('add', 'lamp')
+  const byStomp = async (): Promise<void> => {
+    const socket = createConnection(port, '127.0.0.1').on('error', () => {})
+    onTestFinished(() => void socket.destroy())
+    socket.write('CONNECT\nlogin:lamp\npasscode:x\n\n\0')
+    expect(String(await once(socket, 'data'))).toMatch(/^CONNECTED/)
+  }
+  for (const step of steps)
+    if (step === 'stomp') await byStomp()
+    else if (step === 'reload') await reload(yaml(certificate))
+    else {
+      const options = { clean: true }
+      await (await (step === 'certificate' ? byCertificate('lamp') : byPassword('lamp', step, options)))!.endAsync()
+      // It waits for the registry.
+      await users('passwd', '--certificate', '--migrated', '--dry-run')
+    }
+  await byCertificate('lamp', clientId)
+  const migrate = async () => (await users('passwd', '--certificate', '--migrated', '--dry-run')).err
+  expect(await migrate()).toContain(isKept ? 'keeping the password of 1 user' : 'would remove the password of 1 user')
+  // The hourly sweep renews the use of a client that stays connected.
+  if (steps.includes('stomp')) return
+  const later = vi.spyOn(clock, 'wall').mockReturnValue(Date.now() + 8 * 86_400_000)
+  onTestFinished(() => later.mockRestore())
+  expect(await migrate()).toContain('would remove the password of 1 user')
+})
+
+test('--migrated keeps the password of a user who can log in to the dashboard', async () => {
+  const { users, byCertificate } = await brokerOf(withUsersFile)
+  await users('add', 'ann', '--group', firstUserGroup)
+  await byCertificate('ann')
+  const { err } = await users('passwd', '--certificate', '--migrated', '--yes')
+  expect(err).toContain('keeping the password of 1 user that can log in to the dashboard: ann')
+})
+
 test('the error for a user who is not stored mentions auth.sql', async () => {
   const sql = `sql: { url: 'postgres://mqtt@127.0.0.1:${await freePort()}/plant', query: select $1 }`
   const { users } = await brokerOf(`${listeners()}auth: { stored: true, ${sql}, ${certificate} }`, 'store')
@@ -195,15 +248,18 @@ test.each([
   [['password', undefined, 'certificate'], 'password'],
 ])('a user whose devices used %j counts as %s', async (methods, verdict) => {
   const device = { user: 'lamp', lastConnectMs: 1, unknownUntilMs() {} }
-  const { incomplete, ...users } = await usersByAuthentication({
-    complete: () => Promise.resolve(['a node is silent']),
-    read(reader) {
-      for (const authentication of methods) reader.visit({ ...device, authentication } as never)
-      return Promise.resolve()
+  const { incomplete, ...users } = await usersByAuthentication(
+    {
+      complete: () => Promise.resolve(['a node is silent']),
+      read(reader) {
+        for (const authentication of methods) reader.visit({ ...device, authentication } as never)
+        return Promise.resolve()
+      },
     },
-  })
-  expect(Object.entries(users).filter(([, names]) => names.length > 0)).toEqual([[verdict, ['lamp']]])
-  expect(incomplete).toEqual(['a node is silent'])
+    { uses: { clientOf: () => undefined }, isPerson: () => false, olderNodes: ['b'] },
+  )
+  expect(Object.entries(users).filter(([, names]) => names!.length > 0)).toEqual([[verdict, ['lamp']]])
+  expect(incomplete).toEqual(['a node is silent', expect.stringContaining('node b runs an older release')])
 })
 
 test('the remedy for a pre-shared key is not a revocation', () => {

@@ -39,7 +39,7 @@ const maxGroups = 32
 /** One connection of this length establishes a device, as does one of half its `silentAfter`. */
 const establishedAfterMs = 3_600_000
 
-const methodsBySource: Record<CredentialSource, AuthenticationMethod> = {
+export const methodsBySource: Record<CredentialSource, AuthenticationMethod> = {
   users: 'password',
   mosquitto: 'password',
   scram: 'password',

@@ -10,6 +10,7 @@ import { deviceKey, gatewayKey, kindOf, nameOf, namelessKey, userDeviceKey, user
 import { attributesIn, gatewayIn, LazyRow } from './lazy-row.ts'
 import { type ReadingSource, valueIn } from './readings.ts'
 import { isByTopic, isTombstone } from './row.ts'
+import type { AuthenticationMethod } from './states.ts'
 import type { DeviceView } from './view.ts'
 
 /** So many clients with the user name of a device are asked whether they are that device. */
@@ -155,6 +156,10 @@ export class LiveDevices {
 
   constructor(parts: LiveParts) {
     this.#parts = parts
+  }
+
+  lastAuthenticationOf(device: DeviceName): AuthenticationMethod | undefined {
+    return this.#parts.changes.lastConnection(deviceKey(device))?.authentication
   }
 
   /** Undefined: the registry has no such device. @param hint a client that may be the device */

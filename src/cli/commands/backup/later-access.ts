@@ -3,6 +3,7 @@ import type { StoredToken } from '../../../admin/callers/stored-tokens.ts'
 import { clock } from '../../../base/platform/host.ts'
 import { type KeptRow, readKeptAccess } from '../../../base/platform/files/kept-access.ts'
 import { banIn, banTargetText, isActiveBan, type StoredBan } from '../../../clients/access/bans/bans.ts'
+import { isPasswordUse } from '../../../clients/access/login/password-uses.ts'
 import { ruleText } from '../../../clients/access/rules/rules.ts'
 import type { StoredRule } from '../../../clients/access/stored-access.ts'
 import { entryOf, valueOfRow } from '../../../coordination/collections/collection-row.ts'
@@ -143,7 +144,7 @@ function lineOf({ table, key, before, after }: Change): string | undefined {
   if (JSON.stringify(before) === JSON.stringify(after)) return undefined
   if (table === 'stored-users') return after ? `changed the password or settings of user ${key}` : `removed user ${key}`
   if (table === 'removed-users') return `removed user ${key} from the files`
-  if (table === 'used-passwords') return `ended the old password of user ${key}`
+  if (table === 'used-passwords') return isPasswordUse(key) ? undefined : `ended the old password of user ${key}`
   if (table === 'api-tokens') return `revoked the token ${(before as StoredToken).name}`
   if (table === 'bans') return `banned ${banTargetText(banIn(after as StoredBan))}`
   if (table !== 'stored-rules') return undefined

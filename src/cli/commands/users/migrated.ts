@@ -31,6 +31,8 @@ const reasons = {
   password: 'with a device that last used a password',
   unknown: 'with a device whose method is unknown, or with clients that have no fixed client ID',
   other: 'with a device that last used another method',
+  shared: 'with a client that used it in the last week and has no device of its own, such as an AMQP backend',
+  dashboard: 'that can log in to the dashboard',
   none: 'without a device that has connected',
 }
 
@@ -80,13 +82,21 @@ interface Plan {
 async function plan(target: Target): Promise<Plan> {
   const all = await target.read()
   const users = all.filter(hasPassword)
-  const { incomplete, certificate, password, unknown, other } = await target.call(api.access.authentication, {})
+  const {
+    incomplete,
+    certificate,
+    password,
+    unknown,
+    other,
+    shared = [],
+    dashboard = [],
+  } = await target.call(api.access.authentication, {})
   if (incomplete.length > 0)
     throw new CliError(
       Exit.failure,
       `keeping all passwords (${plural(users.length, 'user')}), because the device registry is incomplete: ${incomplete.join('; ')}`,
     )
-  const byMethod = { certificate, password, unknown, other }
+  const byMethod = { certificate, password, unknown, other, shared, dashboard }
   const methods = new Map(Object.entries(byMethod).flatMap(([method, names]) => names.map((name) => [name, method])))
   const kept = Map.groupBy(users, ({ name }) => methods.get(name) ?? 'none')
   const elsewhere = new Set(certificate).difference(new Set(all.map(({ name }) => name)))

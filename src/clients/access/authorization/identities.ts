@@ -14,6 +14,7 @@ export interface ClientIdentitiesOptions {
 
 /** The verified identities of connected clients. When an identity expires, its client is disconnected. */
 export class ClientIdentities {
+  onLogIn: (client: Client, identity: Identity) => void = () => {}
   readonly #options: ClientIdentitiesOptions
   readonly #logIns = new Map<Client, VerifiedLogIn>()
 
@@ -30,6 +31,7 @@ export class ClientIdentities {
     this.delete(client)
     const logIn = new VerifiedLogIn(client, identity)
     this.#logIns.set(client, logIn)
+    this.onLogIn(client, identity)
     if (identity.expiresAt === undefined) return
     const { clock, wheel } = this.#options
     wheel.schedule(logIn, clock.now() + identity.expiresAt * 1000 - clock.wall())

@@ -3,6 +3,7 @@ import type { Clock } from '../../../base/host.ts'
 import type { Store } from '../../../store/port.ts'
 import type { Identity, IdentityReview } from '../identity.ts'
 import { endMsOf, type Rotation, rotationOf, untilUsed, type UserHashes } from './old-password.ts'
+import { isPasswordUse } from './password-uses.ts'
 
 /** The rotations of a user whose new password has been used, the latest last. */
 interface UsedPasswords {
@@ -35,7 +36,7 @@ export class OldPasswords {
     this.#used = collections.of('used-passwords')
     this.#store = store
     this.#clock = clock
-    this.#used.onChange(() => this.#reviewAt(0))
+    this.#used.onChange((key) => isPasswordUse(key) || this.#reviewAt(0))
   }
 
   /** Undefined: the user has no old password, or it has ended. */
