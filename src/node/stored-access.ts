@@ -117,6 +117,13 @@ export class NodeStoredAccess implements StoredAccess {
       : undefined
   }
 
+  wasRemoved(name: string): boolean {
+    if (this.users.has(name) || isInFile(this.#config.auth, name)) return false
+    // A user that is only missing from the files may be on its way to the store.
+    const isMissing = this.#node.broker.parts.accounts.mayReturn(name)
+    return this.users.wasDeleted(name) || (this.#collections.of('removed-users').has(name) && !isMissing)
+  }
+
   userFault(name: string, user: StoredUser | undefined): string | undefined {
     if (!isName(name)) return `name: must be ${nameRule}`
     if (this.#isReadOnly(name, user)) return `name: "${name}" is defined in a file, and can be changed only there`

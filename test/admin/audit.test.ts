@@ -37,6 +37,7 @@ const changes: readonly Change[] = [
     { users: [{ name: 'u' }] },
   ],
   ['POST /v1/users/export', {}, 'done', { cursor: '0' }],
+  ['POST /v1/users/removed', { names: ['u'] }, 'done', { names: ['u'] }],
   ['POST /v1/groups/update', { name: 'g', add: ['u'] }, 'failed', { name: 'g', add: ['u'] }],
   ['POST /v1/groups/delete', { name: 'g' }, 'failed', { name: 'g' }],
   ['POST /v1/permissions', { ...rule, who: { users: ['u'] } }, 'failed', rule],

@@ -252,8 +252,7 @@ export class AccessAdmin {
 
   /** An old list of users would otherwise readmit a stolen device unnoticed. */
   #returningAmong(users: readonly UserChange[]): Pick<AccessPreview, 'returningUsers' | 'returning'> {
-    const stored = this.#stored.users
-    const names = users.flatMap(([name, user]) => (user && !stored.has(name) && stored.wasDeleted(name) ? name : []))
+    const names = users.flatMap(([name, user]) => (user && this.#stored.wasRemoved(name) ? name : []))
     return names.length === 0 ? {} : { returningUsers: names.length, returning: names.slice(0, maxListedClients) }
   }
 

@@ -51,7 +51,7 @@ export function previewLines(preview: AccessPreview): string[] {
   const effects = [
     ...line(disconnected, 'client', disconnected > clients.length ? 'disconnected, such as' : 'disconnected:', clients),
     ...line(subscriptions, 'subscription', 'no longer allowed, of clients such as', restricted),
-    ...line(returningUsers, 'removed user', 'able to connect again, such as', returning),
+    ...(returningUsers > 0 ? [returningLine(returningUsers, returning)] : []),
   ]
   return [
     ...(effects.length > 0 ? effects : ['No client would be disconnected or lose a subscription']),
@@ -60,6 +60,10 @@ export function previewLines(preview: AccessPreview): string[] {
     ...(preview.endsLogin ? [ownLoginLine] : []),
     ...unreachable.map((node) => `Node ${node} did not respond, so its clients are not included`),
   ]
+}
+
+export function returningLine(count: number, names: readonly string[]): string {
+  return `${plural(count, 'removed user')} would be able to connect again, such as ${names.join(', ')}`
 }
 
 /** A preview lists only connected clients, but a replaced password also affects devices that are asleep. */

@@ -292,6 +292,13 @@ export const accessContract = contractOf(paths.access, () => ({
     body: page.strict(),
     answer: pageSchema(z.object({ name: z.string(), user: userWithHashes })),
   },
+  removedUsers: {
+    scope: 'admin',
+    summary: 'Returns those of the names whose user was removed, for `godwit users import`',
+    bodyBytes,
+    body: z.strictObject({ names: texts.max(1000) }),
+    answer: z.object({ names: texts }),
+  },
   authentication: {
     scope: 'admin',
     summary: 'Groups users by how their devices last authenticated, for `godwit users passwd --migrated`',
@@ -303,6 +310,10 @@ export const accessContract = contractOf(paths.access, () => ({
         "One device's authentication method is unknown, or the registry cannot list all their clients.",
       ),
       other: texts.describe('One of their devices used another method.'),
+      shared: texts
+        .optional()
+        .describe('A client without its own registry entry used their password in the last week.'),
+      dashboard: texts.optional().describe('They can log in to the dashboard, which needs their password.'),
       incomplete: texts.describe('Why the device registry may be missing devices of any user.'),
     }),
   },

@@ -38,6 +38,7 @@ export const paths = {
     deleteUser: post('/v1/users/delete'),
     importUsers: post('/v1/users/import'),
     exportUsers: post('/v1/users/export'),
+    removedUsers: post('/v1/users/removed'),
     authentication: get('/v1/users/authentication'),
     groups: get('/v1/groups'),
     updateGroup: post('/v1/groups/update'),

@@ -17,6 +17,9 @@ import type { DeviceServices } from '../devices/device-admin.ts'
 import { prepareRevocation } from '../devices/removed-user.ts'
 import type { DeviceScans } from '../devices/scans.ts'
 import { importAttributes } from '../devices/user-attributes.ts'
+import { PasswordUses } from '../../clients/access/login/password-uses.ts'
+import type { BrokerServices } from '../../clients/broker-services.ts'
+import type { Device } from '../../fleet/devices/device.ts'
 import { usersByAuthentication } from '../devices/user-authentication.ts'
 import { bind, type Route } from '../http/route.ts'
 
@@ -41,12 +44,14 @@ export interface AccessInUse extends Record<(typeof userSources)[number], Readon
   readonly tenants: ConfiguredTenants
   readonly reservations?: Reservations
   readonly rewrite?: readonly RewriteRule[] | undefined
+  /** Whether a user may log in to the dashboard with its password. */
+  readonly isPerson?: (user: Pick<Device, 'tenant' | 'groups'>) => boolean
 }
 
 /** Users, groups and permission rules. */
 export function accessRoutes(
   access: () => AccessInUse,
-  services: DeviceServices & RuleTestServices,
+  services: DeviceServices & RuleTestServices & Pick<BrokerServices, 'collections' | 'releases'>,
   scans: DeviceScans,
   node: PasswordTools & Enrolment & { readonly name: string },
 ): readonly Route[] {
@@ -83,7 +88,13 @@ export function accessRoutes(
       return importAttributes(services, scans, (name) => userIn(access(), name), { attributes, dryRun }, importUsers)
     },
     exportUsers: ({ body }) => lists.usersWithHashes(body),
-    authentication: () => usersByAuthentication(scans),
+    removedUsers: ({ body }) => ({ names: body.names.filter((name) => access().stored.wasRemoved(name)) }),
+    authentication: () =>
+      usersByAuthentication(scans, {
+        uses: new PasswordUses(services.collections, clock),
+        isPerson: (device) => access().isPerson?.(device) === true,
+        olderNodes: services.releases.olderNodes(),
+      }),
     groups: ({ query }) => lists.groups(query),
     updateGroup: (request) => admin.updateGroup(request),
     deleteGroup: (request) => admin.deleteGroup(request),

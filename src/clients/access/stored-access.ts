@@ -57,6 +57,8 @@ export interface StoredAccess {
   readonly oldPasswords: Pick<OldPasswords, 'validRotation'>
   /** Why such entries have no effect with this configuration, and the key to set. Undefined: they have. */
   unused(kind: 'users' | 'rules'): string | undefined
+  /** Whether a user with this name was removed from the store or from a file, and has not been added again. */
+  wasRemoved(name: string): boolean
   /** Why a user cannot be stored, or deleted. The text begins with the name of the field. */
   userFault(name: string, user: StoredUser | undefined): string | undefined
   /** Hashes a new password. Rejects with BusyError when too many hashes are waiting. */

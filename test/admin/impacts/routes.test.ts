@@ -10,7 +10,7 @@ import { siteWith } from './kit.ts'
 /** A route other than a GET belongs here if it deletes nothing. Otherwise it needs a preview, and a row in `cases`. */
 const notDestructive = {
   'only reads':
-    'access.exportUsers access.preview commands.preview userCsv.read sessions.show sessionQueue.show outputs.test outputs.why storedOutputs.propose storedOutputs.preview storedOutputs.checkTable',
+    'access.exportUsers access.removedUsers access.preview commands.preview userCsv.read sessions.show sessionQueue.show outputs.test outputs.why storedOutputs.propose storedOutputs.preview storedOutputs.checkTable',
   adds: 'access.addUser tokens.add commands.send desired.set declaredQueues.add exchanges.add bindings.add messages.publish retained.set queues.add streams.add outputs.add sessionQueue.add sessionQueue.addByPath storedOutputs.create storedOutputs.createTable traces.start',
   'sends again': 'deadLetters.publish streams.replay streams.rewindGroup replica.rebuild',
   'pauses or resumes':

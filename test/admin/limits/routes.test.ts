@@ -12,7 +12,7 @@ const needingNoToken = { health: 'ready readyz live', logIn: 'create methods', o
 
 const denied = {
   access:
-    'users addUser updateUser deleteUser importUsers exportUsers authentication groups updateGroup deleteGroup rules addRule deleteRule test apply preview',
+    'users addUser updateUser deleteUser importUsers exportUsers removedUsers authentication groups updateGroup deleteGroup rules addRule deleteRule test apply preview',
   bans: 'list add delete loops',
   bindings: 'list add delete',
   cluster: 'status routes inventory leave drain moveClients evict',

@@ -12,6 +12,7 @@ import type { DefsFlags } from '../defs.ts'
 import { CliError, Exit, type Io, note, usageError, warn } from '../../support/io.ts'
 import { escapeControlsInLines, plural } from '../../support/text.ts'
 import { checkNoneMissing } from '../users/missing.ts'
+import { noteReturning } from '../users/returning.ts'
 import { changeUsers } from '../users/file.ts'
 import { proofsOfBroker, proofsOfConfig, warnOfProofs } from '../users/proofs.ts'
 import { type DefinitionChange, detailOf } from './definitions.ts'
@@ -59,10 +60,17 @@ export async function importDefinitions(file: string, flags: DefsFlags, io: Io):
     return note(io, 'nothing to change')
   }
   const write = ofFiles.length > 0 ? prepareChanges(files!, ofFiles) : undefined
+  let readmits = false
   if (files?.usersFile !== undefined) {
     const added = ofFiles.filter(({ section, action }) => section === 'users' && action === 'add')
     const users = added.map(({ name, after }) => [name, after] as NewUser)
-    await checkNoneMissing(users, { ...flags, file: files.usersFile }, io)
+    const ofFile = { ...flags, file: files.usersFile }
+    await checkNoneMissing(users, ofFile, io)
+    readmits = await noteReturning(
+      users.map(([name]) => name),
+      ofFile,
+      io,
+    )
   }
   const preview = call && (await changeStored(call, ofStore, true, io))
   if (call) await changeExchanges(call, ofStore, true, io)
@@ -74,7 +82,7 @@ export async function importDefinitions(file: string, flags: DefsFlags, io: Io):
   if (flags.dryRun) return note(io, `would make ${plural(changes.length, 'change')}`)
   const lost = changes.filter(({ action }) => action !== 'add').length
   if (lost > 0) await confirm(io, `Replace or remove ${plural(lost, 'definition')}?`, flags.yes)
-  else if (isFelt) await confirm(io, `Add ${plural(changes.length, 'definition')}?`, flags.yes)
+  else if (isFelt || readmits) await confirm(io, `Add ${plural(changes.length, 'definition')}?`, flags.yes)
   else if (warnings.length > 0)
     await confirmOnTerminal(io, `Import with ${plural(warnings.length, 'warning')}?`, flags.yes)
   if (write) await withFileFaults('import the definitions', write)

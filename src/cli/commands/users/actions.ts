@@ -27,6 +27,7 @@ import { checkKeepOld, noOldPassword, noteKept, untilOf, withValidOldPasswords }
 import { askOwner } from './place.ts'
 import { getsPassword, newPassword, showBeforeRotation, showGenerated, warnOfNoCertificates } from './password.ts'
 import { noteFingerprintsOfFile, proofsOfConfig, proofsOfFile, warnOfProofs } from './proofs.ts'
+import { noteReturning } from './returning.ts'
 
 /** `godwit users ls`. */
 export async function list(flags: ListUsersFlags, io: Io): Promise<void> {
@@ -202,14 +203,17 @@ export async function importUsers(from: ImportedFile, flags: ImportUsersFlags, i
   const before = readUsers(file, true)
   let changed = changedIn(before)
   const newUser = (name: string) => [name, { password: found.get(name)!.password.text }] as const
-  await checkNewUsers(changed.filter((name) => !before.has(name)).map(newUser), flags, io)
+  const added = changed.filter((name) => !before.has(name))
+  await checkNewUsers(added.map(newUser), flags, io)
+  const readmits = await noteReturning(added, flags, io)
   const replacedUsers = new Map(changed.flatMap((name) => (before.has(name) ? [[name, before.get(name)!]] : [])))
   if (flags.keepOld !== undefined) checkKeepOld(await withValidOldPasswords(replacedUsers, flags, io))
   const until = untilOf(flags)
   const isUnchanged = changed.length === 0 && before.size > 0
   if (!flags.dryRun && !isUnchanged) {
     const replaced = replacedUsers.size
-    if (replaced > 0) await confirmOnTerminal(io, importQuestion(changed.length, replaced), flags.yes)
+    if (readmits) await confirm(io, `Import ${plural(changed.length, 'user')}?`, flags.yes)
+    else if (replaced > 0) await confirmOnTerminal(io, importQuestion(changed.length, replaced), flags.yes)
     await changeUsers(file, (users) => {
       changed = changedIn(users.users)
       for (const name of changed) {

@@ -23,6 +23,7 @@ import { importQuestion } from './import.ts'
 import type { UsersTarget, UsersByName } from './import-csv.ts'
 import { noOldPassword, withValidOldPasswords } from './old-passwords.ts'
 import { proofsOfBroker, proofsOfFile } from './proofs.ts'
+import { noteReturning } from './returning.ts'
 
 export async function fileTarget(names: ReadonlySet<string>, flags: ImportUsersFlags, io: Io): Promise<UsersTarget> {
   const file = fileOf(flags, io)
@@ -42,7 +43,13 @@ export async function fileTarget(names: ReadonlySet<string>, flags: ImportUsersF
       if (problems.length > 0) throw new ConfigError(problems)
       const added = [...users].filter(([name]) => !before.has(name))
       await checkNewUsers(added, flags, io)
-      await confirmReplacing(users, before, flags, io)
+      const readmits = await noteReturning(
+        added.map(([name]) => name),
+        flags,
+        io,
+      )
+      if (readmits && !flags.dryRun) await confirm(io, `Import ${plural(users.size, 'user')}?`, flags.yes)
+      else await confirmReplacing(users, before, flags, io)
     },
     store: (users) =>
       changeUsers(file, (text) => {

@@ -117,7 +117,7 @@ function deleteMissing(client: AdminClient, name: string | undefined, dryRun: bo
 }
 
 /** An embedded broker has no configuration routes, and so no missing users. @throws any other error */
-function unlessEmbedded(error: unknown): undefined {
+export function unlessEmbedded(error: unknown): undefined {
   if (!(error instanceof AdminRefusal && error.error === 'not-found')) throw error
 }
 
