@@ -16,7 +16,7 @@ import {
 import { StoredRuleIndex } from '../clients/access/rules/stored-rules.ts'
 import type { Config } from './config/config.ts'
 import { conditionKeys } from '../clients/access/rules/conditions.ts'
-import { actionSets, type Rule } from '../clients/access/rules/rules.ts'
+import { type Rule, withDeniedMessages } from '../clients/access/rules/rules.ts'
 import { permissionsSchema } from './config/permissions.ts'
 import { denialMistakes } from './config/rule-review/denials.ts'
 import { configuresRules } from './config/rule-sources.ts'
@@ -43,9 +43,6 @@ interface AccessParts {
   readonly hasher: PasswordHasher
   readonly oldPasswords: OldPasswords
 }
-
-/** What `permissions: allow-all` means for subscribers. */
-const everybodyReads: Rule = { effect: 'allow', who: { everybody: true }, actions: actionSets.read, topics: ['#'] }
 
 /** Checks and writes changes, and applies those of all nodes to the clients of this one. */
 export class NodeStoredAccess implements StoredAccess {
@@ -84,11 +81,17 @@ export class NodeStoredAccess implements StoredAccess {
 
   /** Call it after the start and after each reload. */
   configure(config: Config): void {
+    const isStart = config === this.#config
     this.#config = config
     const { log } = this.#host
     const why = this.users.size > 0 ? this.unused('users') : undefined
     if (why !== undefined)
       log.warn({ users: this.users.size, why }, 'users in the built-in database have no effect on this node')
+    // Releases up to 0.9.0 accepted such rules.
+    for (const [rule, value] of isStart ? this.rules.entries() : []) {
+      const fault = denialFault(value)
+      if (fault !== undefined) log.warn({ rule, why: fault }, 'a stored deny rule leaves its topics open; replace it')
+    }
     if (hasOnlyStoredRules(config, this.view))
       // A container with a first user has no configuration file, and keeps all its rules here.
       log[config.firstUser && this.rules.size > 0 ? 'info' : 'warn'](
@@ -209,20 +212,30 @@ export class NodeStoredAccess implements StoredAccess {
       if (fault !== undefined) throw new AccessChangeError(this.#isReadOnly(name, user) ? 'conflict' : 'invalid', fault)
       if (slices.isOver()) await slices.next()
     }
-    const denialFault = (rule: StoredRule): string | undefined =>
-      denialMistakes(rule, () => this.#rulesAfter(rules))[0]?.join(': ')
     for (const [id, rule] of rules) {
       const fault = isName(id) ? rule && (ruleFault(rule) ?? denialFault(rule)) : `id: must be ${nameRule}`
       if (fault !== undefined) throw new AccessChangeError('invalid', fault)
       if (slices.isOver()) await slices.next()
     }
+    const opened = rules.some(([, rule]) => rule?.effect === 'allow') ? this.#openedDenial(rules) : undefined
+    if (opened !== undefined) throw new AccessChangeError('conflict', opened)
   }
 
-  /** The rules of the configuration and of the store, with these changes. */
-  #rulesAfter(changes: Changes<StoredRule>): Rule[] {
-    const { permissions = [], allowsAll } = this.#config
-    const stored = new Map([...this.rules.entries(), ...changes]).values().filter((rule) => rule !== undefined)
-    return [...(allowsAll ? [everybodyReads] : permissions), ...stored]
+  /** A deny rule of the configuration file that these changes would leave without effect. */
+  #openedDenial(changes: Changes<StoredRule>): string | undefined {
+    const { permissions = [] } = this.#config
+    const isOpenAfter = (rule: Rule, applied: Changes<StoredRule>): string | undefined =>
+      denialMistakes(rule, () => {
+        const stored = new Map([...this.rules.entries(), ...applied]).values().filter((one) => one !== undefined)
+        return [...permissions, ...stored.map(withDeniedMessages)]
+      })[0]?.[1]
+    // `permissions` omits a priority of 0, which exempts a rule.
+    const written = (this.#config.file?.written as { permissions?: readonly Rule[] } | undefined)?.permissions
+    for (const rule of permissions.filter((_, at) => written?.[at]?.priority === undefined)) {
+      const fault = isOpenAfter(rule, changes)
+      if (fault !== undefined && !isOpenAfter(rule, [])) return `in the configuration file, ${fault}`
+    }
+    return undefined
   }
 
   /** A stored user that a file hides can still be deleted. */
@@ -278,6 +291,10 @@ async function write<T extends object>(
     bases.delete(key)
     if (slices.isOver()) await slices.next()
   }
+}
+
+function denialFault(rule: StoredRule): string | undefined {
+  return denialMistakes(withDeniedMessages(rule), () => [])[0]?.join(': ')
 }
 
 function ruleFault(rule: StoredRule): string | undefined {

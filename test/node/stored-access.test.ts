@@ -182,7 +182,7 @@ test('one wrong entry refuses the whole change, and the message names the field'
 
 test.each<[Partial<StoredRule>, string]>([
   [{ topics: ['lamps/*'] }, 'topics.0: * is not an MQTT wildcard'],
-  [{ actions: ['subscribe'], who: { users: ['ann'] } }, 'also deny receive'],
+  [{ who: { users: ['ann,bob'] } }, 'who.users: a name that contains a comma'],
 ])('a deny rule with %j is not stored', async (more, fault) => {
   const { node } = await nodeOf(files, secured)
   await expect(node.stored.change({ rules: [['no', { ...rule, effect: 'deny', ...more }]] })).rejects.toThrow(fault)

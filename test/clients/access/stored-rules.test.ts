@@ -1,7 +1,13 @@
 import assert from 'node:assert'
 import { expect, test } from 'vitest'
 import { RequestedTopic } from '../../../src/clients/access/rules/rule-tree.ts'
-import { compileRules, type Policy, verdict, type Who } from '../../../src/clients/access/rules/rules.ts'
+import {
+  compileRules,
+  type Policy,
+  verdict,
+  type Who,
+  withDeniedMessages,
+} from '../../../src/clients/access/rules/rules.ts'
 import { ruleId, type StoredRule } from '../../../src/clients/access/stored-access.ts'
 import { StoredRuleIndex } from '../../../src/clients/access/rules/stored-rules.ts'
 import { SimulationRandom } from '../../sim/random.ts'
@@ -43,7 +49,7 @@ searchSeeds('after any changes, and in a preview, stored rules decide as compile
     if (rule) rules.set(id, rule)
     else rules.delete(id)
     index.replace(id, rule, before)
-    const wanted = resultOf([compileRules([...rules.values()])])
+    const wanted = resultOf([compileRules([...rules.values()].map(withDeniedMessages))])
     assert.deepStrictEqual([resultOf([index.policy]), previewed], [wanted, wanted])
   }
 })

@@ -4,6 +4,7 @@ import { definedOnly } from '../../../base/util/defined-only.ts'
 import { type Identity, isName, type CredentialSource } from '../identity.ts'
 import { hasEmqxSyntax, restrictionOf } from './emqx-acl.ts'
 import { type Action, actions, checkTopic, type Rule } from '../rules/rules.ts'
+import { openDenialFault } from '../rules/topic-spelling.ts'
 
 // Identities from the claims of a token or the answer of an HTTP hook. Any invalid field refuses the log-in: ignoring
 // it could ignore a rule that denies something.
@@ -38,9 +39,9 @@ export function identityOf(claimed: ClaimedIdentity, source: CredentialSource, p
   if (expireAt !== undefined && !isTime(expireAt)) return 'expire_at is not a time in seconds'
   const clientId = claimed.clientid_override === '' ? undefined : (claimed.clientid_override ?? undefined)
   if (clientId !== undefined && typeof clientId !== 'string') return 'clientid_override is not text'
-  const rules = permissions === undefined ? undefined : rulesOf(permissions, place)
+  const rules = permissions === undefined ? undefined : rulesOf(permissions, place, user)
   if (typeof rules === 'string') return rules
-  const restriction = acl === undefined ? undefined : restrictionOf(acl, place)
+  const restriction = acl === undefined ? undefined : restrictionOf(acl, place, user)
   if (typeof restriction === 'string') return restriction
   const ends = [expiresAt, expireAt].filter(isTime).map((end) => (end >= minExpiryMs ? Math.floor(end / 1000) : end))
   const seconds = ends.length === 0 ? undefined : Math.min(...ends)
@@ -56,7 +57,7 @@ function isTime(value: unknown): value is number {
 }
 
 /** Parses `[{ effect: 'allow', actions: ['publish'], topics: ['a/%c/#'] }]`. The rules apply to this user only. */
-function rulesOf(value: unknown, source: string): readonly Rule[] | string {
+function rulesOf(value: unknown, source: string, user: string): readonly Rule[] | string {
   if (!Array.isArray(value) || value.length > maxRules)
     return `the permissions are not a list of up to ${maxRules} rules`
   const rules: Rule[] = []
@@ -65,6 +66,8 @@ function rulesOf(value: unknown, source: string): readonly Rule[] | string {
     if (!rule) return `rule ${at + 1} of the permissions is invalid`
     if (rule.effect === 'deny' && rule.topics.some(hasEmqxSyntax))
       return `rule ${at + 1} of the permissions would deny nothing: write %u or %c instead of \${…}, and no eq`
+    const fault = rule.effect === 'deny' && rule.topics.map((topic) => openDenialFault(topic, user)).find(Boolean)
+    if (fault) return `rule ${at + 1} of the permissions would leave a topic open: ${fault}`
     rules.push(rule)
   }
   return rules

@@ -2,6 +2,7 @@ import { attempt } from '../../../base/util/attempt.ts'
 import { hasPlaceholder, levelsOf, patternOf, type Subject } from '../rules/placeholders.ts'
 import { RequestedTopic, RuleTree } from '../rules/rule-tree.ts'
 import { Act, actionsOf, checkTopic, everyAction, type Restriction, type Rule } from '../rules/rules.ts'
+import { openDenialFault } from '../rules/topic-spelling.ts'
 
 // Converts the field `acl` of EMQX, from a token or an HTTP service, to a restriction. It has two forms:
 //
@@ -45,10 +46,10 @@ export function resemblesEmqxAcl(acl: unknown): boolean {
 }
 
 /** @param place names the source of the rules in explanations. @returns a description of the first error, as text */
-export function restrictionOf(acl: unknown, place: string): Restriction | string {
+export function restrictionOf(acl: unknown, place: string, user?: string): Restriction | string {
   try {
     if (!Array.isArray(acl) && !isObject(acl)) throw new AclError('acl is neither a list of rules nor an object')
-    const entries = Array.isArray(acl) ? acl.flatMap(entriesOfRule) : entriesOfLists(acl)
+    const entries = Array.isArray(acl) ? acl.flatMap((rule, at) => entriesOfRule(rule, at, user)) : entriesOfLists(acl)
     if (entries.length > maxTopics) throw new AclError(`acl has more than ${maxTopics} topics`)
     const unmatched = everyAction & ~(Array.isArray(acl) ? deniedEverywhere(entries) : publishing | subscribing)
     checkConditions(entries, unmatched)
@@ -74,7 +75,7 @@ function entriesOfLists(lists: Readonly<Record<string, unknown>>): Entry[] {
   })
 }
 
-function entriesOfRule(rule: unknown, at: number): Entry[] {
+function entriesOfRule(rule: unknown, at: number, user: string | undefined): Entry[] {
   const path = `acl[${at}]`
   if (!isObject(rule)) throw new AclError(`${path} is not a rule with permission, action and topic`)
   const { permission: effect, action, topic, topics, qos, retain, ...more } = rule
@@ -90,6 +91,11 @@ function entriesOfRule(rule: unknown, at: number): Entry[] {
   const favoursRetained = retained === (effect === 'allow')
   const condition = !isEveryQos(qos, path) ? 'qos' : favoursRetained ? 'retain' : undefined
   const named = topics === undefined ? topicsOf([topic], `${path}.topic`) : topicsOf(topics, `${path}.topics`)
+  // `topicsOf` has found that all are texts. One with `eq` is meant literally.
+  for (const text of effect === 'deny' ? ((topics ?? [topic]) as string[]) : []) {
+    const fault = text.startsWith('eq ') ? undefined : openDenialFault(emqxTopicOf(text).topic, user)
+    if (fault !== undefined) throw new AclError(`${path} would leave a topic open: ${fault}`)
+  }
   return named.map((one) => ({ path, effect, actions, condition, ...one }))
 }
 

@@ -188,7 +188,7 @@ export class SqlDatabase {
   async rules(user: string, clientId: string): Promise<readonly Rule[] | string | undefined> {
     const { rules, acl, superuser } = this.#statements
     try {
-      if (rules) return rulesOf(await this.#ask(rules, user, clientId))
+      if (rules) return rulesOf(await this.#ask(rules, user, clientId), user)
       if (!this.settings.goAuth) return undefined
       return await goAuthRules({
         superuser: superuser && (() => this.#ask(superuser, user, clientId)),

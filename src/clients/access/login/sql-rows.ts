@@ -8,6 +8,7 @@ import { definedOnly } from '../../../base/util/defined-only.ts'
 import type { Affiliation, LogInLimits } from '../identity.ts'
 import { hasPlaceholder } from '../rules/placeholders.ts'
 import { Act, actions, actionsOf, everyAction, type Rule } from '../rules/rules.ts'
+import { openDenialFault } from '../rules/topic-spelling.ts'
 import { identityOf } from './claims.ts'
 import { emqxTopicOf, hasEmqxSyntax } from './emqx-acl.ts'
 import { emqxHash } from './emqx-hashes.ts'
@@ -148,28 +149,31 @@ function affiliationIn({ groups, tenant, clientId, superuser }: UserRow, name: s
 }
 
 /** @returns a text if a row cannot be used */
-export function rulesOf({ columns, rows }: SqlResult): readonly Rule[] | string {
+export function rulesOf({ columns, rows }: SqlResult, user?: string): readonly Rule[] | string {
   if (rows.length > maxRuleRows) return `rulesQuery returns more than ${maxRuleRows} rows`
   const names = namesOf(columns, 'topic')
   const rules = new RuleList('auth.sql.rulesQuery')
   for (const [at, row] of rows.entries()) {
-    const fault = addRule(rules, (column) => row[names.indexOf(column)])
+    const fault = addRule(rules, (column) => row[names.indexOf(column)], user)
     if (fault !== undefined) return `row ${at + 1} of rulesQuery: ${fault}`
   }
   return rules.all()
 }
 
 /** @param valueOf gives undefined for a column that the query lacks @returns the fault */
-function addRule(rules: RuleList, valueOf: (column: string) => unknown): string | undefined {
+function addRule(rules: RuleList, valueOf: (column: string) => unknown, user: string | undefined): string | undefined {
   const effect = valueOf('effect') === undefined ? 'allow' : textOf(valueOf('effect'))?.toLowerCase()
   // An outer join gives a row without a topic to a user without rules.
   if (isEmpty(valueOf('topic')) && effect !== 'deny') return undefined
   if (effect !== 'allow' && effect !== 'deny') return 'effect must be allow or deny'
-  const { topic, isExact } = emqxTopicOf(textOf(valueOf('topic')) ?? '')
+  const written = textOf(valueOf('topic')) ?? ''
+  const { topic, isExact } = emqxTopicOf(written)
   if (!isRuleTopic(topic)) return 'topic must be a topic filter without $share/'
   // A row that allows then grants nothing, and `users check` reports it.
   if (effect === 'deny' && hasEmqxSyntax(topic))
     return 'topic has a placeholder that is not replaced: use %u, %c, ${username} or ${clientid}, and none after eq'
+  const fault = effect === 'deny' && !written.startsWith('eq ') ? openDenialFault(topic, user) : undefined
+  if (fault !== undefined) return `topic would stay open: ${fault}`
   if (isExact && hasPlaceholder(topic)) return 'topic cannot have a placeholder after eq'
   const bits = valueOf('rw') === undefined ? bitsOfActions(valueOf('actions')) : bitsOfRw(valueOf('rw'))
   if (typeof bits === 'string') return bits

@@ -18,6 +18,7 @@ import {
   type Statement,
   usesAddresses,
   verdict,
+  withDeniedMessages,
 } from './rules.ts'
 import { hasOriginal } from '../../../base/message/original-topic.ts'
 
@@ -101,7 +102,9 @@ export class Permissions {
     const subject = { user: identity?.user, groups: identity?.groups ?? [], clientId }
     const logInSource =
       identity?.source === 'jwt' ? 'its token' : identity?.source === 'http' ? 'auth.http' : 'auth.sql'
-    const own: Policy[] = identity?.permissions ? [{ ...compileRules(identity.permissions), logInSource }] : []
+    const own: Policy[] = identity?.permissions
+      ? [{ ...compileRules(identity.permissions.map(withDeniedMessages)), logInSource }]
+      : []
     let restriction: Policy | undefined = identity?.restriction && {
       ...compileRestriction(identity.restriction),
       logInSource,

@@ -325,6 +325,16 @@ export function statementOf(rule: Rule): Statement {
   }
 }
 
+/**
+ * Makes a denial of `subscribe` also deny `receive`, because any other source may allow a wider filter. Not for the configuration file,
+ * where priorities can make exceptions for only one of the two.
+ */
+export function withDeniedMessages<R extends Rule>(rule: R): R {
+  const { effect, actions, filters } = rule
+  const isOpen = effect === 'deny' && !filters && actions.includes('subscribe') && !actions.includes('receive')
+  return isOpen ? { ...rule, actions: [...actions, 'receive'] } : rule
+}
+
 /** The optional fields that a rule has. */
 export function refinementsOf({
   priority,

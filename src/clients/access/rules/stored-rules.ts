@@ -1,7 +1,15 @@
 import { BucketMap } from '../../../base/util/bucket-map.ts'
 import type { Subject } from './placeholders.ts'
 import { RuleTree } from './rule-tree.ts'
-import { compileRules, type Policy, type Stage, type Statement, statementOf, type Who } from './rules.ts'
+import {
+  compileRules,
+  type Policy,
+  type Stage,
+  type Statement,
+  statementOf,
+  type Who,
+  withDeniedMessages,
+} from './rules.ts'
 import type { AccessChanges, Entries, StoredRule } from '../stored-access.ts'
 
 /** With more rules, the tree is built as they arrive, so that the first check does not cause a pause. */
@@ -49,7 +57,7 @@ export class StoredRuleIndex {
     const changed = [...new Map(changes)]
     const replaced = new Set(changed.map(([id]) => placeOf(id).source))
     const isKept = ({ place }: Statement): boolean => !replaced.has(place!.source)
-    const added = changed.flatMap(([id, rule]) => (rule ? [{ ...rule, place: placeOf(id) }] : []))
+    const added = changed.flatMap(([id, rule]) => (rule ? [{ ...withDeniedMessages(rule), place: placeOf(id) }] : []))
     return [policyOf((subject) => this.#treesOf(subject), isKept), compileRules(added)]
   }
 
@@ -87,7 +95,7 @@ export class StoredRuleIndex {
   }
 
   #compile({ rules, tree }: NamedRules, id: string): void {
-    const statement = { ...statementOf({ ...this.#stored.get(id)!, place: placeOf(id) }), id }
+    const statement = { ...statementOf({ ...withDeniedMessages(this.#stored.get(id)!), place: placeOf(id) }), id }
     rules.set(id, statement)
     for (const pattern of statement.patterns) tree!.add(pattern, statement)
   }

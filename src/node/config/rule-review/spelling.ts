@@ -1,15 +1,12 @@
 import { hasPlaceholder, type Pattern } from '../../../clients/access/rules/placeholders.ts'
 import type { Statement } from '../../../clients/access/rules/rules.ts'
+import { foreignPlaceholder, foreignWildcard } from '../../../clients/access/rules/topic-spelling.ts'
 import { filterWarning } from '../filter-warnings.ts'
 
 /** What is wrong with a part of a rule, such as `topics.0`, and how to correct it. */
 export type Mistake = readonly [key: string, message: string]
 
 export const nameKeys = ['users', 'groups', 'clientIds'] as const
-
-// `%C3` is a percent-encoded byte, and `{1f3e-…}` an id.
-const foreignPlaceholder =
-  /\$\{[^}]{0,60}\}|\{\{? ?[a-zA-Z_.:-]{1,60} ?\}\}?|<(user|client)[\w-]{0,20}>|(?<=^|\/)\$(user(_?name)?|client_?[iI][dD])(?=\/|$)|%[UC](?![0-9a-fA-F])|(?<=^|\/)%[abd-tv-zA-Z](?=\/|$)/
 
 /** The mistakes that a rule shows by itself. @param isAclLine it is a line of an acl_file */
 export function spellingMistakes(statement: Statement, isAclLine: boolean): Mistake[] {
@@ -67,6 +64,6 @@ function replacementOf(placeholder: string): string {
 function wildcardMistake({ text }: Pattern, isAclLine: boolean): string | undefined {
   const general = filterWarning(text, isAclLine ? 'write each on its own line' : undefined)
   if (general !== undefined) return general
-  const wildcard = /(?<=^|\/)\*|\*(?=\/|$)|(?<=\.)\*(?=\.)|(?<=^|[/.])>$/.exec(text)?.[0]
+  const wildcard = foreignWildcard.exec(text)?.[0]
   return wildcard && `${wildcard} is not an MQTT wildcard; use + for one whole level, or # for all remaining levels`
 }
