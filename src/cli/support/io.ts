@@ -14,7 +14,7 @@ export interface Io {
   readonly invocation: string
   /** Other code runs in the same process, so `start` leaves the garbage collector as it is. */
   readonly sharesProcess?: true
-  /** Whether a directory has a broker's data, which a start with another data directory would leave behind. */
+  /** Whether a directory has a broker's data. */
   readonly containsStore: (directory: string) => boolean
   /** Calls `run` at each signal, until the returned function is called. */
   onSignal(signal: Signal, run: () => void): () => void

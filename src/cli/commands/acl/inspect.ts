@@ -1,5 +1,4 @@
 import { existsSync } from 'node:fs'
-import { join } from 'node:path'
 import { isSameDirectory } from '../../../base/platform/files/same-path.ts'
 import { logInRefusal, type UserTraits } from '../../../clients/access/identity.ts'
 import { parseAddress } from '../../../clients/access/rules/conditions.ts'
@@ -109,10 +108,8 @@ async function askOwner<Answer>(
 }
 
 /** A broker that has never started has no stored entries, unless it joins a cluster. */
-function mayHaveStored(config: Config | undefined, flags: AclFlags, { env }: Io): boolean {
-  return (
-    config !== undefined && (config.cluster !== undefined || existsSync(join(nodeOf(flags, env).data, 'store.json')))
-  )
+function mayHaveStored(config: Config | undefined, flags: AclFlags, { env, containsStore }: Io): boolean {
+  return config !== undefined && (config.cluster !== undefined || containsStore(nodeOf(flags, env).data))
 }
 
 type Row = Pick<Rule, 'effect' | 'who' | 'topics' | 'priority' | 'filters'> & {

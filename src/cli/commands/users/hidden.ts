@@ -1,5 +1,3 @@
-import { existsSync } from 'node:fs'
-import { join } from 'node:path'
 import { attempt } from '../../../base/util/attempt.ts'
 import { nodeOf } from '../../support/admin/apply.ts'
 import { AdminClient } from '../../support/admin/client.ts'
@@ -29,7 +27,7 @@ async function checkNotStored(names: readonly string[], flags: FileFlags, io: Io
     .catch(() => undefined)
   if (!hidden) {
     // A broker that has never started has no stored users.
-    if (node.admin !== undefined || existsSync(join(node.data, 'store.json')))
+    if (node.admin !== undefined || io.containsStore(node.data))
       warn(
         io,
         'cannot check the built-in database because no broker responded; a user in the file overrides a stored user with the same name',
