@@ -146,7 +146,7 @@ test.for(['passwords', 'storedPasswords', 'usersFile', 'definitions', 'storedDef
   'an import of %s with the hash of a missing user brings it back with its messages',
   async (kind) => {
     const { ok, logsIn, ownHash, hashImports, admin } = await withMissingAnn()
-    await ok(hashImports(ownHash)[kind])
+    await ok(`${hashImports(ownHash)[kind]} --yes`)
     const { nodes } = await admin.call(api.sessions.deleteAll, { user: 'ann', dryRun: true })
     expect(nodes).toMatchObject([{ messages: 1 }])
     expect(await logsIn('ann', 'secret')).toBe(true)

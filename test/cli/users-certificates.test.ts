@@ -62,7 +62,7 @@ async function brokerOf(yaml: string, place = 'file') {
     files,
     run,
     users: (...args: string[]) => run('users', ...args, ...(place === 'store' ? ['--stored'] : [])),
-    reload(text = yaml) {
+    reload: (text = yaml) => {
       write(text)
       return run('config', 'reload', '--yes')
     },
@@ -258,7 +258,7 @@ test.each([
     },
     { uses: { clientOf: () => undefined }, isPerson: () => false, olderNodes: ['b'] },
   )
-  expect(Object.entries(users).filter(([, names]) => names!.length > 0)).toEqual([[verdict, ['lamp']]])
+  expect(Object.entries(users).filter(([, names]) => names.length > 0)).toEqual([[verdict, ['lamp']]])
   expect(incomplete).toEqual(['a node is silent', expect.stringContaining('node b runs an older release')])
 })
 

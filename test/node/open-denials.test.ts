@@ -38,7 +38,7 @@ const reading: StoredRule = { effect: 'allow', who, actions: ['subscribe', 'rece
 const publishing = { effect: 'allow', who, actions: ['publish'], topics: ['#'] }
 
 function brokerWith(permissions: readonly object[], files = new AuthFiles()) {
-  files.write('key.pem', tokenKey as string)
+  files.write('key.pem', tokenKey)
   const jwt = { key: 'key.pem', issuer: 'i', audience: 'a', claims: { permissions: 'mqtt' } }
   const yaml = `listeners: [{ url: 'tcp://127.0.0.1:0' }]\nauth: ${JSON.stringify({ jwt })}`
   return nodeOf(files, `${yaml}\npermissions: ${JSON.stringify([publishing, ...permissions])}`)
