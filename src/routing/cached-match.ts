@@ -69,6 +69,11 @@ export class SubscriptionChanges {
     this.#stamp(hasWildcard ? bucket : wholeBucket(whole))
   }
 
+  /** As `add`, for a filter that has a level with this hash at position `at`. */
+  addLevel(hash: number, at: number): void {
+    this.#stamp(levelBucket(hash, at))
+  }
+
   /** Makes all matches outdated. */
   addAll(): void {
     this.#stamp(anyTopicBucket)

@@ -25,17 +25,23 @@ export class SubscriberSlot<S extends Subscriber, D extends Merger> {
   }
 }
 
-// A subscriber:   number of subscriptions · 1 if it is retired
+// A subscriber:   number of subscriptions · 1 if it is retired · its `OwnFilters`, as bits
 const subscriptionsField = 0
 const retiredField = 1
+const patternsField = 2
 
 /** Numbers the subscribers that have a subscription, from 1, so that a subscription refers to one with four bytes. */
 export class SubscriberTable<S extends Subscriber, D extends Merger = Merger> {
-  readonly #records = new RecordPages(2)
+  readonly #records = new RecordPages(3)
   /** By number. A subscriber is replaced by its slot when it needs one. */
   readonly #subscribers: (S | SubscriberSlot<S, D> | undefined)[] = [undefined]
   /** The subscribers that have no `subscriberNumber`, or have that of another table. */
   readonly #numbers = new Map<S, number>()
+
+  /** No subscriber has a higher number. */
+  get highestNumber(): number {
+    return this.#subscribers.length - 1
+  }
 
   get(number: number): S | undefined {
     const known = this.#subscribers[number]
@@ -68,6 +74,21 @@ export class SubscriberTable<S extends Subscriber, D extends Merger = Merger> {
     if (!this.#numbers.delete(subscriber)) subscriber.subscriberNumber = 0
     this.#subscribers[number] = undefined
     this.#records.free(number)
+  }
+
+  patternsOf(number: number): number {
+    return this.#records.get(number, patternsField)
+  }
+
+  setPatterns(number: number, bits: number): void {
+    this.#records.set(number, patternsField, bits)
+  }
+
+  /** False: all its subscriptions are `OwnFilters`. */
+  isInTrie(number: number): boolean {
+    let others = this.#records.get(number, subscriptionsField)
+    for (let bits = this.patternsOf(number); bits !== 0; bits &= bits - 1) others--
+    return others > 0
   }
 
   /** See `SubscriptionTree.retire`. */

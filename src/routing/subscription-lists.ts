@@ -12,6 +12,15 @@ const nextField = 4
 const inlineGrantBits = Math.log2(plainGrantCount)
 const maxInlineOwner = 2 ** (31 - inlineGrantBits) - 1
 
+export function fitsInline(owner: number, grant: number): boolean {
+  return owner > 0 && owner <= maxInlineOwner && isPlain(grant)
+}
+
+/** A list of one entry that `fitsInline`. */
+export function inlineEntry(owner: number, grant: number): number {
+  return ~((owner << inlineGrantBits) | grant)
+}
+
 /**
  * The subscriptions of each filter, as a doubly linked list. One hash table for all lists, (list, owner) → entry, makes
  * finding, adding and removing an entry equally fast in long lists. The head of a list is not in the table, as it is
@@ -100,8 +109,7 @@ export class SubscriptionLists {
   }
 
   #newList(owner: number, grant: number): number {
-    const fitsInline = owner > 0 && owner <= maxInlineOwner && isPlain(grant)
-    return fitsInline ? ~((owner << inlineGrantBits) | grant) : this.#newRecord(owner, grant)
+    return fitsInline(owner, grant) ? inlineEntry(owner, grant) : this.#newRecord(owner, grant)
   }
 
   /** An entry that is a list of its own. */

@@ -11,7 +11,8 @@ import {
 } from './delivery.ts'
 import { FilterSearch } from './filter-search.ts'
 import { FilterTrie } from './filter-trie.ts'
-import { SubscriptionLists } from './subscription-lists.ts'
+import { type FilterPattern, OwnFilters } from './own-filters.ts'
+import { fitsInline, SubscriptionLists } from './subscription-lists.ts'
 import { type HashKey, TopicPath } from './path.ts'
 import { SubscriptionChanges, CachedMatch, compact, LargeMatches, outdated } from './cached-match.ts'
 import { SubscriberTable } from './subscriber-table.ts'
@@ -41,6 +42,7 @@ export interface TreeOptions<S, D = Delivery<S>> {
  * All subscriptions. Finds the recipients of a topic.
  *
  *   filter ──▶ `FilterTrie` ──▶ `SubscriptionLists` ──▶ `SubscriberTable` or `SharedGroup`
+ *          └─▶ `OwnFilters`, if it has the client ID of its subscriber as a level
  *   topic  ──▶ `CachedMatch` on the topic ──▶ still valid by `SubscriptionChanges`, or computed from the trie
  *
  * No table is rehashed as a whole, so a million subscriptions do not block the event loop.
@@ -54,6 +56,7 @@ export class SubscriptionTree<S extends Subscriber, D = Delivery<S>> {
   readonly #filters: FilterTrie
   readonly #lists: SubscriptionLists
   readonly #subscribers = new SubscriberTable<S, D & Merger>()
+  readonly #ownFilters: OwnFilters<S>
   readonly #groups: (SharedGroup<S> | undefined)[] = []
   readonly #freeGroups: number[] = []
   readonly #changes = new SubscriptionChanges()
@@ -83,6 +86,7 @@ export class SubscriptionTree<S extends Subscriber, D = Delivery<S>> {
     const key = (this.hashKey = options.hashKey ?? [0x243f6a88, 0x13198a2e])
     this.#filters = new FilterTrie(key)
     this.#lists = new SubscriptionLists(key[0])
+    this.#ownFilters = new OwnFilters(this.#subscribers, key)
     this.#path = new TopicPath(key)
     this.#groupPath = new TopicPath(key)
     this.#onChange = options.onChange
@@ -102,7 +106,7 @@ export class SubscriptionTree<S extends Subscriber, D = Delivery<S>> {
 
   /** Bytes of the tables. */
   get bytes(): number {
-    return this.#filters.bytes + this.#lists.bytes
+    return this.#filters.bytes + this.#lists.bytes + this.#ownFilters.bytes
   }
 
   /** True when it replaced a subscription to the same filter [MQTT-3.8.4-3]. */
@@ -115,8 +119,38 @@ export class SubscriptionTree<S extends Subscriber, D = Delivery<S>> {
 
   /** As `subscribe`, for a filter that is not shared. @param options up to 32 bits, which `Merger.add` gets */
   subscribePacked(subscriber: S, parsed: ParsedFilter, options: number): boolean {
-    const number = this.#filters.enter(this.#path.readText(parsed.filter))
-    return this.#subscribed(subscriber, parsed, this.#add(number, subscriber, options))
+    const { filter } = parsed
+    const owner = this.#subscribers.find(subscriber)
+    const held = this.#ownFilters.find(owner, filter)
+    if (held?.grant === options) return true
+    if (held !== undefined) this.#removeOwn(owner, held)
+    const isNew =
+      this.#addOwn(subscriber, filter, options) ||
+      this.#add(this.#filters.enter(this.#path.readText(filter)), subscriber, options)
+    return this.#subscribed(subscriber, parsed, isNew && held === undefined)
+  }
+
+  /** False: the subscription belongs in the trie, or is there already. */
+  #addOwn(subscriber: S, filter: string, grant: number): boolean {
+    const subscribers = this.#subscribers
+    const pattern = this.#ownFilters.patternFor(subscriber, filter, grant)
+    if (pattern === undefined) return false
+    const known = subscribers.find(subscriber)
+    if (!fitsInline(known || subscribers.highestNumber + 1, grant)) return false
+    if (known !== 0 && subscribers.isInTrie(known)) {
+      const number = this.#filters.find(this.#path.readText(filter))
+      if (number !== 0 && this.#findEntry(number, known) !== 0) return false
+    }
+    const owner = subscribers.addSubscription(subscriber)
+    this.#ownFilters.add(owner, pattern)
+    this.#markOwnChanged(owner, pattern)
+    return true
+  }
+
+  #removeOwn(owner: number, pattern: FilterPattern): void {
+    this.#ownFilters.remove(owner, pattern)
+    this.#markOwnChanged(owner, pattern)
+    this.#subscribers.removeSubscription(owner)
   }
 
   #subscribed(subscriber: S, parsed: ParsedFilter, isNew: boolean): boolean {
@@ -135,15 +169,24 @@ export class SubscriptionTree<S extends Subscriber, D = Delivery<S>> {
 
   /** False when there was no such subscription. */
   unsubscribe(subscriber: S, parsed: ParsedFilter): boolean {
-    const { filter, group } = parsed
-    const number = this.#filters.find(this.#path.readText(filter))
-    if (number === 0) return false
-    const removed = group === undefined ? this.#remove(number, subscriber) : this.#leaveGroup(number, group, subscriber)
+    const removed = this.#removeAny(subscriber, parsed)
     if (removed) {
-      this.#count(filter, -1)
+      this.#count(parsed.filter, -1)
       this.#onChange?.(subscriber, parsed, false)
     }
     return removed
+  }
+
+  #removeAny(subscriber: S, { filter, group }: ParsedFilter): boolean {
+    const owner = group === undefined ? this.#subscribers.find(subscriber) : 0
+    const pattern = this.#ownFilters.find(owner, filter)
+    if (pattern !== undefined) {
+      this.#removeOwn(owner, pattern)
+      return true
+    }
+    const number = this.#filters.find(this.#path.readText(filter))
+    if (number === 0) return false
+    return group === undefined ? this.#remove(number, owner) : this.#leaveGroup(number, group, subscriber)
   }
 
   /** No later match has the subscriber, except in its groups. So the caller can take its time to unsubscribe it. */
@@ -220,6 +263,7 @@ export class SubscriptionTree<S extends Subscriber, D = Delivery<S>> {
       const path = this.#path.read(topic.bytes)
       if (this.#changes.changedSince(version, path)) return true
       if (!this.#filters.collectStep(path, search)) return false
+      this.#ownFilters.collect(path, search.found, search.found.length)
       const heads = this.#isFlattened(topic) ? [...search.found, ...this.#flatHeads(topic)] : search.found
       this.#mergeLists(this.#routeOf(topic), heads, heads.length)
       return true
@@ -233,18 +277,24 @@ export class SubscriptionTree<S extends Subscriber, D = Delivery<S>> {
     if (this.#isFlattened(topic)) return this.#refreshDotted(route, topic)
     if (route.version === outdated && this.#beginsLikeLast(topic.bytes) && this.#copyLast(route)) return route
     if (this.#isValid(route, topic)) return route
-    this.#mergeLists(route, this.#listHeads, this.#filters.collect(this.#path, this.#listHeads))
-    this.#pace.steps -= this.#filters.visited >> 6
+    this.#mergeLists(route, this.#listHeads, this.#collect(this.#path))
     this.#lastName = topic.bytes
-    this.#decidingBytes = this.#filters.decidingBytes
+    const { decidingBytes } = this.#filters
+    this.#decidingBytes = decidingBytes && Math.max(decidingBytes, this.#ownFilters.decidingBytes)
     return route
+  }
+
+  /** Stores the lists that match the topic in `#listHeads`. Returns their number. */
+  #collect(topic: TopicPath): number {
+    const count = this.#filters.collect(topic, this.#listHeads)
+    this.#pace.steps -= this.#filters.visited >> 6
+    return this.#ownFilters.collect(topic, this.#listHeads, count)
   }
 
   /** A topic with a dotted level also reaches the flat filters of AMQP bindings. */
   #refreshDotted(route: CachedMatch<S, D>, topic: Topic): CachedMatch<S, D> {
     if (this.#isValid(route, topic)) return route
-    const own = this.#listHeads.slice(0, this.#filters.collect(this.#path.read(topic.bytes), this.#listHeads))
-    this.#pace.steps -= this.#filters.visited >> 6
+    const own = this.#listHeads.slice(0, this.#collect(this.#path.read(topic.bytes)))
     const heads = [...own, ...this.#flatHeads(topic)]
     this.#mergeLists(route, heads, heads.length)
     return route
@@ -360,8 +410,7 @@ export class SubscriptionTree<S extends Subscriber, D = Delivery<S>> {
     return true
   }
 
-  #remove(number: number, subscriber: S): boolean {
-    const owner = this.#subscribers.find(subscriber)
+  #remove(number: number, owner: number): boolean {
     const entry = this.#findEntry(number, owner)
     if (entry === 0) return false
     this.#removeEntry(number, entry)
@@ -425,6 +474,12 @@ export class SubscriptionTree<S extends Subscriber, D = Delivery<S>> {
     this.#markChanged()
     this.#filters.release(this.#path)
     this.#filters.prune(number)
+  }
+
+  #markOwnChanged(owner: number, { level }: FilterPattern): void {
+    if (!this.#hasSearched) return
+    this.#lastMerged = undefined
+    this.#changes.addLevel(this.#ownFilters.hashOf(owner), level)
   }
 
   #markChanged(): void {

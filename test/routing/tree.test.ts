@@ -12,7 +12,14 @@ interface Session extends Subscriber {
   readonly name: string
 }
 const mayReceive = (): boolean => true
-const sessions: Session[] = ['s0', 's1', 's2', 's3'].map((name) => ({ name, online: true, freeSlots: 1, mayReceive }))
+// Most filters have a level "a" or "b", so these client IDs make them `OwnFilters`. Two subscribers can have one ID.
+const sessions: Session[] = [undefined, 'a', 'a', 'b'].map((clientId, at) => ({
+  name: `s${at}`,
+  online: true,
+  freeSlots: 1,
+  mayReceive,
+  ...(clientId && { clientId, subscriberNumber: 0 }),
+}))
 const plain: Grant = { qos: 0, noLocal: false, retainAsPublished: false, subscriptionId: 0 }
 
 /** The contents of a delivery, in an order that does not depend on the tree. */
