@@ -348,6 +348,7 @@ export class Broker implements BrokerSide {
     // The process was suspended. First read what clients have sent meanwhile, else their keep alive would seem to be over.
     if (sinceMs > 10 * wheel.resolutionMs) return
     permissions.tick()
+    this.sessions.tick()
     events.tick()
     this.parts.packetTrace.tick(nowMs)
     this.rates.tick(nowMs)

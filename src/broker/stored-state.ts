@@ -45,7 +45,7 @@ export function* restoreState(parts: BrokerParts, recovered: Recovered): Steps<v
       continue
     }
     const session = parts.sessions.restore(stored)
-    session.subscriptions.forEach((packed, filter) => resubscribe(parts, session, filter, packed))
+    stored.subscriptions.forEach((packed, filter) => resubscribe(parts, session, filter, packed))
     cluster.handover.began(session)
     if (++items % itemsPerStep === 0) yield
   }

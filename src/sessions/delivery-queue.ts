@@ -14,6 +14,7 @@ import {
 } from './queue-limits.ts'
 import { Ring } from './ring.ts'
 import type { LentIds } from './lent-ids.ts'
+import { canSleep, type QueueMarks, type SleepingQueue } from './sleeping-queue.ts'
 
 const { stateBits, gone, waiting, sent, released, qos2, shared: sharedBit, bytesShift } = Entry
 
@@ -37,6 +38,8 @@ export abstract class DeliveryQueue extends Ring {
   /** Entries sent or released on this connection. PUBLISH waits while `unacked >= window`. */
   protected unackedCount = 0
   lent: LentIds | undefined = undefined
+  /** Code that keeps this object beyond the current turn sets it, so that its session does not replace it with a `SleepingQueue`. */
+  staysAwake = false
   /** Lower bound for the expiry of all entries, in seconds of the store's clock; 0: none expires. */
   nextExpiry = 0
   /**
@@ -91,6 +94,20 @@ export abstract class DeliveryQueue extends Ring {
       if (expiry !== 0) this.#updateNextExpiry(expiry)
     }
     this.trim()
+  }
+
+  /** Continues a sleeping queue. */
+  wake(queue: SleepingQueue): void {
+    this.restore(queue, 0, queue.sentTo)
+    this.#recoveredTo = queue.recoveredTo
+    this.uncountedTo = queue.uncountedTo
+  }
+
+  /** Undefined: a `SleepingQueue` cannot represent it. */
+  get sleepMarks(): QueueMarks | undefined {
+    if (this.staysAwake || this.lent !== undefined || this.memoryMessages > 0 || !canSleep(this)) return undefined
+    if (this.waitingCount !== this.pending) return undefined
+    return { sentTo: this.sentTo, recoveredTo: this.#recoveredTo, uncountedTo: this.uncountedTo }
   }
 
   override get pending(): number {

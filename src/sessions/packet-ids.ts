@@ -1,6 +1,7 @@
 import { dataViewOf } from '../base/message/bytes.ts'
 import type { Message } from '../base/message/message.ts'
 import { checksum } from '../base/platform/files/checksum.ts'
+import type { Lsn } from '../store/port.ts'
 
 /** A larger set is stored as bits. */
 const maxListed = 256
@@ -51,6 +52,8 @@ function mix(sum: number, word: number): number {
  */
 export class PacketIds {
   size = 0
+  /** PUBREC for these ids waits until this record is durable. */
+  lsn: Lsn = 0
   /** Clients release their ids in the order of use, and a `Set` would be rehashed all the time. */
   readonly #list: number[] = []
   readonly #fingerprints: number[] = []

@@ -125,6 +125,13 @@ export abstract class Ring implements QueueView, QueueContents {
     this.context.queued.bytes -= this.#bytes
   }
 
+  /** The reverse of `takeOverCharge`. It leaves the ring empty. */
+  passOnCharge(): void {
+    this.shares = undefined
+    this.context.queued.bytes += this.#bytes
+    this.clear()
+  }
+
   /** Message `seq`, if it is in memory. */
   messageAt(seq: number): { readonly message: Message; readonly options: DeliveryOptions } | undefined {
     const offset = seq - this.#head

@@ -131,14 +131,14 @@ export class SessionCharges {
 
   /** Charges a session that is new, or whose user may have changed. */
   charge(session: Session): void {
-    if (session.keptBytes === 0) this.subscriptions += session.subscriptions.size
+    if (session.keptBytes === 0) this.subscriptions += session.subscriptionCount
     this.#chargeTo(session, this.#ownerOf(session.clientId, session.username))
   }
 
   /** Also charges a new session to its tenant. */
   joinTenant(session: Session, tenant: Tenant): void {
     session.tenant = tenant
-    tenant.subscriptions += session.subscriptions.size
+    tenant.subscriptions += session.subscriptionCount
     this.#countInTenant(session, session.owner, 1)
   }
 
@@ -156,7 +156,7 @@ export class SessionCharges {
 
   release(session: Session): void {
     if (session.keptBytes !== 0) {
-      this.subscriptions -= session.subscriptions.size
+      this.subscriptions -= session.subscriptionCount
       this.#releaseMemory(session)
       this.#countInTenant(session, session.owner, -1)
     }
@@ -183,10 +183,11 @@ export class SessionCharges {
 
   #chargeTo(session: Session, owner: string): void {
     // A sleeping queue must wake before its owner changes.
-    const { subscriptions, filterBytes, propertyFilters, outbox } = session
+    const outbox = session.isQueueAsleep && owner === session.owner ? undefined : session.outbox
+    const { subscriptionCount, filterBytes, propertyFilters } = session
     const bytes =
       sessionSize(session.clientId, session.will) +
-      subscriptionsSize(subscriptions.size, filterBytes, this.#isClustered) +
+      subscriptionsSize(subscriptionCount, filterBytes, this.#isClustered) +
       (propertyFilters === undefined ? 0 : matrixSize(filterBytes) + propertyFilters.bytes) +
       (session.retainedFeeds?.bytes ?? 0)
     if (session.keptBytes !== 0 && owner !== session.owner) {
@@ -204,7 +205,7 @@ export class SessionCharges {
     outbox?.chargeTo(this.#queueQuotas, session.owner, isClean)
   }
 
-  #countInTenant({ tenant, subscriptions }: Session, owner: string, sessions: 1 | -1): void {
-    this.tenantShares.count(tenant, owner, sessions, sessions * subscriptions.size)
+  #countInTenant({ tenant, subscriptionCount }: Session, owner: string, sessions: 1 | -1): void {
+    this.tenantShares.count(tenant, owner, sessions, sessions * subscriptionCount)
   }
 }

@@ -81,6 +81,8 @@ export interface SessionContext extends OutboxContext {
   readonly rulesVersion: number
   /** The session has other subscriptions, or a new outbox. */
   changed(session: Session): void
+  /** Calls `sleep` of the session in one of the next ticks. */
+  sleepSoon(session: Session): void
   /** The session's will or its end may be due. */
   timerDue(session: Session, nowMs: number): void
 }

@@ -6,17 +6,17 @@ import { remedies } from '../base/message/remedies.ts'
 import { parseFilter, type Topic, topicMatches } from '../base/message/topic.ts'
 import { type Delivery, unpackGrant } from '../routing/delivery.ts'
 import { Entry, type Lsn } from '../store/port.ts'
-import { AdaptiveWindow, backlogWindow, startWindow } from './adaptive-window.ts'
+import { AdaptiveWindow, backlogWindow } from './adaptive-window.ts'
 import type { HeldCopy } from './held-traffic.ts'
 import type { LocalSubscriber } from './local-subscriber.ts'
 import type { LossCounts, MessageLoss } from './losses.ts'
 import { type Outbox, PushResult } from './outbox.ts'
 import type { DeliveryOptions } from './outbox-context.ts'
-import type { PropertyFilters } from './property-filters.ts'
 import { automatic, longQueueMessages } from './queue-limits.ts'
+import { RareFields } from './rare-fields.ts'
 import type { RetainedOrder } from './retained-order.ts'
 import { packetIdOf } from './ring.ts'
-import { SessionRights } from './session-rights.ts'
+import { SendState } from './send-state.ts'
 import type { Session } from './session.ts'
 import { largeMessageBytes, MemoryAccount } from './message-memory.ts'
 
@@ -24,16 +24,11 @@ import { largeMessageBytes, MemoryAccount } from './message-memory.ts'
 const fullRank = -1_000_000_000
 /** Messages in flight from which a client `isBusy`. */
 const busyMessages = 64
-/** The receive maximum of a client that states none (MQTT 5.0, 3.1.2.11.3). */
-const defaultReceiveMaximum = 65_535
 
 /** The part of a `Session` that sends or queues messages for the client, and handles its acknowledgements. */
-export abstract class SessionDelivery extends SessionRights implements LocalSubscriber {
+export abstract class SessionDelivery extends RareFields implements LocalSubscriber {
   // Fields that each message reads come first, so that they share cache lines.
   connection: Connection<Session> | undefined = undefined
-  /** False drops the message. Set after a handover, while the session may get a message from two nodes. */
-  deliveryFilter: ((message: Message, delivery: Delivery<LocalSubscriber>) => boolean) | undefined = undefined
-  propertyFilters: PropertyFilters | undefined = undefined
   /** Created for the first message with QoS 1 or 2. The queue of a connected client never sleeps, so its code reads this field. */
   protected awakeOutbox: Outbox | undefined = undefined
   /** Exists while retained messages, or traffic behind them, are still to be sent. */
@@ -45,21 +40,12 @@ export abstract class SessionDelivery extends SessionRights implements LocalSubs
   /** Messages whose receipt the client has acknowledged. */
   acks = 0
   losses: LossCounts | undefined = undefined
-  deadLetters = 0
   /** Names the session in the store; 0 until something of it must survive a restart. */
   number = 0
   /** Only the subscription tree uses it. */
   subscriberNumber = 0
-  /** A connection broke while its window was grown, which may have been the cause. It is not stored. */
-  wasOverrun = false
-  #fetchingLsn: Lsn = 0
-  /** The normal number of messages in flight to the client: the smaller of its receive maximum and our own limit. */
-  window = 0
-  /** The window does not shrink below this. */
-  leastWindow = 0
-  #receiveMaximum = 0
-  #adaptiveWindow: AdaptiveWindow | undefined = undefined
-  #memoryAccount: MemoryAccount | undefined = undefined
+  /** Undefined before the first connection, and while the session sleeps. */
+  protected sendState: SendState | undefined = undefined
   abstract readonly outbox: Outbox | undefined
   abstract readonly owner: string
   abstract readonly clientId: string
@@ -67,6 +53,16 @@ export abstract class SessionDelivery extends SessionRights implements LocalSubs
 
   abstract openOutbox(): Outbox
   abstract isQueueFull(qos: number, isPersistent: boolean): boolean
+  /** Adds a stored QoS 1 message to a sleeping queue. @returns its number; -1: it needs an outbox */
+  protected abstract appendAsleep(message: Message, retain: boolean): number
+
+  get window(): number {
+    return this.sendState?.window ?? 0
+  }
+
+  get leastWindow(): number {
+    return this.sendState?.leastWindow ?? 0
+  }
 
   get online(): boolean {
     return this.connection !== undefined
@@ -74,7 +70,7 @@ export abstract class SessionDelivery extends SessionRights implements LocalSubs
 
   /** The window may not grow beyond this. */
   get windowLimit(): number {
-    return this.context.limits.growsWindow === true ? this.#receiveMaximum : this.window
+    return this.context.limits.growsWindow === true ? (this.sendState?.receiveMaximum ?? 0) : this.window
   }
 
   /**
@@ -213,8 +209,15 @@ export abstract class SessionDelivery extends SessionRights implements LocalSubs
     skipsFullQueues?: boolean,
   ): boolean {
     const qos = message.qos === 2 && delivery.qos === 2 ? 2 : 1
-    const outbox = this.openOutbox()
     const { group } = delivery
+    if (
+      this.awakeOutbox === undefined &&
+      qos === 1 &&
+      group === undefined &&
+      this.#queuesAsleep(message, delivery, retain)
+    )
+      return true
+    const outbox = this.openOutbox()
     if (outbox.unacked === 0) this.lastAckSeconds = this.context.seconds
     const isHeld =
       (outbox.lent !== undefined && !outbox.hasUnsent && this.waitsForCommand(message)) ||
@@ -241,6 +244,15 @@ export abstract class SessionDelivery extends SessionRights implements LocalSubs
     return needsRecord
   }
 
+  #queuesAsleep(message: Message, { subscriptionIds }: Delivery<LocalSubscriber>, retain: boolean): boolean {
+    const seq = this.appendAsleep(message, retain)
+    if (seq < 0) return false
+    const { store, limits, listeners } = this.context
+    store.recipient(message, this.number, seq, retain ? Entry.retain : 0, subscriptionIds, undefined)
+    if (limits.overflow === 'reject') listeners.queueChanged(this)
+    return true
+  }
+
   /** After a reconnect, new messages must not overtake the queued ones. No publisher was promised the reserve of a full disk. */
   #queuesQos0(message: Message): boolean {
     if (!this.persistent || (message.persistent && this.context.store.full)) return false
@@ -256,7 +268,7 @@ export abstract class SessionDelivery extends SessionRights implements LocalSubs
     // Its publisher cannot be rejected, so the limits apply with any overflow policy.
     const skipsFullQueues = true
     const needsRecord = this.#deliverToOutbox(undefined, message, delivery, retain, isLimited, skipsFullQueues)
-    this.awakeOutbox!.markQos0()
+    this.awakeOutbox?.markQos0()
     return needsRecord
   }
 
@@ -285,7 +297,7 @@ export abstract class SessionDelivery extends SessionRights implements LocalSubs
       (lacksRoom || (isLimited && outbox.isLongFor(qos, message.persistent))) && this.#holdPublisher(message)
     const full = lacksRoom && !isHeld && (skipsFullQueues || !this.#exceeds(outbox, message))
     this.adaptWindow(outbox)
-    if (lacksRoom && outbox.isOutOfPacketIds) this.#adaptiveWindow?.shortenSilence()
+    if (lacksRoom && outbox.isOutOfPacketIds) this.sendState?.adaptiveWindow?.shortenSilence()
     const expiry = outbox.nextExpiry
     const result = outbox.enqueue(message, qos, retain, delivery, delivery.group !== undefined, full)
     if (outbox.nextExpiry !== expiry) this.context.scheduler.scheduleExpiry(this, outbox.nextExpiry)
@@ -339,11 +351,7 @@ export abstract class SessionDelivery extends SessionRights implements LocalSubs
   attach(connection: Connection<Session>, receiveMaximum: number): void {
     this.connection = connection
     connection.sender.expectedTopics = this.propertyFilters?.sentFilters
-    this.#receiveMaximum = receiveMaximum
-    this.window = Math.min(receiveMaximum, this.context.limits.inflightMessages)
-    // A client with a receive maximum has chosen its window.
-    const isPaced = receiveMaximum === defaultReceiveMaximum
-    this.leastWindow = isPaced ? Math.min(startWindow, this.window) : this.window
+    const isPaced = (this.sendState ??= new SendState()).begin(receiveMaximum, this.context.limits.inflightMessages)
     // The SUBACKs that `holdRetained` waited for were lost with the previous connection.
     if (this.retainedFeeds) this.retainedFeeds.holds = 0
     const { outbox } = this
@@ -355,7 +363,7 @@ export abstract class SessionDelivery extends SessionRights implements LocalSubs
 
   /** The client's socket takes data again. This follows each write, and usually nothing waits for it. */
   drained(): void {
-    this.#memoryAccount?.reached(this.connection?.output.writes ?? Infinity)
+    this.sendState?.memoryAccount?.reached(this.connection?.output.writes ?? Infinity)
     if (this.context.backpressure.full > 0) this.pump()
     else this.#pumpIfBehind()
   }
@@ -366,23 +374,27 @@ export abstract class SessionDelivery extends SessionRights implements LocalSubs
    * @param onAvailable replaces `pump` as what follows false
    */
   admitsLarge(bytes?: number, onAvailable?: () => void): boolean {
-    this.#memoryAccount ??= new MemoryAccount(this.context.messageMemory, this.owner, () => this.pump())
-    if (onAvailable !== undefined) this.#memoryAccount.onAvailable = onAvailable
-    if (bytes !== undefined) return this.#memoryAccount.admits(bytes)
+    const state = (this.sendState ??= new SendState())
+    const account = (state.memoryAccount ??= new MemoryAccount(this.context.messageMemory, this.owner, () =>
+      this.pump(),
+    ))
+    if (onAvailable !== undefined) account.onAvailable = onAvailable
+    if (bytes !== undefined) return account.admits(bytes)
     const { nextBytes, bytes: queuedBytes } = this.awakeOutbox!
-    return this.#memoryAccount.admits(nextBytes, queuedBytes - nextBytes)
+    return account.admits(nextBytes, queuedBytes - nextBytes)
   }
 
   /** Counts a message that was admitted, until the socket has taken it. */
   sentLarge(message: Message): void {
-    this.#memoryAccount?.hold(message, this.connection!.output.lastWrite)
+    this.sendState?.memoryAccount?.hold(message, this.connection!.output.lastWrite)
   }
 
   /** The connection has ended, perhaps during a delivery. */
   closeMemoryAccount(): void {
-    const account = this.#memoryAccount
-    this.#memoryAccount = undefined
-    if (account !== undefined) this.context.scheduler.atEndOfTurn(() => account.close())
+    const account = this.sendState?.memoryAccount
+    if (account === undefined) return
+    this.sendState!.memoryAccount = undefined
+    this.context.scheduler.atEndOfTurn(() => account.close())
   }
 
   /** Sends as many messages as the client's receive maximum and its socket allow. */
@@ -456,14 +468,15 @@ export abstract class SessionDelivery extends SessionRights implements LocalSubs
     if (connection === undefined) return
     const isFull = outbox.unacked >= outbox.window
     if (isFull) connection.transport.readSoon?.()
-    if (this.#adaptiveWindow !== undefined) return
+    const state = (this.sendState ??= new SendState())
+    if (state.adaptiveWindow !== undefined) return
     if ((isFull && outbox.window < this.windowLimit) || outbox.isOutOfPacketIds)
-      this.#adaptiveWindow = new AdaptiveWindow(this, outbox, this.context)
+      state.adaptiveWindow = new AdaptiveWindow(this, outbox, this.context)
   }
 
   /** For a consumer that waits for the window, and whose backlog is not in the outbox. */
   allowWindowGrowth(): void {
-    this.#adaptiveWindow?.allowGrowth()
+    this.sendState?.adaptiveWindow?.allowGrowth()
   }
 
   /** The connection has ended. @param isBroken the client has not sent DISCONNECT */
@@ -476,14 +489,13 @@ export abstract class SessionDelivery extends SessionRights implements LocalSubs
 
   /** Forgets the pace of the client. */
   resetWindow(): void {
-    if (this.#adaptiveWindow !== undefined) this.context.wheel.cancel(this.#adaptiveWindow)
-    this.#adaptiveWindow = undefined
+    this.sendState?.stopAdapting(this.context.wheel)
     this.awakeOutbox?.setWindow(this.window, this.leastWindow)
   }
 
   /** For a consumer whose prefetch limits its messages. It may hold many of them for long, and must still get others. */
   useNormalWindow(): void {
-    this.leastWindow = this.window
+    if (this.sendState !== undefined) this.sendState.leastWindow = this.window
     this.awakeOutbox?.setWindow(this.window, Math.max(this.window, this.awakeOutbox.pacedWindow))
   }
 
@@ -494,24 +506,22 @@ export abstract class SessionDelivery extends SessionRights implements LocalSubs
     const freed = outbox.freePacketIds(connection.sender)
     if (freed === undefined) return connection.fail(missingPubrec())
     this.context.listeners.onUnacknowledged(this.clientId, freed.messages)
-    // For the client, these messages still count against its receive maximum [MQTT-3.3.4-9].
-    this.#receiveMaximum = Math.max(1, this.#receiveMaximum - freed.ids)
-    this.window = Math.min(this.window, this.#receiveMaximum)
-    this.leastWindow = Math.min(this.leastWindow, this.window)
+    this.sendState?.giveUp(freed.ids)
     this.resetWindow()
     if (outbox.nextExpiry !== 0) this.context.scheduler.scheduleExpiry(this, outbox.nextExpiry)
   }
 
   /** Reads the next message of the queue from the disk, then continues. */
   #fetch(lsn: Lsn, outbox: Outbox): void {
-    if (this.#fetchingLsn !== 0) return
-    this.#fetchingLsn = lsn
+    const state = (this.sendState ??= new SendState())
+    if (state.fetchingLsn !== 0) return
+    state.fetchingLsn = lsn
     const { store, messageMemory } = this.context
-    const line = outbox.nextBytes < largeMessageBytes ? undefined : this.#memoryAccount?.line
+    const line = outbox.nextBytes < largeMessageBytes ? undefined : this.sendState?.memoryAccount?.line
     const reserved = line && messageMemory.take(line, outbox.nextBytes)
     store.fetch(lsn, (found) => {
       if (reserved) messageMemory.release(reserved)
-      this.#fetchingLsn = 0
+      state.fetchingLsn = 0
       // The lsn can be read, but has no copy for this session: it is damaged.
       if (!found || !outbox.readable(lsn)) outbox.dropDamaged(lsn)
       this.pump()
@@ -524,7 +534,7 @@ export abstract class SessionDelivery extends SessionRights implements LocalSubs
     this.lastAckSeconds = this.context.seconds
     if (known) {
       this.acks++
-      this.#adaptiveWindow?.count(1, 1)
+      this.sendState?.adaptiveWindow?.count(1, 1)
     } else this.#rejectWrongAck('PUBACK', packetId)
     this.#pumpIfBehind()
     return known
@@ -534,7 +544,7 @@ export abstract class SessionDelivery extends SessionRights implements LocalSubs
   pubrec(packetId: number, reason: number): Lsn {
     if (this.awakeOutbox?.awaitsReceipt(packetId) === true) {
       this.acks++
-      this.#adaptiveWindow?.count(1, reason >= 0x80 ? 1 : 0)
+      this.sendState?.adaptiveWindow?.count(1, reason >= 0x80 ? 1 : 0)
     }
     const lsn = this.awakeOutbox?.pubrec(packetId, reason) ?? -1
     this.lastAckSeconds = this.context.seconds
@@ -546,7 +556,7 @@ export abstract class SessionDelivery extends SessionRights implements LocalSubs
   pubcomp(packetId: number): boolean {
     const known = this.awakeOutbox?.pubcomp(packetId) ?? false
     this.lastAckSeconds = this.context.seconds
-    if (known) this.#adaptiveWindow?.count(0, 1)
+    if (known) this.sendState?.adaptiveWindow?.count(0, 1)
     else this.#rejectWrongAck('PUBCOMP', packetId)
     this.#pumpIfBehind()
     return known

@@ -9,10 +9,26 @@ type DeliveryRights = Pick<Rights, 'receives' | 'receivesAll'>
 
 /** Equals the permission key of no topic. */
 const noTopic: PermissionKey = { owner: {} }
-/** The token of sessions without restrictions. It is never set on a topic. */
-const unrestricted = {}
-/** By permission token, the subscriptions that those rights would not grant. Few sessions need the list, so it is no field. */
-const revokedFilters = new WeakMap<object, readonly string[]>()
+
+/** Stands for the rights of a session in `Topic.lastReceiverToken` and `lastPublisherToken`, and caches their results. */
+class PermissionToken {
+  /**
+   * The topics that were last allowed for receiving and publishing, for when another session's token is on the topic.
+   * Keys, not names, as a name may have 64 KiB.
+   */
+  lastReceivedTopic: PermissionKey = noTopic
+  lastPublishedTopic: PermissionKey = noTopic
+  /** Whether the delivery rights already take the current subscriptions into account. */
+  subscriptionsChecked = false
+  /** The subscriptions that the rights would not grant. */
+  revokedFilters: readonly string[] | undefined = undefined
+
+  /** @param isSuspended whether a topic matches only subscriptions that wait to be authorized again */
+  constructor(readonly isSuspended?: (topic: Topic) => boolean) {}
+}
+
+/** The token of sessions without restrictions. It is never set on a topic, and caches nothing. */
+const unrestricted = new PermissionToken()
 
 /**
  * The part of a `Session` that checks its permissions, and caches the results for the PUBLISH path. It is a base class, and
@@ -25,18 +41,8 @@ export abstract class SessionRights {
   #rights: Rights | undefined = undefined
   /** Rights to check for each delivery; undefined when everything that the subscriptions match is allowed. */
   #deliveryRights: DeliveryRights | undefined = undefined
-  /** Whether a topic matches only subscriptions that wait to be authorized again. */
-  #isSuspended: ((topic: Topic) => boolean) | undefined = undefined
-  /** Stands for these rights in `Topic.lastReceiverToken` and `lastPublisherToken`. New rights have a new token. */
-  #permissionToken: object = unrestricted
-  /**
-   * The topics that were last allowed for receiving and publishing, for when another session's token is on the topic.
-   * Keys, not names, as a name may have 64 KiB.
-   */
-  #lastReceivedTopic: PermissionKey = noTopic
-  /** Whether `#deliveryRights` already takes the current subscriptions into account. */
-  #subscriptionsChecked = false
-  #lastPublishedTopic: PermissionKey = noTopic
+  /** New rights have a new token. */
+  #token = unrestricted
   abstract readonly subscriptions: SessionSubscriptions
 
   constructor(context: SessionContext) {
@@ -50,22 +56,23 @@ export abstract class SessionRights {
   }
 
   set rights(rights: Rights | undefined) {
+    this.useRights(rights, this.#token.isSuspended)
+  }
+
+  private useRights(rights: Rights | undefined, isSuspended: PermissionToken['isSuspended']): void {
     this.#rights = rights
     this.#rulesVersion = this.context.rulesVersion
-    this.#lastReceivedTopic = this.#lastPublishedTopic = noTopic
-    this.#permissionToken = rights === undefined && this.#isSuspended === undefined ? unrestricted : {}
+    this.#token = rights === undefined && isSuspended === undefined ? unrestricted : new PermissionToken(isSuspended)
     this.resetDeliveryRights()
   }
 
   /** Keeps messages in the queue while `isSuspended` holds for their topic. Call it again when it holds for more topics. */
   suspend(isSuspended: ((topic: Topic) => boolean) | undefined): void {
-    const { rights } = this
-    this.#isSuspended = isSuspended
-    this.rights = rights
+    this.useRights(this.rights, isSuspended)
   }
 
   isSuspended(topic: Topic): boolean {
-    return this.#isSuspended !== undefined && this.#isSuspended(topic) && this.rights?.receives(topic) !== false
+    return this.#token.isSuspended?.(topic) === true && this.rights?.receives(topic) !== false
   }
 
   /** Whether the session may be given messages on the topic, to send or to queue them. */
@@ -82,8 +89,8 @@ export abstract class SessionRights {
     const rights = this.#deliveryRights
     if (
       rights === undefined ||
-      topic.lastReceiverToken === this.#permissionToken ||
-      topic.permissionKey === this.#lastReceivedTopic
+      topic.lastReceiverToken === this.#token ||
+      topic.permissionKey === this.#token.lastReceivedTopic
     )
       return true
     return this.mayReceiveByRules(topic, rights)
@@ -95,8 +102,8 @@ export abstract class SessionRights {
     const rights = this.#rights
     if (
       rights === undefined ||
-      topic.lastPublisherToken === this.#permissionToken ||
-      topic.permissionKey === this.#lastPublishedTopic
+      topic.lastPublisherToken === this.#token ||
+      topic.permissionKey === this.#token.lastPublishedTopic
     )
       return true
     return this.mayPublishByRules(topic, rights)
@@ -109,11 +116,9 @@ export abstract class SessionRights {
   hasLostRule(topic: Topic): boolean {
     const { rights, subscriptions } = this
     if (rights === undefined) return false
-    let revoked = revokedFilters.get(this.#permissionToken)
-    if (revoked === undefined) {
-      revoked = [...subscriptions.keys()].filter((text) => !isGranted(rights, text))
-      revokedFilters.set(this.#permissionToken, revoked)
-    }
+    const revoked = (this.#token.revokedFilters ??= [...subscriptions.keys()].filter(
+      (text) => !isGranted(rights, text),
+    ))
     for (const text of revoked)
       if (subscriptions.has(text) && topicMatches(parseFilter(text).filter, topic.name))
         return !rights.deniesReceiving(topic)
@@ -130,29 +135,29 @@ export abstract class SessionRights {
 
   /** Call it when the subscriptions change. */
   protected resetDeliveryRights(): void {
-    const isSuspended = this.#isSuspended
+    const { isSuspended } = this.#token
     this.#deliveryRights = isSuspended ? except(this.#rights, isSuspended) : this.#rights
-    this.#subscriptionsChecked = false
+    this.#token.subscriptionsChecked = false
   }
 
   private mayReceiveByRules(topic: Topic, rights: DeliveryRights): boolean {
-    if (!this.#subscriptionsChecked) this.checkSubscriptions(rights)
+    if (!this.#token.subscriptionsChecked) this.checkSubscriptions(rights)
     if (this.#deliveryRights === undefined) return true
     if (!rights.receives(topic)) return false
-    topic.lastReceiverToken = this.#permissionToken
-    this.#lastReceivedTopic = topic.permissionKey ?? noTopic
+    topic.lastReceiverToken = this.#token
+    this.#token.lastReceivedTopic = topic.permissionKey ?? noTopic
     return true
   }
 
   private mayPublishByRules(topic: Topic, rights: Rights): boolean {
     if (!rights.publishes(topic)) return false
-    topic.lastPublisherToken = this.#permissionToken
-    this.#lastPublishedTopic = topic.permissionKey ?? noTopic
+    topic.lastPublisherToken = this.#token
+    this.#token.lastPublishedTopic = topic.permissionKey ?? noTopic
     return true
   }
 
   private checkSubscriptions(rights: DeliveryRights): void {
-    this.#subscriptionsChecked = true
+    this.#token.subscriptionsChecked = true
     if (this.subscriptions.size > maxCheckedSubscriptions) return
     for (const filter of this.subscriptions.keys()) if (!rights.receivesAll(parseFilter(filter).filter)) return
     this.#deliveryRights = undefined

@@ -2,7 +2,8 @@ import type { Message } from '../base/message/message.ts'
 import type { WillPacket } from '../mqtt/packets.ts'
 import { Entry, type Lsn, type QueueView, type RecoveredSession, type SessionState } from '../store/port.ts'
 import { anonymous } from '../base/quotas/quotas.ts'
-import { PackedSubscriptions } from '../store/records/subscriptions.ts'
+import { type CompactSubscriptions, PackedSubscriptions } from '../store/records/subscriptions.ts'
+import { dropSeconds } from '../store/store-time.ts'
 import { Outbox } from './outbox.ts'
 import { fingerprintOf, PacketIds, unknownFingerprint } from './packet-ids.ts'
 import type { DeliveryOptions, MoveMessage } from './outbox-context.ts'
@@ -13,12 +14,15 @@ import type { Rights } from './rights.ts'
 import type { RetainedSource, SessionContext, SessionSubscriptions } from './session-context.ts'
 import { SessionDelivery } from './session-delivery.ts'
 import { filterSize } from './session-size.ts'
-import { canSleep, contentsOf } from './sleeping-queue.ts'
+import { canSleep, SleepingQueue } from './sleeping-queue.ts'
 import type { QueueContents } from './queue-limits.ts'
 import type { FeedProgress } from './stored-feeds.ts'
 import type { StoredFingerprints } from './stored-fingerprints.ts'
 import type { Tenant } from './tenant.ts'
 import type { Timed } from './wheel.ts'
+
+/** The expiry interval of a session that does not expire [MQTT 5.0, 3.1.2.11.2]. */
+export const longestExpirySeconds = 2 ** 32 - 1
 
 /** Shared by the sessions that have none. It stays empty. */
 const noSubscriptions = new PackedSubscriptions()
@@ -27,18 +31,16 @@ const noSubscriptions = new PackedSubscriptions()
 export class Session extends SessionDelivery implements Timed, SessionState {
   /** Messages that the client has published, with refused ones. */
   published = 0
-  /** The part of `published` that was refused. */
-  refused = 0
   /** `published` and `copies` when the busiest clients were last looked for. */
   sampledPublished = 0
   sampledCopies = 0
   epoch = 0
   /** Seconds that the session outlives its connection; 0: it ends with the connection, Infinity: it never ends. */
   expirySeconds: number
-  #subscriptions: PackedSubscriptions
+  /** A template while the session sleeps. */
+  #subscriptions: CompactSubscriptions
   will: WillPacket | undefined = undefined
   username: string | undefined = undefined
-  authName: string | undefined = undefined
   account: string | undefined = undefined
   /** Set by `Sessions` while the session is registered there. */
   tenant: Tenant | undefined = undefined
@@ -59,14 +61,8 @@ export class Session extends SessionDelivery implements Timed, SessionState {
    * than a number with a fraction.
    */
   sinceSeconds = 0
-  /**
-   * QoS 2 packet ids that the client has sent and not released. PUBREC for them waits until `#incomingLsn` is durable.
-   */
-  #incomingIds: PacketIds | undefined = undefined
-  #incomingLsn: Lsn = 0
-  /** The restored queue and its `sentTo`, until `outbox` is read. It counts in the shares of `owner`. */
-  #sleepingQueue: RecoveredSession['queue'] | undefined = undefined
-  #sleepingSentTo = 0
+  /** Replaces `awakeOutbox` until `outbox` is read. It counts in the shares of `owner`. */
+  #sleepingQueue: SleepingQueue | undefined = undefined
 
   constructor(
     readonly clientId: string,
@@ -82,34 +78,46 @@ export class Session extends SessionDelivery implements Timed, SessionState {
     this.willDueMs = this.endDueMs = this.dueMs = Infinity
   }
 
+  /** For a sleeping session this is a copy, which later changes do not affect. */
   get subscriptions(): SessionSubscriptions {
-    return this.#subscriptions
+    return this.#subscriptions.expand(this.clientId)
+  }
+
+  get subscriptionCount(): number {
+    return this.#subscriptions.size
+  }
+
+  /** The subscriptions in the form that can change, and that is fast to read. */
+  wakeSubscriptions(): PackedSubscriptions {
+    return (this.#subscriptions = this.#subscriptions.expand(this.clientId))
   }
 
   /** Adds or replaces a subscription with its conditions. @param grant packed by `packGrant` */
   subscribe(filter: string, grant: number, conditions?: Conditions): void {
     if (this.#subscriptions === noSubscriptions) this.#subscriptions = new PackedSubscriptions()
-    if (!this.#subscriptions.has(filter)) this.#count(filter, 1)
+    const subscriptions = this.wakeSubscriptions()
+    if (!subscriptions.has(filter)) this.#count(filter, 1)
     this.resetDeliveryRights()
-    if (conditions !== undefined) this.propertyFilters ??= new PropertyFilters(this.#subscriptions.keys())
+    if (conditions !== undefined) this.propertyFilters ??= new PropertyFilters(subscriptions.keys())
     this.propertyFilters?.set(filter, conditions)
     if (conditions?.sources && this.connection)
       this.connection.sender.expectedTopics = this.propertyFilters!.sentFilters
-    this.#subscriptions.set(filter, grant)
+    subscriptions.set(filter, grant)
     this.context.changed(this)
   }
 
   /** Gives a restored subscription its conditions. False: there is no such subscription. */
   restoreConditions(filter: string, conditions: Conditions): boolean {
-    const grant = this.#subscriptions.get(filter)
+    const grant = this.subscriptions.get(filter)
     if (grant !== undefined) this.subscribe(filter, grant, conditions)
     return grant !== undefined
   }
 
   unsubscribe(filter: string): void {
-    if (this.#subscriptions.has(filter)) this.#count(filter, -1)
+    const subscriptions = this.wakeSubscriptions()
+    if (subscriptions.has(filter)) this.#count(filter, -1)
     this.resetDeliveryRights()
-    this.#subscriptions.delete(filter)
+    subscriptions.delete(filter)
     this.propertyFilters?.remove(filter)
     this.context.changed(this)
   }
@@ -123,7 +131,7 @@ export class Session extends SessionDelivery implements Timed, SessionState {
   unsubscribeAll(): void {
     this.context.charges.countSubscriptions(this, -this.#subscriptions.size)
     this.resetDeliveryRights()
-    this.#subscriptions.clear()
+    this.wakeSubscriptions().clear()
     this.filterBytes = 0
     this.context.changed(this)
   }
@@ -156,7 +164,7 @@ export class Session extends SessionDelivery implements Timed, SessionState {
   }
 
   get queueContents(): QueueContents | undefined {
-    return this.awakeOutbox ?? (this.#sleepingQueue && contentsOf(this.#sleepingQueue))
+    return this.awakeOutbox ?? this.#sleepingQueue?.contents
   }
 
   /** Queued and in-flight messages. */
@@ -176,7 +184,7 @@ export class Session extends SessionDelivery implements Timed, SessionState {
 
   /** See `Outbox.isFullFor`. A sleeping queue wakes only if it has reached a limit. */
   isQueueFull(qos: number, isPersistent: boolean): boolean {
-    if (this.#sleepingQueue !== undefined && this.#isBelowLimits(contentsOf(this.#sleepingQueue))) return false
+    if (this.#sleepingQueue !== undefined && this.#isBelowLimits(this.#sleepingQueue.contents)) return false
     return this.outbox?.isFullFor(qos, isPersistent) === true
   }
 
@@ -187,7 +195,7 @@ export class Session extends SessionDelivery implements Timed, SessionState {
   }
 
   incoming(): Iterable<number> {
-    return this.#incomingIds ?? []
+    return this.incomingIds ?? []
   }
 
   /**
@@ -198,32 +206,90 @@ export class Session extends SessionDelivery implements Timed, SessionState {
     this.context.conditions.restore(this)
     // The records that were read may not be durable yet, so PUBREC for a repeated message waits for them.
     for (const packetId of recovered.incoming) this.addIncoming(packetId, this.context.store.written)
+    this.#compact()
     const { queue, sentTo = queue.next } = recovered
     if (queue.next === 0) return
-    if (this.persistent && this.keptBytes !== 0 && canSleep(queue)) return this.#keepAsleep(queue, sentTo)
+    if (this.#maySleep && canSleep(queue)) {
+      const marks = { sentTo, recoveredTo: queue.next, uncountedTo: queue.next }
+      this.#beginAsleep(SleepingQueue.copyOf(queue, marks, this.context.entryPages))
+      return queue.release()
+    }
     const outbox = this.openOutbox()
     outbox.restore(queue, sent, sentTo)
     queue.release()
     if (outbox.nextExpiry !== 0) this.context.scheduler.scheduleExpiry(this, outbox.nextExpiry)
   }
 
-  #keepAsleep(queue: RecoveredSession['queue'], sentTo: number): void {
+  get #maySleep(): boolean {
+    return !this.online && this.persistent && this.keptBytes !== 0 && this.number !== 0
+  }
+
+  /** Whether no other object is working on its queue. */
+  get #isIdle(): boolean {
+    return this.retainedFeeds === undefined && this.deliveryFilter === undefined && !this.sendState?.fetchingLsn
+  }
+
+  /** Frees what an offline session does not need. It wakes by itself, so this changes no behaviour. No delivery may be in progress. */
+  sleep(): void {
+    if (!this.#maySleep || !this.#isIdle) return
+    // A group reads the outboxes of its members for each message.
+    for (const filter of this.subscriptions.keys()) if (filter.startsWith('$share/')) return
+    this.#compact()
+    this.sendState = undefined
+    this.freeRareFields()
+    const outbox = this.awakeOutbox
+    const marks = outbox?.sleepMarks
+    // Each check of a full queue would wake it.
+    if (outbox === undefined || marks === undefined || outbox.full) return
+    this.#sleepingQueue = SleepingQueue.copyOf(outbox, marks, this.context.entryPages)
+    this.awakeOutbox = undefined
+    outbox.passOnCharge()
+  }
+
+  #compact(): void {
+    this.#subscriptions = this.#subscriptions.compact(this.clientId)
+    // A constant, or the result of an integer operation, needs no object of its own.
+    const { expirySeconds } = this
+    if (expirySeconds === longestExpirySeconds) this.expirySeconds = longestExpirySeconds
+    else if ((expirySeconds | 0) === expirySeconds) this.expirySeconds = expirySeconds | 0
+  }
+
+  sleepSoon(): void {
+    if (this.#maySleep) this.context.sleepSoon(this)
+  }
+
+  protected appendAsleep(message: Message, retain: boolean): number {
+    if (!message.persistent || !this.#maySleep || !this.#isIdle) return -1
+    const { store, queued, queueQuotas, scheduler, entryPages } = this.context
+    const queue = this.#sleepingQueue ?? this.#beginAsleep(new SleepingQueue(this.#firstSeq))
+    if (!queue.hasRoom || !this.#isBelowLimits(queue.contents)) return -1
+    const bytes = Math.min(message.bytes, Entry.maxBytes)
+    const expiry = message.expiresAtMs === Infinity ? 0 : dropSeconds(message.expiresAtMs + store.offsetMs)
+    const entry = Entry.waiting | (retain ? Entry.retain : 0) | (bytes << Entry.bytesShift)
+    queue.append(entry, store.next, expiry, entryPages)
+    queued.bytes += bytes
+    queueQuotas.sharesOf(this.owner, false).add(bytes, bytes, 1, 0)
+    if (expiry !== 0) scheduler.scheduleExpiry(this, expiry)
+    return queue.next - 1
+  }
+
+  #beginAsleep(queue: SleepingQueue): SleepingQueue {
     const { queued, queueQuotas, scheduler } = this.context
-    const contents = contentsOf(queue)
-    this.#sleepingQueue = queue
-    this.#sleepingSentTo = sentTo
+    const { contents } = queue
     queued.bytes += contents.bytes
     queueQuotas.take(this.owner, false, contents)
     if (contents.nextExpiry !== 0) scheduler.scheduleExpiry(this, contents.nextExpiry)
+    return (this.#sleepingQueue = queue)
   }
 
   /** Changes no total and calls no listener, so it is safe at any time. */
-  #wake(queue: RecoveredSession['queue']): Outbox {
+  #wake(queue: SleepingQueue): Outbox {
     const outbox = this.#createOutbox()
-    outbox.restore(queue, 0, this.#sleepingSentTo)
+    outbox.wake(queue)
     outbox.takeOverCharge(this.context.queueQuotas.sharesOf(this.owner, false))
     queue.release()
     this.#sleepingQueue = undefined
+    this.sleepSoon()
     return outbox
   }
 
@@ -249,7 +315,7 @@ export class Session extends SessionDelivery implements Timed, SessionState {
 
   /** Sends retained messages for a new subscription as fast as the client takes them. Call it between `holdRetained` and `releaseRetained`. */
   sendRetained(filter: string, retained: RetainedSource): Lsn {
-    return this.retainedFeeds!.add(filter, this.#subscriptions.get(filter)!, retained)
+    return this.retainedFeeds!.add(filter, this.subscriptions.get(filter)!, retained)
   }
 
   /** Continues the retained messages that an earlier process or another node has begun to send. */
@@ -285,7 +351,7 @@ export class Session extends SessionDelivery implements Timed, SessionState {
    * The lsn that PUBREC must wait for, when the packet id is that of a QoS 2 message not yet released; else undefined.
    */
   incomingLsn(packetId: number): Lsn | undefined {
-    return this.#incomingIds?.has(packetId) === true ? this.#incomingLsn : undefined
+    return this.incomingIds?.has(packetId) === true ? this.incomingIds.lsn : undefined
   }
 
   /**
@@ -293,7 +359,7 @@ export class Session extends SessionDelivery implements Timed, SessionState {
    * device that restarts before PUBREL forgets the id. DUP cannot decide this, because mqtt.js 5.16 repeats messages without it.
    */
   receivedQos2(packetId: number, message: Message, stored: StoredFingerprints | undefined): void {
-    const ids = (this.#incomingIds ??= new PacketIds())
+    const ids = (this.incomingIds ??= new PacketIds())
     const fingerprint = fingerprintOf(message)
     if (ids.has(packetId)) {
       const held = ids.fingerprintOf(packetId) || (stored?.get(this.number, packetId) ?? unknownFingerprint)
@@ -308,19 +374,20 @@ export class Session extends SessionDelivery implements Timed, SessionState {
 
   /** The connection has ended. */
   saveFingerprints(stored: StoredFingerprints): void {
-    if (this.#incomingIds !== undefined && this.persistent && this.number !== 0)
-      stored.save(this.number, this.#incomingIds)
+    if (this.incomingIds !== undefined && this.persistent && this.number !== 0)
+      stored.save(this.number, this.incomingIds)
   }
 
   /** Stores the packet id of a QoS 2 message from the client until PUBREL. */
   addIncoming(packetId: number, lsn: Lsn): void {
-    ;(this.#incomingIds ??= new PacketIds()).add(packetId)
-    if (lsn > this.#incomingLsn) this.#incomingLsn = lsn
+    const ids = (this.incomingIds ??= new PacketIds())
+    ids.add(packetId)
+    if (lsn > ids.lsn) ids.lsn = lsn
   }
 
   /** Handles PUBREL. False when the packet id was not in use. */
   releaseIncoming(packetId: number): boolean {
-    return this.#incomingIds?.delete(packetId) ?? false
+    return this.incomingIds?.delete(packetId) ?? false
   }
 
   /**
@@ -345,21 +412,19 @@ export class Session extends SessionDelivery implements Timed, SessionState {
    */
   handOver(from: number, move: MoveMessage): void {
     this.retainedFeeds?.end()
-    this.#incomingIds = undefined
+    this.incomingIds = undefined
     this.outbox?.handOver(from, move)
     this.awakeOutbox = undefined
   }
 
   get sentTo(): number {
-    return (
-      this.awakeOutbox?.sentTo ?? (this.#sleepingQueue ? Math.max(this.#sleepingSentTo, this.#sleepingQueue.head) : 0)
-    )
+    return (this.awakeOutbox ?? this.#sleepingQueue)?.sentTo ?? 0
   }
 
   /** Ends the session; see `Outbox.end`. */
   end(move: MoveMessage): void {
     this.retainedFeeds?.end()
-    this.#incomingIds = undefined
+    this.incomingIds = undefined
     this.outbox?.end(move)
     this.awakeOutbox = undefined
   }
@@ -376,11 +441,17 @@ export class Session extends SessionDelivery implements Timed, SessionState {
     const outbox = new Outbox(this, this.context)
     outbox.setWindow(this.window, this.leastWindow)
     outbox.keepUntilAcked = this.persistent
-    // During a network partition, a client may have been connected to two nodes, and hold packet ids from both. Each
-    // node began with a random epoch, so the two sessions use different ids. A single node counts its epochs from 1.
-    outbox.startAt(Math.floor(this.epoch / 128) % packetIdCount, 0)
+    outbox.startAt(this.#firstSeq, 0)
     this.awakeOutbox = outbox
     return outbox
+  }
+
+  /**
+   * During a network partition, a client may have been connected to two nodes, and hold packet ids from both. Each
+   * node began with a random epoch, so the two sessions use different ids. A single node counts its epochs from 1.
+   */
+  get #firstSeq(): number {
+    return (Math.floor(this.epoch / 128) % packetIdCount) | 0
   }
 
   protected computeRights(before: Rights | undefined): Rights | undefined {

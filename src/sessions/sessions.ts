@@ -15,7 +15,7 @@ import { ClusterRoom } from './cluster-room.ts'
 import type { Ledger } from './ledger.ts'
 import { QueueScheduler } from './queue-scheduler.ts'
 import { memoryOfQueue, QueueQuotas } from './queue-limits.ts'
-import { Session } from './session.ts'
+import { longestExpirySeconds, Session } from './session.ts'
 import { type RetainedSource, type SessionContext, type SessionEffects, type SessionLimits } from './session-context.ts'
 import { SessionCharges } from './session-charges.ts'
 import { SessionListeners } from './session-listeners.ts'
@@ -45,6 +45,7 @@ const willRetryMs = 100
 /** A whole fleet may have kept wills, for days. */
 const keptWillRetryMs = 10_000
 const maxRemovedPerTick = 1000
+const maxSleepsPerTick = 1000
 /** An owner that has no sessions, so those of all users give way to it. */
 const memoryGuardOwner = '$memory'
 
@@ -78,6 +79,8 @@ export class Sessions implements SessionContext, Pick<StateSource, 'session' | '
   readonly #byNumber = new PagedArray<Session>()
   /** Sessions that are not persistent, and whose will is only in memory because the disk is full. */
   readonly #unrecorded = new Set<Session>()
+  /** Offline sessions that may have something to free. */
+  readonly #dueToSleep = new Set<Session>()
   readonly wheel: TimingWheel
   /** The session whose messages are being reported as lost, after it was removed. */
   #ending: Session | undefined = undefined
@@ -144,6 +147,19 @@ export class Sessions implements SessionContext, Pick<StateSource, 'session' | '
   changed(session: Session): void {
     this.charges.resized(session)
     this.listeners.changed(session.clientId)
+  }
+
+  sleepSoon(session: Session): void {
+    this.#dueToSleep.add(session)
+  }
+
+  tick(): void {
+    let left = maxSleepsPerTick
+    for (const session of this.#dueToSleep) {
+      if (left-- === 0) return
+      this.#dueToSleep.delete(session)
+      if (!this.abandoned.moving.has(session)) session.sleep()
+    }
   }
 
   /** Whose quotas the session with this key uses. Undefined: there is none. */
@@ -218,8 +234,6 @@ export class Sessions implements SessionContext, Pick<StateSource, 'session' | '
   restore(recovered: RecoveredSession): Session {
     const { number, clientId, epoch, expirySeconds, username, will, endDueMs, willDueMs, subscriptions } = recovered
     const session = new Session(clientId, expirySeconds, this, subscriptions)
-    // Unlike a number from a record, the result of an integer operation needs no object of its own.
-    if ((expirySeconds | 0) === expirySeconds) session.expirySeconds = expirySeconds | 0
     session.number = number
     session.epoch = epoch
     session.username = username
@@ -299,6 +313,7 @@ export class Sessions implements SessionContext, Pick<StateSource, 'session' | '
     if (++this.online > this.counts.mostOnline) this.counts.mostOnline = this.online
     session.closeMemoryAccount()
     session.connection = connection
+    session.wakeSubscriptions()
     this.charges.charge(session)
     this.listeners.changed(session.clientId)
     session.setSince(this.now())
@@ -331,6 +346,7 @@ export class Sessions implements SessionContext, Pick<StateSource, 'session' | '
   resumeTimers(session: Session): void {
     this.abandoned.moving.delete(session)
     this.#schedule(session)
+    session.sleepSoon()
   }
 
   /**
@@ -397,6 +413,7 @@ export class Sessions implements SessionContext, Pick<StateSource, 'session' | '
     else session.willDueMs = nowMs + session.will.delaySeconds * 1000
     this.record(session)
     this.#schedule(session)
+    session.sleepSoon()
   }
 
   /** The session's will is due, and waits for the next tick or for `canRouteWills`. */
@@ -493,6 +510,10 @@ export class Sessions implements SessionContext, Pick<StateSource, 'session' | '
   }
 
   #schedule(session: Session): void {
-    this.wheel.schedule(session, Math.min(session.endDueMs, session.willDueMs))
+    // A timer for 136 years would only take memory.
+    const endsNever = session.endDueMs - this.now() > (longestExpirySeconds / 2) * 1000
+    if (!endsNever || session.willDueMs !== Infinity)
+      this.wheel.schedule(session, Math.min(session.endDueMs, session.willDueMs))
+    else if (session.dueMs !== Infinity) this.wheel.cancel(session)
   }
 }

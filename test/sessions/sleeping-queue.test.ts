@@ -73,3 +73,120 @@ test('the end of a session frees the shares of its sleeping queue', () => {
   for (const letter of letters) deadLetters.remove(letter)
   expect(totals()).toEqual([0, 0, 0, 0, 0])
 })
+
+/** A node on which the same client has left, without a restart. */
+function withOfflineClient(options: TestClusterOptions = {}, acks = true) {
+  const cluster = new TestCluster(['a'], options)
+  const { broker } = cluster.machine('a')
+  const app = cluster.client('a', 'app')
+  const meter = cluster.client('a', 'meter', { ...persistent, acks })
+  cluster.subscribe(meter, 'd/meter/#', 1)
+  cluster.publish(app, 'd/meter/set', ['live'])
+  cluster.run(100)
+  meter.disconnect()
+  cluster.run(300)
+  const publish = (texts: string[], qos: 1 | 2 = 1) => {
+    cluster.publish(app, 'd/meter/set', texts, qos)
+    broker.checkInvariants()
+  }
+  const returned = () => {
+    const client = cluster.client('a', 'meter', persistent)
+    cluster.run(1000)
+    return client
+  }
+  return { cluster, broker, app, session: broker.sessions.get('meter')!, publish, returned }
+}
+
+const numbered = (count: number) => Array.from({ length: count }, (_, at) => String(at))
+
+test.each([
+  [0, true],
+  [1, true],
+  [32, true],
+  [33, false],
+])('with %d messages for a client that has left, its queue sleeps: %s', (count, sleeps) => {
+  const { cluster, broker, session, publish, returned } = withOfflineClient()
+  publish(numbered(count))
+  cluster.run(300)
+  expect([session.isQueueAsleep, session.pending]).toEqual([sleeps, count])
+  expect(returned().received.map(({ text, dup }) => [text, dup])).toEqual(numbered(count).map((text) => [text, false]))
+  const { queued, queueQuotas, ledger } = broker.sessions
+  expect([queued.bytes, queueQuotas.memory.used, queueQuotas.disk.used, ledger.pending]).toEqual([0, 0, 0, 0])
+})
+
+test('a message is appended without an outbox, and survives a crash', () => {
+  const { cluster, session, publish, returned } = withOfflineClient()
+  const { queue } = session
+  publish(['1', '2', '3'])
+  expect(session.queue).toBe(queue)
+  cluster.crash('a')
+  cluster.restart('a')
+  cluster.run(3000)
+  expect(returned().texts).toEqual(['1', '2', '3'])
+})
+
+test('a queue that was read sleeps again with the same totals, unless its reader keeps it', () => {
+  const { cluster, broker, session, publish } = withOfflineClient()
+  publish(['1', '2'])
+  const { queued, queueQuotas } = broker.sessions
+  const state = () => [session.isQueueAsleep, session.sentTo, queued.bytes, queueQuotas.memory.used]
+  const before = state()
+  expect(session.outbox?.waiting).toBe(2)
+  cluster.run(300)
+  expect(state()).toEqual(before)
+  const outbox = session.outbox!
+  outbox.staysAwake = true
+  cluster.run(300)
+  expect(session.queue).toBe(outbox)
+})
+
+test('a message that was in flight keeps the queue awake, and is repeated with DUP', () => {
+  const { session, publish, returned } = withOfflineClient({}, false)
+  publish(['next'])
+  expect(session.isQueueAsleep).toBe(false)
+  expect(returned().received.map(({ text, dup }) => `${text} ${dup}`)).toEqual(['live true', 'next false'])
+})
+
+test('the limit of a queue applies while it sleeps', () => {
+  const { broker, publish, returned } = withOfflineClient({
+    limits: { queueMessages: 3 },
+    keeping: { overflow: 'drop-newest' },
+  })
+  publish(numbered(5))
+  expect(returned().texts).toEqual(numbered(3))
+  expect(broker.ledger.undelivered).toBe(2)
+})
+
+test('a message expires in a sleeping queue, and counts once for its topic', () => {
+  const { cluster, broker, app, session, publish, returned } = withOfflineClient()
+  app.publish('d/meter/set', 'brief', 1, { expiry: 5 })
+  publish(['lasting'])
+  const account = broker.ledger.topics.of(broker.parts.topics.named('d/meter/set'))
+  expect([session.isQueueAsleep, session.pending, account.copies]).toEqual([true, 2, 3])
+  cluster.run(10_000)
+  expect([session.isQueueAsleep, session.pending, account.copies]).toEqual([true, 1, 3])
+  expect(returned().texts).toEqual(['lasting'])
+})
+
+test('sessions that share a template keep their own subscriptions through changes and restarts', () => {
+  const cluster = new TestCluster(['a'], { keeps: { checkpointBytes: 1 } })
+  const ids = ['m1', 'm2', 'm3', 'm4']
+  for (const id of ids) {
+    const client = cluster.client('a', id, persistent)
+    for (const leaf of ['set', 'ota/#']) cluster.subscribe(client, `d/${id}/${leaf}`, 1)
+    client.disconnect()
+  }
+  cluster.run(500)
+  const changed = cluster.client('a', 'm3', persistent)
+  changed.unsubscribe('d/m3/set')
+  cluster.subscribe(changed, 'all', 1)
+  changed.disconnect()
+  cluster.run(500)
+  const filters = () => ids.map((id) => [...cluster.machine('a').broker.sessions.get(id)!.subscriptions.keys()].join())
+  const expected = ['d/m1/set,d/m1/ota/#', 'd/m2/set,d/m2/ota/#', 'd/m3/ota/#,all', 'd/m4/set,d/m4/ota/#']
+  expect(filters()).toEqual(expected)
+  cluster.crash('a')
+  cluster.restart('a')
+  cluster.run(3000)
+  expect(filters()).toEqual(expected)
+})

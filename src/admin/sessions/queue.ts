@@ -129,6 +129,7 @@ export class QueueAdmin {
     const slices = new Slices(clock)
     const endMs = clock.now() + searchMs
     const { outbox } = session
+    if (outbox !== undefined) outbox.staysAwake = true
     // Messages that arrive meanwhile are not visited. Without a limit, a search might never end.
     const end = outbox?.next ?? 0
     const sentTo = outbox === undefined ? 0 : this.#sentTo(outbox)

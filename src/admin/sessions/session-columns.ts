@@ -3,9 +3,9 @@ import type { Outbox } from '../../sessions/outbox.ts'
 import { Session } from '../../sessions/session.ts'
 import type { ListedSession, SessionColumn } from './session-block.ts'
 
-/** Its counts change with each message, so the column has the object. A session stands for its sleeping queue. */
+/** Its counts change with each message, so the column has the object. An offline session stands for its queue, which may sleep. */
 const outbox: SessionColumn<Pick<Outbox, 'waiting' | 'unacked'> | undefined> = {
-  of: (session) => (session instanceof Session && session.isQueueAsleep ? session : session.outbox),
+  of: (session) => (session instanceof Session && !session.online ? session : session.outbox),
   preload(values) {
     let sum = 0
     for (let at = 0; at < values.length; at++) sum += values[at]?.waiting ?? 0

@@ -35,8 +35,8 @@ export function slowClients(
 const slowAfterSeconds = 2
 
 function isBehind(session: Session, seconds: number): boolean {
+  if (session.connection === undefined) return false
   const { connection, outbox } = session
-  if (connection === undefined) return false
   const waits = outbox !== undefined && (outbox.waiting > 0 || outbox.unacked >= outbox.window)
   return waits || connection.output.unsentBytes > 0 || unacknowledgedSeconds(session, seconds) >= slowAfterSeconds
 }

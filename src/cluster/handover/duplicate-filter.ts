@@ -302,6 +302,7 @@ export class DuplicateFilter {
     this.#reading.delete(session)
     filtered.received.end()
     session.deliveryFilter = undefined
+    session.sleepSoon()
   }
 }
 

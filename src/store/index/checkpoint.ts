@@ -134,7 +134,8 @@ export class Checkpoint {
   /** The index has discarded all frames of this checkpoint. */
   #refused(error: DiskError): void {
     const { dirtySessions } = this.#context
-    dirtySessions.dirty = [...new Set([...this.#sessions, ...dirtySessions.dirty])]
+    const current = (tracked: TrackedSession): TrackedSession => dirtySessions.track(tracked.number) ?? tracked
+    dirtySessions.dirty = [...new Set([...this.#sessions, ...dirtySessions.dirty].map(current))]
     for (const tracked of dirtySessions.dirty) {
       tracked.headChanged = tracked.queueChanged = true
       tracked.appendedFrom = 0
@@ -200,7 +201,7 @@ export class Checkpoint {
 
   /** @returns the steps that are left for a queue with several chunks to write */
   #encodeSession(tracked: TrackedSession): Generator<void, void, void> | undefined {
-    const { source, log, offsetMs } = this.#context
+    const { source, log, offsetMs, dirtySessions } = this.#context
     const { number, headChanged, queueChanged, appendedFrom, changedChunks } = tracked
     tracked.dirty = tracked.headChanged = tracked.queueChanged = false
     tracked.appendedFrom = undefined
@@ -212,11 +213,12 @@ export class Checkpoint {
     }
     tracked.indexed = true
     if (headChanged) this.#frame.session(state, log.next, offsetMs)
-    if (!queueChanged) return undefined
     const { queue } = state
     const head = queue?.head ?? 0
     const end = queue?.next ?? 0
-    tracked.indexedNext = end
+    if (queueChanged) tracked.indexedNext = end
+    dirtySessions.untrack(tracked)
+    if (!queueChanged) return undefined
     this.#frame.queue(number, log.next, head, end, state.incoming())
     if (queue === undefined || head === end) return undefined
     const from = chunkOf(head)

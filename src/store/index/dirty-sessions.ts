@@ -8,7 +8,7 @@ export function chunkOf(seq: number): number {
   return Math.floor(seq / chunkSeqs)
 }
 
-/** All that the store needs of an offline session that has not changed since it was read from the index. */
+/** All that the store needs of an offline session that has not changed since the index got it. */
 interface KnownSession {
   readonly number: number
   readonly clientId: string
@@ -96,6 +96,13 @@ export class DirtySessions {
     const tracked = TrackedSession.ofIndexed(known)
     this.byNumber.set(number, tracked)
     return tracked
+  }
+
+  /** Returns to the small form, if the session is offline and the index has all its changes. */
+  untrack(tracked: TrackedSession): void {
+    const { number, clientId, epoch, next } = tracked
+    if (tracked.online || tracked.hasUnloggedSettled || tracked.indexedNext > next) return
+    if (this.byNumber.get(number) === tracked) this.byNumber.set(number, { number, clientId, epoch, next })
   }
 
   #add({ number, clientId, epoch }: SessionHead): TrackedSession {

@@ -5,6 +5,32 @@ import { readGrant } from './records.ts'
 /** With more subscriptions, a map is faster than a linear search. */
 export const maxPacked = 32
 
+/** Recently seen templates, by their parts. It only decides how much memory is saved. */
+const templates = new Map<string, SubscriptionTemplate>()
+const maxTemplates = 1024
+const maxTemplateLength = 1024
+let lastTemplate: SubscriptionTemplate | undefined = undefined
+
+/** Subscriptions without the client ID in them. The devices of a fleet mostly differ only in that, and then share one template. */
+export class SubscriptionTemplate {
+  /** @param parts the packed text, split at the client ID */
+  constructor(
+    readonly parts: readonly string[],
+    readonly size: number,
+  ) {}
+
+  /** A change of the result does not affect the template. */
+  expand(clientId: string): PackedSubscriptions {
+    return new PackedSubscriptions(this.parts.join(clientId), this.size)
+  }
+
+  compact(): this {
+    return this
+  }
+}
+
+export type CompactSubscriptions = PackedSubscriptions | SubscriptionTemplate
+
 /**
  * The packed grants of a session, by the filter of the SUBSCRIBE packet. Up to `maxPacked` of them are in one string,
  * which takes half the memory of separate strings and is one object for the garbage collector.
@@ -13,11 +39,16 @@ export const maxPacked = 32
  *   after set("x", g)   3 · grant · a/# · 1 · g · x          length, grant, filter; numbers have seven bits in each character
  */
 export class PackedSubscriptions implements Iterable<readonly [filter: string, grant: number]> {
-  #few = ''
+  #few: string
   /** Contains all subscriptions once there were more than `maxPacked`; then `#few` is empty. */
   #many: Map<string, number> | undefined = undefined
   /** Number of subscriptions in `#few`. */
-  #size = 0
+  #size: number
+
+  constructor(few = '', size = 0) {
+    this.#few = few
+    this.#size = size
+  }
 
   /** @param grants without duplicate filters */
   static of(grants: readonly (readonly [filter: string, grant: number])[]): PackedSubscriptions {
@@ -40,10 +71,27 @@ export class PackedSubscriptions implements Iterable<readonly [filter: string, g
       reader.at = start
       return PackedSubscriptions.of(reader.list(() => [reader.text(), readGrant(reader)] as const))
     }
-    const subscriptions = new PackedSubscriptions()
-    subscriptions.#few = few
-    subscriptions.#size = size
-    return subscriptions
+    return new PackedSubscriptions(few, size)
+  }
+
+  /** The template that another client has had recently, or else this object. */
+  compact(clientId: string): CompactSubscriptions {
+    const few = this.#few
+    if (few === '' || few.length > maxTemplateLength || clientId === '') return this
+    // The client ID can also equal a length or a grant, so equal parts do not imply an equal size.
+    if (lastTemplate?.size === this.#size && lastTemplate.parts.join(clientId) === few) return lastTemplate
+    const parts = few.split(clientId)
+    const key = JSON.stringify([this.#size, parts])
+    const known = templates.get(key)
+    if (known !== undefined) return (lastTemplate = known)
+    if (templates.size === maxTemplates) templates.clear()
+    templates.set(key, new SubscriptionTemplate(parts, this.#size))
+    return this
+  }
+
+  /** See `SubscriptionTemplate.expand`. */
+  expand(): this {
+    return this
   }
 
   get size(): number {

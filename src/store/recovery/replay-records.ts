@@ -13,7 +13,7 @@ import { RecoveredQueue } from './recovered-queue.ts'
 import { RecoveredRetained } from './recovered-retained.ts'
 import { type HeadRecord, readGrant, readHead, RecordType } from '../records/records.ts'
 import { dropSeconds } from '../store-time.ts'
-import { PackedSubscriptions } from '../records/subscriptions.ts'
+import { type CompactSubscriptions, PackedSubscriptions } from '../records/subscriptions.ts'
 import { TrackedSession } from '../index/dirty-sessions.ts'
 import { CorruptRecordError, RecordReader } from '../records/codec.ts'
 import { Tables } from '../tables/tables.ts'
@@ -39,13 +39,28 @@ export class SessionBuilder {
   readonly queue: RecoveredQueue
   /** Number of damaged ranges before its last message. */
   damagesBefore = 0
+  #subscriptions: CompactSubscriptions
 
   constructor(
     public head: HeadRecord,
     entryPages: QueueEntryPages,
-    public subscriptions = new PackedSubscriptions(),
+    subscriptions = new PackedSubscriptions(),
   ) {
     this.queue = new RecoveredQueue(entryPages)
+    this.#subscriptions = subscriptions.compact(head.clientId)
+  }
+
+  /** May be a copy, so changes need `ownSubscriptions`. */
+  get subscriptions(): PackedSubscriptions {
+    return this.#subscriptions.expand(this.head.clientId)
+  }
+
+  set subscriptions(subscriptions: PackedSubscriptions) {
+    this.#subscriptions = subscriptions.compact(this.head.clientId)
+  }
+
+  ownSubscriptions(): PackedSubscriptions {
+    return (this.#subscriptions = this.subscriptions)
   }
 
   holdPacketId(packetId: number): void {
@@ -265,11 +280,11 @@ export class RecordReplay implements WalVisitor {
       case RecordType.subscribed: {
         const restored = this.#sessionForHead(reader.varint(), lsn)
         const filter = reader.text()
-        restored?.subscriptions.set(filter, readGrant(reader))
+        restored?.ownSubscriptions().set(filter, readGrant(reader))
         return
       }
       case RecordType.unsubscribed:
-        return void this.#sessionForHead(reader.varint(), lsn)?.subscriptions.delete(reader.text())
+        return void this.#sessionForHead(reader.varint(), lsn)?.ownSubscriptions().delete(reader.text())
       case RecordType.row:
         return this.tables.load(reader, false)
       case RecordType.alive:
@@ -357,6 +372,7 @@ export class RecordReplay implements WalVisitor {
     // `numbers` has the earlier string, and an equal one would stay in memory too.
     if (clientId === head.clientId) restored.head = { ...head, clientId }
     else {
+      restored.ownSubscriptions()
       this.#rename(restored, head.clientId)
       restored.head = head
     }

@@ -25,6 +25,26 @@ describe('PackedSubscriptions', () => {
     expect([[...read], read.size, reader.left]).toEqual([grants, grants.length, 0])
   })
 
+  test('expand from a template as they were, also if the client ID equals a length or a grant', async () => {
+    const ids = ['a', 'b', 'ab', '\u0001', 'ü', '']
+    const filters = fc.uniqueArray(fc.constantFrom('d/ID', 'ID/ID/#', 'a', 'x'.repeat(97), 'x'.repeat(98)))
+    await fc.assert(
+      fc.property(filters, fc.constantFrom(0, 1, 97, 98), (patterns, grant) => {
+        for (const id of [...ids, ...ids]) {
+          const grants = patterns.map((pattern) => [pattern.replaceAll('ID', id), grant] as const)
+          const expanded = PackedSubscriptions.of(grants).compact(id).expand(id)
+          expect([[...expanded], expanded.size]).toEqual([grants, grants.length])
+          expanded.set('added', 1)
+        }
+      }),
+    )
+  })
+
+  test('of devices that differ only in their client ID share a template', () => {
+    const [, second, third] = ['m1', 'm2', 'm3'].map((id) => PackedSubscriptions.of([[`meters/${id}`, 1]]).compact(id))
+    expect(third).toBe(second)
+  })
+
   test('behave like a map', async () => {
     // Filters with common prefixes, with one-byte and two-byte characters, and more than fit in one string.
     const filter = fc.oneof(
