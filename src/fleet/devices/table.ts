@@ -23,6 +23,11 @@ const gatewayBytes = 900
 const entryBytes = 150
 const twoByteCharacter = /[\u0100-\uffff]/
 
+interface MemoryLimits {
+  readonly limitBytes: number
+  readonly heapLimitBytes?: number | undefined
+}
+
 /** The rows of the list, and the memory that they take. */
 export class DeviceTable {
   readonly rows: ReplicatedTable<string>
@@ -37,9 +42,9 @@ export class DeviceTable {
   /** What the rows take beside the store's table and the names in `index`. */
   #heapBytes = 0
   readonly #clock: Pick<Clock, 'wall'>
-  readonly #memory: { readonly limitBytes: number }
+  readonly #memory: MemoryLimits
 
-  constructor(store: Pick<Store, 'table'>, clock: Pick<Clock, 'wall'>, memory: { readonly limitBytes: number }) {
+  constructor(store: Pick<Store, 'table'>, clock: Pick<Clock, 'wall'>, memory: MemoryLimits) {
     this.#clock = clock
     this.#memory = memory
     this.rows = new ReplicatedTable(store, { name: 'devices', isStored: true, codec: textCodec, merge: mergeTexts })
@@ -54,10 +59,11 @@ export class DeviceTable {
     return this.rows.packedBytes + this.#heapBytes + this.index.bytes
   }
 
-  /** 4 MiB of a memory limit of 128 MiB, and 100 MiB of 512 MiB. The indexes are in V8's heap, which is small also on a large machine. */
+  /** 4 MiB of a memory limit of 128 MiB, and 100 MiB of 512 MiB. The indexes are in V8's heap, so more than 512 MiB needs a larger heap. */
   get limitBytes(): number {
-    const { limitBytes } = this.#memory
-    return Math.min(Math.max(limitBytes / 32, (limitBytes - 112 * 2 ** 20) / 4), 2 ** 29)
+    const { limitBytes, heapLimitBytes = 0 } = this.#memory
+    const inHeap = Math.max(2 ** 29, heapLimitBytes / 8)
+    return Math.min(Math.max(limitBytes / 32, (limitBytes - 112 * 2 ** 20) / 4), inHeap)
   }
 
   /** The part of `limitBytes` that is in use. */

@@ -34,3 +34,12 @@ test.each<[string, DeviceRow]>([
   for (const key of [...keys, userKey('ann')]) table.set(key, row)
   expect(indexesOf(open())).toEqual(indexesOf(table))
 })
+
+test.each([
+  [2, 512],
+  [4, 512],
+  [16, 2048],
+])('with ample memory and a heap of %d GiB, the registry may take %d MiB', (heapGiB, mebibytes) => {
+  const memory = { limitBytes: 2 ** 36, heapLimitBytes: heapGiB * 2 ** 30 }
+  expect(new DeviceTable(new MemoryStore(), { wall: () => 0 }, memory).limitBytes).toBe(mebibytes * 2 ** 20)
+})
