@@ -90,6 +90,7 @@ async function measureStart(contender, fleet) {
   const figures = await withBroker(contender, folder, async (broker) => {
     await resume(fleet.devices - 1)
     const startSeconds = (performance.now() - beganMs) / 1000
+    const startCpuSeconds = processorNs(broker.pid) / 1e9
     console.log(`start of ${contender.name}: ${startSeconds.toFixed(1)} s`)
     await sleep(sized(10_000, 0))
     const idle = await measureIdle(broker, 'first idle time')
@@ -97,6 +98,7 @@ async function measureStart(contender, fleet) {
     return {
       devices: fleet.devices,
       'from the start to the first resumed session, s': startSeconds,
+      'CPU time until then, s': startCpuSeconds,
       'memory after the start, MiB': residentBytes / 2 ** 20,
       'peak memory since the start, MiB': peakBytes / 2 ** 20,
       ...idle,
