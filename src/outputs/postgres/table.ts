@@ -71,7 +71,9 @@ const catalogColumns = `
     relkind = 'v' or exists (select from pg_trigger where not tgisinternal and tgtype & 7 = 5
       and (tgrelid = c.oid or c.oid in (select relid from pg_partition_ancestors(tgrelid)))) as "hasAfterInsert",
     case when t.typcategory = 'C' then format('%s.%I', t.typnamespace::regnamespace, t.typname) end as composite,
-    t.typcategory = 'A' as "isArray", current_setting('DateStyle') like '%MDY' as "isMonthFirst",
+    t.typcategory = 'A' as "isArray",
+    (select setting like '%MDY' and source not in ('user', 'database', 'database user', 'client')
+      from pg_settings where name = 'DateStyle') as "isMonthFirst",
     btrim(e.typoutput::text, '"') = 'timestamptz_out' as "isInstant",
     (select array_agg(btrim(f.typoutput::text, '"') in ${timeOutputs} order by place) from (
         select a.atttypid, a.attnum from pg_attribute a where a.attrelid = e.typrelid and a.attnum > 0 and not a.attisdropped

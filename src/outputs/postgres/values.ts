@@ -30,7 +30,7 @@ export interface ColumnType {
   readonly isInstant?: boolean | undefined
   /** For each field of a composite type or a range: whether it is a timestamp or a date. Null: none is. */
   readonly timeFields?: readonly boolean[] | null | undefined
-  /** The database reads `05.12.2026` as a day in May. */
+  /** The database reads `05.12.2026` as a day in May, and nobody has chosen that for the role, the database or the connection. */
   readonly isMonthFirst?: boolean | undefined
 }
 
@@ -239,15 +239,17 @@ const hasZone = (kind: ColumnKind): boolean => kind === 'time' || kind === 'zone
 
 /** A date with dots usually begins with the day, and one without a century may begin with any of its parts. */
 const unorderedDate = /(?<![\d.:])\d\d?\. ?\d\d?\. ?\d{2,4}|(?<![\d/:-])\d\d?([/-])\d\d?\1\d\d(?!\d)/
+/** Before a full year, day and month can be in either order, unless the second number is too large for a month. */
+const unorderedDayAndMonth = /(?<![\d.:/_+-])\d\d?[ /_-]{1,3}(?:0?\d|1[0-2])[ /_-]{1,3}\d{4}(?!\d)/
 /** The clock of a modem (`AT+CCLK`, 3GPP TS 27.007) counts its offset in quarter hours. */
 const modemOffset = /\d\/\d\d?,\d\d:\d\d:\d\d([+-](?:0?[1-9]|[1-9]\d))(?![\d:])/
 
 /** @throws RecordError */
 function checkedDates(text: string, { isMonthFirst }: ColumnType): string {
-  const date = isMonthFirst && unorderedDate.exec(text)?.[0]
+  const date = isMonthFirst && (unorderedDate.exec(text) ?? unorderedDayAndMonth.exec(text))?.[0]
   if (date)
     throw new RecordError(
-      `the database would read "${date}" month first: use ISO 8601, or set its DateStyle to DMY or YMD`,
+      `the database would read "${date}" month first: use ISO 8601, or name the order (DMY, MDY or YMD), as in alter role current_user set DateStyle = 'ISO, DMY'`,
     )
   const offset = modemOffset.exec(text)?.[1]
   if (offset) throw new RecordError(`the database would read a modem's offset "${offset}" as hours: use ISO 8601`)

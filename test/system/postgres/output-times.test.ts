@@ -95,13 +95,20 @@ test('times in composite types and ranges follow the rules of time columns, and 
   await expect(send(values.with(0, '(,2026-01-15 07:30 CET+1)'))).rejects.toThrow('"CET+1" is ambiguous')
 })
 
-test('a date with dots or without a century is not read month first', async () => {
+test('a date that may begin with the day is not read month first', async () => {
   const { url, query } = await startPostgres()
   const rows: [type: string, given: unknown][] = [
     ['timestamptz', '05.12.2026 14:30:00'],
     ['date', '5.12.26'],
     ['date', '5-12-26'],
     ['timestamptz', '05/12/26,14:30:00+00'],
+    ['date', '05/12/2026'],
+    ['date', '5-12-2026'],
+    ['date', '05 12 2026'],
+    ['timestamp', '05/12/2026 14:30'],
+    ['timestamptz', '05/12/2026 14:30:00+01'],
+    ['daterange', '[05/12/2026,)'],
+    ['date[]', '{2026-01-10,05/12/2026}'],
     ['date[]', ['05.12.2026']],
     ['date[]', '{05.12.2026}'],
     ['daterange', '[05.12.2026,)'],
@@ -115,6 +122,19 @@ test('a date with dots or without a century is not read month first', async () =
   await query(`alter role current_user set DateStyle = 'ISO, DMY'`)
   expect(await (await writerOf(url, 't', { columns })).send(values)).toBe('ok')
   expect(JSON.stringify(await query('select t::text from t')).match(/2026-12-05/g)).toHaveLength(rows.length)
+})
+
+test('a date is read month first if no other order fits, or if the role asks for it', async () => {
+  const { url, query } = await startPostgres()
+  await query('create table t (id serial, day date)')
+  const columns = { day: 'payload[0]' }
+  const { send } = await writerOf(url, 't', { columns })
+  for (const day of ['12/13/2026', '2026/12/13', '13 Dec 2026', 'Dec 13, 2026']) expect(await send([day])).toBe('ok')
+  await query(`alter role current_user set DateStyle = 'ISO, MDY'`)
+  expect(await (await writerOf(url, 't', { columns })).send(['12/05/2026'])).toBe('ok')
+  expect(await query('select day::text from t order by id')).toEqual(
+    [13, 13, 13, 13, '05'].map((day) => ({ day: `2026-12-${day}` })),
+  )
 })
 
 test("a modem's offset in quarter hours is not read as hours", async () => {
