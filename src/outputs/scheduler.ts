@@ -15,7 +15,7 @@ import { deferredKey } from './source/deferred-offsets.ts'
 import { lettersKey } from './source/letter-offsets.ts'
 import { gapsKey, SourceLosses } from './source/losses.ts'
 import { SourceChanges } from './source/source-changes.ts'
-import { type OutputState, OutputStates } from './states.ts'
+import { layoutKey, type OutputState, OutputStates } from './states.ts'
 
 /** After a risk of this length, outputs close their connections. Until then they only send nothing new. */
 const closeAfterMs = 2000
@@ -34,6 +34,7 @@ const partKey = 'part'
 const disposableKeys = [
   intervalsKey,
   lettersKey,
+  layoutKey,
   deferredKey,
   gapsKey,
   pausedKey,

@@ -23,6 +23,9 @@ export interface OutputState {
   under<T>(prefix: string): [key: string, value: T][]
 }
 
+/** With the fingerprint of a payload's layout: the verdict of `ReplacedFields`. */
+export const layoutKey = 'layout/'
+
 /** Of two copies of a state, the one with the greater `run`, `node` and `change` wins. */
 type StateVersion = TypeOf<typeof versionShape>
 const versionShape = objectWith({

@@ -138,7 +138,7 @@ export function noteNewFields(record: OutputRecord, { payload, item }: StoredFie
 const kindOf = (value: Value): string => (Number.isInteger(value) ? 'integer' : typeof value)
 
 /** The name must survive a terminal, an expression and a configuration file. */
-function isUsable(key: string): boolean {
+export function isUsable(key: string): boolean {
   return key.length <= maxKeyLength && !/[\p{Cc}\p{Cs}]/u.test(key)
 }
 

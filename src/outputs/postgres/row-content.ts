@@ -6,6 +6,7 @@ import { portable } from '../../payloads/formats/portable.ts'
 import { elementShape } from './default-table.ts'
 import { extraCell, hasOnlyOtherFields } from './extra-column.ts'
 import { noteNewFields } from './field-watcher.ts'
+import { type FieldLayout, layoutOf } from './replaced-fields.ts'
 import { copyLine } from './rows.ts'
 import { type StoredFields, storedFields } from './stored-fields.ts'
 import type { TargetTable } from './table.ts'
@@ -21,6 +22,8 @@ export interface RowContent {
   readonly line: string
   /** Without the extra column, which has its own limits, and must not make a message too large. */
   readonly bytes: number
+  /** For `ReplacedFields`. */
+  readonly layout?: FieldLayout | undefined
 }
 
 const noFieldStored =
@@ -30,6 +33,11 @@ const anyType: ColumnType = { kind: 'unknown', isArray: false }
 /** @param columns undefined: those of the default table @param each the expression whose elements become rows */
 export function rowShape(columns: Columns | undefined, each: string | undefined): RowShape {
   return columns ? shapeOf(columns, each) : each === undefined ? defaultShape : elementShape
+}
+
+/** Whether the table would lose the value of a renamed field. */
+export function losesFields({ hasExtra }: RowTable, { stored, needed = [] }: RowShape): boolean {
+  return !hasExtra && stored !== undefined && needed.length > 0
 }
 
 /** @param table undefined in a preview */
@@ -43,15 +51,17 @@ export const rowConverter = portable(
     const stored = table?.hasExtra ? shape.stored : undefined
     // A table with a key has only the latest values, which the next message repairs.
     const unkept = table && !table.hasExtra && !table.key ? shape.stored : undefined
+    const needed = table && losesFields(table, shape) ? shape.needed : undefined
     return (record: OutputRecord): RowContent => {
       const row = shape.row(record, types)
       if (record.note) noteNewFields(record, watched)
       if (unkept && shape.lacksPayload?.(row) === true && hasOnlyOtherFields(record, unkept))
         throw new RecordError(noFieldStored)
+      const layout = needed && layoutOf(record, row, needed, watched)
       const extra = table && stored ? extraCell(record, stored, table.isUnicode) : null
       if (stored) row.push(extra)
       const line = copyLine(table?.key ? upsertRow(row, record, table, table.key, isPartitioned) : row)
-      return { line, bytes: line.length - (extra === null ? 0 : copyLine([extra]).length) }
+      return { line, bytes: line.length - (extra === null ? 0 : copyLine([extra]).length), layout }
     }
   },
 )

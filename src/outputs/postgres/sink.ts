@@ -25,7 +25,8 @@ import { canConflict, prepareTable, type TargetTable } from './table.ts'
 import { isOfContent, type MessageRows, rejectionOf, RowTrial } from './trial.ts'
 import { inUpsertOrder } from './upsert.ts'
 import type { RowShape } from './values.ts'
-import { type RowContent, rowConverter, rowShape } from './row-content.ts'
+import { ReplacedFields } from './replaced-fields.ts'
+import { losesFields, type RowContent, rowConverter, rowShape } from './row-content.ts'
 import { finish, inSlices, type Steps, visitInSteps } from '../../base/util/steps.ts'
 import type { OutputRecord } from '../../payloads/expressions/record.ts'
 
@@ -97,6 +98,7 @@ export class PostgresSink implements Sink {
   readonly #watcher: FieldWatcher | undefined
   readonly #proposeTypes: (() => Promise<ProposedTypes>) | undefined
   #session: SinkSession | undefined = undefined
+  #replaced: ReplacedFields | undefined = undefined
   #converter:
     { table: TargetTable | undefined; isPartitioned: boolean; content: ReturnType<typeof rowConverter> } | undefined =
     undefined
@@ -202,14 +204,21 @@ export class PostgresSink implements Sink {
     const rows = new CopyRows()
     const batch: BatchRows = { rows, offsets: [], counts: [], arrivalsMs: [], replayed: [], sample: undefined }
     const addRow = (line: string): void => rows.add(line)
-    const conversion: ElementConversion<RowContent, string> = {
+    const replaced =
+      table && losesFields(table, shape) ? (this.#replaced ??= new ReplacedFields(this.#buffer?.state)) : undefined
+    const conversion: ElementConversion<RowContent> = {
       skipsDeletions: true,
       each,
       content: this.#converterFor(table),
-      part: ({ line }) => line,
+      part: (content) => content,
       keep(parts, record) {
         const { offset } = record
-        const lines = inUpsertOrder(parts, record, table?.key)
+        replaced?.check(record, parts)
+        const lines = inUpsertOrder(
+          parts.map(({ line }) => line),
+          record,
+          table?.key,
+        )
         batch.offsets.push(offset)
         batch.arrivalsMs.push(record.atMs)
         batch.counts.push(lines.length)

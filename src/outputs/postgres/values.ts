@@ -12,6 +12,7 @@ import { isNanText, Payload, payloadOf } from '../../payloads/expressions/payloa
 import { readPaths } from '../../payloads/expressions/read-paths.ts'
 import { type OutputRecord, RecordError, unlessFailing } from '../../payloads/expressions/record.ts'
 import { checkZone, instantOf } from '../../payloads/expressions/time-value.ts'
+import { type FieldPath, fieldText } from '../proposal/paths.ts'
 import { fixedType } from '../proposal/types.ts'
 import { extraColumn } from './alter-table.ts'
 import { quoted } from './array-literal.ts'
@@ -37,10 +38,18 @@ export interface ColumnType {
 /** Null: NULL. */
 export type Cell = string | null
 
+/** A field that a column reads without `.orValue(null)`. */
+export interface NeededField extends FieldPath {
+  /** As `fieldText` gives it. */
+  readonly text: string
+  readonly column: number
+}
+
 /** The columns that an output fills. */
 export interface RowShape {
   /** Whether all columns that read the payload are NULL in a message's only row, although one is not declared optional. */
   readonly lacksPayload?: (cells: readonly Cell[]) => boolean
+  readonly needed?: readonly NeededField[]
   readonly columns: readonly {
     readonly name: string
     /** The type in `CREATE TABLE`. */
@@ -102,6 +111,7 @@ export function shapeOf(expressions: ReadonlyMap<string, Expression>, each?: str
   const isRequired = columns.some(({ expression }, at) => ofPayload[at] && !optional.test(expression.source))
   return {
     columns,
+    needed: columns.flatMap(({ expression }, at) => neededBy(expression.source, at)),
     lacksPayload: (cells) =>
       each === undefined && isRequired && cells.every((cell, at) => cell === null || !ofPayload[at]),
     stored: takesAll || columns.some(({ name }) => name.toLowerCase() === extraColumn) ? undefined : stored,
@@ -120,6 +130,14 @@ export function shapeOf(expressions: ReadonlyMap<string, Expression>, each?: str
         }
       }),
   }
+}
+
+function neededBy(source: string, column: number): NeededField[] {
+  return (optional.test(source) ? [] : readPaths(source)).flatMap(([root, ...path]) =>
+    (root === 'payload' || root === 'item') && path.length > 0
+      ? { root, path, text: fieldText({ root, path }), column }
+      : [],
+  )
 }
 
 /** @throws RecordError, with the expression and both types */
