@@ -125,6 +125,7 @@ export class MqttHandler implements ConnectionEvents<Session> {
 
   subscribe(from: MqttClient, packet: SubscribePacket): void {
     if (this.#packetTrace.active) this.#packetTrace.subscribe(from, packet)
+    this.parts.clientObserver?.requested(from, packet.packetId)
     const { maxQos } = from.listener
     const limited = (entry: SubscribeEntry): SubscribeEntry => (entry.qos > maxQos ? { ...entry, qos: maxQos } : entry)
     this.#subscribing.subscribe(from, maxQos === 2 ? packet : { ...packet, entries: packet.entries.map(limited) })
@@ -132,13 +133,17 @@ export class MqttHandler implements ConnectionEvents<Session> {
 
   unsubscribe(from: MqttClient, packet: UnsubscribePacket): void {
     if (this.#packetTrace.active) this.#packetTrace.unsubscribe(from, packet)
+    this.parts.clientObserver?.requested(from, packet.packetId)
     this.#subscribing.unsubscribe(from, packet)
   }
 
   publish(from: MqttClient, message: Message, packetId: number, isRepeated: boolean): void {
     if (message.payloadLength >= hugeMessageBytes) this.parts.memory.countGarbage(2 * message.payloadLength)
     if (message.qos === 2 && this.#answerDuplicate(from, message, packetId, isRepeated)) return
-    if (isRepeated) this.parts.sparkplug?.setDuplicate(message)
+    if (isRepeated) {
+      this.parts.sparkplug?.setDuplicate(message)
+      this.parts.clientObserver?.repeated(from, packetId)
+    }
     this.#publishing.publish(from, message, packetId)
   }
 

@@ -106,8 +106,9 @@ export class Fleet implements ClientObserver, CommandOrdering, Feature {
 
   connected(client: Client): void {
     if (client.listener.isProgram) return
-    if (isMqttClient(client)) this.devices.connected(client)
-    else this.devices.sourceConnected(client)
+    if (!isMqttClient(client)) return this.devices.sourceConnected(client)
+    this.devices.bridges.recognize(client)
+    this.devices.connected(client)
   }
 
   refused(client: Client, report: RefusalReport, reason: Reason): void {
@@ -132,6 +133,19 @@ export class Fleet implements ClientObserver, CommandOrdering, Feature {
     this.delivery.remove(client)
     this.desired.remove(client)
     this.devices.closed(client, reason, error, command)
+  }
+
+  requested(from: Client, packetId: number): void {
+    this.devices.bridges.copiesOf(from)?.requested(packetId)
+  }
+
+  repeated(from: Client, packetId: number): void {
+    const copies = this.devices.bridges.copiesOf(from)
+    if (copies) copies.repeatedId = packetId
+  }
+
+  retaining(from: Client, message: Message, packetId: number): void {
+    this.devices.bridges.copiesOf(from)?.mark(message, packetId)
   }
 
   published(from: Client | undefined, message: Message): void {

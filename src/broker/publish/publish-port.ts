@@ -281,6 +281,7 @@ export class PublishPort {
       const why = this.capacity.refusal(message, session, durability)
       if (why !== undefined) return this.receipts.reject(from, message, id, why)
     }
+    if (message.retain) this.#parts.clientObserver?.retaining(from, message, id)
     observer.published?.(message, clientIdOf(session.clientId))
     session.published++
     const { router, receipts } = this

@@ -13,6 +13,13 @@ export interface ClientObserver {
   /** The connection of an accepted client, or of any MQTT client, has ended. */
   closed(client: Client, error: Error | undefined): void
 
+  /** An MQTT client has sent SUBSCRIBE or UNSUBSCRIBE. */
+  requested(from: Client, packetId: number): void
+  /** An MQTT client has sent PUBLISH with the DUP flag. */
+  repeated(from: Client, packetId: number): void
+  /** A client's message with the retain flag is about to be routed. This may set its origin. */
+  retaining(from: Client, message: Message, packetId: number): void
+
   /** Whether to call `published`. Each PUBLISH reads it. */
   readonly readsMessages: boolean
   /** A message is about to be routed. @param from undefined: it does not come from a connection */

@@ -10,11 +10,18 @@ export function isBridge(
   client: MqttClient,
   { settings, identities }: Pick<DeviceContext, 'settings' | 'identities'>,
 ): boolean {
-  if (client.bridge || client.producer !== undefined) return true
+  if (client.bridge || client.producer !== undefined || isMosquittoBridge(client)) return true
   if (identities.get(client)?.identity.groups?.some((group) => settings.groups.get(group)?.isBridge)) return true
   for (const [, packed] of client.version === 5 ? client.session!.subscriptions : []) {
     const { noLocal, retainAsPublished } = unpackGrant(packed)
     if (noLocal && retainAsPublished) return true
   }
   return false
+}
+
+const stateTopic = /^\$SYS\/broker\/connection\/.+\/state$/
+
+/** By default, the will of Mosquitto's bridge reports its state on this topic. With MQTT 5 and only `out`, nothing else shows a bridge. */
+export function isMosquittoBridge({ session, producer }: MqttClient): boolean {
+  return session!.will !== undefined && producer === undefined && stateTopic.test(session!.will.topic)
 }

@@ -13,7 +13,6 @@ import type { Session } from '../../sessions/session.ts'
 import { finish, itemsPerStep, type Steps } from '../../base/util/steps.ts'
 import { TlsFailure } from '../../base/message/tls-failure.ts'
 import { changeAttributes, currentRow, meansUser, valuesOf } from './attributes.ts'
-import { isBridge } from './bridges.ts'
 import { PendingChanges } from './changes.ts'
 import { DeviceConnections, type Urgency } from './connections.ts'
 import { type DeviceContext, noUsers, type UserDirectory } from './context.ts'
@@ -279,8 +278,8 @@ export class Devices {
     return message.retain && this.#gateways.reporterOf(gateway).isStale(message)
   }
 
-  isBridge(client: MqttClient): boolean {
-    return isBridge(client, this.#context)
+  get bridges(): Gateways['bridges'] {
+    return this.#gateways.bridges
   }
 
   sourceClosed(source: ReportSource, reason: string): void {

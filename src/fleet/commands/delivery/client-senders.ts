@@ -54,7 +54,7 @@ export class ClientSenders implements Borrower {
   }
 
   get isBridge(): boolean {
-    return this.#parts.devices.isBridge(this.client)
+    return this.#parts.devices.bridges.recognize(this.client)
   }
 
   holds(packetId: number): boolean {

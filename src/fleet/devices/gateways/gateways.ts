@@ -6,6 +6,7 @@ import type { DeviceContext } from '../context.ts'
 import { gatewayKey, kindOf } from '../keys.ts'
 import { earlier, mergeDisconnects } from '../merge.ts'
 import type { RowReport } from '../row.ts'
+import { BridgeClients } from './bridge-copies.ts'
 import { BridgeSource, ownerOfSource, Reporter, type ReportSource } from './reporter.ts'
 
 /**
@@ -17,6 +18,7 @@ import { BridgeSource, ownerOfSource, Reporter, type ReportSource } from './repo
  * gateway. A later connection of the user holds the row if it has the same client id, or if it succeeds the gateway.
  */
 export class Gateways {
+  readonly bridges: BridgeClients
   readonly #context: DeviceContext
   readonly #changes: PendingChanges
   readonly #connections: DeviceConnections
@@ -37,6 +39,7 @@ export class Gateways {
     this.#changes = changes
     this.#connections = connections
     this.#parts = parts
+    this.bridges = new BridgeClients(context, parts)
     context.table.rows.onChange(({ key, row }) => {
       if (row !== undefined && kindOf(key) === 'gateway') this.#rowChanged(key)
     })
@@ -114,10 +117,10 @@ export class Gateways {
 
   #begin(source: ReportSource): Reporter {
     const atMs = source instanceof BridgeSource || !isMqttClient(source) ? undefined : this.#connections.startOf(source)
-    const { host, clock, retained } = this.#parts
+    const { host, clock } = this.#parts
     this.#seed ??= host.random.below(0x1_0000_0000)
     const connectedMs = atMs ?? Math.floor(clock.wall())
-    const reporter = new Reporter(source, ++this.#count, connectedMs, this.#seed, retained, this.#context)
+    const reporter = new Reporter(source, ++this.#count, connectedMs, this.#seed, this.bridges)
     this.#reporters.set(source, reporter)
     return reporter
   }

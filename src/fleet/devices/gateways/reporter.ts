@@ -3,13 +3,11 @@ import type { Message } from '../../../base/message/message.ts'
 import { canEnd } from '../../../clients/access/authorization/accounts.ts'
 import { type MqttClient, isMqttClient } from '../../../clients/connections/mqtt-client.ts'
 import type { Client } from '../../../clients/connections/client.ts'
-import type { RetainedStore } from '../../../retain/retained.ts'
-import { isCopyOf, isMarkedCopy } from '../../../routing/bridge-id.ts'
-import { isBridge } from '../bridges.ts'
-import type { DeviceContext } from '../context.ts'
+import { isMarkedCopy } from '../../../routing/bridge-id.ts'
 import type { DeviceOwner, GatewayKind } from '../device.ts'
 import { boundedName, userDeviceKey } from '../keys.ts'
 import { rowText } from '../row.ts'
+import type { BridgeClients } from './bridge-copies.ts'
 
 /** One connection of a bridge of this broker. */
 export class BridgeSource {
@@ -52,12 +50,8 @@ export class Reporter {
   /** It has reported twice in a row for one device. */
   hasRepeated = false
   #hadSubscribed = false
-  readonly #retained: RetainedStore
-  readonly #context: DeviceContext
-  /** The retained messages up to this one are from before its first report. */
-  readonly #lastSerial: number
-  /** It is a bridge that does not mark its copies. That is decided at its first retained message, when it has subscribed. */
-  #sendsCopies: boolean | undefined = undefined
+  readonly #bridges: BridgeClients
+  #isBridge: boolean | undefined = undefined
 
   /** @param number counts the reporters of this process @param atMs the Unix time at which it has connected */
   constructor(
@@ -65,8 +59,7 @@ export class Reporter {
     readonly number: number,
     readonly atMs: number,
     secret: number,
-    retained: RetainedStore,
-    context: DeviceContext,
+    bridges: BridgeClients,
   ) {
     const client = source instanceof BridgeSource ? undefined : source
     this.owner = ownerOfSource(source)
@@ -77,9 +70,12 @@ export class Reporter {
     this.remote = rowText(client?.remote ?? '')
     this.account = client && canEnd(client.session!.account) ? client.session!.account : ''
     this.seed = Buffer.from(this.ownerKey).reduce((hash, byte) => Math.imul(hash ^ byte, 0x01000193), secret)
-    this.#retained = retained
-    this.#context = context
-    this.#lastSerial = retained.lastSerial
+    this.#bridges = bridges
+  }
+
+  /** It is a bridge of this broker or of another one. That is decided after its first report, when it has subscribed. */
+  get isBridge(): boolean {
+    return (this.#isBridge ??= this.kind === 'bridge' || (!!this.client && this.#bridges.recognize(this.client)))
   }
 
   get hasSubscribed(): boolean {
@@ -100,12 +96,6 @@ export class Reporter {
   /** Whether a message with the retain flag is a deletion, or a bridge's copy of an old message. Ask before it is retained. */
   isStale(message: Message): boolean {
     if (deletesRetained(message) || isMarkedCopy(message)) return true
-    const { client } = this
-    this.#sendsCopies ??= client !== undefined && client.producer === undefined && isBridge(client, this.#context)
-    if (!this.#sendsCopies) return false
-    // Mosquitto does not mark its copies. It sends one for each topic after it has connected.
-    const { name } = message.topic
-    const isFirst = (this.#retained.serialOf(name) ?? Infinity) <= this.#lastSerial
-    return isFirst && isCopyOf(this.#retained.peek(name)!, message)
+    return this.isBridge && !!this.client && this.#bridges.copiesOf(this.client)?.mayBeCopy(message) === true
   }
 }
