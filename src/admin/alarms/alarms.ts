@@ -19,7 +19,14 @@ import { certificateAlarms, type NodeCertificates } from './certificates.ts'
 import { ClientAlarms } from './clients.ts'
 import { ClockAlarms } from './clocks.ts'
 import { commandAlarms, stallAlarms } from './commands.ts'
-import { deviceAlarms, deviceCertificateAlarms, gatewayAlarms, namelessAlarms, valueAlarms } from './devices.ts'
+import {
+  deviceAlarms,
+  deviceCertificateAlarms,
+  gatewayAlarms,
+  namelessAlarms,
+  sharedNameAlarms,
+  valueAlarms,
+} from './devices.ts'
 import { desiredAlarms } from './desired.ts'
 import { displacementAlarm } from './displacements.ts'
 import { AlarmEvents } from './events.ts'
@@ -119,6 +126,7 @@ export class Alarms {
       { problems: () => transactionAlarms(destinations, clock.wall()) },
       { problems: () => deviceAlarms(this.census.outages) },
       { problems: () => gatewayAlarms(this.census.lostGateways) },
+      { problems: () => sharedNameAlarms(this.census.lostSources) },
       { problems: () => valueAlarms(this.census.valueOutages) },
       { problems: () => namelessAlarms(this.census.overdue) },
       { problems: () => deviceCertificateAlarms(this.census.expiringCertificates) },

@@ -1,4 +1,4 @@
-import type { LostGateway, Outage } from '../../fleet/devices/census.ts'
+import type { LostGateway, LostSource, Outage } from '../../fleet/devices/census.ts'
 import type { AttributeValue, ListGap } from '../../fleet/devices/device.ts'
 import type { SilentCounts, ValueOutage } from '../../fleet/devices/value-outages.ts'
 import { pastedArgument } from '../../base/message/pasted-argument.ts'
@@ -81,6 +81,27 @@ export function gatewayAlarms(gateways: readonly LostGateway[]): AlarmCause[] {
       remedy:
         'check the gateway and its network; godwit events --type refused shows whether it is locked out; ' +
         'if it now connects as a different user, remove its devices with godwit devices rm',
+    }
+  })
+}
+
+/** The registry has one entry for a name that several sites of a user have, and that entry stays active. */
+export function sharedNameAlarms(sources: readonly LostSource[]): AlarmCause[] {
+  return sources.slice(0, maxPerKind + 2).map(({ client, place, user, tenant, id, devices }) => {
+    const names = definedOnly({ client: client && shortened(client), user: user && shortened(user), tenant })
+    const who = shortened(id) + (devices > 1 ? ` and ${plural(devices - 1, 'other device')}` : '')
+    const where = place ? ` below ${shortened(place)}` : ''
+    return {
+      alarm: 'devices-silent',
+      reason: 'shared-name',
+      names,
+      text:
+        client === undefined
+          ? `too many gateways report for ${who}: godwit cannot tell whether one of them has stopped`
+          : `the reports for ${who} through ${namesText(names)}${where} have stopped, while another gateway still uses the same name`,
+      remedy:
+        'if the name stands for several devices, check each of them; to list them separately, put the site into the topic, and match ' +
+        'it as a part of the name with %d+ in devices.topics; if it is one device that has moved, remove it with godwit devices rm',
     }
   })
 }

@@ -10,6 +10,7 @@ import {
   noValues,
   type Standing,
 } from './device.ts'
+import { maxSources } from './gateways/sources.ts'
 import { gatewayKey, userDeviceKey } from './keys.ts'
 import { earlierPeriods, isRecentlySilent, periodOf } from './standing.ts'
 import { type DeviceState, deviceStates } from './states.ts'
@@ -49,6 +50,16 @@ export interface LostGateway extends DeviceOwner {
   silent: number
   /** The values in `devices.alarmBy` that all its silent devices have. */
   values: readonly AttributeValue[]
+}
+
+/** A source that has stopped reporting for devices which other sources keep active. */
+export interface LostSource extends DeviceOwner {
+  /** Undefined: the devices have too many sources to tell. */
+  readonly client: string | undefined
+  readonly place: string | undefined
+  /** The least ID of its devices, so that all nodes name the same one. */
+  id: string
+  devices: number
 }
 
 /** Each has four time series. */
@@ -115,10 +126,13 @@ export class Census implements DeviceObserver {
   overdue: readonly ListGap[] = []
   /** Of the last complete scan, the largest first. Their devices make no outage, so that one failure is one alarm. */
   lostGateways: readonly LostGateway[] = []
+  /** Of the last complete scan. */
+  lostSources: readonly LostSource[] = []
   /** The devices of the last complete scan whose certificates are near their end, or past it. */
   expiringCertificates = 0
   #expiringCertificates = 0
   readonly #lostGateways = new Map<string, LostGateway>()
+  readonly #lostSources = new Map<string, LostSource>()
   readonly #clock: Pick<Clock, 'wall'>
   #all = new Tally()
   #values = new ValueCensus<Tally>()
@@ -135,6 +149,7 @@ export class Census implements DeviceObserver {
   visited(device: Device): void {
     const { state, tenant, groups } = device
     const nowMs = (this.#scanMs ??= this.#clock.wall())
+    if (device.naming === 'topic') this.#addSources(device, nowMs)
     const isExplained = this.#addToGateway(device, nowMs)
     const period = isExplained ? undefined : periodOf(device, nowMs)
     const values = isExplained ? noValues : countedValuesOf(device)
@@ -161,6 +176,8 @@ export class Census implements DeviceObserver {
   scanEnded(): void {
     this.lostGateways = [...this.#lostGateways.values()].sort((one, other) => other.silent - one.silent)
     this.#lostGateways.clear()
+    this.lostSources = [...this.#lostSources.values()].sort((one, other) => other.devices - one.devices)
+    this.#lostSources.clear()
     const lost = new MultiMap<LostGateway>()
     for (const gateway of this.lostGateways) lost.add(userDeviceKey(gateway), gateway)
     this.overdue = this.#overdue.filter((gap) => gap.most - gap.connected > lost.count(userDeviceKey(gap)))
@@ -201,6 +218,20 @@ export class Census implements DeviceObserver {
     lost.silent++
     lost.values = lost.values.filter((one) => values.some((other) => isSameValue(one, other)))
     return true
+  }
+
+  #addSources(device: Device, nowMs: number): void {
+    const { id, user, tenant, watchedSources } = device
+    const lost: Pick<LostSource, 'client' | 'place'>[] = watchedSources.filter(
+      ({ fromMs, untilMs }) => fromMs <= nowMs && nowMs < untilMs,
+    )
+    if (watchedSources.length >= maxSources) lost.push({ client: undefined, place: undefined })
+    for (const { client, place } of lost) {
+      const first = { client, place, user, tenant, id, devices: 0 }
+      const source = this.#lostSources.getOrInsert(gatewayKey(device, client ?? ''), first)
+      source.devices++
+      if (id < source.id) Object.assign(source, { id, place })
+    }
   }
 
   #tallyOf(group: string | undefined, tenant: string | undefined): Tally | undefined {

@@ -6,6 +6,7 @@ import { type ExpiryNotice, expiryNoticeOf } from './certificates.ts'
 import type { DeviceContext, DirectoryUser } from './context.ts'
 import type { DesiredStatus } from './desired-status.ts'
 import { entryFor } from './gateways/device-topic.ts'
+import { type DeviceSource, lossOf, sourcesOf } from './gateways/sources.ts'
 import { gatewayKey, nameOf, userKey } from './keys.ts'
 import type { LazyRow } from './lazy-row.ts'
 import { NamelessUser } from './nameless-user.ts'
@@ -214,6 +215,13 @@ export class Device implements DeviceDescription {
   /** Only for a device by topic: the index of the level at which its reports name it. */
   get nameLevel(): number | undefined {
     return this.naming === 'topic' ? entryFor(this.#context.settings.topics, this.#row.report!.topic)?.level : undefined
+  }
+
+  /** The sources that report in turn for an active device by topic, each with the time in which its silence counts. */
+  get watchedSources(): readonly (DeviceSource & ReturnType<typeof lossOf>)[] {
+    if (this.naming !== 'topic' || this.state !== 'active') return []
+    const watched = [...sourcesOf(this.#row).values()].filter(({ isWatched }) => isWatched)
+    return watched.map((one) => ({ ...one, ...lossOf(this.#context, one, this.#silentAfterMs * (1 + graceShare)) }))
   }
 
   /** Its client id is still to be seen: its user has never connected, or has only tried its password. */

@@ -1,7 +1,7 @@
 import type { DeviceDescription } from './device.ts'
 
 // Attributes are text. Where desired state needs the JSON type in which a device has reported one, the row of the device has that type
-// as a hidden attribute, so that it is stored, merged and forgotten with the value.
+// as a hidden attribute, so that it is stored, merged and forgotten with the value. The sources of a device are hidden in the same way.
 
 export type ReportedValue = string | number | bigint | boolean
 export type ReportedType = 'string' | 'number' | 'boolean'

@@ -1,5 +1,6 @@
 import { isExpiring, noticeChangeOf } from './certificates.ts'
 import { type Device, graceShare, type Period, type Standing } from './device.ts'
+import { maxSources } from './gateways/sources.ts'
 import { countedValuesOf, isSameValue } from './value-outages.ts'
 
 /** A gateway counts as lost for at least this time after the last of its devices has fallen silent. */
@@ -56,7 +57,10 @@ export function isRecentlySilent(device: Device, nowMs: number): boolean {
 
 /** Before this time, only a change of its row gives a device another standing. */
 export function standingEndOf(device: Device, nowMs: number): number {
-  return Math.min(periodEndOf(device, nowMs), noticeChangeOf(device.expiryNotice, nowMs))
+  const sources = device.watchedSources
+  if (sources.length >= maxSources) return nowMs
+  const lossesMs = sources.flatMap(({ fromMs, untilMs }) => (untilMs > nowMs ? fromMs : []))
+  return Math.min(periodEndOf(device, nowMs), noticeChangeOf(device.expiryNotice, nowMs), ...lossesMs)
 }
 
 function periodEndOf(device: Device, nowMs: number): number {

@@ -2,6 +2,11 @@ import type { ReadingSource, ReportedValues } from '../readings.ts'
 import type { DeviceTopic } from './device-topic.ts'
 import type { Reporter } from './reporter.ts'
 
+export interface EarlierReport extends Pick<RecentReport, 'topic' | 'seenMs'> {
+  /** It has followed a report of another connection, and one of its own before that. */
+  readonly hasReturned: boolean
+}
+
 /** What this node has lately heard of one device. */
 export class RecentReport implements ReadingSource {
   /** Its place in `RecentReports`. */
@@ -20,6 +25,8 @@ export class RecentReport implements ReadingSource {
   foreignKey: string | undefined = undefined
   /** What it takes of the share of its owner while it has no row. */
   reservedBytes = 0
+  /** The last unwritten report of each connection before `reporter`, the oldest first. */
+  earlier: Map<Reporter, EarlierReport> | undefined = undefined
   values: Map<string, string> | undefined = undefined
   lastReadings: ReportedValues | undefined = undefined
 

@@ -1,6 +1,7 @@
 import { currentRow, withAttributes } from '../attributes.ts'
 import type { PendingChanges } from '../changes.ts'
 import type { DeviceContext } from '../context.ts'
+import { silenceOf } from '../groups.ts'
 import { gatewayKey, nameOf } from '../keys.ts'
 import { earlier } from '../merge.ts'
 import { type DeviceRow, isByTopic, type RowReport } from '../row.ts'
@@ -8,6 +9,7 @@ import { entryFor } from './device-topic.ts'
 import type { Gateways } from './gateways.ts'
 import type { RecentReport } from './recent-reports.ts'
 import type { Reporter } from './reporter.ts'
+import { hasSources, sourceChanges } from './sources.ts'
 
 /** So many devices of other users with the same id are compared with a new one. */
 const maxComparedOwners = 64
@@ -54,7 +56,9 @@ export class ReportWriter {
       report,
     }
     const takesValues = values !== undefined && report !== known && context.table.fill < 1
-    this.#changes.writeReport(key, row, takesValues ? withAttributes(context, next, values) : next)
+    const changes = this.#sourceChanges(recent, row)
+    if (takesValues) for (const [name, value] of values) changes.set(name, value)
+    this.#changes.writeReport(key, row, changes.size > 0 ? withAttributes(context, next, changes) : next)
     return report?.gateway !== known?.gateway
   }
 
@@ -68,9 +72,27 @@ export class ReportWriter {
     return !runs.isLive(connection) && recent.reporter.ending === undefined
   }
 
-  timeOf({ seenMs }: RecentReport): number {
+  timeOf({ seenMs }: Pick<RecentReport, 'seenMs'>): number {
     const { clock } = this.#context
     return Math.floor(clock.wall()) - (((clock.now() | 0) - seenMs) | 0)
+  }
+
+  #sourceChanges(recent: RecentReport, row: DeviceRow): Map<string, string | undefined> {
+    const { reporter, topic, seenMs, earlier, entry } = recent
+    const known = row.report
+    if (earlier === undefined && (known?.client ?? reporter.id) === reporter.id && !hasSources(row)) return new Map()
+    const { settings } = this.#context
+    const placeOf = (topic: string): string => (entryFor(settings.topics, topic) ?? entry).placeOf(topic)
+    const last = { topic, seenMs, hasReturned: earlier?.has(reporter) === true }
+    const reports = [...(earlier ?? []), [reporter, last] as const].map(([{ id, isBridge }, one]) => ({
+      client: id,
+      place: placeOf(one.topic),
+      atMs: this.timeOf(one),
+      isBridge,
+      hasReturned: one.hasReturned,
+    }))
+    const previous = known && { client: known.client, place: placeOf(known.topic), atMs: known.atMs }
+    return sourceChanges(this.#context, row, previous, reports, silenceOf(settings, entry.groups, entry))
   }
 
   /** Whether the device is a client, and so needs no gateway. */

@@ -89,6 +89,7 @@ export class Reporter {
 
   end(atMs: number, reason: string): void {
     this.#hadSubscribed = this.hasSubscribed
+    this.#isBridge = this.isBridge
     this.client = undefined
     this.ending = { atMs, reason }
   }

@@ -14,9 +14,10 @@ import { readValues } from '../reported-values.ts'
 import { emptyRow, isTombstone, rowText } from '../row.ts'
 import { type DeviceTopic, maxDeviceTopics } from './device-topic.ts'
 import type { Gateways } from './gateways.ts'
-import { RecentReport, RecentReports } from './recent-reports.ts'
+import { type EarlierReport, RecentReport, RecentReports } from './recent-reports.ts'
 import { ReportWriter } from './report-writer.ts'
 import type { Reporter, ReportSource } from './reporter.ts'
+import { maxSources } from './sources.ts'
 
 const maxTopicBytes = 1024
 /** About what a row takes besides its key and its topic. */
@@ -153,6 +154,7 @@ export class TopicReports {
     if (recent === undefined || (recent.isDirty && recent.reporter.kind === 'bridge' && reporter.kind !== 'bridge'))
       return
     const isRepeat = known?.reporter === reporter
+    if (known !== undefined && !isRepeat) this.#keepEarlier(known, message, entry)
     this.#recent.mark(recent, isRepeat && recent.foreignKey === undefined ? tag : 0, seenMs)
     recent.isDirty = true
     recent.hasRepeated = known !== undefined
@@ -169,6 +171,16 @@ export class TopicReports {
       this.#announce(recent)
     } else if (recent.isAwaited) this.#announce(recent)
     recent.isAwaited = false
+  }
+
+  /** Another connection has reported. The device may be another one with the same name, so the last report must not get lost. */
+  #keepEarlier(recent: RecentReport, message: Message, entry: DeviceTopic): void {
+    const { reporter, topic, seenMs, isDirty } = this.#recent.settle(recent)
+    if (recent.entry === entry && topic !== message.topic.shown) recent.topic = rowText(message.topic.shown)
+    if (!isDirty) return
+    const earlier = (recent.earlier ??= new Map<Reporter, EarlierReport>())
+    const hasReturned = earlier.delete(reporter)
+    if (earlier.size < maxSources) earlier.set(reporter, { topic, seenMs, hasReturned })
   }
 
   #compareReadings(recent: RecentReport, values: ReportedValues, isFirst: boolean): void {
@@ -232,7 +244,7 @@ export class TopicReports {
     this.#urgent.delete(recent)
     const hasMoved = this.#writer.write(this.#recent.settle(recent))
     recent.isDirty = false
-    recent.values = undefined
+    recent.values = recent.earlier = undefined
     if (recent.foreignKey === undefined) this.#release(recent)
     if (hasMoved) this.#announce(recent)
   }
