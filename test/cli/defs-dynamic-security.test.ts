@@ -11,6 +11,8 @@ import { explain, explainReceiving } from '../../src/clients/access/rules/explai
 import { as, logInAt, mayPublish } from '../node/kit.ts'
 import { AuthFiles } from '../support/auth.ts'
 import { migrated, pluginClient, pluginConf } from '../support/dynamic-security.ts'
+import { SimulationRandom } from '../sim/random.ts'
+import { searchSeeds } from '../support/search.ts'
 import { godwit } from './godwit.ts'
 
 const listener = 'listener 1883 127.0.0.1'
@@ -86,6 +88,72 @@ test('a denial with a lower priority keeps back only some messages', () => {
   const delivered = ['a/b', 'a/#', 'b/#'].map((filter) => explainReceiving(policies, subject, filter).delivered)
   expect(delivered).toEqual(['all', 'some', 'none'])
   expect([rights.denies(Act.receive, 'a/b'), rights.denies(Act.receive, 'a/c')]).toEqual([false, true])
+})
+
+/** ann has a role of her own before that of the group staff, which denies secret/#. */
+function staffWith(own: string) {
+  const { permissions, differences } = definitionsOf({
+    defaultACLAccess: { publishClientReceive: true, unsubscribe: true },
+    clients: [pluginClient('ann', { roles: [{ rolename: 'own' }] })],
+    groups: [
+      { groupname: 'staff', roles: [{ rolename: 'staff' }], clients: [{ username: 'ann' }] },
+      { groupname: 'b' },
+    ],
+    roles: [
+      { rolename: 'own', acls: [acl('publishClientReceive', own, true)] },
+      { rolename: 'staff', acls: [acl('publishClientReceive', 'secret/#', false)] },
+    ],
+  })
+  const received = (user: string, ...groups: string[]): string[] =>
+    ['open', 'secret/ann', 'secret/bob'].filter(
+      (topic) => explain([compileRules(permissions)], { user, groups, clientId: 'c' }, 'receive', topic).allowed,
+    )
+  return { received, differences }
+}
+
+test('a later member gets the denials of a group in which another member has further roles', () => {
+  const { received, differences } = staffWith('ann/#')
+  expect(received('bob', 'staff', 'b')).toEqual(['open'])
+  expect(differences).toEqual([])
+})
+
+test('a member keeps its exception to the denial of a group, and the import names that group', () => {
+  const { received, differences } = staffWith('secret/ann')
+  expect([received('ann', 'role:own', 'staff'), received('bob', 'staff')]).toEqual([['open', 'secret/ann'], []])
+  expect(differences).toEqual([expect.stringMatching(/group "staff": later members.*"secret\/#".*"ann"/)])
+})
+
+searchSeeds('rules for groups give each user what rules for users would', [100, 3000], (seed) => {
+  const random = new SimulationRandom(seed)
+  const some = (...names: string[]): string[] => names.filter(() => random.below(2) === 0)
+  const roles = () => some('p', 'q', 'r', 's').map((rolename) => ({ rolename, priority: random.below(3) }))
+  const filters = ['#', 'a/#', 'a/b', 'b/#', '+/b', '%u/#', '%c/b', 'b/%c', '$SYS/#']
+  const json = {
+    defaultACLAccess: { publishClientSend: random.below(2) === 0 },
+    clients: ['a', 'b', 'c'].map((name) => pluginClient(name, { roles: roles().slice(0, 1) })),
+    groups: ['x', 'y'].map((groupname) => ({
+      groupname,
+      roles: roles(),
+      clients: some('a', 'b', 'c').map((username) => ({ username, priority: random.below(3) })),
+    })),
+    roles: ['p', 'q', 'r', 's'].map((rolename) => ({
+      rolename,
+      allowwildcardsubs: true,
+      acls: [2, 1].map((priority) => acl('publishClientSend', random.pick(filters), random.below(2) === 0, priority)),
+    })),
+  }
+  const [byGroups, byUsers] = [true, false].map((usesGroups) => {
+    const { users, permissions } = pluginDefinitions(parseDynamicSecurity('f', JSON.stringify(json)), usesGroups)
+    const policies = [compileRules(permissions)]
+    return Object.entries(users).flatMap(([user, { groups }]) =>
+      ['a', 'a/c', '$SYS'].map((clientId) =>
+        ['a/a', 'a/b', 'a/c/b', 'b/a', 'b/a/c', 'b/b', 'c/c', '$SYS/b'].filter(
+          (topic) => explain(policies, { user, groups: groups ?? [], clientId }, 'publish', topic).allowed,
+        ),
+      ),
+    )
+  })
+  expect(byGroups).toEqual(byUsers)
 })
 
 test.each<[object, RegExp]>([

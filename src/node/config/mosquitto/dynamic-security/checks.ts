@@ -1,5 +1,6 @@
 import { hasPlaceholder, levelsOf } from '../../../../clients/access/rules/placeholders.ts'
 import type { Rule } from '../../../../clients/access/rules/rules.ts'
+import { overlaps } from '../../rule-review/pattern-index.ts'
 import type { DynamicSecurity, PluginRole } from './file.ts'
 
 // The plugin has a list of checks for each action, in which the first match decides. In godwit the highest priority decides, and
@@ -21,6 +22,23 @@ interface PluginCheck extends Pick<Rule, 'effect' | 'filters'> {
 
 export interface RankedCheck extends PluginCheck {
   readonly priority: number
+}
+
+/** Whether a check could change a decision for a client that has it among its `own`, but at another priority. */
+export function overturns(check: RankedCheck, own: readonly RankedCheck[]): boolean {
+  const ofKind = own.filter(({ kind }) => kind === check.kind)
+  const at = ofKind.findIndex(
+    ({ effect, topic, filters }) => effect === check.effect && topic === check.topic && filters === check.filters,
+  )
+  const loses = ({ effect, priority }: RankedCheck): boolean =>
+    effect !== check.effect && (effect === 'allow' ? priority <= check.priority : priority < check.priority)
+  return ofKind.slice(0, at).some((earlier) => loses(earlier) && mayOverlap(earlier.topic, check.topic))
+}
+
+/** In a denial, a name can fill several levels, and can begin with "$". */
+function mayOverlap(one: string, other: string): boolean {
+  const [a, b] = [one, other].map((topic) => topic.replace(/%[cu].*/s, '#'))
+  return /^%[cu]/.test(one) || /^%[cu]/.test(other) || overlaps(levelsOf(a!), levelsOf(b!))
 }
 
 /** First levels that have a function in godwit or in the plugin. A right for them would mean something else. */

@@ -3,14 +3,15 @@ import { parseHash } from '../../../../clients/access/login/password-hash.ts'
 import { type Action, actions, type Rule, type Who } from '../../../../clients/access/rules/rules.ts'
 import type { UserFields } from '../../../../clients/access/login/users-file.ts'
 import { definedOnly } from '../../../../base/util/defined-only.ts'
-import { type CheckKind, type RankedCheck, RoleChecks } from './checks.ts'
+import { type CheckKind, overturns, type RankedCheck, RoleChecks } from './checks.ts'
 import type { DynamicSecurity, PluginClient } from './file.ts'
 
 //   client ─▶ its roles, then those of its groups, by priority ─▶ checks ─┐
 //                                                                         ├─▶ for each check: who has it ─▶ rules
 //   anonymous group ─▶ its roles ─▶ checks ───────────────────────────────┘
 //
-// A rule names a group if all its members have the check, and other users by name. So each user has exactly its own checks.
+// A rule names a group unless that would change a decision for one of its members, and other users by name. So each user gets the
+// decisions of its own checks.
 
 export interface PluginDefinitions {
   readonly users: Readonly<Record<string, UserFields>>
@@ -51,7 +52,7 @@ export function pluginDefinitions(
   const groupRoles = new Map(file.groups.map(({ groupname, roles }) => [groupname, rolesInOrder(roles)]))
   const { users, groups } = holdersOf(file, groupRoles, takesCertificates, note)
   const anonymous = groupRoles.get(file.anonymousgroup ?? '') ?? []
-  const rules = rulesOf(whoByCheck(checks, users, usesGroups ? groups : [], anonymous))
+  const rules = rulesOf(whoByCheck(checks, users, usesGroups ? groups : [], anonymous, note))
   noteDifferences(file, note)
   return {
     users: Object.fromEntries(users.flatMap(({ name, fields }) => (fields ? [[name, fields]] : []))),
@@ -125,6 +126,7 @@ function whoByCheck(
   users: readonly ImportedUser[],
   groups: readonly RoleHolder[],
   anonymous: readonly string[],
+  note: (text: string) => void,
 ): [RankedCheck, Who][] {
   const all = new Map<string, { check: RankedCheck; anonymous?: true; groups: Set<string>; users: string[] }>()
   const cache = new Map<string, ReadonlySet<string>>()
@@ -138,17 +140,29 @@ function whoByCheck(
       }
       return keys
     })
-  const common = new Map(groups.map(({ name, roles }) => [name, new Set(keysOf(roles))]))
-  for (const { roles, groups: joined } of users) {
-    const own = keysOf(roles)
-    for (const keys of joined.flatMap((group) => common.get(group) ?? []))
-      for (const key of keys) if (!own.has(key)) keys.delete(key)
-  }
+  const checkOf = (key: string): RankedCheck => all.get(key)!.check
+  // One member for each list of checks, because most members have the same.
+  const members = new Map(groups.map(({ name }) => [name, new Map<ReadonlySet<string>, string>()]))
+  for (const { name, roles, groups: joined } of users)
+    for (const group of joined) members.get(group)?.getOrInsert(keysOf(roles), name)
   for (const { name: group, roles } of groups) {
+    const whole = keysOf(roles)
+    const exceptions = new Map<string, string>()
+    for (const [keys, member] of members.get(group)!) {
+      const own = [...keys].map(checkOf)
+      for (const key of whole) if (!keys.has(key) && overturns(checkOf(key), own)) exceptions.getOrInsert(key, member)
+    }
     // With only some of its checks, a later member could get a right without the denial that limits it.
-    const [whole, keys] = [keysOf(roles), common.get(group)!]
-    const broken = new Set([...whole].filter((key) => !keys.has(key)).map((key) => all.get(key)!.check.kind))
-    for (const key of keys) if (!broken.has(all.get(key)!.check.kind)) all.get(key)!.groups.add(group)
+    const broken = new Set([...exceptions.keys()].map((key) => checkOf(key).kind))
+    for (const key of whole) {
+      const { kind, effect, topic } = checkOf(key)
+      const member = exceptions.get(key)
+      if (effect === 'allow' ? !broken.has(kind) : member === undefined) all.get(key)!.groups.add(group)
+      else if (effect === 'deny')
+        note(
+          `group "${group}": later members do not get the denial of "${topic}", because "${member}" has an exception`,
+        )
+    }
   }
   for (const { name, roles, groups: joined } of users)
     for (const key of keysOf(roles)) {
