@@ -229,6 +229,7 @@ export class NodeAssembly<L extends Listeners = Listeners> {
     this.#followSql()
     fileUsers.database = () => access.logIns?.chain.directories.find(({ source }) => source === 'sql')
     fileUsers.onRemoved = (user) => access.rememberListed(user)
+    fileUsers.isAgreed = () => this.comparison?.hasSameFileUsers() ?? true
     fileUsers.listedUsers = access.listedUsers
     access.listedUsers.isLostFromFiles = (user) => fileUsers.hasLost(user)
     access.onRehash = (user, hash) => {

@@ -22,7 +22,7 @@ import { filesOf, has, overlap, pathsOf, secretsOf, sectionsOf, type UserFile } 
 //
 // A user that the database of `auth.sql` has, or the store with the same hash, is not missing: it has moved there, and keeps its account.
 // The broker cannot always tell whether a user has moved to an external kind of log-in, so where there is one, the end of the week only
-// ends the alarm.
+// ends the alarm. A deletion applies to all nodes, so the week begins again if another node may still have the user in its files.
 //
 // The table `file-users` tells a start what has changed in the files while the node was stopped:
 //
@@ -47,6 +47,8 @@ export class FileUsers {
   database: () => Pick<Authenticator, 'lookUp'> | undefined = () => undefined
   /** A reload or start has not found this user in the files any more. */
   onRemoved: (user: string) => void = () => {}
+  /** Whether all other nodes are known to have the same users in their files. */
+  isAgreed: () => boolean = () => true
   listedUsers: Pick<ListedUsers, 'release' | 'wasListed'> | undefined = undefined
   readonly #accounts: Accounts
   readonly #sessions: BrokerServices['sessions']
@@ -307,7 +309,9 @@ export class FileUsers {
 
   #keepMissing(user: string): void {
     const wallMs = this.#clock.wall()
-    if (!this.#missing.has(user)) this.#missing.set(user, wallMs + keptMs)
+    const plannedMs = this.#missing.get(user)
+    const isDue = plannedMs !== undefined && plannedMs <= wallMs && !this.#accounts.hasExternalUsers
+    if (plannedMs === undefined || (isDue && !this.isAgreed())) this.#missing.set(user, wallMs + keptMs)
     const deletionMs = this.#missing.get(user)!
     if (deletionMs > wallMs) this.#nextDeletionMs = Math.min(this.#nextDeletionMs, deletionMs)
     else if (!this.#accounts.hasExternalUsers) this.#end(user)

@@ -2,7 +2,7 @@ import type { Hooks } from '../clients/connections/hooks.ts'
 import { inSlices, type SliceClock, type Steps } from '../base/util/steps.ts'
 import { SettingEffect, type SettingsDifference, SettingsExchange } from '../cluster/settings-exchange.ts'
 import type { Config } from './config/config.ts'
-import { comparedSettings } from './compared-settings.ts'
+import { comparedSettings, fileUsersKey } from './compared-settings.ts'
 import type { ClusterNode } from '../cluster/cluster.ts'
 import type { Store } from '../store/port.ts'
 import { recordedSettings, recordSettings } from './recorded-settings.ts'
@@ -49,6 +49,15 @@ export class SettingsComparison {
       this.#cachedUntilMs = nowMs + cacheMs
     }
     return this.#mismatch
+  }
+
+  /** False also if a node has not been compared with the current configuration. */
+  hasSameFileUsers(): boolean {
+    const { exchange } = this
+    const isOfUsers = ({ settings }: SettingsDifference): boolean => settings.some(({ key }) => key === fileUsersKey)
+    const agrees = (node: string): boolean =>
+      this.#publishedVersion === this.#version && exchange.lastDifferencesTo(node)?.some(isOfUsers) === false
+    return this.#nodes.all().every((node) => node === exchange.self || agrees(node))
   }
 
   stop(): void {

@@ -110,7 +110,11 @@ describe('the members of a cluster', () => {
     })
     cluster.until(() => cluster.machine('a').ready && cluster.machine('b').ready)
     const reload = (users: string, ...nodes: string[]): void => {
-      for (const node of nodes) members.get(node)!.configure(configOf(users))
+      for (const node of nodes) {
+        const config = configOf(users)
+        members.get(node)!.configure(config)
+        assemblyOf(cluster.machine(node).broker).comparison!.use(config)
+      }
       cluster.run(1000)
     }
     const passDays = (days: number): void => {
@@ -134,6 +138,19 @@ describe('the members of a cluster', () => {
     expect(state()).toEqual({ missing: ['a', 'b'], deleted: [] })
     passDays(0.1)
     expect(state()).toEqual(deleted)
+  })
+
+  test.each([
+    ['gets the file of the other', both, 'a', { missing: [], deleted: [] }],
+    ['is followed by the other', ann, 'b', deleted],
+  ])('keep a user that only one of them misses, until that one %s', (_, users, node, expected) => {
+    const { reload, passDays, state } = startCluster()
+    reload(ann, 'a')
+    passDays(30)
+    expect(state()).toEqual({ missing: ['a'], deleted: [] })
+    reload(users, node)
+    passDays(7)
+    expect(state()).toEqual(expected)
   })
 
   test.each([
