@@ -110,7 +110,7 @@ export class SimOperator {
       ...exchangeRoutes(broker),
       ...banRoutes(broker, self),
       ...tokenRoutes(services, { ways, isTokenFile: () => false }),
-      ...deviceRoutes(services, new DeviceScans(services.devices, services.clock), () => noUsers),
+      ...deviceRoutes(services, new DeviceScans(services.devices, services.clock), () => noUsers, ways),
       ...deadLetterRoutes(services, self),
       ...delayedRoutes(services, self),
     ])

@@ -282,7 +282,7 @@ export const deviceContract = contractOf(paths.devices, () => ({
     ...oneDevice,
     summary: "Sets a device's attributes, leaving the others unchanged",
     scope: 'operate',
-    limited: `${onlyOwnDevice} Cannot change an attribute of its limit.`,
+    limited: `${onlyOwnDevice} Cannot change an attribute of its limit, or set a value that another customer's limit selects.`,
     body: z.strictObject({ attributes: attributeValues }),
   },
   delete: {

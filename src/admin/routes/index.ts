@@ -98,7 +98,7 @@ export function adminRoutes(node: AdminParts): readonly Route[] {
     ...(node.configuration ? configurationRoutes(node.configuration, { scans, access: node.access, clock }) : []),
     ...(node.logLevels ? logRoutes(node.logLevels) : []),
     ...sessionRoutes(sessions, services, control),
-    ...deviceRoutes(services, scans, node.access),
+    ...deviceRoutes(services, scans, node.access, node.ways),
     ...commandRoutes(services, scans, node.waits),
     ...desiredRoutes(services, scans),
     ...queueRoutes(new QueueAdmin(services, sessions)),

@@ -80,8 +80,11 @@ function routesOf(all: readonly Device[]) {
     whenConfirmed: (then: () => void) => then(),
   }
   const api = new AdminApi({
-    routes: deviceRoutes({ devices, clock, store: { stalled: false } } as never, new DeviceScans(devices, clock), () =>
-      expect.unreachable(),
+    routes: deviceRoutes(
+      { devices, clock, store: { stalled: false } } as never,
+      new DeviceScans(devices, clock),
+      () => expect.unreachable(),
+      {} as never,
     ),
     tokens: [],
     host: 'localhost',

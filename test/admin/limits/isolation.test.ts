@@ -97,6 +97,25 @@ test('a limited token cannot change its attribute, or what the operator has sent
   }
 })
 
+test('a limited token cannot add its device to the limit of another customer', async () => {
+  const { acme, operator, withToken } = await customerNode({
+    groups: { hotel: { scope: 'read', where: 'hotel=ritz' } },
+  })
+  for (const [name, limit] of Object.entries({
+    umbrella: { where: 'plant=Basel*,floor=1' },
+    'acme-east': { where: 'customer=acme,region=east' },
+    'globex-west': { where: 'customer=globex,region=west' },
+  }))
+    await withToken({ name, scope: 'read', ...limit })
+  const set = (attributes: object, caller = acme) => caller.send(api.devices.set, { id: 'acme-1', attributes })
+  for (const attributes of [{ plant: 'Basel 2' }, { floor: '1' }, { hotel: 'ritz' }]) {
+    expect(await set(attributes)).toMatchObject(limited)
+    expect(await set(attributes, operator)).toMatchObject({ status: 200 })
+  }
+  for (const attributes of [{ plant: 'Bern' }, { hotel: null }, { region: 'east' }, { region: 'west' }])
+    expect(await set(attributes)).toMatchObject({ status: 200 })
+})
+
 test('commands and desired values reach no other device, and take none of its messages as an answer', async () => {
   const { acme, operator, connect } = await customerNode()
   const [own, other] = [await connect('acme-1'), await connect('globex-1')]
