@@ -16,7 +16,7 @@ import {
 import { StoredRuleIndex } from '../clients/access/rules/stored-rules.ts'
 import type { Config } from './config/config.ts'
 import { conditionKeys } from '../clients/access/rules/conditions.ts'
-import { type Rule, withDeniedMessages } from '../clients/access/rules/rules.ts'
+import { withDeniedMessages } from '../clients/access/rules/rules.ts'
 import { permissionsSchema } from './config/permissions.ts'
 import { denialMistakes } from './config/rule-review/denials.ts'
 import { configuresRules } from './config/rule-sources.ts'
@@ -217,25 +217,6 @@ export class NodeStoredAccess implements StoredAccess {
       if (fault !== undefined) throw new AccessChangeError('invalid', fault)
       if (slices.isOver()) await slices.next()
     }
-    const opened = rules.some(([, rule]) => rule?.effect === 'allow') ? this.#openedDenial(rules) : undefined
-    if (opened !== undefined) throw new AccessChangeError('conflict', opened)
-  }
-
-  /** A deny rule of the configuration file that these changes would leave without effect. */
-  #openedDenial(changes: Changes<StoredRule>): string | undefined {
-    const { permissions = [] } = this.#config
-    const isOpenAfter = (rule: Rule, applied: Changes<StoredRule>): string | undefined =>
-      denialMistakes(rule, () => {
-        const stored = new Map([...this.rules.entries(), ...applied]).values().filter((one) => one !== undefined)
-        return [...permissions, ...stored.map(withDeniedMessages)]
-      })[0]?.[1]
-    // `permissions` omits a priority of 0, which exempts a rule.
-    const written = (this.#config.file?.written as { permissions?: readonly Rule[] } | undefined)?.permissions
-    for (const rule of permissions.filter((_, at) => written?.[at]?.priority === undefined)) {
-      const fault = isOpenAfter(rule, changes)
-      if (fault !== undefined && !isOpenAfter(rule, [])) return `in the configuration file, ${fault}`
-    }
-    return undefined
   }
 
   /** A stored user that a file hides can still be deleted. */

@@ -48,6 +48,8 @@ test.for([
   ['store', 'store'],
   ['store', 'file'],
   ['store', 'token'],
+  ['file', 'store'],
+  ['file', 'token'],
   ['token', 'token'],
   ['token', 'store'],
 ] as const)(
@@ -63,12 +65,6 @@ test.for([
     expect(await client.expect('publish')).toMatchObject({ topic: 'open' })
   },
 )
-
-test('a stored rule cannot open a denial of subscribe in the file', async () => {
-  const { node } = await brokerWith([denial])
-  await expect(node.stored.change({ rules: [['all', reading]] })).rejects.toThrow('also deny receive')
-  await node.stored.change({ rules: [['some', { ...reading, topics: ['open/#'] }]] })
-})
 
 test('a start warns of a deny rule that an earlier release has stored, and that cannot work', async () => {
   const files = new AuthFiles()

@@ -1,6 +1,7 @@
 import { z } from 'zod'
 import { compileNamePattern } from '../../clients/access/rules/conditions.ts'
 import { parseNetwork } from '../../clients/connections/address.ts'
+import { deniesOnlyFilters, filterDenialsOf } from '../../clients/access/rules/filter-denials.ts'
 import { hasPlaceholder } from '../../clients/access/rules/placeholders.ts'
 import {
   type Action,
@@ -173,10 +174,12 @@ export function permissionsModeOf(file: Pick<ParsedFile, 'written'> | undefined)
 
 /** The rules of a file with their places; undefined without rules. */
 export function permissionsOf(file: ParsedFile | undefined): readonly Rule[] | undefined {
-  return file?.values.permissions?.map(({ effect, who, actions, topics, ...optional }, at): Rule => {
+  return file?.values.permissions?.map((written, at): Rule => {
+    const { effect, who, actions, topics, ...optional } = written
     const { source, line, column } = file.where(['permissions', at])
     const place = { source, ...(line !== undefined && { line }), ...(column !== undefined && { column }) }
-    return { effect, who: who as Who, actions, topics, place, ...refinementsOf(optional) }
+    const one = { effect, who: who as Who, actions, topics, place, ...refinementsOf(optional) }
+    return deniesOnlyFilters(written as Rule) ? { ...one, isFilterDenial: true } : one
   })
 }
 
@@ -216,7 +219,11 @@ export function policiesOf(
   own = config.auth,
 ): readonly Policy[] {
   const { permissions, emqxAuthorization } = config
-  const configured = permissions && { ...compileRules(permissions), ...(emqxAuthorization && { isOfEmqx: true }) }
+  const configured = permissions && {
+    ...compileRules(permissions),
+    filterDenials: filterDenialsOf(permissions),
+    ...(emqxAuthorization && { isOfEmqx: true }),
+  }
   // These allow nothing, so a client that gets no rules from such a source is denied.
   const external = externalRuleSourcesAt(config, own).map((externalSource): Policy => ({
     stages: [],

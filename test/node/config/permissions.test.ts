@@ -24,7 +24,14 @@ test('reads rules in order, with their place in the file', () => {
       topics: ['dev/%c/#'],
       place: place(3),
     },
-    { effect: 'deny', who: { anonymous: true }, actions: ['subscribe'], topics: ['#', '$SYS/#'], place: place(7) },
+    {
+      effect: 'deny',
+      who: { anonymous: true },
+      actions: ['subscribe'],
+      topics: ['#', '$SYS/#'],
+      place: place(7),
+      isFilterDenial: true,
+    },
     {
       effect: 'allow',
       who: { users: ['ann', 'bob'], groups: ['ops'], clientIds: ['pump'], anonymous: true },

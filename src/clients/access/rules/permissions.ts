@@ -4,6 +4,7 @@ import type { Topic, TopicFilter } from '../../../base/message/topic.ts'
 import { hostOf } from '../../connections/address.ts'
 import { parseAddress } from './conditions.ts'
 import { Decisions } from './decisions.ts'
+import { withWithheldMessages } from './filter-denials.ts'
 import { type Identity, isExternalSource } from '../identity.ts'
 import type { Subject } from './placeholders.ts'
 import { RequestedTopic } from './rule-tree.ts'
@@ -371,7 +372,7 @@ export class ClientPermissions {
     this.#generation = this.#all.generation
     const restriction = this.#restriction
     const policies = restriction ? this.#all.policies.map((one) => precededBy(restriction, one)) : this.#all.policies
-    this.#policies = this.#own.length === 0 ? policies : [...policies, ...this.#own]
+    this.#policies = withWithheldMessages(this.#own.length === 0 ? policies : [...policies, ...this.#own])
     this.#number = this.#all.addClient()
   }
 }

@@ -66,6 +66,8 @@ export interface Rule {
   /** Narrows a rule for subscriptions to the filters that are one of `topics`, or to those with a wildcard. */
   readonly filters?: 'exact' | 'wildcard'
   readonly place?: RulePlace
+  /** Only in the configuration: the result of `deniesOnlyFilters`, because a priority of 0 is omitted here. */
+  readonly isFilterDenial?: true
 }
 
 /** A compiled rule. */
@@ -95,6 +97,8 @@ export interface Policy {
   /** Only for rules that a client has got when it authenticated: where they come from. */
   readonly logInSource?: string
   readonly isStored?: true
+  /** Only for the configuration: its denials of `subscribe`, as denials of `receive`. See `withWithheldMessages`. */
+  readonly filterDenials?: Stage | undefined
   /** With `emqxAuthorization`: what the `Restriction` of a client allows is allowed before these rules apply. */
   readonly isOfEmqx?: boolean
   /** See `Restriction`. */
@@ -327,7 +331,7 @@ export function statementOf(rule: Rule): Statement {
 
 /**
  * Makes a denial of `subscribe` also deny `receive`, because any other source may allow a wider filter. Not for the configuration file,
- * where priorities can make exceptions for only one of the two.
+ * where priorities can make exceptions for only one of the two: see `withWithheldMessages`.
  */
 export function withDeniedMessages<R extends Rule>(rule: R): R {
   const { effect, actions, filters } = rule

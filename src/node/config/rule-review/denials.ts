@@ -1,10 +1,8 @@
+import { deniesOnlyFilters, namedTarget } from '../../../clients/access/rules/filter-denials.ts'
 import { hasPlaceholder, levelsOf, type TopicLevels } from '../../../clients/access/rules/placeholders.ts'
 import { type Action, namesEverybody, type Rule, statementOf, type Who } from '../../../clients/access/rules/rules.ts'
 import { covers, overlaps } from './pattern-index.ts'
 import { type Mistake, nameKeys, spellingMistakes } from './spelling.ts'
-
-/** A client uses each of these by its name, and never through a wider filter. */
-const namedTarget = /^\$(queue|stream|amqp)\//
 
 /**
  * The mistakes that leave the topics of a deny rule open. They are errors, because nobody would notice them: unlike an allow rule
@@ -13,12 +11,8 @@ const namedTarget = /^\$(queue|stream|amqp)\//
  */
 export function denialMistakes(rule: Rule, allRules: () => readonly Rule[]): Mistake[] {
   if (rule.effect === 'allow') return []
-  const { actions, priority, filters } = rule
   const misspelt = spellingMistakes(statementOf(rule), false)
-  // With a priority, a denial of `receive` could also override the exceptions that other rules make.
-  const deniesOnlyFilters =
-    actions.includes('subscribe') && !actions.includes('receive') && (priority ?? filters) === undefined
-  return deniesOnlyFilters ? [...misspelt, ...widerFilters(rule, allRules())] : misspelt
+  return deniesOnlyFilters(rule) ? [...misspelt, ...widerFilters(rule, allRules())] : misspelt
 }
 
 /** Finds the topics that clients may not subscribe to, but still receive with a filter that another rule allows. */
