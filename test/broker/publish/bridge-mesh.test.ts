@@ -81,6 +81,14 @@ test('a copy of a retained message is dropped if it changes nothing', () => {
   expect(payloads(subscriber)).toEqual(['x', 'y', ''])
 })
 
+test.each([0, 1])('with %i bridges, only a bridge can retain a message without delivering it', (bridges) => {
+  const { links, device, subscriber } = setUp(bridges)
+  const hidden = { retain: true, properties: { userProperties: { 'godwit-id': 'retain-only' } } }
+  for (const link of links) send(link, 'a', 'of a bridge', hidden)
+  send(device, 'a', 'of a device', hidden)
+  expect(payloads(subscriber)).toEqual(['of a device'])
+})
+
 test('a copy that arrives on another node is dropped', { tags: ['slow'] }, () => {
   const [first, second] = fromOrigin(['t/a', '1'], ['t/a', '2'])
   const cluster = new TestCluster(['a', 'b'])
