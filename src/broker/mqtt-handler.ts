@@ -140,10 +140,7 @@ export class MqttHandler implements ConnectionEvents<Session> {
   publish(from: MqttClient, message: Message, packetId: number, isRepeated: boolean): void {
     if (message.payloadLength >= hugeMessageBytes) this.parts.memory.countGarbage(2 * message.payloadLength)
     if (message.qos === 2 && this.#answerDuplicate(from, message, packetId, isRepeated)) return
-    if (isRepeated) {
-      this.parts.sparkplug?.setDuplicate(message)
-      this.parts.clientObserver?.repeated(from, packetId)
-    }
+    if (isRepeated) this.parts.sparkplug?.setDuplicate(message)
     this.#publishing.publish(from, message, packetId)
   }
 

@@ -139,13 +139,8 @@ export class Fleet implements ClientObserver, CommandOrdering, Feature {
     this.devices.bridges.copiesOf(from)?.requested(packetId)
   }
 
-  repeated(from: Client, packetId: number): void {
-    const copies = this.devices.bridges.copiesOf(from)
-    if (copies) copies.repeatedId = packetId
-  }
-
   retaining(from: Client, message: Message, packetId: number): void {
-    this.devices.bridges.copiesOf(from)?.mark(message, packetId)
+    this.devices.bridges.copiesOf(from)?.note(message, packetId)
   }
 
   published(from: Client | undefined, message: Message): void {

@@ -33,8 +33,6 @@ interface RoutingFacts {
   readonly isDeletion: boolean
   /** Subscribers have had the message, and only its retain flag is new. So only bridges get it. */
   readonly isRetainOnly: boolean
-  /** A bridge has sent this retained message again because it has reconnected. Outputs and streams have it already. */
-  readonly isResent: boolean
   /** Another node has set a newer retained message for its topic. */
   readonly isOutdated: boolean
   /** A limit has kept it from being retained. If it has a stamp, it deletes the topic's outdated value on all nodes. */
@@ -125,7 +123,6 @@ const notRouted: RoutingFacts & OriginParts = {
   wasRetained: false,
   isDeletion: false,
   isRetainOnly: false,
-  isResent: false,
   isOutdated: false,
   isUnretained: false,
   isBacklog: false,

@@ -15,9 +15,7 @@ export interface ClientObserver {
 
   /** An MQTT client has sent SUBSCRIBE or UNSUBSCRIBE. */
   requested(from: Client, packetId: number): void
-  /** An MQTT client has sent PUBLISH with the DUP flag. */
-  repeated(from: Client, packetId: number): void
-  /** A client's message with the retain flag is about to be routed. This may set its origin. */
+  /** A client's message with the retain flag is about to be routed. */
   retaining(from: Client, message: Message, packetId: number): void
 
   /** Whether to call `published`. Each PUBLISH reads it. */

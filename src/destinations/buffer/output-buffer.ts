@@ -84,7 +84,7 @@ export class OutputBuffer extends Destination<OutputBufferDefinition> {
 
   /** A bridge must not send back what it has brought in. */
   override ignores({ origin }: Message): boolean {
-    return origin.output === this.#name || origin.isResent
+    return origin.output === this.#name
   }
 
   override isFullFor(message: Message): boolean {

@@ -161,10 +161,6 @@ export class MessageStream extends Destination<StreamDefinition> {
     if (this.#takesBursts) this.#fetches.fetched(consumer, offset, this.context.clock.now())
   }
 
-  override ignores({ origin }: Message): boolean {
-    return origin.isResent
-  }
-
   append(message: Message): boolean {
     return this.log.append(message, this.arrivals.next())
   }

@@ -22,6 +22,6 @@ export function isBridge(
 const stateTopic = /^\$SYS\/broker\/connection\/.+\/state$/
 
 /** By default, the will of Mosquitto's bridge reports its state on this topic. With MQTT 5 and only `out`, nothing else shows a bridge. */
-export function isMosquittoBridge({ session, producer }: MqttClient): boolean {
+function isMosquittoBridge({ session, producer }: MqttClient): boolean {
   return session!.will !== undefined && producer === undefined && stateTopic.test(session!.will.topic)
 }

@@ -41,7 +41,6 @@ const fields: Fields<Omit<Origin, keyof OriginParts>> = {
   fingerprint: text(27),
   willVerdict: text(28),
   isBacklog: flag(29),
-  isResent: flag(30),
 }
 
 /** The encoding is flat: a decoded origin has a part if one of the part's tags is present. */

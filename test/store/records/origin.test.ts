@@ -146,7 +146,6 @@ test.each<[string, Origin]>([
   ['ff 0500', { ...noOrigin, sparkplug: { birth: '' } }],
   ['ff 1800', withAmqp(noOrigin, { isOfDelayedExchange: true })],
   ['ff 1c027b7d', { ...noOrigin, willVerdict: '{}' }],
-  ['ff 1e00', { ...noOrigin, isResent: true }],
   ['ff 1900', transactionMarkerOrigin],
   ['ff 1a08 000000000000f03f', { ...noOrigin, command: { latestMs: 1 } }],
   [

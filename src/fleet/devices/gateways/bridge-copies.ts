@@ -3,15 +3,13 @@ import type { BrokerServices } from '../../../clients/broker-services.ts'
 import type { Client } from '../../../clients/connections/client.ts'
 import type { MqttClient } from '../../../clients/connections/mqtt-client.ts'
 import { isCopyOf } from '../../../routing/bridge-id.ts'
-import { isBridge, isMosquittoBridge } from '../bridges.ts'
+import { isBridge } from '../bridges.ts'
 import type { DeviceContext } from '../context.ts'
 
-type CopyParts = Pick<BrokerServices, 'retained' | 'clock' | 'cluster' | 'publisherOrigins'>
+type CopyParts = Pick<BrokerServices, 'retained' | 'clock'>
 
-/** After such a pause, a bridge has sent all of them. */
-const pauseMs = { copies: 10_000, backlog: 60_000 }
-/** The first request of a Mosquitto that has started without stored data. Its retained messages are all new. */
-const maxFreshId = 2
+/** After such a pause, a bridge has sent all of its backlog. */
+const backlogPauseMs = 60_000
 const packetIds = 65_535
 /** Above this, godwit's own bridge numbers its requests apart from its messages. */
 const maxSharedId = 65_000
@@ -31,7 +29,7 @@ export class BridgeClients {
   recognize(client: MqttClient): boolean {
     if (!isBridge(client, this.#context)) return false
     if (client.producer === undefined && !this.#copies.has(client))
-      this.#copies.set(client, new BridgeCopies(client, this.#parts))
+      this.#copies.set(client, new BridgeCopies(this.#parts))
     return true
   }
 
@@ -49,13 +47,10 @@ export class BridgeClients {
  *   after n    one copy for each topic, and then new messages
  *
  * The two can arrive interleaved. With QoS 0 there is no backlog. A payload that differs from the one retained here is always new.
+ * An equal one may be a new reading too, so only the registry ignores it: an output would lose an acknowledged message.
  */
 class BridgeCopies {
-  /** That of the last PUBLISH with the DUP flag. */
-  repeatedId = 0
-  readonly #client: MqttClient
   readonly #parts: CopyParts
-  readonly #isMosquitto: boolean
   /** The retained messages up to this one are from before the connection. */
   readonly #connectSerial: number
   /** That of the first request; 0: it does not show which messages are in the backlog. */
@@ -67,14 +62,12 @@ class BridgeCopies {
   /** The last message was in the backlog, or the first other one of its topic. */
   #wasOld: boolean | undefined = undefined
   #messages = 0
-  #lastCopyMs: number
+  #lastBacklogMs: number
 
-  constructor(client: MqttClient, parts: CopyParts) {
-    this.#client = client
+  constructor(parts: CopyParts) {
     this.#parts = parts
-    this.#isMosquitto = isMosquittoBridge(client)
     this.#connectSerial = parts.retained.lastSerial
-    this.#lastCopyMs = parts.clock.now()
+    this.#lastBacklogMs = parts.clock.now()
   }
 
   /** The bridge has sent SUBSCRIBE or UNSUBSCRIBE. */
@@ -85,39 +78,24 @@ class BridgeCopies {
     if (this.#requestId > 0) this.#backlogIds = new Set()
   }
 
-  /** Sets `Origin.isResent` for a copy. Call it for each message with the retain flag, before that is retained. */
-  mark(message: Message, packetId: number): void {
-    const { clock, cluster, publisherOrigins } = this.#parts
+  /** Call it for each message with the retain flag, before that is retained. */
+  note(message: Message, packetId: number): void {
     const { name } = message.topic
-    const pausedMs = clock.now() - this.#lastCopyMs
+    const nowMs = this.#parts.clock.now()
     this.#messages++
-    if (pausedMs >= pauseMs.backlog) this.#backlogIds = undefined
+    if (nowMs - this.#lastBacklogMs >= backlogPauseMs) this.#backlogIds = undefined
     const isBacklog = message.qos > 0 && this.#isInBacklog(packetId)
     const isFirst = this.#isUntouched(name)
     if (isBacklog && isFirst) this.#backlogTopics.add(name)
     this.#wasOld = isBacklog || this.#backlogTopics.delete(name) || isFirst
-    const mayBeCopy = this.mayBeCopy(message)
-    if (!isBacklog && (!mayBeCopy || pausedMs >= pauseMs.copies)) return
-    this.#lastCopyMs = clock.now()
-    if (!mayBeCopy || !this.#sendsCopies) return
-    // A node that has crashed may have passed on the retained message, and lost the copy for an output.
-    if (!cluster.alone && message.qos > 0 && packetId === this.repeatedId) return
-    // An MQTT message gets its publisher only while it has no other origin.
-    publisherOrigins.setOriginForDestination(message)
-    message.origin = { ...message.origin, isResent: true }
+    if (isBacklog) this.#lastBacklogMs = nowMs
   }
 
-  /** For the message of the last `mark`, or the one that has shown the client to be a bridge. */
+  /** For the message of the last `note`, or the one that has shown the client to be a bridge. */
   mayBeCopy(message: Message): boolean {
     const { name } = message.topic
     const known = (this.#wasOld ?? this.#isUntouched(name)) ? this.#parts.retained.peek(name) : undefined
     return known !== undefined && isCopyOf(known, message)
-  }
-
-  /** An output that leaves out a new message loses a reading, so it needs more evidence than the registry does. */
-  get #sendsCopies(): boolean {
-    const id = this.#requestId
-    return id ? id > maxFreshId && (this.#isMosquitto || this.#client.bridge) : this.#isMosquitto
   }
 
   #isUntouched(topic: string): boolean {

@@ -41,44 +41,29 @@ function reconnect(kind: keyof typeof clients, steps: readonly Step[]) {
       client.publish(`t/${name}`, payload, { retain: true, qos: id === '0' ? 0 : 1, messageId: Number(id) })
     }
   site.advance(1000)
-  expect(subscriber.takePackets()).toHaveLength(steps.filter((step) => typeof step === 'string').length)
-  const packets = reader.takePackets().filter((packet) => packet.cmd === 'publish')
-  return {
-    stored: packets.map(({ topic, payload }) => `${topic.slice(2)} ${String(payload)}`),
-    active: ['door', 'lamp'].filter((id) => site.device(id)!.state === 'active'),
-  }
+  // A copy cannot be told from a new reading with the same payload, so no recipient may miss it.
+  for (const one of [reader, subscriber])
+    expect(one.takePackets()).toHaveLength(steps.filter((step) => typeof step === 'string').length)
+  return ['door', 'lamp'].filter((id) => site.device(id)!.state === 'active')
 }
 
 const backlog = [20, 'door 1 10', 'lamp 1 11', 'lamp 2 12', 'door 1 13', 'lamp 2 14', 'door 1 21', 'lamp 2 22']
 
-test.for<[string, keyof typeof clients, Step[], stored: string[], active: string[]]>([
-  ['copies of several attempts', 'MQTT 3.1.1', backlog, ['lamp 2'], ['lamp']],
-  ['copies of several attempts', 'MQTT 5', backlog, ['lamp 2'], ['lamp']],
-  ['copies of several attempts', 'no notifications', backlog, ['lamp 2'], ['lamp']],
-  ['an equal reading after them', 'MQTT 3.1.1', [...backlog, 'door 1 23'], ['lamp 2', 'door 1'], ['door', 'lamp']],
-  ['copies before the backlog', 'MQTT 3.1.1', [8, 'door 1 9', 'door 1 5', 'lamp 1 6', 'lamp 1 10'], [], []],
-  ['an equal reading after those', 'MQTT 3.1.1', [8, 'door 1 9', 'door 1 5', 'door 1 10'], ['door 1'], ['door']],
-  [
-    'new ids that reach the backlog',
-    'MQTT 3.1.1',
-    [8, 'door 1 9', 'lamp 2 30000', 'lamp 2 60000'],
-    ['lamp 2', 'lamp 2'],
-    ['lamp'],
-  ],
-  ['ids that wrap', 'MQTT 3.1.1', [3, 'door 1 65534', 'door 1 65535', 'door 1 4'], [], []],
-  ['QoS 0', 'MQTT 3.1.1', [5, 'door 1 0', 'lamp 1 0', 'lamp 1 0'], ['lamp 1'], ['lamp']],
-  ['QoS 0 beside a backlog', 'MQTT 3.1.1', [5, 'lamp 1 0', 'door 1 3', 'door 1 6', 'lamp 1 0'], ['lamp 1'], ['lamp']],
-  ['a restart without stored data', 'MQTT 3.1.1', [2, 'door 1 3'], ['door 1'], []],
-  ['a late reading without a copy before it', 'MQTT 3.1.1', [5, { ms: 20_000 }, 'door 1 6'], ['door 1'], []],
-  [
-    'ids that are reused',
-    'no notifications',
-    [5, 'lamp 2 1', 'lamp 2 1', 'lamp 2 1', 'lamp 2 1'],
-    ['lamp 2', 'lamp 2', 'lamp 2'],
-    ['lamp'],
-  ],
-  ['requests with ids of their own', 'no notifications', [65_002, 'door 1 60000'], ['door 1'], []],
-  ['equal readings', 'no bridge', [20, 'door 1 10', 'door 1 21'], ['door 1', 'door 1'], ['door']],
-])('%s (%s)', ([, kind, steps, stored, active]) => {
-  expect(reconnect(kind, steps)).toEqual({ stored, active })
+test.for<[string, keyof typeof clients, Step[], active: string[]]>([
+  ['copies of several attempts', 'MQTT 3.1.1', backlog, ['lamp']],
+  ['copies of several attempts', 'MQTT 5', backlog, ['lamp']],
+  ['copies of several attempts', 'no notifications', backlog, ['lamp']],
+  ['an equal reading after them', 'MQTT 3.1.1', [...backlog, 'door 1 23'], ['door', 'lamp']],
+  ['copies before the backlog', 'MQTT 3.1.1', [8, 'door 1 9', 'door 1 5', 'lamp 1 6', 'lamp 1 10'], []],
+  ['an equal reading after those', 'MQTT 3.1.1', [8, 'door 1 9', 'door 1 5', 'door 1 10'], ['door']],
+  ['new ids that reach the backlog', 'MQTT 3.1.1', [8, 'door 1 9', 'lamp 2 30000', 'lamp 2 60000'], ['lamp']],
+  ['ids that wrap', 'MQTT 3.1.1', [3, 'door 1 65534', 'door 1 65535', 'door 1 4'], []],
+  ['QoS 0', 'MQTT 3.1.1', [5, 'door 1 0', 'lamp 1 0', 'lamp 1 0'], ['lamp']],
+  ['QoS 0 beside a backlog', 'MQTT 3.1.1', [5, 'lamp 1 0', 'door 1 3', 'door 1 6', 'lamp 1 0'], ['lamp']],
+  ['a late copy', 'MQTT 3.1.1', [5, { ms: 20_000 }, 'door 1 6'], []],
+  ['ids that are reused', 'no notifications', [5, 'lamp 2 1', 'lamp 2 1', 'lamp 2 1', 'lamp 2 1'], ['lamp']],
+  ['requests with ids of their own', 'no notifications', [65_002, 'door 1 60000'], []],
+  ['equal readings', 'no bridge', [20, 'door 1 10', 'door 1 21'], ['door']],
+])('the devices that count as active after %s (%s)', ([, kind, steps, active]) => {
+  expect(reconnect(kind, steps)).toEqual(active)
 })
