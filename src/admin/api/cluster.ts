@@ -13,7 +13,7 @@ export const successor = z
     ready: z.boolean().describe('The node has a warm copy, and enough memory for a takeover.'),
   })
   .optional()
-  .describe('The node that would take this one over. Only with a replica.')
+  .describe('The node that would take this one over. Only with a replica, and never a node of an older release.')
 const nodeStatus = z.object({
   node: z.string(),
   address: z.string(),

@@ -4,6 +4,7 @@
 //   key   warm/NODE          value   1: the warm copy of NODE is ready here
 
 import { ChannelKind } from '../../coordination/port/channel.ts'
+import { releaseKey } from '../../coordination/port/releases.ts'
 import { fnv } from '../../base/util/hash.ts'
 import type { ClusterNode } from '../cluster.ts'
 import { channelKey } from '../gossip/keys.ts'
@@ -25,6 +26,13 @@ export function membersAfter(cluster: ClusterNode, node: NodeId): NodeId[] {
   return [...members.filter((other) => other > node), ...members.filter((other) => other < node)]
 }
 
+/** Like `membersAfter`, without the nodes of an older release, which may be unable to open the node's copy. */
+export function possibleSuccessors(cluster: ClusterNode, node: NodeId): NodeId[] {
+  const key = channelKey(ChannelKind.releases, releaseKey)
+  const releases = new Map(cluster.nodes.valuesOf(key)).set(cluster.node, cluster.gossip.own.get(key))
+  return membersAfter(cluster, node).filter((other) => releases.get(other)! >= (releases.get(node) ?? 0))
+}
+
 /** The successor that a node has announced, which may be unreachable now. */
 export function chosenBy(cluster: ClusterNode, node: NodeId): NodeId | undefined {
   const value = valueOf(cluster, node, successorKey)
@@ -34,12 +42,12 @@ export function chosenBy(cluster: ClusterNode, node: NodeId): NodeId | undefined
 /** The node that would take over now. */
 export function successorOf(cluster: ClusterNode, node: NodeId): NodeId | undefined {
   const available = new Set([...cluster.nodes.drainTargets(), ...(cluster.draining ? [] : [cluster.node])])
-  const candidates = membersAfter(cluster, node).filter((other) => available.has(other))
+  const candidates = possibleSuccessors(cluster, node).filter((other) => available.has(other))
   const chosen = chosenBy(cluster, node)
   return candidates.find((other) => other === chosen) ?? candidates[0]
 }
 
-/** Undefined: the node has announced none, as without a replica, or no other node runs. */
+/** Undefined: the node has announced none, as without a replica, or no possible successor runs. */
 export function successorStatus(cluster: ClusterNode, node: NodeId): { node: NodeId; ready: boolean } | undefined {
   const successor = valueOf(cluster, node, successorKey) > 0 ? successorOf(cluster, node) : undefined
   if (successor === undefined) return undefined

@@ -2,7 +2,7 @@ import type { Clock } from '../../base/host.ts'
 import type { WarmCopies } from '../../store/replica/warm-copies.ts'
 import type { ClusterNode } from '../cluster.ts'
 import type { NodeId } from '../transport/peers.ts'
-import { chosenBy, membersAfter, successorKey, successorValue, warmKey } from './successor-keys.ts'
+import { chosenBy, membersAfter, possibleSuccessors, successorKey, successorValue, warmKey } from './successor-keys.ts'
 import type { TakeoverRoom } from './takeover-room.ts'
 
 interface SuccessorParts {
@@ -32,7 +32,9 @@ export class Successors {
     const { cluster, room, warm } = this.#parts
     const others = membersAfter(cluster, cluster.node)
     // A stand-in announces no successor.
-    const wanted = others.filter((node) => (chosenBy(cluster, node) ?? membersAfter(cluster, node)[0]) === cluster.node)
+    const wanted = others.filter(
+      (node) => (chosenBy(cluster, node) ?? possibleSuccessors(cluster, node)[0]) === cluster.node,
+    )
     warm.update(wanted, others)
     for (const node of new Set([...others, ...this.#availableMs.keys()]))
       cluster.gossip.own.set(warmKey(node), Number(this.#isWarm(node) && room.hasMemoryFor(node)))
@@ -53,7 +55,7 @@ export class Successors {
     const available = cluster.nodes.drainTargets()
     const lastMs = (node: NodeId): number => (available.includes(node) ? nowMs : (this.#availableMs.get(node) ?? nowMs))
     this.#availableMs = new Map(others.map((node) => [node, lastMs(node)]))
-    const candidates = others.filter((node) => nowMs - lastMs(node) < absentMs)
+    const candidates = possibleSuccessors(cluster, cluster.node).filter((node) => nowMs - lastMs(node) < absentMs)
     return candidates.find((node) => room.fitsOn(node)) ?? candidates[0]
   }
 }

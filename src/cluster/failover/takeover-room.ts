@@ -9,6 +9,7 @@ import type { ClusterNode } from '../cluster.ts'
 import { channelKey } from '../gossip/keys.ts'
 import type { NodeId } from '../transport/peers.ts'
 import { standInBytes } from './stand-in-memory.ts'
+import { possibleSuccessors } from './successor-keys.ts'
 
 export interface TakeoverRoomParts {
   readonly cluster: ClusterNode
@@ -90,11 +91,14 @@ export class TakeoverRoom {
     return true
   }
 
-  /** Undefined: another node has room for this one, or none is reachable. */
+  /** Undefined: a possible successor has room for this node, or none is reachable. */
   shortage(): Shortage | undefined {
     const needed = this.#needed()
-    const [nearest] = this.#parts.cluster.nodes
+    const { cluster } = this.#parts
+    const possible = possibleSuccessors(cluster, cluster.node)
+    const [nearest] = cluster.nodes
       .drainTargets()
+      .filter((node) => possible.includes(node))
       .map((node) => ({ node, needed, missing: difference(needed, this.#announcedBy(node)) }))
       .sort((a, b) => sumOf(a.missing) - sumOf(b.missing))
     return nearest && sumOf(nearest.missing) > 0 ? nearest : undefined

@@ -1,6 +1,6 @@
 import { type Channel, ChannelKind, type ChannelMember, type OpenChannel } from './channel.ts'
 
-const releaseKey = 'release'
+export const releaseKey = 'release'
 
 /** What this node announces. Raise it in each release whose data the previous release would misread. 0.9.0 announces none. */
 const thisRelease = 10

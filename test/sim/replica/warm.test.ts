@@ -1,4 +1,6 @@
 import { expect, test } from 'vitest'
+import { channelKey } from '../../../src/cluster/gossip/keys.ts'
+import { ChannelKind } from '../../../src/coordination/port/channel.ts'
 import { bytesOf } from '../../../src/store/replica/database.ts'
 import { pause } from '../../../src/store/replica/procedure.ts'
 import { Deployment } from './deployment.ts'
@@ -47,8 +49,14 @@ class Site extends Deployment {
     return (this.machine(by).fetchedBytes.get('a') ?? 0) / (2000 * this.texts.length)
   }
 
-  successors(): Record<string, string | undefined> {
-    const rows = this.node('c').status()
+  /** Only the announcement changes: the node could still open every copy. 0.9.0 announces 0. */
+  announceRelease(node: string, release: number): void {
+    this.node(node).gossip.own.set(channelKey(ChannelKind.releases, 'release'), release)
+    this.run(4000)
+  }
+
+  successors(on = 'c'): Record<string, string | undefined> {
+    const rows = this.node(on).status()
     return Object.fromEntries(
       rows.map(({ node, successor }) => [node, successor && `${successor.node} ${successor.ready}`]),
     )
@@ -73,6 +81,42 @@ test('each node is the successor of one other, and fetches almost nothing at a t
   site.takeOver()
   expect([site.standIn, site.warmFiles('c')]).toEqual(['b', []])
   expect(site.fetchedShare('b')).toBeLessThan(0.01)
+  site.expectAllMessages()
+})
+
+test.each([
+  ['b and c', { a: undefined, b: 'c true', c: 'a true' }],
+  ['b', { a: 'c true', b: 'c true', c: 'a true' }],
+  ['c', { a: 'b true', b: 'a true', c: 'a true' }],
+])('with 0.9.0 on %s, no upgraded node has an older successor', (old, expected) => {
+  const site = new Site()
+  for (const node of old.split(' and ')) site.announceRelease(node, 0)
+  for (const node of nodes) expect(site.successors(node)).toEqual(expected)
+})
+
+test('a node of an older release does not replace an unreachable successor', () => {
+  const site = new Site()
+  site.announceRelease('b', 0)
+  site.crash('c')
+  site.run(5000)
+  expect(site.successors('a').a).toBeUndefined()
+})
+
+test('the room on a node of an older release does not hide a shortage', () => {
+  const site = new Site()
+  site.machine('c').memory.spareBytes = 0
+  site.announceRelease('b', 0)
+  site.run(125_000)
+  expect([site.successors().a, site.machine('a').room.shortage()?.node]).toEqual(['c false', 'c'])
+})
+
+test('an upgraded node takes over from its warm copy, although an older node precedes it', () => {
+  const site = new Site()
+  site.announceRelease('b', 0)
+  site.machine('c').fetchedBytes.clear()
+  site.takeOver()
+  expect(site.standIn).toBe('c')
+  expect(site.fetchedShare('c')).toBeLessThan(0.01)
   site.expectAllMessages()
 })
 

@@ -26,7 +26,8 @@ import { evictionLines, watchLosses } from './eviction-losses.ts'
 
 const statusHelp = `
 WAITING counts the messages that this node has queued for another node. With a replica, FAILOVER shows whether a node's
-successor is ready to take over. --wide and piped output show each node's address, link, queue and successor.`
+successor is ready to take over, or "-" if it has none, like the first upgraded node in a rolling upgrade.
+--wide and piped output show each node's address, link, queue and successor.`
 
 /** `godwit cluster status`: shows the nodes, and the messages queued for each. */
 export function statusCommand(io: Io): Command {
