@@ -249,7 +249,7 @@ function recentBytesOf({ memory }: Config): number {
 
 /** @param policies the compiled rules of the configuration */
 export function accessInUse(
-  { auth, listenerAuth, permissions, tenants, presence, formats, rewrite, people, file }: Config,
+  { auth, listeners, listenerAuth, permissions, tenants, presence, formats, rewrite, people, file }: Config,
   policies: readonly Policy[],
   stored: StoredAccess,
 ): AccessInUse {
@@ -265,6 +265,7 @@ export function accessInUse(
     policies,
     numbered,
     hasListenerAuth: listenerAuth !== undefined,
+    usesNamesAsIds: listeners.some(({ userNameAsClientId }) => userNameAsClientId),
     configFile: file && { path: absolutePath(file.name), written: file.written },
     usersFile: auth?.users && absolutePath(auth.users.file),
     stored,

@@ -1,10 +1,10 @@
 import { type SliceClock, Slices } from '../../base/util/steps.ts'
 import type { Authenticator } from '../../clients/access/identity.ts'
-import type { Who } from '../../clients/access/rules/rules.ts'
 import { api, type ApiCall } from '../api/index.ts'
 import type { People } from '../callers/people.ts'
 import { AdminProblem } from '../http/problem.ts'
 import type { AccessInUse } from '../routes/access.ts'
+import { type AccessRules, rightsOfName } from './name-rights.ts'
 
 /** What a node provides for the requests of `enrol` tokens. */
 export interface Enrolment {
@@ -15,7 +15,7 @@ export interface Enrolment {
 
 interface KnownUsers {
   readonly devices: { accountOf(user: string): string }
-  readonly access: Pick<AccessInUse, 'nameProofs' | 'methods' | 'policies' | 'stored'>
+  readonly access: AccessRules & Pick<AccessInUse, 'nameProofs' | 'methods'>
   readonly clock: SliceClock
   readonly call: ApiCall
 }
@@ -39,30 +39,9 @@ export async function checkEnrolment(
   const isInUse =
     known.devices.accountOf(name) !== '' || (await isListed(directories(), name)) || (await hasConnected(known, name))
   if (isInUse) throw new AdminProblem(409, 'exists', `the user ${JSON.stringify(name)} already exists`)
-  if (await hasOwnRights(known, name)) {
-    const detail = `name: an ACL rule grants access to the user ${JSON.stringify(name)}, so an enrol token cannot create it`
-    throw new AdminProblem(403, 'scope', detail)
-  }
-}
-
-/** A rule outlasts its user, or names one that has not connected yet. The new user would get more than its groups allow. */
-async function hasOwnRights({ access, clock }: KnownUsers, user: string): Promise<boolean> {
-  const slices = new Slices(clock)
-  for (const who of allowedClients(access)) {
-    if (who?.users?.includes(user)) return true
-    if (slices.isOver()) await slices.next()
-  }
-  return false
-}
-
-/** Undefined stands for a deny rule, so that the caller can pause. */
-function* allowedClients({ policies, stored }: KnownUsers['access']): Iterable<Who | undefined> {
-  for (const stage of policies.flatMap(({ stages }) => stages))
-    for (let index = 0; index < stage.size; index++) {
-      const { allows, who } = stage.statementAt(index)
-      yield allows ? who : undefined
-    }
-  for (const [, { effect, who }] of stored.rules.entries()) yield effect === 'allow' ? who : undefined
+  const rights = await rightsOfName(known.access, { name, groups }, new Slices(known.clock))
+  if (rights !== undefined)
+    throw new AdminProblem(403, 'scope', `name: ${rights}, so an enrol token cannot create this user`)
 }
 
 async function isListed(directories: readonly Authenticator[], user: string): Promise<boolean> {

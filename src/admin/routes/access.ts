@@ -38,6 +38,8 @@ export interface AccessInUse extends Record<(typeof userSources)[number], Readon
   readonly stored: StoredAccess
   /** Some listeners have their own `auth`. */
   readonly hasListenerAuth?: boolean
+  /** Some listeners have `userNameAsClientId`. */
+  readonly usesNamesAsIds?: boolean
   /** The configuration file, and the users file. Their paths are absolute. */
   readonly configFile?: { readonly path: string; readonly written: unknown } | undefined
   readonly usersFile?: string | undefined

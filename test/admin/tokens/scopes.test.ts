@@ -160,3 +160,49 @@ test('an enrol token cannot take a name to which a rule grants access', async ()
   for (const [name, status] of Object.entries({ backend: 403, billing: 403, meter: 200 }))
     expect(await post(station, '/v1/users', { name }), name).toMatchObject({ status })
 })
+
+const allow = (who: object, topic: string, more = {}) => ({
+  effect: 'allow',
+  who,
+  actions: ['read'],
+  topics: [topic],
+  ...more,
+})
+const meters = { groups: ['meters'] }
+
+test.each<[string, rules: object[], name: string, status: number, usesNamesAsIds?: boolean]>([
+  ['the pattern of the backends', [allow({ userPattern: '^backend-' }, 'devices/#')], 'backend-9', 403],
+  ['no pattern', [allow({ userPattern: '^backend-' }, 'devices/#')], 'meter-9', 200],
+  ['a pattern within the group', [allow({ ...meters, userPattern: '^gw-' }, 'devices/#')], 'gw-1', 403],
+  ['a pattern within another group', [allow({ groups: ['x'], userPattern: '^gw-' }, 'devices/#')], 'gw-1', 200],
+  ['a pattern for some addresses', [allow({ userPattern: '^b', address: ['10.0.0.0/8'] }, '#')], 'b', 403],
+  ['a pattern for some client IDs', [allow({ userPattern: '^b', clientIds: ['x'] }, '#')], 'b', 403],
+  ['a pattern with its own topics', [allow({ userPattern: '^meter-' }, 'devices/%u/#')], 'meter-9', 200],
+  ['a pattern with the topics of any ID', [allow({ userPattern: '^meter-' }, 'devices/%c/#')], 'meter-9', 403],
+  ['a pattern with topics of the group', [allow({ userPattern: '^m' }, 'fw/1'), allow(meters, 'fw/#')], 'm', 200],
+  [
+    'a pattern with more actions',
+    [allow({ userPattern: '^m' }, 'fw/1', { actions: ['write'] }), allow(meters, 'fw/#')],
+    'm',
+    403,
+  ],
+  [
+    'a pattern with a higher priority',
+    [allow({ userPattern: '^m' }, 'fw/1', { priority: 1 }), allow(meters, 'fw/#')],
+    'm',
+    403,
+  ],
+  ['a level of a common topic', [allow(meters, 'devices/%u/#'), allow(meters, 'devices/all/set')], 'all', 403],
+  ['a level of an unrelated topic', [allow(meters, 'devices/%u/#'), allow(meters, 'sites/all/set')], 'all', 200],
+  ['a level above other users', [allow(meters, '%u/#'), allow({ groups: ['x'] }, 'pumps/%u/#')], 'pumps', 403],
+  ['a topic of its gateway', [allow(meters, 'devices/%u/#'), allow({ users: ['gw'] }, 'devices/m/#')], 'm', 200],
+  ['a client ID that every user can choose', [allow({ clientIds: ['b'] }, '#')], 'b', 200],
+  ['a client ID that is the name', [allow({ clientIds: ['b'] }, '#')], 'b', 403, true],
+  ['a pattern of such IDs', [allow({ clientIdPattern: '^b' }, '#')], 'b', 403, true],
+  ['a pattern of such IDs with their own topics', [allow({ clientIdPattern: '^m' }, 'devices/%c/#')], 'm', 200, true],
+])('enrolling a name that matches %s', async (_, permissions, name, status, userNameAsClientId = false) => {
+  const listeners = [{ url: 'mqtt://127.0.0.1:0', userNameAsClientId }]
+  const { add, post } = await tokenNode(tokenFiles(), { permissions, listeners })
+  const station = await add({ name: 'station', scope: 'enrol', groups: ['meters'] })
+  expect(await post(station, '/v1/users', { name })).toMatchObject({ status })
+})
