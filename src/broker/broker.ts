@@ -34,6 +34,7 @@ import { readStats } from '../clients/statistics/stats.ts'
 import type { BrokerCoreOptions, BrokerSettings } from './options.ts'
 import { type BrokerParts, createParts, type FleetParts } from './parts.ts'
 import { Presence } from './presence/presence.ts'
+import { memberWithLostRule } from './publish/lost-rule.ts'
 import { PublishPort, type PublishRules } from './publish/publish-port.ts'
 import { noRates } from '../clients/limits/rates/throttle.ts'
 import { ConsumerRegistry } from '../destinations/consumers/consumer-registry.ts'
@@ -318,6 +319,18 @@ export class Broker implements BrokerSide {
     if (activity.active) activity.list(topic.name, true)
     if (firstNode !== undefined) this.forwardedFrom?.set(firstNode, (this.forwardedFrom.get(firstNode) ?? 0) + 1)
     return this.publishing.router.deliverForwarded(forwardedMessage, unserved)
+  }
+
+  keepForLostRule(message: Message, group: string, durability: Durability): Lsn | undefined {
+    const { tree, deadLetters } = this.parts
+    // The rule may have been corrected since this node returned the message.
+    const lsn = this.publishing.router.deliverToGroup(message, group, durability)
+    if (lsn !== undefined) return lsn
+    const member = memberWithLostRule(tree.group(parseFilter(group))?.deliveries ?? [], message)
+    if (member === undefined) return undefined
+    message.persistent = this.parts.store.hasDisk && durability !== 'memory'
+    member.discardDenied(message)
+    return deadLetters.recordNew()
   }
 
   get backlog(): BrokerSide['backlog'] {

@@ -69,9 +69,14 @@ export interface StreamPosition {
 export const movedSessions = 'moved'
 /** The same for one session, whose claim key follows (`LostSubscribers`). */
 export const returnedSession = 'returned '
+/**
+ * The same for a message that no member of the shared subscription, whose name follows, may receive. The node keeps a dead letter if a
+ * member has lost its ACL rule. Otherwise it returns the message, as 0.9.0 does for a name that it does not know.
+ */
+export const deniedGroup = 'denied '
 
 export function isForSessions(name: string): boolean {
-  return name === movedSessions || name.startsWith(returnedSession)
+  return name === movedSessions || name.startsWith(returnedSession) || name.startsWith(deniedGroup)
 }
 
 /** Who gets a message on the other node. */

@@ -5,7 +5,14 @@ import { type ClusterTables, rowKey } from '../tables.ts'
 import type { NodeId } from '../transport/peers.ts'
 import type { ForwardingParts } from './forwarding.ts'
 import { forwardingFrames, type StreamList } from './frames.ts'
-import { decodeDurability, movedSessions, PublishReader, returnedSession } from './publish-frame.ts'
+import {
+  decodeDurability,
+  deniedGroup,
+  isForSessions,
+  movedSessions,
+  PublishReader,
+  returnedSession,
+} from './publish-frame.ts'
 import { FrameType, WireError } from '../transport/wire.ts'
 
 /** Shared by the receivers of all nodes. */
@@ -234,8 +241,11 @@ export class ForwardReceiver {
     const { message, durability, plain, groups } = forwarded
     const name = plain ? undefined : groups[0]
     if (name === movedSessions) return this.#context.parts.deliverToMoved(message, durability)
-    if (!name?.startsWith(returnedSession)) return this.#context.broker.deliverForwarded(forwarded, this.#unserved)
-    const lsn = this.#context.parts.deliverToReturned(name.slice(returnedSession.length), message, durability)
+    const { broker, parts } = this.#context
+    if (name === undefined || !isForSessions(name)) return broker.deliverForwarded(forwarded, this.#unserved)
+    const lsn = name.startsWith(deniedGroup)
+      ? broker.keepForLostRule(message, name.slice(deniedGroup.length), durability)
+      : parts.deliverToReturned(name.slice(returnedSession.length), message, durability)
     if (lsn === undefined) this.#unserved(name)
     return lsn ?? 0
   }

@@ -39,7 +39,9 @@ export class StreamDeliveryOptions implements DeliveryOptions, PublishRecipients
     readonly isSplit = false,
   ) {
     this.subscriptionIds = [durabilityCode | (plain ? plainBit : 0) | (isSplit ? splitBit : 0)]
-    this.shared = groups.length > 0 ? groups.join(separator) : undefined
+    // Without `tried`, two nodes that both deny a stored message would get it in turn forever.
+    const names = tried.length > 0 ? [...groups, '', ...tried] : groups
+    this.shared = groups.length > 0 ? names.join(separator) : undefined
   }
 
   /** Without shared subscriptions. */
@@ -55,7 +57,8 @@ export class StreamDeliveryOptions implements DeliveryOptions, PublishRecipients
     const bits = subscriptionIds?.[0] ?? plainBit
     if ((bits & splitBit) !== 0) return StreamDeliveryOptions.awaited
     if (shared === undefined) return StreamDeliveryOptions.plain(durabilityCodeOf(bits), true)
-    return new StreamDeliveryOptions(durabilityCodeOf(bits), (bits & plainBit) !== 0, shared.split(separator), true)
+    const [groups, tried] = shared.split(separator + separator).map((names) => names.split(separator))
+    return new StreamDeliveryOptions(durabilityCodeOf(bits), (bits & plainBit) !== 0, groups!, true, tried)
   }
 }
 

@@ -1,11 +1,13 @@
 import { isDestinationKey } from '../../destinations/address.ts'
+import type { Message } from '../../base/message/message.ts'
+import type { RemoteAckCounter } from '../../coordination/port/cluster-port.ts'
 import { KeyKind } from '../gossip/keys.ts'
 import type { NodeId } from '../transport/peers.ts'
 import type { Forwarding } from './forwarding.ts'
-import { isForSessions } from './publish-frame.ts'
+import { decodeDurability, deniedGroup, isForSessions } from './publish-frame.ts'
 import { ReroutedMessages } from './rerouted.ts'
 import type { NodeQueue } from './node-queue.ts'
-import type { OutgoingStream } from './stream.ts'
+import { type OutgoingStream, StreamDeliveryOptions } from './stream.ts'
 
 /** A message for a shared subscription that has no member on the node that it was sent to. */
 interface Unserved {
@@ -91,12 +93,55 @@ export class UnservedMessages {
       if (wait) wait.lsn = Math.max(wait.lsn, lsn)
       return true
     }
+    const keepDenied = (): boolean => {
+      if (group.startsWith(deniedGroup))
+        return this.#keepDenied(message, options, group.slice(deniedGroup.length), options.tried, wait)
+      return isLastTry && !isForSessions(group) && this.#keepDenied(message, options, group, tried, wait)
+    }
     return this.#forwarding.store.atomically(() => {
       if (isDestinationKey(group)) this.#forwarding.broker.backlog.keepReturned(group, message)
-      else if (!send() && !keep()) return false
+      else if (!send() && !keep() && !keepDenied()) return false
       if (message.qos === 2 && stream.outbox.lsnOf(seq) !== 0) this.#rerouted.add(stream, seq, group)
       return true
     })
+  }
+
+  /**
+   * A member that has lost its ACL rule gets a dead letter. Only its node knows its permissions, and only this node knows that no other
+   * member is left. So the nodes that have returned the message although they have members get it once more, one after the other.
+   */
+  #keepDenied(
+    message: Message,
+    { durabilityCode }: StreamDeliveryOptions,
+    group: string,
+    nodes: readonly NodeId[],
+    wait: RemoteAckCounter | undefined,
+  ): boolean {
+    const { broker, store, subscriptions } = this.#forwarding
+    if (message.expiresAtMs <= this.#forwarding.now()) return false
+    const durability = decodeDurability(durabilityCode, store)
+    const pendingWait = wait?.over === false ? wait : undefined
+    let lsn = broker.keepForLostRule(message, group, durability)
+    if (lsn === undefined) {
+      const remote = subscriptions.group(group)
+      const [next, ...later] = [...(remote?.nodes() ?? [])].filter(
+        (queue) => nodes.includes(queue.node) && queue.reachable && !queue.isEvicted,
+      )
+      if (next === undefined) return false
+      const left = later.map(({ node }) => node)
+      const options = new StreamDeliveryOptions(
+        durabilityCode,
+        false,
+        [deniedGroup + group],
+        remote!.persists(next),
+        left,
+      )
+      message.persistent = store.hasDisk && durability !== 'memory'
+      const needsRecord = next.push(message, options, pendingWait, pendingWait ? 'publisher' : 'record')
+      lsn = needsRecord ? store.endMessage(message, durability) : 0
+    }
+    pendingWait?.including(lsn)
+    return true
   }
 
   /** An unreachable node to which the member may have moved. It returns the message if it has no member either. */

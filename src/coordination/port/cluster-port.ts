@@ -179,6 +179,11 @@ export interface BrokerSide {
    * @returns the lsn of its record; 0: nothing had to be stored
    */
   deliverForwarded(forwardedMessage: ForwardedMessage, unserved: (group: string) => void): Lsn
+  /**
+   * Makes a dead letter of a message that no member of a shared subscription has taken, if a member here has lost its ACL rule.
+   * @returns the lsn of its record; undefined: there is no such member
+   */
+  keepForLostRule(message: Message, group: string, durability: Durability): Lsn | undefined
 }
 
 /** An authenticated client that needs its session. */
