@@ -81,4 +81,5 @@ export interface OutboxOwner extends LosingSubscriber {
   subscribesWithQos0?(topic: Topic): boolean
   /** Whether the subscription of the next message waits to be authorized again. If so, the owner pumps again later. */
   isSuspended?(topic: Topic): boolean
+  isUnderReview?(topic: Topic): boolean
 }

@@ -293,7 +293,7 @@ export class Outbox extends InFlightQueue {
         }
       }
       // The rights may have changed since the message was queued or first sent.
-      if (rights !== undefined && !rights.receives(message.topic)) {
+      if (rights?.receives(message.topic) === false || this.owner.isUnderReview?.(message.topic) === true) {
         this.#withhold(slot, offset, message, sender)
         continue
       }

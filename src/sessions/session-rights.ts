@@ -72,7 +72,12 @@ export abstract class SessionRights {
   }
 
   isSuspended(topic: Topic): boolean {
-    return this.#token.isSuspended?.(topic) === true && this.rights?.receives(topic) !== false
+    return this.isUnderReview(topic) && this.rights?.receives(topic) !== false && !this.hasLostRule(topic)
+  }
+
+  /** The topic must not be sent. Its messages wait if it `isSuspended`, and are denied otherwise. */
+  isUnderReview(topic: Topic): boolean {
+    return this.#token.isSuspended?.(topic) === true
   }
 
   /** Whether the session may be given messages on the topic, to send or to queue them. */

@@ -5,13 +5,22 @@ import { HookFault, isDefinite, isPassing } from '../../clients/connections/hook
 import { Denied } from '../../clients/connections/hooks.ts'
 import type { MqttClient } from '../../clients/connections/mqtt-client.ts'
 import { notAllowed } from '../../clients/access/authorization/authorization.ts'
+import { Act } from '../../clients/access/rules/rules.ts'
 import { type MqttError, Reason } from '../../base/message/reason.ts'
 import { type ParsedFilter, parseFilter, type QoS, type Topic, topicMatches } from '../../base/message/topic.ts'
 import { clientFilter } from '../../mqtt/tenant-topic-prefix.ts'
 import { unpackGrant } from '../../routing/delivery.ts'
+import type { Rights } from '../../sessions/rights.ts'
 import type { Session } from '../../sessions/session.ts'
 import { parseDestinationFilter } from '../address.ts'
-import { countRefusedFilter, type HookQuestion, neededQuestions, type SubscribeCheckParts } from './subscribe-checks.ts'
+import {
+  countRefusedFilter,
+  type HookQuestion,
+  neededFilters,
+  neededQuestions,
+  reservedFilter,
+  type SubscribeCheckParts,
+} from './subscribe-checks.ts'
 
 export type SubscriptionReviewParts = SubscribeCheckParts & Pick<BrokerServices, 'wheel' | 'now' | 'clock'>
 
@@ -29,7 +38,9 @@ class Review {
   readonly undecided = new Set<string>()
   /** They end when their backlog is removed. */
   readonly denied = new Set<string>()
-  /** The filters of both sets, without those of queues and streams, whose messages are not in the session. */
+  /** No ACL rule allows or denies them. They work again as soon as a rule allows them. */
+  readonly withoutRule = new Set<string>()
+  /** The filters of these sets, without those of queues and streams, whose messages are not in the session. */
   readonly topicFilters = new Map<string, string>()
   /** A round of questions is running, or waits for its time. */
   isAsking = false
@@ -46,17 +57,26 @@ class Review {
     return this.undecided.has(filter) || this.denied.has(filter)
   }
 
+  /** The subscriptions whose messages must not be sent now. */
+  readonly stopped = { has: (filter: string): boolean => this.has(filter) || this.#lacksRule(filter) }
+
+  #lacksRule(filter: string): boolean {
+    if (!this.withoutRule.has(filter) || !this.session.subscriptions.has(filter)) return false
+    const parsed = parseFilter(filter)
+    return this.session.rights?.mayFilter(parsed.filter, parsed.group !== undefined) === false
+  }
+
   delete(filter: string): void {
     this.undecided.delete(filter)
     this.denied.delete(filter)
-    this.topicFilters.delete(filter)
+    if (!this.withoutRule.has(filter)) this.topicFilters.delete(filter)
   }
 
   /** Whether one of `filters` matches the topic, and no other subscription does. */
   matchesOnly({ name }: Topic, filters: Pick<Set<string>, 'has'>): boolean {
     let isMatched = false
     for (const [filter, topicFilter] of this.topicFilters)
-      isMatched ||= filters.has(filter) && topicMatches(topicFilter, name)
+      isMatched ||= topicMatches(topicFilter, name) && filters.has(filter)
     if (!isMatched) return false
     for (const filter of this.session.subscriptions.keys()) {
       const topicFilter = filters.has(filter) ? undefined : topicFilterOf(filter)
@@ -73,6 +93,9 @@ class Review {
  *   resumed, merged ─▶ suspended ─▶ hook ─┬─ allows ─────────────▶ its messages are sent
  *                          ▲              ├─ denies ─────────────▶ its backlog becomes dead letters, and it ends
  *                          └── later ─────┴─ fails or times out
+ *
+ * Of the ACL rules, only a deny rule is definite. An allow rule can be missing because of a typo, so that subscription stays, and its
+ * messages become dead letters until the rule is back.
  */
 export class SubscriptionReview {
   readonly #parts: SubscriptionReviewParts
@@ -94,9 +117,15 @@ export class SubscriptionReview {
       const isShared = parsed.group !== undefined
       // Otherwise the rules for receiving stop the denied messages, and the subscription works again when a mistyped rule is corrected.
       const escapesRules = rights?.mayFilter(parsed.filter, isShared) === false && rights.receivesAll(parsed.filter)
-      if (escapesRules && parseDestinationFilter(parsed) === undefined)
-        this.#deny(this.#suspend(client, filter), filter, notAllowed.subscribe)
-      else if (hooks.authorizeSubscribe) this.#suspend(client, filter)
+      if (escapesRules && parseDestinationFilter(parsed) === undefined) {
+        if (hasDenyRule(rights, filter)) {
+          this.#deny(this.#suspend(client, filter), filter, notAllowed.subscribe)
+          continue
+        }
+        this.#report(client, filter, 'is suspended', notAllowed.subscribe)
+        this.#awaitRule(client, filter)
+      }
+      if (hooks.authorizeSubscribe) this.#suspend(client, filter)
     }
     const review = this.#reviews.get(client)
     if (review === undefined || review.isAsking) return asked()
@@ -110,6 +139,7 @@ export class SubscriptionReview {
   /** SUBSCRIBE has passed all checks. The caller starts the delivery. */
   granted(client: MqttClient, filter: string): void {
     const review = this.#reviews.get(client)
+    review?.withoutRule.delete(filter)
     review?.delete(filter)
     if (review) this.#endIfDone(review)
   }
@@ -117,8 +147,11 @@ export class SubscriptionReview {
   /** SUBSCRIBE is denied for a filter that the session has. */
   repeatDenied(client: MqttClient, filter: string, qos: QoS, denied: MqttError): void {
     if (!(denied instanceof Denied)) {
-      if (denied.reason === Reason.notAuthorized && !this.#parts.ledger.doubtsRules())
+      if (denied.reason !== Reason.notAuthorized || this.#parts.ledger.doubtsRules()) return
+      if (denied === reservedFilter || hasDenyRule(client.session!.rights, filter))
         this.#end(this.#suspend(client, filter), filter)
+      // A queue or stream keeps its messages, and checks its consumers itself.
+      else if (topicFilterOf(filter) !== undefined) this.#awaitRule(client, filter)
     } else if (isPassing(denied)) return
     // The hook may have denied only the new QoS.
     else if (denied instanceof HookFault || qos !== qosOf(client.session!, filter)) this.check(client, [filter])
@@ -128,7 +161,7 @@ export class SubscriptionReview {
   /** UNSUBSCRIBE must not release messages that the client may not be allowed to read. */
   unsubscribed(client: MqttClient, filter: string): void {
     const review = this.#reviews.get(client)
-    if (review?.undecided.has(filter)) this.#end(review, filter)
+    if (review?.undecided.has(filter) || review?.withoutRule.has(filter)) this.#end(review, filter)
   }
 
   closed(client: MqttClient): void {
@@ -138,11 +171,22 @@ export class SubscriptionReview {
   }
 
   #suspend(client: MqttClient, filter: string): Review {
-    const review = this.#reviews.getOrInsertComputed(client, () => new Review(client, client.session!))
+    const review = this.#reviewWith(client, filter)
     if (!review.denied.has(filter)) review.undecided.add(filter)
+    return review
+  }
+
+  #awaitRule(client: MqttClient, filter: string): void {
+    const review = this.#reviewWith(client, filter)
+    if (!review.denied.has(filter)) review.withoutRule.add(filter)
+    review.session.retainedFeeds?.cancel(new Set([filter]))
+  }
+
+  #reviewWith(client: MqttClient, filter: string): Review {
+    const review = this.#reviews.getOrInsertComputed(client, () => new Review(client, client.session!))
     const topicFilter = topicFilterOf(filter)
     if (topicFilter !== undefined) review.topicFilters.set(filter, topicFilter)
-    review.session.suspend((topic) => review.matchesOnly(topic, review))
+    review.session.suspend((topic) => review.matchesOnly(topic, review.stopped))
     return review
   }
 
@@ -192,15 +236,20 @@ export class SubscriptionReview {
   }
 
   #deny(review: Review, filter: string, why: MqttError): void {
-    const { filter: shown, group } = asSent(filter)
-    const detail = `the session's existing subscription has ended: ${why.message}`
-    const sent = group === undefined ? shown : `$share/${group}/${shown}`
-    countRefusedFilter(this.#parts, review.client, sent, why.with({ detail }))
+    this.#report(review.client, filter, 'has ended', why)
     this.#end(review, filter)
+  }
+
+  #report(client: MqttClient, filter: string, state: string, why: MqttError): void {
+    const { filter: shown, group } = asSent(filter)
+    const detail = `the session's existing subscription ${state}: ${why.message}`
+    const sent = group === undefined ? shown : `$share/${group}/${shown}`
+    countRefusedFilter(this.#parts, client, sent, why.with({ detail }))
   }
 
   #end(review: Review, filter: string): void {
     review.undecided.delete(filter)
+    review.withoutRule.delete(filter)
     review.denied.add(filter)
     const isRunning = review.nextSeq !== undefined
     review.nextSeq = 0
@@ -229,8 +278,16 @@ export class SubscriptionReview {
   }
 
   #endIfDone(review: Review): void {
-    if (review.undecided.size + review.denied.size === 0 && this.#isCurrent(review)) this.closed(review.client)
+    const { undecided, denied, withoutRule } = review
+    if (undecided.size + denied.size + withoutRule.size === 0 && this.#isCurrent(review)) this.closed(review.client)
   }
+}
+
+/** Whether a rule denies the subscription, or all of its messages. */
+function hasDenyRule(rights: Rights | undefined, subscription: string): boolean {
+  return neededFilters(asSent(subscription)).some(({ filter, group }) =>
+    rights?.denies(Act.subscribe | Act.receive | (group === undefined ? 0 : Act.shared), filter),
+  )
 }
 
 function qosOf({ subscriptions }: Session, filter: string): QoS {

@@ -41,6 +41,24 @@ export function oracleSubscribes(
   return judge(rules, client, 'subscribe', all) && (!shared || judge(rules, client, 'shared', all))
 }
 
+/** Whether a rule denies the subscription, or all of its messages. */
+export function oracleRevokes(
+  rules: readonly OracleRule[] | undefined,
+  client: OracleClient,
+  filter: string,
+  shared: boolean,
+): boolean {
+  return [...(rules ?? []), ...(client.tokenRules ?? [])].some(
+    (rule) =>
+      rule.effect === 'deny' &&
+      ['subscribe', 'receive', ...(shared ? ['shared'] : [])].some((action) => rule.actions.includes(action)) &&
+      isMeant(rule, client) &&
+      rule.topics
+        .map((topic) => fillIn(topic, client, true))
+        .some((one) => one !== 'void' && filterIsIn(one.slice(1), filter)),
+  )
+}
+
 function judge(
   rules: readonly OracleRule[] | undefined,
   client: OracleClient,

@@ -10,7 +10,7 @@ import type { ByteStream } from '../../../../src/base/host.ts'
 import type { Connection } from '../../../../src/mqtt/connection.ts'
 import type { Session } from '../../../../src/sessions/session.ts'
 import { MemoryStore } from '../../../../src/store/memory-store.ts'
-import { oracleAllows, type OracleClient, oracleSubscribes } from '../oracle.ts'
+import { oracleAllows, type OracleClient, oracleRevokes, oracleSubscribes } from '../oracle.ts'
 import { ManualClock } from '../../../system/fuzz/manual-clock.ts'
 import { naiveMatches } from '../../../routing/naive.ts'
 import { SeededRandom } from '../../../support/random.ts'
@@ -175,12 +175,12 @@ class PermissionSimulation {
       }
       if (most < 0) continue
       this.#counts.live++
-      if (this.#allows(client, 'receive', topic)) client.isDue(key, topic, Math.min(qos, most))
+      if (this.#receives(client, topic)) client.isDue(key, topic, Math.min(qos, most))
     }
     const waits: (readonly SimulatedClient[])[] = []
     for (const [filter, members] of groups) {
       this.#counts.shared++
-      const allowed = members.filter((client) => this.#allows(client, 'receive', topic))
+      const allowed = members.filter((client) => this.#receives(client, topic))
       const online = allowed.filter((client) => client.online)
       const shared = `${key} by ${filter}`
       if (online.length === 0) {
@@ -212,13 +212,15 @@ class PermissionSimulation {
     this.#same('subscribe', `${client.name} subscribes to ${full}`, code === qos, may)
     if (code === qos) {
       client.filters.set(full, qos)
+      client.suspended.delete(full)
       if (!shared)
         for (const [topic, kept] of this.#retained) {
           if (!naiveMatches(filter, topic)) continue
           this.#counts.retained++
-          if (this.#allows(client, 'receive', topic)) client.isDue(kept.key, topic, Math.min(kept.qos, qos))
+          if (this.#receives(client, topic)) client.isDue(kept.key, topic, Math.min(kept.qos, qos))
         }
-    } else client.filters.delete(full)
+    } else if (oracleRevokes(this.#rules, client.who, filter, shared)) client.filters.delete(full)
+    else client.suspended.add(full)
     this.#compare('retained')
   }
 
@@ -261,7 +263,7 @@ class PermissionSimulation {
       // The will may have taken the message's place in the queue. `#compare` checks all lengths afterwards.
       const from = holders.find((one) => this.#pending(one) < one.owed.length) ?? holders[0]
       const [moved] = from?.owed.splice(from.owed.findIndex(isCopy), 1) ?? []
-      if (moved && this.#allows(to, 'receive', moved.topic)) to.isDue(got, moved.topic, moved.qos)
+      if (moved && this.#receives(to, moved.topic)) to.isDue(got, moved.topic, moved.qos)
     }
   }
 
@@ -296,13 +298,14 @@ class PermissionSimulation {
     if (!may) return client.refused()
     client.will = will
     client.online = true
+    client.suspended.clear()
     const ended = this.#endedAtResume(client)
     let released = 0
     for (const { key, topic, qos, sent } of client.owed.splice(0)) {
       this.#counts[sent ? 'in flight' : 'queued']++
       const matches = (filter: string): boolean => naiveMatches(filter.replace(sharePrefix, ''), topic)
       const isOfEnded = ended.some(matches) && !client.filters.keys().some(matches)
-      const may = this.#allows(client, 'receive', topic) && !isOfEnded
+      const may = this.#receives(client, topic) && !isOfEnded
       if (may) client.isDue(key, topic, qos)
       // Messages that may no longer be sent, and acknowledged ones, are released.
       if (qos === 2 && (may ? !client.lazy : sent)) released++
@@ -318,13 +321,25 @@ class PermissionSimulation {
     return oracleAllows(this.#rules, who, action, topic)
   }
 
-  /** A resumed subscription ends only if it is denied. It must end if the rules for receiving deny none of its topics. */
+  #receives(client: SimulatedClient, topic: string): boolean {
+    const matching = [...client.filters.keys()].filter((full) => naiveMatches(full.replace(sharePrefix, ''), topic))
+    const isStopped = (full: string): boolean => {
+      const { filter, group } = parseFilter(full)
+      return client.suspended.has(full) && !oracleSubscribes(this.#rules, client.who, filter, group !== undefined)
+    }
+    if (client.online && matching.length > 0 && matching.every(isStopped)) return false
+    return this.#allows(client, 'receive', topic)
+  }
+
+  /** A denied subscription must stop if the rules for receiving deny none of its topics. Only a deny rule ends it. */
   #endedAtResume(client: SimulatedClient): string[] {
     const { subscriptions, rights } = this.#broker.sessions.get(client.who.clientId)!
     const ended = [...client.filters.keys()].filter((full) => {
       const { filter, group } = parseFilter(full)
       const isDenied = !oracleSubscribes(this.#rules, client.who, filter, group !== undefined)
-      const mustEnd = isDenied && rights!.receivesAll(filter)
+      const mustStop = isDenied && rights!.receivesAll(filter)
+      const mustEnd = mustStop && oracleRevokes(this.#rules, client.who, filter, group !== undefined)
+      if (mustStop) client.suspended.add(full)
       this.#same('subscribe', `${client.name} loses ${full}`, !subscriptions.has(full), mustEnd)
       return mustEnd
     })
@@ -433,6 +448,8 @@ class PermissionSimulation {
 class SimulatedClient implements ByteStream {
   readonly remote = '192.0.2.1:1'
   readonly filters = new Map<string, number>()
+  /** The filters that were denied on this connection. */
+  readonly suspended = new Set<string>()
   /** Messages received since the last comparison, and those expected. */
   readonly got: string[] = []
   readonly due: string[] = []
