@@ -135,8 +135,7 @@ export class Broker implements BrokerSide {
     const presence = (this.#presence = new Presence(parts, publishing))
     presence.configure(options)
     const revocation = (this.revocation = new Revocation(parts, { publishing, bans, wills }))
-    const rewriting = (this.rewriting = new TopicRewriting(parts, consuming))
-    rewriting.configure(options)
+    const rewriting = (this.rewriting = new TopicRewriting(parts, consuming, options))
     const clients = (this.clients = new ConnectedClients(parts, bans, revocation, consuming.port, rewriting))
     const mqttParts = { ...parts, rewriting, clients, wills, presence, consuming, publishing }
     this.mqtt = options.createMqttHandler?.(mqttParts) ?? new MqttHandler(mqttParts)

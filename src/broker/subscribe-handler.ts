@@ -159,6 +159,7 @@ export class SubscribeHandler {
     for (const requests of byEntry)
       if (requests[0]!.rewritten) this.#grantRewritten(from, requests, subscriptionId, answer)
       else this.#grantOne(from, requests[0]!, subscriptionId, answer)
+    this.#parts.rewriting.subscribed(from)
     return answer
   }
 

@@ -13,18 +13,34 @@ import { otherSources, removeSource, sentText, sourceOf, sourcesOf, withSources 
 
 export type RenewalParts = BrokerServices & { readonly consuming: ConsumerRegistry }
 
+/** The rules for one session. */
+export interface SessionRules {
+  /** One for each version of the rules that publishers may be using, the active one first. Undefined: none of its rules applies. */
+  readonly rewriters: readonly (Rewriter | undefined)[]
+  /** Whether a filter of an offline session may need a rule that `rewriters` leave out. @param isRewritten by one of them */
+  readonly isUndecided?: (sent: string, isRewritten: boolean) => boolean
+}
+
+/** Subscriptions, each with the source that one filter is for it. */
+type Needed = Map<string, SentFilter>
+
+interface Subscribed {
+  readonly subscription: string
+  readonly source: SentFilter
+}
+
 /**
  * Rewrites the filters that a session has already with its client's present rules. No retained messages are sent.
  * @returns the subscriptions that are new, which `SubscriptionReview` must check
  */
-export function renewSubscriptions(parts: RenewalParts, session: Session, rewriter: Rewriter | undefined): string[] {
+export function renewSubscriptions(parts: RenewalParts, session: Session, rules: SessionRules): string[] {
   const subscribed = [...session.subscriptions.keys()].flatMap((subscription) =>
     sourcesOf(session, subscription).map((source) => ({ subscription, source })),
   )
   const bySent = Map.groupBy(subscribed, ({ subscription, source }) => sentText(source, subscription))
   // The new subscriptions take their options from the old ones, so these are read before any of them changes.
   const changes = [...bySent].flatMap(([sent, before]) => {
-    const after = neededFor(parts, session, sent, rewriter)
+    const after = neededFor(parts, session, sent, before, rules)
     if (after === undefined) return []
     const kept = before.filter((one) => JSON.stringify(after.get(one.subscription)) === JSON.stringify(one.source))
     if (kept.length === before.length && kept.length === after.size) return []
@@ -54,34 +70,60 @@ export function renewSubscriptions(parts: RenewalParts, session: Session, rewrit
 }
 
 /**
- * The subscriptions that a filter needs, each with the source that it is for them. Empty: the rules reject the filter.
- * @returns undefined if that is decided when the client returns. This node may lack a rule of the node that it returns to, so an
- * offline session never loses its mount point
+ * The subscriptions that a filter needs in any version of the rules. Empty: all versions reject the filter.
+ * @returns undefined if that is decided when the client returns
  */
 function neededFor(
   parts: RenewalParts,
   session: Session,
   sent: string,
-  rewriter: Rewriter | undefined,
-): Map<string, SentFilter> | undefined {
-  const { connection, rights, tenant } = session
-  const isAllowed = ({ filter }: RewrittenFilter): boolean => {
+  before: readonly Subscribed[],
+  { rewriters, isUndecided }: SessionRules,
+): Needed | undefined {
+  const { connection, tenant } = session
+  // A queue or stream keeps its messages itself, so its reader needs only the active version.
+  const isDestination = destinationOf(sent) !== undefined
+  if (isDestination && connection === undefined) return undefined
+  const needed: Needed = new Map()
+  let rejection: MqttError | undefined
+  let isRewritten = false
+  for (const rewriter of isDestination ? rewriters.slice(0, 1) : rewriters)
+    try {
+      const rewritten = rewriter?.filters(sent)
+      isRewritten ||= rewritten !== undefined
+      for (const one of permitted(session, rewritten ?? [{ filter: sent, mappings: [], isRest: false }]))
+        addNeeded(needed, tenant?.topicPrefix.filter(one.filter) ?? one.filter, sourceOf(sent, one))
+    } catch (error) {
+      if (!(error instanceof MqttError)) throw error
+      rejection ??= error
+    }
+  if (rejection && needed.size === 0) {
+    if (connection === undefined) return undefined
+    const detail = `the session's existing subscription has ended: ${rejection.message}`
+    countRefusedFilter(parts, connection, sent, rejection.with({ detail }))
+  } else if (isUndecided?.(sent, isRewritten)) {
+    // If the known rules explain none of its subscriptions, the session may have a mount point, and must get nothing outside it.
+    if (!before.some(({ subscription, source }) => source.filter === undefined || needed.has(subscription)))
+      return undefined
+    for (const { subscription, source } of before) addNeeded(needed, subscription, source)
+  }
+  return needed
+}
+
+function permitted({ rights, tenant }: Session, all: readonly RewrittenFilter[]): readonly RewrittenFilter[] {
+  if (all.length === 1) return all
+  const allowed = all.filter(({ filter }) => {
     const parsed = parseFilter(filter)
     return !emqxFilterRefusal(parsed.filter) && !subscribeDenial({ rights, hasTenant: tenant !== undefined }, parsed)
-  }
-  try {
-    const rewritten = rewriter?.filters(sent)
-    if (connection === undefined && (rewritten === undefined || destinationOf(sent))) return undefined
-    const all = rewritten ?? [{ filter: sent, mappings: [], isRest: false }]
-    const allowed = all.length === 1 ? all : all.filter(isAllowed)
-    // A subscription that a mistyped rule has made useless must work again when the rule is corrected.
-    const kept = allowed.some(({ isRest }) => !isRest) ? allowed : all
-    return new Map(kept.map((one) => [tenant?.topicPrefix.filter(one.filter) ?? one.filter, sourceOf(sent, one)]))
-  } catch (error) {
-    if (!(error instanceof MqttError)) throw error
-    if (connection === undefined) return undefined
-    const detail = `the session's existing subscription has ended: ${error.message}`
-    countRefusedFilter(parts, connection, sent, error.with({ detail }))
-    return new Map()
-  }
+  })
+  // A subscription that a mistyped rule has made useless must work again when the rule is corrected.
+  return allowed.some(({ isRest }) => !isRest) ? allowed : all
+}
+
+function addNeeded(needed: Needed, subscription: string, source: SentFilter): void {
+  const earlier = needed.get(subscription)
+  if (earlier === undefined) return void needed.set(subscription, source)
+  const filter = earlier.filter ?? source.filter
+  const added = source.mappings.filter(({ match }) => !earlier.mappings.some((other) => other.match === match))
+  if (filter !== undefined) needed.set(subscription, { filter, mappings: [...earlier.mappings, ...added] })
 }

@@ -4,6 +4,7 @@ import { remedies } from '../../base/message/remedies.ts'
 import { maxTopicBytes, parseFilter, type Topic, type TopicTable, topicMatches } from '../../base/message/topic.ts'
 import { fillTemplate, type TopicMapping } from '../../base/message/topic-mapping.ts'
 import { attempt } from '../../base/util/attempt.ts'
+import { KeyedHash } from '../../base/util/keyed-hash.ts'
 import type { Subject } from '../../clients/access/rules/placeholders.ts'
 import { parseDestinationFilter } from '../../destinations/address.ts'
 import type { Rewriter, RewrittenFilter } from '../../mqtt/rewriting.ts'
@@ -13,8 +14,18 @@ import { type CompiledRule, compileRule, type RewriteRule, unusableNameText, wit
 
 type Topics = Pick<TopicTable, 'named'>
 
+/** The same on all nodes for the same rules. */
+export function rulesId(rules: readonly RewriteRule[]): string {
+  const hash = new KeyedHash('rewrite')
+  hash.update(JSON.stringify(rules))
+  return [hash.high, hash.low].map((half) => (half >>> 0).toString(36)).join('.')
+}
+
 /** The rules of one configuration, indexed by topic. */
 export class RewriteRules {
+  readonly id: string
+  /** The rules as JSON. */
+  readonly text: string
   readonly all: readonly CompiledRule[]
   readonly topics: Topics
   /** Stands for all clients in `Topic.rewrites`. */
@@ -23,6 +34,8 @@ export class RewriteRules {
 
   /** @param rules checked by `compileRule` */
   constructor(rules: readonly RewriteRule[], topics: Topics) {
+    this.id = rulesId(rules)
+    this.text = JSON.stringify(rules)
     this.all = rules.map(compileRule)
     this.topics = topics
     this.publishing = new RuleIndex(this.all.filter(({ publishes }) => publishes))

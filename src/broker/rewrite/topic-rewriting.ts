@@ -1,6 +1,8 @@
+import { filterIntersection } from '../../base/message/filter-cover.ts'
 import { MqttError, Reason } from '../../base/message/reason.ts'
 import { remedies } from '../../base/message/remedies.ts'
-import type { Steps } from '../../base/util/steps.ts'
+import { parseFilter } from '../../base/message/topic.ts'
+import { itemsPerStep, type Steps } from '../../base/util/steps.ts'
 import { parseAddress } from '../../clients/access/rules/conditions.ts'
 import type { Subject } from '../../clients/access/rules/placeholders.ts'
 import { clientTest } from '../../clients/access/rules/rules.ts'
@@ -15,9 +17,10 @@ import type { Rewriter } from '../../mqtt/rewriting.ts'
 import { clientIdOf } from '../../sessions/client-key.ts'
 import type { Session } from '../../sessions/session.ts'
 import { isInternalSession } from '../../sessions/stored/stored-sessions.ts'
-import { type RenewalParts, renewSubscriptions } from './renewal.ts'
+import { type RenewalParts, renewSubscriptions, type SessionRules } from './renewal.ts'
 import { RewriteRules } from './rewriter.ts'
-import { type AutoSubscription, type RewriteRule, unusableNameText, withNames } from './rules.ts'
+import { RuleVersions } from './rule-versions.ts'
+import { type AutoSubscription, type CompiledRule, type RewriteRule, unusableNameText, withNames } from './rules.ts'
 
 export interface RewriteSettings {
   readonly rewrite?: readonly RewriteRule[] | undefined
@@ -37,70 +40,101 @@ const renewalsPerTurn = 500
  */
 export class TopicRewriting {
   readonly #parts: RenewalParts
-  #rules: RewriteRules | undefined = undefined
-  /** Tells whether a reload has changed the rules. */
-  #rulesText = '[]'
+  readonly #versions: RuleVersions
   #automatic: readonly CompiledSubscription[] = []
   /** Renews the clients and sessions that may have earlier rules. Each step yields the number of its subscriptions. */
   #renewal: Iterator<number, void> | undefined = undefined
-  /** Users have changed during the renewal, which may have passed their clients. */
-  #isRenewalOutdated = false
+  /** Users or rules have changed since the last renewal began. */
+  #isRenewalDue = false
+  /** Since the last renewal began, a session could not be renewed because of a full disk or an older node. */
+  #hasSkipped = false
+  #isStopped = false
 
-  constructor(parts: BrokerServices, consuming: ConsumerRegistry) {
+  /** Create it before the cluster is restored. */
+  constructor(parts: BrokerServices, consuming: ConsumerRegistry, settings: RewriteSettings) {
     this.#parts = { ...parts, consuming }
+    this.#versions = new RuleVersions(parts, new RewriteRules(settings.rewrite ?? [], parts.topics), {
+      start: (whom, then) => this.#startRenewal(whom, then),
+      canComplete: () => this.#canRenewAll(),
+    })
+    this.#configureAutomatic(settings)
   }
 
-  configure({ rewrite = [], autoSubscribe = [] }: RewriteSettings): void {
-    const { topics, sessions, watchdogs } = this.#parts
+  configure(settings: RewriteSettings): void {
+    const { topics, clock } = this.#parts
+    this.#configureAutomatic(settings)
+    const rules = new RewriteRules(settings.rewrite ?? [], topics)
+    if (rules.id === this.#versions.configured.id) return
+    this.#versions.configure(rules)
+    clock.endOfTurn(() => this.tick())
+  }
+
+  #configureAutomatic({ autoSubscribe = [] }: RewriteSettings): void {
     this.#automatic = autoSubscribe.map((entry) => ({ ...entry, appliesTo: entry.who && clientTest(entry.who) }))
-    const text = JSON.stringify(rewrite)
-    if (text === this.#rulesText) return
-    this.#rulesText = text
-    this.#rules = rewrite.length === 0 ? undefined : new RewriteRules(rewrite, topics)
-    if (sessions.size + watchdogs.size > 0) this.#startRenewal()
   }
 
+  /** The rules may have changed while the node was down, so the sessions are renewed before anybody can publish. */
   *restore(): Steps<void> {
-    if (this.#rules !== undefined) this.#startRenewal()
-    yield
+    const { cluster, sessions } = this.#parts
+    const versions = this.#versions
+    versions.join(false)
+    // Other nodes publish with a version only after this node has subscribed for it, so then the start need not wait.
+    const canWait = !versions.isAlone && versions.others.length === 0
+    let count = 0
+    for (const session of sessions.values()) {
+      if (canWait) this.#isRenewalDue ||= !this.#isUnaffected(session)
+      else this.#renewSleeping(session)
+      if (++count % itemsPerStep === 0) yield
+    }
+    if (cluster.alone || !versions.isAlone || count > 0) return
+    cluster.whenReady(() => {
+      const before = versions.active
+      versions.join(true)
+      this.#isRenewalDue ||= versions.active !== before
+    })
   }
 
   /** The groups of users may have changed. A running renewal is not restarted, because frequent changes would keep it from ending. */
   usersChanged(): void {
-    const { sessions, watchdogs } = this.#parts
-    if (sessions.size + watchdogs.size === 0 || !this.#rules?.all.some(({ who }) => who?.groups)) return
-    if (this.#renewal) this.#isRenewalOutdated = true
-    else this.#startRenewal()
+    const { sessions, watchdogs, clock } = this.#parts
+    const { active, others } = this.#versions
+    if (sessions.size + watchdogs.size === 0 || this.#isRenewalDue) return
+    this.#isRenewalDue = [active, ...others].some(({ all }) => all.some(({ who }) => who?.groups))
+    if (this.#isRenewalDue) clock.endOfTurn(() => this.tick())
+  }
+
+  tick(): void {
+    if (this.#renewal !== undefined || this.#isStopped) return
+    this.#versions.advance()
+    const isDue = this.#isRenewalDue || (this.#hasSkipped && this.#canRenewAll())
+    if (isDue && !this.#isRenewing()) this.#startRenewal('all', () => {})
   }
 
   stop(): void {
-    this.#renewal = undefined
+    this.#isStopped = true
   }
 
   /** Call it when the client is authenticated. */
   assignRules(client: MqttClient): void {
-    client.rewriter = client.listener.isProgram ? undefined : this.#rules?.for(this.#subjectOf(client))
+    const { active } = this.#versions
+    const isExempt = active.all.length === 0 || client.listener.isProgram
+    client.rewriter = isExempt ? undefined : active.for(this.#subjectOf(client))
   }
 
   /** Other protocols have no rewriting, so they cannot serve a client that a mount point confines. Call it when the client is authenticated. */
   mountPointRefusal(client: Client): MqttError | undefined {
-    if (this.#rules === undefined || client.listener.isProgram) return undefined
+    const { active, configured } = this.#versions
+    const mountPoints = [...active.all, ...configured.all].filter(({ isMountPoint }) => isMountPoint)
+    if (mountPoints.length === 0 || client.listener.isProgram) return undefined
     const subject = this.#subjectOf(client)
-    if (!this.#rules.all.some(({ isMountPoint, appliesTo }) => isMountPoint && appliesTo?.(subject) !== false))
-      return undefined
+    if (mountPoints.every(({ appliesTo }) => appliesTo?.(subject) === false)) return undefined
     const why = 'a mount point applies to the client, and mount points work only with MQTT'
     return new MqttError(Reason.notAuthorized, 'godwit', why, { remedy: remedies.mountPoint })
   }
 
-  /** Undefined also for an offline client if a rule depends on its address, or on groups that it gets when it authenticates. */
-  rewriterOf({ connection, username: user, clientId, authName }: Session): Rewriter | undefined {
-    const rules = this.#rules
-    if (connection || rules === undefined) return connection?.rewriter
-    const { policySet } = this.#parts.permissions
-    const users = authName === undefined ? policySet : policySet.byListener?.get(authName)
-    const holder = user === undefined ? { groups: [] } : users?.named(user)
-    if (rules.all.some(({ who }) => who?.address ?? (who?.groups && holder === undefined))) return undefined
-    return rules.for({ user, groups: holder?.groups ?? [], clientId: clientIdOf(clientId) })
+  /** For an offline client, it leaves out the rules that depend on its address, or on groups that it gets when it authenticates. */
+  rewriterOf(session: Session): Rewriter | undefined {
+    return session.connection ? session.connection.rewriter : this.#offlineRules(session).rewriters[0]
   }
 
   /** What `autoSubscribe` has for a client. An entry that cannot have its name is reported as a rejected filter. */
@@ -125,46 +159,104 @@ export class TopicRewriting {
 
   /** As `renewSubscriptions`. */
   renew(session: Session): string[] {
-    const rewriter = this.rewriterOf(session)
-    const mayChange = rewriter !== undefined || session.propertyFilters?.sentFilters !== undefined
-    return mayChange && !this.waitsForUpgrade(session) ? renewSubscriptions(this.#parts, session, rewriter) : []
+    if (this.#isUnaffected(session)) return []
+    const rules = session.connection ? this.#onlineRules(session.connection) : this.#offlineRules(session)
+    if (!rules.rewriters.some(Boolean) && session.propertyFilters?.sentFilters === undefined) return []
+    if (!this.waitsForUpgrade(session)) return renewSubscriptions(this.#parts, session, rules)
+    this.#hasSkipped = true
+    return []
+  }
+
+  /** Call it after a SUBSCRIBE, which knows only its client's version of the rules. */
+  subscribed(client: MqttClient): void {
+    if (this.#versions.others.length > 0) this.#renewConnected(client)
+  }
+
+  #isUnaffected({ propertyFilters }: Session): boolean {
+    const { active, others } = this.#versions
+    return active.all.length + others.length === 0 && propertyFilters?.sentFilters === undefined
+  }
+
+  #onlineRules(client: MqttClient): SessionRules {
+    const { active, others } = this.#versions
+    if (others.length === 0 || client.listener.isProgram) return { rewriters: [client.rewriter] }
+    const subject = this.#subjectOf(client)
+    return { rewriters: [active, ...others].map((rules) => rules.for(subject)) }
+  }
+
+  #offlineRules({ username: user, clientId, authName }: Session): SessionRules {
+    const { policySet } = this.#parts.permissions
+    const users = authName === undefined ? policySet : policySet.byListener?.get(authName)
+    const holder = user === undefined ? { groups: [] } : users?.named(user)
+    const subject = { user, groups: holder?.groups ?? [], clientId: clientIdOf(clientId) }
+    const versions = [this.#versions.active, ...this.#versions.others]
+    // Even a user that is known here may get further groups when it authenticates, so it does not lose its last rule while offline.
+    const isOpen = ({ who }: CompiledRule, isRewritten: boolean): boolean =>
+      who?.address !== undefined || (who?.groups !== undefined && (holder === undefined || !isRewritten))
+    return {
+      rewriters: versions.map((rules) => rules.for(subject)),
+      isUndecided: (sent, isRewritten) =>
+        versions.some(({ all }) => all.some((rule) => isOpen(rule, isRewritten) && concerns(rule, sent))),
+    }
+  }
+
+  #canRenewAll(): boolean {
+    return !this.#parts.store.full && this.#parts.releases.olderNodes().length === 0
+  }
+
+  #isRenewing(): boolean {
+    return this.#renewal !== undefined
   }
 
   /** It begins at the end of the turn, when a reload has also replaced the users and their permissions. */
-  #startRenewal(): void {
+  #startRenewal(whom: 'connected' | 'all', then: (isComplete: boolean) => void): void {
     const { clock } = this.#parts
-    const renewal = (this.#renewal = this.#renewAll())
-    this.#isRenewalOutdated = false
+    const renewal = (this.#renewal = this.#renewEach(whom))
+    if (whom === 'all') this.#isRenewalDue = this.#hasSkipped = false
     const proceed = (): void => {
-      for (let left = renewalsPerTurn; this.#renewal === renewal;) {
+      for (let left = renewalsPerTurn; !this.#isStopped;) {
         const step = renewal.next()
-        if (step.done === true) return this.#isRenewalOutdated ? this.#startRenewal() : this.stop()
+        if (step.done === true) {
+          this.#renewal = undefined
+          then(!this.#hasSkipped)
+          return this.tick()
+        }
         if ((left -= 1 + step.value) <= 0) return clock.endOfTurn(proceed)
       }
     }
     clock.endOfTurn(proceed)
   }
 
-  *#renewAll(): Generator<number, void> {
-    const { watchdogs, sessions, consuming, cluster, store } = this.#parts
+  *#renewEach(whom: 'connected' | 'all'): Generator<number, void> {
+    const { watchdogs, sessions } = this.#parts
     for (const client of [...watchdogs.keys()]) {
       if (!client.isIdentified || client.state === 'closed') continue
       checkClient(client, () => {
         if (isMqttClient(client)) {
           this.assignRules(client)
-          if (client.session?.connection === client) consuming.resume(client, this.renew(client.session))
+          if (whom === 'all') this.#renewConnected(client)
         } else {
           const refusal = this.mountPointRefusal(client)
           if (refusal) client.fail(refusal)
         }
       })
-      yield isMqttClient(client) ? (client.session?.subscriptions.size ?? 0) : 0
+      yield whom === 'all' && isMqttClient(client) ? (client.session?.subscriptions.size ?? 0) : 0
     }
-    for (const session of sessions.values()) {
-      const isAsleep = !session.online && !isInternalSession(session) && !cluster.handover.isHidden(session)
-      if (isAsleep && !store.full) this.renew(session)
-      yield isAsleep ? session.subscriptions.size : 0
-    }
+    if (whom === 'all') for (const session of sessions.values()) yield this.#renewSleeping(session)
+  }
+
+  #renewConnected(client: MqttClient): void {
+    if (client.session?.connection === client) this.#parts.consuming.resume(client, this.renew(client.session))
+  }
+
+  /** @returns the number of subscriptions that it has looked at */
+  #renewSleeping(session: Session): number {
+    const { cluster, store } = this.#parts
+    if (session.online || this.#isUnaffected(session)) return 0
+    if (isInternalSession(session) || cluster.handover.isHidden(session)) return 0
+    if (store.full) this.#hasSkipped = true
+    else this.renew(session)
+    return session.subscriptionCount
   }
 
   #subjectOf(client: Client): Subject {
@@ -175,4 +267,8 @@ export class TopicRewriting {
     const address = parseAddress(hostOf(client.remote))
     return { user, groups: holder?.groups ?? [], clientId: client.clientId, address }
   }
+}
+
+function concerns({ subscribes, isMountPoint, from }: CompiledRule, sent: string): boolean {
+  return subscribes && (isMountPoint || filterIntersection(parseFilter(sent).filter, from) !== undefined)
 }

@@ -42,6 +42,7 @@ export const ChannelKind = {
   desired: 49,
   desiredCalls: 50,
   displacements: 51,
+  // It also has the `rewrite` rules that each node uses.
   releases: 52,
   // The announcements of these two are not stored.
   temporaryQueues: 45,

@@ -1,4 +1,5 @@
-import { expect, test, vi } from 'vitest'
+import { describe, expect, test, vi } from 'vitest'
+import type { RewriteRule } from '../../../src/broker/rewrite/rules.ts'
 import { configOf, parseConfig } from '../../cluster/support/node.ts'
 import { TestCluster } from '../../cluster/support/test-cluster.ts'
 
@@ -85,4 +86,119 @@ test('while a node runs 0.9.0, only clean sessions get rewritten subscriptions',
     return client.granted
   })
   expect(codes).toEqual([0x83, 1])
+})
+
+describe('a change of the rules', () => {
+  const names = ['a', 'b', 'c']
+  const added = rewrite!
+  const clientIds = Array.from({ length: 9000 }, (_, at) => `meter-${at}`)
+  const long: RewriteRule[] = [...added, { from: 'x', to: 'y', who: { clientIds } }]
+
+  class Fleet {
+    readonly cluster: TestCluster
+    #sent = 0
+    #rules: readonly RewriteRule[]
+
+    constructor(rules: readonly RewriteRule[]) {
+      this.#rules = rules
+      const config = configOf({}, 'fsync')
+      this.cluster = new TestCluster(names, { stores: 'disk', configOf: () => ({ ...config, rewrite: this.#rules }) })
+      this.cluster.run(3000)
+      for (const node of names) this.cluster.persistentSubscriber(node, `on-${node}`, 'v1/m/cmd', 1).disconnect()
+    }
+
+    change(node: string, rules: readonly RewriteRule[], how: 'reload' | 'restart'): void {
+      this.#rules = rules
+      const { broker } = this.cluster.machine(node)
+      if (how === 'reload') return broker.reload({ limits: broker.parts.limits, rewrite: rules })
+      this.cluster.crash(node)
+      this.cluster.restart(node)
+      this.cluster.until(() => this.cluster.node(node).ready)
+    }
+
+    /** For three seconds. */
+    publishOn(nodes: readonly string[]): void {
+      const publishers = nodes.map((node) => this.cluster.client(node, `backend-${node}`))
+      for (let round = 0; round < 15; round++) {
+        for (const client of publishers) this.cluster.publish(client, 'v1/m/cmd', [String(this.#sent++)])
+        this.cluster.run(200)
+      }
+    }
+
+    filtersOn(node: string, id = `on-${node}`): string[] {
+      return [...this.cluster.machine(node).broker.sessions.get(id)!.subscriptions.keys()]
+    }
+
+    expectAllDelivered(filter: string): void {
+      this.cluster.run(10_000)
+      expect(names.map((node) => this.filtersOn(node))).toEqual(names.map(() => [filter]))
+      for (const node of names) {
+        const client = this.cluster.client(node, `on-${node}`, persistent)
+        this.cluster.run(1000)
+        const received = client.received.map(({ topic, text }) => `${topic} ${text}`)
+        expect(received.sort()).toEqual(Array.from({ length: this.#sent }, (_, at) => `v1/m/cmd ${at}`).sort())
+      }
+    }
+  }
+
+  test.each<['reload' | 'restart', string, readonly RewriteRule[], readonly RewriteRule[]]>([
+    ['reload', 'devices/m/commands', [], added],
+    ['reload', 'v1/m/cmd', added, []],
+    ['restart', 'devices/m/commands', [], added],
+    ['restart', 'v1/m/cmd', long, []],
+  ])('by a %s of one node after the other loses nothing, and ends with %s', (how, filter, before, after) => {
+    const fleet = new Fleet(before)
+    for (const node of names) {
+      fleet.change(node, after, how)
+      fleet.publishOn(names)
+    }
+    fleet.expectAllDelivered(filter)
+  })
+
+  test('waits for a node that is down', () => {
+    const fleet = new Fleet([])
+    fleet.cluster.crash('c')
+    fleet.cluster.run(20_000)
+    for (const node of ['a', 'b']) fleet.change(node, added, 'reload')
+    fleet.publishOn(['a', 'b'])
+    expect(fleet.filtersOn('a')).toEqual(['v1/m/cmd'])
+    fleet.cluster.restart('c')
+    fleet.publishOn(['a', 'b'])
+    fleet.expectAllDelivered('devices/m/commands')
+  })
+
+  test('gives a subscription that is made meanwhile both topics', () => {
+    const fleet = new Fleet([])
+    const canRenew = vi.spyOn(fleet.cluster.machine('c').broker.parts.releases, 'olderNodes').mockReturnValue(['a'])
+    for (const node of names) fleet.change(node, added, 'reload')
+    fleet.publishOn(names)
+    fleet.cluster.persistentSubscriber('a', 'late', 'v1/m/cmd', 1).disconnect()
+    expect(fleet.filtersOn('a', 'late')).toEqual(['v1/m/cmd', 'devices/m/commands'])
+    canRenew.mockRestore()
+    fleet.publishOn(names)
+    fleet.expectAllDelivered('devices/m/commands')
+  })
+
+  test('reaches a node that has crashed just before the others began to use it', () => {
+    const fleet = new Fleet([])
+    const { cluster } = fleet
+    const canRenew = vi.spyOn(cluster.machine('a').broker.parts.releases, 'olderNodes').mockReturnValue(['b'])
+    for (const node of names) fleet.change(node, added, 'reload')
+    cluster.run(5000)
+    cluster.crash('c')
+    canRenew.mockRestore()
+    cluster.run(20_000)
+    fleet.publishOn(['a'])
+    cluster.restart('c')
+    fleet.expectAllDelivered('devices/m/commands')
+  })
+
+  test('is not made by a new node that joins with other rules', () => {
+    const fleet = new Fleet(added)
+    fleet.change('a', [], 'reload')
+    fleet.cluster.add('d')
+    fleet.cluster.run(5000)
+    fleet.publishOn(['a', 'd'])
+    fleet.expectAllDelivered('devices/m/commands')
+  })
 })

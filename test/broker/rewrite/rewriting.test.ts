@@ -1,4 +1,4 @@
-import type { IConnectPacket, IPublishPacket, ISubackPacket } from 'mqtt-packet'
+import { generate, type IConnectPacket, type IPublishPacket, type ISubackPacket } from 'mqtt-packet'
 import { describe, expect, test } from 'vitest'
 import type { AutoSubscription, RewriteRule } from '../../../src/broker/rewrite/rules.ts'
 import { compileRules, type Rule } from '../../../src/clients/access/rules/rules.ts'
@@ -323,6 +323,45 @@ describe('a reload', () => {
     site.backend.publish('devices/a/commands', 'x', { qos: 1, messageId: 1 })
     const old = site.connect('old', persistent)
     expect([topicsOf(old), site.delivered(old, 'devices/a/commands')]).toEqual([queued, ['v1/a/cmd']])
+  })
+
+  const byAddress: RewriteRule = { from: 'plc/#', to: 'plant/$1', who: { address: ['10.9.0.0/16'] } }
+  const mountedByAddress: RewriteRule = { ...byAddress, from: '#' }
+  const moved: RewriteRule[] = [{ from: 'v1/+/cmd', to: 'v2/$1/cmd' }]
+
+  test.each<[string, RewriteRule[], RewriteRule[]]>([
+    ['adds a rule', [], meters],
+    ['removes a rule', meters, []],
+    ['changes a rule', meters, moved],
+    ['adds a rule beside one for an address', [], [...meters, byAddress]],
+    ['adds a rule behind a mount point for other addresses', [], [mountedByAddress, ...meters]],
+    ['removes a rule behind a mount point for other addresses', [mountedByAddress, ...meters], [mountedByAddress]],
+  ])('that %s delivers each message once, in whichever turn it is published', (_, before, after) => {
+    const site = new Site(before)
+    // They need several turns.
+    for (let at = 0; at < 600; at++) site.client(`idle-${at}`, persistent).subscribe(`v1/${at}/cmd`).close()
+    site.client('old', persistent).subscribe('v1/a/cmd', 1).close()
+    const awake = site.client('awake').subscribe('v1/a/#', 1)
+    const sent: string[] = []
+    const publishEachTurn = (): void => {
+      const packet = { cmd: 'publish', topic: 'v1/a/cmd', qos: 1, dup: false, retain: false } as const
+      const messageId = sent.push(`v1/a/cmd ${sent.length + 1}`)
+      const bytes = generate({ ...packet, messageId, payload: String(messageId) }, { protocolVersion: 5 })
+      site.backend.connection.data(bytes)
+      if (messageId < 15) site.atEndOfTurn(publishEachTurn)
+    }
+    site.atEndOfTurn(publishEachTurn)
+    site.reload(after)
+    for (const client of [awake, site.connect('old', persistent)])
+      expect(publishesOf(client).map(({ topic, payload }) => `${topic} ${String(payload)}`)).toEqual(sent)
+  })
+
+  test('does not take an offline session out of a mount point that depends on its address', () => {
+    const mounted = { ...mountedByAddress, who: { address: ['192.0.2.0/24'] } }
+    const site = new Site([mounted])
+    site.client('old', persistent).subscribe('v1/a/cmd').close()
+    site.reload([mounted, ...meters])
+    expect([...site.broker.sessions.get('old')!.subscriptions.keys()]).toEqual(['plant/v1/a/cmd'])
   })
 
   test('ends the subscriptions that lead out of a new mount point, and applies to the next message', () => {
