@@ -89,6 +89,7 @@ export class Session extends SessionDelivery implements Timed, SessionState {
 
   /** The subscriptions in the form that can change, and that is fast to read. */
   wakeSubscriptions(): PackedSubscriptions {
+    this.sleepSoon()
     return (this.#subscriptions = this.#subscriptions.expand(this.clientId))
   }
 
