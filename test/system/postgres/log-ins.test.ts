@@ -127,7 +127,7 @@ test('users check with the types of PostgreSQL, a pooler, several hosts and mist
     ["'deny', 'publish', 'a/${username}'", /^0 .*deny publish on a\/%u\n$/s],
     ["'deny', 'publish', 'a/${zone}'", /^1 .*row 1 of rulesQuery: topic has a placeholder/s],
     ["'allow', 'publish', 'a/${zone}'", /warning: .*topic a\/\$\{zone\}: .* is not replaced/],
-    ["'deny', 'publish', 'a/*'", /warning: .*topic a\/\*: \* is not an MQTT wildcard/],
+    ["'deny', 'publish', 'a/*'", /^1 .*row 1 of rulesQuery.*\* is not an MQTT wildcard/s],
     ["'allow', 'subscribe', 'a'", /warning: .*also allow receive/],
   ] as const) {
     const rulesQuery = `select r.* from t, (values (${row})) r (effect, actions, topic) where name = $1`
