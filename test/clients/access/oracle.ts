@@ -67,7 +67,7 @@ function judge(
 ): boolean {
   if (rules === undefined && client.tokenRules === undefined) return true
   let granted = false
-  for (const rule of [...(rules ?? []), ...(client.tokenRules ?? [])]) {
+  for (const rule of [...(rules ?? []), ...(client.tokenRules ?? []).map(asInToken)]) {
     if (!rule.actions.includes(action)) continue
     if (!isMeant(rule, client)) continue
     let matches = false
@@ -80,6 +80,12 @@ function judge(
     granted = true
   }
   return granted
+}
+
+/** In a token, denying `subscribe` also denies `receive`. */
+function asInToken(rule: OracleRule): OracleRule {
+  const deniesSubscribe = rule.effect === 'deny' && rule.actions.includes('subscribe')
+  return deniesSubscribe ? { ...rule, actions: [...rule.actions, 'receive'] } : rule
 }
 
 function isMeant({ who }: OracleRule, client: OracleClient): boolean {
