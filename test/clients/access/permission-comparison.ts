@@ -1,7 +1,14 @@
 import { Decisions } from '../../../src/clients/access/rules/decisions.ts'
 import { explain, explainReceiving } from '../../../src/clients/access/rules/explain.ts'
 import { type ClientPermissions, type Holder, Permissions } from '../../../src/clients/access/rules/permissions.ts'
-import { Act, type Action, actions, compileRules, type Rule } from '../../../src/clients/access/rules/rules.ts'
+import {
+  Act,
+  type Action,
+  actions,
+  compileRules,
+  type Rule,
+  withDeniedMessages,
+} from '../../../src/clients/access/rules/rules.ts'
 import { parseFilter, TopicTable } from '../../../src/base/message/topic.ts'
 import { SeededRandom } from '../../support/random.ts'
 import { oracleAllows, type OracleClient, oracleSubscribes } from './oracle.ts'
@@ -116,7 +123,8 @@ class PermissionComparison {
     differs: (asked: string, ours: boolean, theirs: boolean) => T | undefined,
   ): T | undefined {
     const random = this.#random
-    const own = who.tokenRules === undefined ? [] : [compileRules(who.tokenRules as readonly Rule[])]
+    const own =
+      who.tokenRules === undefined ? [] : [compileRules((who.tokenRules as readonly Rule[]).map(withDeniedMessages))]
     const policies = [...this.#permissions.policies, ...own]
     const action = random.pick(actions)
     const { allowed, rule } = explain(policies, who, action, name)
