@@ -134,7 +134,8 @@ export class Admissions {
   #decide(stored: StoredCommand, { wanted, returned }: TurnRequest, then: (turns: readonly Turn[]) => void): void {
     const { clock, circumstances, store } = this.#parts
     const command = stored.header!
-    this.#giveBack(stored, returned)
+    const rate = command.devicesPerMinute
+    for (const [index] of this.#giveBack(stored, returned)) if (rate) this.#budgets.get(stored)?.refund(index, rate)
     if (!this.#leads() || isHeld(stored)) return then([])
     const ageMs = Math.max(0, clock.wall() - command.createdMs)
     const budget = this.#budgets.getOrInsertComputed(
@@ -143,12 +144,12 @@ export class Admissions {
     )
     // Each side of a network split has a leader, which takes the share of its nodes.
     const share = this.#reachable().length / (this.#calls.channel.members().length + 1)
-    const rate = command.devicesPerMinute && command.devicesPerMinute * share
+    const ownRate = rate && rate * share
     const grant = (turns: readonly Turn[]): void => {
-      if (rate) turns.forEach(() => budget.spend(clock.now(), rate))
+      if (ownRate) for (const [index] of turns) budget.spend(clock.now(), ownRate, index)
       then(turns)
     }
-    const rateRoom = rate ? budget.room(clock.now(), rate) : Infinity
+    const rateRoom = ownRate ? budget.room(clock.now(), ownRate) : Infinity
     if (!isBounded(command)) return grant(wanted.slice(0, Math.max(0, rateRoom)).map((index) => [index, 0]))
     // A leader that has missed a reservation would replace it, and then return a turn that may have been used.
     if (store.full || !this.hasMajority || !this.#parts.isCurrent()) return then([])
@@ -179,10 +180,12 @@ export class Admissions {
     })
   }
 
-  #giveBack(stored: StoredCommand, turns: readonly Turn[]): void {
-    for (const [index, atMs] of turns)
-      if (stored.outcomeOf(index) === reservation('reserved', atMs))
-        this.#parts.record({ command: stored.header!, index }, reservation('returned', atMs))
+  /** @returns those that were still reserved */
+  #giveBack(stored: StoredCommand, turns: readonly Turn[]): Turn[] {
+    const unused = turns.filter(([index, atMs]) => stored.outcomeOf(index) === reservation('reserved', atMs))
+    for (const [index, atMs] of unused)
+      this.#parts.record({ command: stored.header!, index }, reservation('returned', atMs))
+    return unused
   }
 
   #confirm(stored: StoredCommand, then: (isConfirmed: boolean) => void): void {

@@ -6,8 +6,8 @@ const toleranceMs = 500
  * that wake together, but no minute has more devices than the rate. Times are monotonic.
  */
 export class RateBudget {
-  /** When each device of the last minute has got its turn. */
-  #recentMs: number[] = []
+  /** The turns of the last minute, the oldest first. */
+  #recent: { readonly atMs: number; readonly index: number }[] = []
   /** When the budget permits the next device. */
   #dueMs: number
 
@@ -17,13 +17,22 @@ export class RateBudget {
 
   room(nowMs: number, perMinute: number): number {
     const isRecent = (atMs: number): boolean => nowMs < atMs + 60_000 - toleranceMs
-    if (!isRecent(this.#recentMs[0] ?? nowMs)) this.#recentMs = this.#recentMs.filter(isRecent)
+    if (!isRecent(this.#recent[0]?.atMs ?? nowMs)) this.#recent = this.#recent.filter(({ atMs }) => isRecent(atMs))
     const saved = Math.floor(((nowMs - this.#dueMs) * perMinute) / 60_000) + 1
-    return Math.min(saved, Math.ceil(perMinute) - this.#recentMs.length)
+    return Math.min(saved, Math.ceil(perMinute) - this.#recent.length)
   }
 
-  spend(nowMs: number, perMinute: number): void {
-    this.#recentMs.push(nowMs)
+  /** @param index of the recipient */
+  spend(nowMs: number, perMinute: number, index: number): void {
+    this.#recent.push({ atMs: nowMs, index })
     this.#dueMs = Math.max(this.#dueMs, nowMs - 60_000) + 60_000 / perMinute
+  }
+
+  /** The last turn of this recipient was not used. */
+  refund(index: number, perMinute: number): void {
+    const at = this.#recent.findLastIndex((turn) => turn.index === index)
+    if (at < 0) return
+    this.#recent.splice(at, 1)
+    this.#dueMs -= 60_000 / perMinute
   }
 }

@@ -28,3 +28,7 @@ test('a pause just after a turn does not hold back the messages of the device', 
 test('a restart after a message has passed the repeat of a paused command does not fail the device', () => {
   expect(() => new RollOutSimulation(213_191_239, 1, 'unidentified').run()).not.toThrow()
 })
+
+test('a turn that was returned unused does not delay the next device', () => {
+  expect(() => new RollOutSimulation(36_853_148, 1, 'unidentified').run()).not.toThrow()
+})
