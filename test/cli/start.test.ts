@@ -55,7 +55,7 @@ describe('the startup output', () => {
 
   test('has the listeners and an example', async () => {
     const command = await started([...anyPort, '--listen', 'ws://127.0.0.1:0'])
-    expect(command.out.text.replace(/:\d{2,}/g, ':PORT').replace(/-p \d+/g, '-p PORT')).toBe(`godwit 0.9.0
+    expect(command.out.text.replace(/:\d{2,}/g, ':PORT').replace(/-p \d+/g, '-p PORT')).toBe(`godwit 0.10.0
 
   tcp://127.0.0.1:PORT
   ws://127.0.0.1:PORT/mqtt
