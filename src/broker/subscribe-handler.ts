@@ -173,8 +173,11 @@ export class SubscribeHandler {
     // A hook that fails has not said that the client may do without this part.
     const failed = requests.find(({ denied, rewritten }) => denied && !rewritten!.isRest && !isDefinite(denied))
     const allowed = requests.filter(({ denied }) => !denied)
-    if (failed || allowed.every(({ rewritten }) => rewritten!.isRest))
-      return this.#grantOne(from, failed ?? first, subscriptionId, answer)
+    const rejected = failed ?? (allowed.every(({ rewritten }) => rewritten!.isRest) ? first : undefined)
+    for (const { filter, entry, denied } of requests)
+      if (denied && filter !== rejected?.filter && session.subscriptions.has(filter))
+        this.#consuming.review.repeatDenied(from, filter, entry.qos, denied)
+    if (rejected) return this.#grantOne(from, rejected, subscriptionId, answer)
     const added = allowed.filter(({ filter }) => !session.subscriptions.has(filter)).map(({ filter }) => filter)
     const at = answer.codes.length
     for (const request of allowed) this.#grantOne(from, request, subscriptionId, answer)

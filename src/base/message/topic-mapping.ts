@@ -11,6 +11,8 @@ export interface SentFilter {
   readonly filter?: string
   /** The first that matches a message gives the topic under which the client expects it. Without one, the topic stays. */
   readonly mappings: readonly TopicMapping[]
+  /** The broker has added this part of a wide filter, although no ACL rule was known to allow it. */
+  readonly isTentative?: true
 }
 
 /** The part of a template that stands for the wildcard at this index of a filter. */

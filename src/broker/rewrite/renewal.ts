@@ -1,6 +1,7 @@
 import { MqttError } from '../../base/message/reason.ts'
 import { parseFilter } from '../../base/message/topic.ts'
 import type { SentFilter } from '../../base/message/topic-mapping.ts'
+import { notAllowed } from '../../clients/access/authorization/authorization.ts'
 import type { BrokerServices } from '../../clients/broker-services.ts'
 import { destinationOf } from '../../destinations/address.ts'
 import type { ConsumerRegistry } from '../../destinations/consumers/consumer-registry.ts'
@@ -62,11 +63,25 @@ export function renewSubscriptions(parts: RenewalParts, session: Session, rules:
         sessions.recordSubscription(session, subscription)
         if (existing === undefined) added.push(subscription)
       }
-      for (const { subscription } of before)
-        if (!after.has(subscription)) removeSource(parts, session, subscription, sent)
+      for (const one of before) if (!after.has(one.subscription)) endPart(parts, session, one, sent)
     }
   })
   return added.filter((subscription) => session.subscriptions.has(subscription))
+}
+
+/** What was queued for a part that its client may not subscribe to must not be sent when the part is gone. */
+function endPart(parts: RenewalParts, session: Session, { subscription, source }: Subscribed, sent: string): void {
+  const { connection, rights } = session
+  const { filter, group } = parseFilter(subscription)
+  const grant = session.subscriptions.get(subscription)
+  if (
+    source.isTentative &&
+    connection &&
+    grant !== undefined &&
+    rights?.mayFilter(filter, group !== undefined) === false
+  )
+    parts.consuming.review.repeatDenied(connection, subscription, unpackGrant(grant).qos, notAllowed.subscribe)
+  if (session.subscriptions.has(subscription)) removeSource(parts, session, subscription, sent)
 }
 
 /**
@@ -80,7 +95,7 @@ function neededFor(
   before: readonly Subscribed[],
   { rewriters, isUndecided }: SessionRules,
 ): Needed | undefined {
-  const { connection, tenant } = session
+  const { connection } = session
   // A queue or stream keeps its messages itself, so its reader needs only the active version.
   const isDestination = destinationOf(sent) !== undefined
   if (isDestination && connection === undefined) return undefined
@@ -91,8 +106,9 @@ function neededFor(
     try {
       const rewritten = rewriter?.filters(sent)
       isRewritten ||= rewritten !== undefined
-      for (const one of permitted(session, rewritten ?? [{ filter: sent, mappings: [], isRest: false }]))
-        addNeeded(needed, tenant?.topicPrefix.filter(one.filter) ?? one.filter, sourceOf(sent, one))
+      const all = rewritten ?? [{ filter: sent, mappings: [], isRest: false }]
+      for (const { subscription, source } of selectParts(session, sent, all, before))
+        addNeeded(needed, subscription, source)
     } catch (error) {
       if (!(error instanceof MqttError)) throw error
       rejection ??= error
@@ -110,14 +126,37 @@ function neededFor(
   return needed
 }
 
-function permitted({ rights, tenant }: Session, all: readonly RewrittenFilter[]): readonly RewrittenFilter[] {
-  if (all.length === 1) return all
-  const allowed = all.filter(({ filter }) => {
-    const parsed = parseFilter(filter)
-    return !emqxFilterRefusal(parsed.filter) && !subscribeDenial({ rights, hasTenant: tenant !== undefined }, parsed)
+/**
+ * The parts of a filter that the client may subscribe to, and those that it has been granted. `SubscriptionReview` decides about
+ * the latter as about any subscription, because their allow rule may be missing by mistake.
+ */
+function selectParts(
+  session: Session,
+  sent: string,
+  all: readonly RewrittenFilter[],
+  before: readonly Subscribed[],
+): readonly Subscribed[] {
+  const { connection, tenant } = session
+  const parts = all.map((part) => {
+    const subscription = tenant?.topicPrefix.filter(part.filter) ?? part.filter
+    const existing = before.find((one) => one.subscription === subscription)?.source
+    const isAllowed = all.length === 1 || maySubscribe(session, part.filter)
+    const isGranted = isAllowed || (existing !== undefined && !existing.isTentative)
+    const source: SentFilter = isGranted
+      ? sourceOf(sent, part)
+      : { filter: sent, mappings: part.mappings, isTentative: true }
+    // The backlog of a tentative part can be removed only when its client is back.
+    const isKept = isGranted || (existing !== undefined && connection === undefined)
+    return { subscription, source, isKept, suffices: !part.isRest && (connection ? isGranted : isAllowed) }
   })
-  // A subscription that a mistyped rule has made useless must work again when the rule is corrected.
-  return allowed.some(({ isRest }) => !isRest) ? allowed : all
+  // A subscription that a mistyped rule has made useless must work again when the rule is corrected. The permissions of an
+  // offline client may also be unknown.
+  return parts.some(({ suffices }) => suffices) ? parts.filter(({ isKept }) => isKept) : parts
+}
+
+function maySubscribe({ rights, tenant }: Session, filter: string): boolean {
+  const parsed = parseFilter(filter)
+  return !emqxFilterRefusal(parsed.filter) && !subscribeDenial({ rights, hasTenant: tenant !== undefined }, parsed)
 }
 
 function addNeeded(needed: Needed, subscription: string, source: SentFilter): void {
@@ -125,5 +164,7 @@ function addNeeded(needed: Needed, subscription: string, source: SentFilter): vo
   if (earlier === undefined) return void needed.set(subscription, source)
   const filter = earlier.filter ?? source.filter
   const added = source.mappings.filter(({ match }) => !earlier.mappings.some((other) => other.match === match))
-  if (filter !== undefined) needed.set(subscription, { filter, mappings: [...earlier.mappings, ...added] })
+  const mappings = [...earlier.mappings, ...added]
+  const isTentative = earlier.isTentative && source.isTentative
+  if (filter !== undefined) needed.set(subscription, { filter, mappings, ...(isTentative && { isTentative }) })
 }
