@@ -336,7 +336,7 @@ export class Destinations {
     const [attachment, offset] = stream
       ? this.#positions.attach(stream, request, () => attachReader(this.#parts, stream, consumer, request))
       : destination.attach(consumer, request)
-    hosted.markUsed()
+    hosted.markConsumed()
     const { store } = this.#parts
     const confirm = (): void => attached(offset, id, warning)
     // Consumers must be able to empty a full disk, and to read during an outage of the replica.

@@ -164,7 +164,8 @@ export class HostedDestination extends InternalSubscriber {
     const { destination, state } = this
     const declared = declarationOf(state.definition)
     if (declared !== undefined) {
-      if (this.queue?.wasPulled() || this.attachments.consumers > 0) this.#usedMs = nowMs
+      if (this.queue?.wasPulled() || this.attachments.consumers > 0) this.markConsumed()
+      if (this.state.isReserved) return false
       const isOrphan = declared.isAutoDelete && !declared.isDurable && this.attachments.hadConsumer
       return this.#hasEnded(nowMs, Math.min(declared.unusedMs ?? Infinity, isOrphan ? orphanMs : Infinity))
     }
@@ -196,6 +197,11 @@ export class HostedDestination extends InternalSubscriber {
   }
 
   /** A consumer may leave again before the next call of `isAbandoned`. */
+  markConsumed(): void {
+    this.markUsed()
+    if (this.state.isReserved) this.save({ isReserved: undefined })
+  }
+
   markUsed(agoMs = 0): void {
     this.#usedMs = this.context.parts.now() - agoMs
   }
@@ -326,7 +332,7 @@ export class HostedDestination extends InternalSubscriber {
   }
 
   /** For changes that need nothing else of `update`. */
-  save(changes: Pick<DestinationState, 'trimmedTo' | 'unusedMs'>): void {
+  save(changes: Pick<DestinationState, 'trimmedTo' | 'unusedMs' | 'isReserved'>): void {
     this.#row = { ...this.#row, ...changes }
     this.destination.context.tables.states.set(this.address, this.#row)
   }

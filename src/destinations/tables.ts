@@ -121,6 +121,8 @@ export const stateFields = {
   trimmedTo: optional(quantity),
   /** See `storedUnusedMs`. */
   unusedMs: optional(number),
+  /** The operator has declared this queue with `x-expires`. It does not expire until it has had a consumer. */
+  isReserved: optional(boolean),
   copies: optional(partCopiesShape),
   /** The id of the move that has brought it here, and the next offset of each log at that time. */
   lastMove: optional(string),

@@ -140,6 +140,20 @@ test('a changed policy needs a confirmation, and keeps messages and other settin
   expect((await run('queues', 'show', 'orders.new@shop')).out).toMatch(/ackSeconds\s+77/)
 })
 
+test('queues with x-expires wait for a consumer, also when the import is repeated after a test', async () => {
+  const { load, as, run } = await site()
+  const queues = ['unused', 'tested', 'moved'].map((name) => queue(name))
+  const file = { ...shop, queues, bindings: [], policies: [policy('', { expires: 3000 })] }
+  const consume = (name: string) => as('shop', (channel) => channel.consume(name, () => {}))
+  expect(await load(file)).toContain('such as "unused", stay until')
+  await consume('tested')
+  await load(file)
+  await consume('moved')
+  const listed = async () => (await run('queues', 'ls')).out
+  await expect.poll(listed, { timeout: 30_000, interval: 250 }).not.toContain('moved')
+  expect(await listed()).toMatch(/tested[^]*unused/)
+})
+
 test('one policy and one operator policy apply to a queue, and the lowest limit wins', async () => {
   const { load, run } = await site()
   await load({

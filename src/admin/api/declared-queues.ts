@@ -18,7 +18,7 @@ export const declaredQueueContract = contractOf(paths.declaredQueues, () => ({
   add: {
     scope: 'operate',
     summary:
-      'Declares a durable queue or stream as an AMQP client does, or replaces its policy; 409 if its arguments differ',
+      'Declares a durable queue or stream as an AMQP client does, or replaces its policy; 409 if its arguments differ. `x-expires` waits for the next consumer',
     slow: true,
     body: queueDeclaration.extend({ dryRun: z.boolean().optional().describe('Only validate the name and values.') }),
     answer: z.object({ created: z.boolean().describe('False if it already existed.') }),

@@ -16,7 +16,7 @@ import { noteReturning } from '../users/returning.ts'
 import { changeUsers } from '../users/file.ts'
 import { proofsOfBroker, proofsOfConfig, warnOfProofs } from '../users/proofs.ts'
 import { type DefinitionChange, detailOf } from './definitions.ts'
-import { changeExchanges } from './exchanges.ts'
+import { changeExchanges, renewQueues } from './exchanges.ts'
 import { type Installation, prepareChanges } from './files.ts'
 import { compare, filesOf, storedBesideFiles } from './sources.ts'
 import { changeStored, readStored } from './stored.ts'
@@ -50,12 +50,13 @@ export async function diffDefinitions(file: string, flags: DefsFlags, io: Io): P
 
 /** `godwit defs import`. */
 export async function importDefinitions(file: string, flags: DefsFlags, io: Io): Promise<void> {
-  const { files, call, warnings = [], ...all } = await compare(file, flags, io)
+  const { files, call, warnings = [], expiring = [], ...all } = await compare(file, flags, io)
   const isWanted = ({ action }: DefinitionChange): boolean => flags.prune === true || action !== 'remove'
   const [ofFiles, ofStore] = [all.ofFiles.filter(isWanted), all.ofStore.filter(isWanted)]
   const changes = ofFiles.concat(ofStore)
   if (changes.length === 0) {
     if (!flags.dryRun) await createUsersFile(files, io)
+    if (call && !flags.dryRun) await renewQueues(call, expiring)
     for (const warning of warnings) warn(io, warning)
     return note(io, 'nothing to change')
   }
@@ -91,6 +92,7 @@ export async function importDefinitions(file: string, flags: DefsFlags, io: Io):
   // A binding may need a queue of the configuration.
   if (files && write) await applyFiles(files, ofFiles, flags, io)
   const leftOut = call ? await changeExchanges(call, ofStore, false, io) : 0
+  if (call) await renewQueues(call, expiring)
   note(io, `made ${plural(changes.length - leftOut, 'change')}`)
 }
 

@@ -110,6 +110,11 @@ export async function changeExchanges(
   return warnings.length
 }
 
+/** A test consumer may have started the `x-expires` of these queues since an earlier import. Declaring them again stops it. */
+export async function renewQueues(call: ApiCall, queues: readonly DeclaredQueue[]): Promise<void> {
+  for (const queue of queues) await call(api.declaredQueues.add, queue)
+}
+
 function apply(call: ApiCall, { section, before, after }: DefinitionChange, dryRun: boolean): Promise<unknown> {
   if (section === 'declaredQueues') return call(api.declaredQueues.add, { ...(after as DeclaredQueue), dryRun })
   if (section === 'bindings')

@@ -1,4 +1,5 @@
 import { existsSync } from 'node:fs'
+import type { DeclaredQueue } from '../../../admin/api/declared-queues.ts'
 import type { ApiCall } from '../../../admin/api/index.ts'
 import { namesStore } from '../../support/access/flags.ts'
 import { configOf, findsBroker, located, storeCalls, usesStore } from '../../support/access/store.ts'
@@ -45,6 +46,8 @@ interface Comparison {
   /** Undefined: the file has nothing for the store. */
   readonly call: ApiCall | undefined
   readonly ofStore: readonly DefinitionChange[]
+  /** RabbitMQ's queues with `x-expires`, which an import declares even if they are unchanged. */
+  readonly expiring?: readonly DeclaredQueue[]
   /** What the changes leave out, with user text. */
   readonly warnings?: readonly string[]
 }

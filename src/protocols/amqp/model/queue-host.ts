@@ -72,6 +72,7 @@ export class QueueHost {
       hosted.update({ definition: next })
       this.#effective.delete(hosted)
     }
+    if (setsPolicy) this.#reserve(hosted)
     this.#whenEffective(hosted, () => reply({ counts: countsOf(hosted) }))
   }
 
@@ -91,6 +92,7 @@ export class QueueHost {
       if (late) return reply(late)
       const hosted = destinations.declare(address, definition, 'client', owner)
       if (hosted.isTemporary) destinations.declared.endWith(creator!, hosted)
+      if (request.setsPolicy) this.#reserve(hosted)
       this.#warnOfQuorum(request)
       if (definition.declared!.isProvisional) this.#warnOfProvisional(request)
       this.#whenEffective(hosted, () => {
@@ -103,6 +105,17 @@ export class QueueHost {
     }
     if (isTemporary(definition)) create(undefined)
     else destinations.creation.request(address, create)
+  }
+
+  /**
+   * The consumers of an imported queue are still on the other broker, and a shovel only publishes. So `x-expires` would delete the queue
+   * with its bindings and the moved messages.
+   */
+  #reserve(hosted: HostedDestination): void {
+    const { state, attachments } = hosted
+    if (declarationOf(state.definition)?.unusedMs === undefined || attachments.consumers > 0 || state.isReserved) return
+    hosted.save({ isReserved: true })
+    this.#effective.delete(hosted)
   }
 
   #overLimit(

@@ -3,6 +3,7 @@
 //   virtual hosts ─▶ tenants ───────────────┐
 //   users, permissions ─▶ users, rules ─────┴▶ the files
 //   queues, exchanges, bindings, policies ───▶ the store
+import type { DeclaredQueue } from '../../../../admin/api/declared-queues.ts'
 import type { ApiCall } from '../../../../admin/api/index.ts'
 import { encodeName, mqttExchange } from '../../../../base/message/amqp/names.ts'
 import { usageError } from '../../../support/io.ts'
@@ -15,12 +16,13 @@ import { exchangeFilter } from './grants.ts'
 import { Policies } from './policies.ts'
 import { readTarget, type Target } from './target.ts'
 import { planTenants } from './tenants.ts'
-import { type Topology, topologyOf } from './topology.ts'
+import { expires, type Topology, topologyOf } from './topology.ts'
 import { type Place, planUsers } from './users.ts'
 
 interface Plan {
   readonly ofFiles: readonly DefinitionChange[]
   readonly ofStore: readonly DefinitionChange[]
+  readonly expiring: readonly DeclaredQueue[]
   /** What does not fit, with user text. */
   readonly warnings: readonly string[]
 }
@@ -50,7 +52,8 @@ export async function planImport(file: RabbitmqFile, files: Installation | undef
   const ofStore = changesBetween(namedExchanges(await readExchanges(call)), namedExchanges(wanted)).filter(
     ({ action }) => action !== 'remove',
   )
-  return { ofFiles: [...ofTenants, ...ofUsers], ofStore, warnings: [...warnings] }
+  const expiring = wanted.declaredQueues.filter(expires)
+  return { ofFiles: [...ofTenants, ...ofUsers], ofStore, expiring, warnings: [...warnings] }
 }
 
 function placeOf(topology: Topology, file: RabbitmqFile, target: Target): Place {

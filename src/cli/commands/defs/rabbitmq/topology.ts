@@ -34,6 +34,12 @@ const conflict =
 export function topologyOf(host: VirtualHost, tenant: string | undefined, context: Context): Topology {
   const ofTenant = <Entry>(entry: Entry) => ({ ...(tenant !== undefined && { tenant }), ...entry })
   const declaredQueues = queuesOf(host, tenant, context).map(ofTenant)
+  const expiring = declaredQueues.find(expires)
+  if (expiring !== undefined)
+    context.warn(
+      `virtual host "${host.name}"`,
+      `its queues with x-expires, such as "${expiring.name}", stay until they have had a consumer; after the switch, delete those that no application uses with godwit queues rm`,
+    )
   const exchanges = exchangesOf(host, tenant, context).map(ofTenant)
   const imported = {
     queue: new Set(declaredQueues.map(({ name }) => name)),
@@ -52,6 +58,10 @@ export function topologyOf(host: VirtualHost, tenant: string | undefined, contex
       )
   }
   return { tenant, declaredQueues, exchanges, bindings }
+}
+
+export function expires(queue: DeclaredQueue): boolean {
+  return 'x-expires' in queue.arguments || 'x-expires' in queue.policy
 }
 
 function queuesOf(
