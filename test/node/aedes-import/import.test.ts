@@ -49,7 +49,8 @@ async function twoSessions() {
 }
 
 const queueOfB = (body: string): string =>
-  `p.outgoingStream = async function* (client) { yield* queue(client); if (client.id === 'b') { ${body} } }`
+  `const late = { topic: 'set/open', payload: 'x', qos: 1, brokerId: 'late', brokerCounter: 1 }
+  p.outgoingStream = async function* (client) { yield* queue(client); if (client.id === 'b') { ${body} } }`
 
 test.for([
   ['the source fails midway', queueOfB("throw new Error('gone')"), 'the source failed: gone'],
@@ -65,6 +66,13 @@ test.for([
     'contentType',
   ],
   ['the source changes', queueOfB("await p.cleanSubscriptions({ id: 'a' })"), 'the source changed'],
+  ['a message is queued meanwhile', queueOfB("await p.outgoingEnqueue({ clientId: 'a' }, late)"), 'the source changed'],
+  ['a message is retained meanwhile', queueOfB('await p.storeRetained(late)'), 'the source changed'],
+  [
+    'a client subscribes meanwhile',
+    queueOfB("await p.addSubscriptions({ id: 'a' }, [{ topic: 'more', qos: 1 }])"),
+    'the source changed',
+  ],
   ['the export is no persistence', 'p.setup = undefined', 'its default export must be a persistence'],
   ['the module has a syntax error', '{', 'the source failed'],
 ] as const)('nothing is imported if %s', async ([, code, message]) => {

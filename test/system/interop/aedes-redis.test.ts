@@ -71,3 +71,38 @@ test('nothing is imported if Redis stops midway', async () => {
   expect([code, backend.project.hasStore]).toEqual([1, false])
   expect(err).toContain('the source failed')
 })
+
+/** The module runs `step` once, when the import has read the queue of `a` twice, and so has stored it. */
+const afterQueue = (module: string, step: string): string => `${module.replace('export default', 'const p =')}
+  const queue = p.outgoingStream.bind(p)
+  let reads = 0
+  p.outgoingStream = async function* (client) {
+    yield* queue(client)
+    if (++reads === 2) { ${step} }
+  }
+  export default p`
+
+test('nothing is imported if a running Aedes accepts a message meanwhile', async () => {
+  const backend = await redisBackend()
+  const { code, err } = await withAedes(backend, async (port) => {
+    await sleeper(port, 'a', ['set/#', 1])
+    const step = `const { execSync } = await import('node:child_process')
+      execSync('mosquitto_pub -h 127.0.0.1 -p ${port} -q 2 -t set/a -m late')`
+    return backend.project.import(afterQueue(backend.module, step)).ended()
+  })
+  expect([code, backend.project.hasStore]).toEqual([1, false])
+  expect(err).toContain('the source changed during the import')
+})
+
+test('a message that expires in Redis meanwhile does not stop the import', async () => {
+  const backend = await redisBackend()
+  await withAedes(backend, async (port, publish) => {
+    await sleeper(port, 'a', ['set/#', 1])
+    await publish('set/a', 'x')
+  })
+  const step = `const { Redis } = await import('ioredis')
+    const redis = new Redis(${/port: (\d+)/.exec(backend.module)![1]}, '127.0.0.1')
+    for (const key of await redis.keys('packet:*')) await redis.expire(key, 0)
+    redis.disconnect()`
+  expect(await backend.project.import(afterQueue(backend.module, step)).ended()).toMatchObject({ code: 0 })
+})

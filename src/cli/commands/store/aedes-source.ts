@@ -3,6 +3,7 @@ import { pathToFileURL } from 'node:url'
 import type { AedesSource, SourcePacket, SourceSubscription } from '../../../node/aedes-import/transfer.ts'
 import { ImportRefusal } from '../../../node/mosquitto-db/import.ts'
 import { plural } from '../../support/text.ts'
+import { FirstReads, sourceChanged } from './aedes-changes.ts'
 import { AedesDrivers } from './aedes-drivers.ts'
 
 /** The part of aedes-persistence 10 and 11 that an import calls. */
@@ -31,6 +32,7 @@ export class AedesModule implements AedesSource {
   readonly #persistence: Persistence
   readonly #namedIds: SourceModule['clientIds']
   readonly #clientIds = new Set<string>()
+  readonly #reads = { subscriptions: new FirstReads(), queues: new FirstReads(), retained: new FirstReads() }
   #counted = 0
 
   private constructor(persistence: Persistence, namedIds: SourceModule['clientIds']) {
@@ -69,12 +71,12 @@ export class AedesModule implements AedesSource {
   async *sessions(): AsyncGenerator<{ clientId: string; subscriptions: SourceSubscription[] }> {
     let found = 0
     for (const id of this.#clientIds) {
-      const subscriptions = (await reading(() => this.#persistence.subscriptionsByClient({ id }))) ?? []
+      const stored = (await reading(() => this.#persistence.subscriptionsByClient({ id }))) ?? []
+      const subscriptions = await Array.fromAsync(this.#reads.subscriptions.compare(id, stored))
       if (subscriptions.length > 0 || this.#drivers.subscribers.has(id)) found++
       if (subscriptions.length > 0 || (await this.#hasQueue(id))) yield { clientId: id, subscriptions }
     }
-    if ((await this.#count()) !== this.#counted)
-      throw new ImportRefusal('the source changed during the import. Stop all Aedes processes first')
+    if ((await this.#count()) !== this.#counted) throw sourceChanged()
     if (found < this.#counted)
       throw new ImportRefusal(
         `the source counts ${plural(this.#counted, 'session')}, but lists only ${found}. ` +
@@ -83,15 +85,17 @@ export class AedesModule implements AedesSource {
   }
 
   queue(id: string): AsyncIterable<SourcePacket> {
-    return streaming(() => this.#persistence.outgoingStream({ id }))
+    return streaming(() => this.#reads.queues.compare(id, this.#persistence.outgoingStream({ id })))
   }
 
-  async *retained(): AsyncGenerator<SourcePacket> {
-    // A scan of Redis can return a key twice.
-    const seen = new Set<unknown>()
-    // In Aedes, `#` also matches topics that begin with `$`.
-    yield* this.#retainedExcept('#', seen)
-    for await (const topic of streaming(() => this.#drivers.clusterTopics())) yield* this.#retainedExcept(topic, seen)
+  retained(): AsyncIterable<SourcePacket> {
+    return this.#reads.retained.compare('#', this.#allRetained())
+  }
+
+  /** Call it after the import. It reads the source again, and throws if the import has missed something. */
+  async verify(): Promise<void> {
+    for await (const { clientId } of this.sessions()) for await (const _ of this.queue(clientId));
+    for await (const _ of this.retained());
   }
 
   wills(): AsyncIterable<unknown> {
@@ -105,6 +109,14 @@ export class AedesModule implements AedesSource {
 
   async #count(): Promise<number> {
     return (await reading(() => this.#persistence.countOffline())).clientsCount
+  }
+
+  async *#allRetained(): AsyncGenerator<SourcePacket> {
+    // A scan of Redis can return a key twice.
+    const seen = new Set<unknown>()
+    // In Aedes, `#` also matches topics that begin with `$`.
+    yield* this.#retainedExcept('#', seen)
+    for await (const topic of streaming(() => this.#drivers.clusterTopics())) yield* this.#retainedExcept(topic, seen)
   }
 
   async *#retainedExcept(filter: string, seen: Set<unknown>): AsyncGenerator<SourcePacket> {

@@ -25,6 +25,8 @@ const notListed = [
 ]
 const claimNote =
   'Aedes does not record which user owns a session, so each belongs to the first client that connects with its client ID.'
+const runningNote =
+  'Redis and MongoDB do not show an idle Aedes. If one is still running, stop it and import again into a new directory.'
 
 /** Gives a new data directory the content of an Aedes persistence. @throws CliError; nothing is imported then */
 export async function importStore({ aedes, config: file, data, json }: StoreImportFlags, io: Io): Promise<void> {
@@ -41,7 +43,10 @@ export async function importStore({ aedes, config: file, data, json }: StoreImpo
   if (json) return printRecord(io, { directory, ...counts, warnings, notListed })
   io.stdout.write(`Imported ${countsText(counts)} into ${escapeControls(directory)}.\n`)
   for (const warning of warnings) warn(io, warning)
-  noteLines(io, `${claimNote}\nAedes cannot list these, so they are not imported:\n- ${notListed.join('\n- ')}`)
+  noteLines(
+    io,
+    `${runningNote}\n${claimNote}\nAedes cannot list these, so they are not imported:\n- ${notListed.join('\n- ')}`,
+  )
 }
 
 function obstacleIn({ store, replica, cluster, auth }: Config): string | undefined {
@@ -100,6 +105,8 @@ async function transferAll(
   // LevelDB creates a database at a mistyped path, and the directory would not take a second import.
   if (counts.sessions + counts.retained === 0)
     throw new ImportRefusal('the source has no sessions and no retained messages. Check its path or address')
+  status = () => 'checking that the source has not changed'
+  await source.verify()
   draft.commit('from Aedes')
   const warnings = Object.entries(transfer.remarks).flatMap(([kind, count]) =>
     count > 0 ? `${remarks[kind as keyof typeof remarks]} (${countText(count)})` : [],
