@@ -458,6 +458,7 @@ export class OutputScheduler {
     if (isNew) source.save(source.progress)
     this.#inheritPause(source, isNew)
     this.#listener.start(source)
+    this.stateTopics.reset(name)
   }
 
   #stop(source: StoredSource): void {

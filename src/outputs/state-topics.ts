@@ -38,6 +38,13 @@ export class StateTopics {
     for (const { name, kind } of outputs) if (kind === 'bridge') this.#names.add(name)
   }
 
+  /** An output has just started here. A crash may have left a `1`, which a blocked or paused bridge would never replace. */
+  reset(name: string): void {
+    const own = this.#configured.get(name)?.bridge?.localStateTopic
+    for (const topic of this.#states.get<string[]>(name, stateTopicsKey) ?? [])
+      if (this.#stateAt(topic) === '1' && (topic === own || !this.#used.has(topic))) this.#publish(name, topic, '0')
+  }
+
   /** @param running the outputs that run on this node */
   tick(running: ReadonlyMap<string, { readonly state: OutputState }>): void {
     const { outputNodes } = this.#broker.destinations
@@ -60,11 +67,17 @@ export class StateTopics {
 
   /** False: a recipient is full, so the deletion must be tried again. */
   #delete(name: string, topic: string): boolean {
+    return this.#used.has(topic) || !/^[01]$/.test(this.#stateAt(topic)) || this.#publish(name, topic, '')
+  }
+
+  #stateAt(topic: string): string {
+    return Buffer.from(this.#broker.parts.retained.get(topic)?.payload() ?? []).toString()
+  }
+
+  #publish(name: string, topic: string, state: '' | '0'): boolean {
     const { parts, publishing } = this.#broker
-    const payload = parts.retained.get(topic)?.payload()
-    if (this.#used.has(topic) || payload === undefined || !/^[01]$/.test(Buffer.from(payload).toString())) return true
-    const message = new Message(parts.topics.named(topic), 1, true, Buffer.alloc(0))
-    // The buffer of a removed bridge must not get it as an unsent message.
+    const message = new Message(parts.topics.named(topic), 1, true, Buffer.from(state))
+    // The buffer of the bridge must not get it as an unsent message.
     message.origin = { ...noOrigin, output: name }
     return !(publishing.submit('bridge', message) instanceof MqttError)
   }

@@ -8,7 +8,7 @@ import type { Batch, Position, SendResult } from '../sink.ts'
 import type { BridgeLink } from './link.ts'
 import { circling, type LoopTag } from './loop-tag.ts'
 import type { BridgeRule } from '../bridge-topics.ts'
-import { mappedTopic, ruleFor } from './settings.ts'
+import { type BridgeSettings, exportedTopic, mappedTopic, ruleFor } from './settings.ts'
 
 /** A message for the remote broker. */
 export interface OutgoingMessage {
@@ -61,15 +61,20 @@ export class BatchContext {
   onWritten = (_message: OutgoingMessage): void => {}
   /** A retained message was read from the buffer. False: it must not be sent. */
   onRetained = (_message: Message): boolean => true
+  /** A disconnected bridge cannot take back a `1`, so the remote broker must not retain the state that `out` forwards. */
+  readonly unretainedTopic: string | undefined
   readonly #rules: readonly BridgeRule[]
   readonly #topics = new Map<string, RemoteTopic | undefined>()
 
   constructor(
-    rules: readonly BridgeRule[],
+    settings: BridgeSettings,
     readonly tag: LoopTag,
     readonly send: (batch: BridgeBatch, end: Position) => void,
   ) {
-    this.#rules = rules
+    const topic = settings.localStateTopic
+    this.#rules = settings.out
+    // Below `$SYS`, a remote godwit accepts only a retained state.
+    this.unretainedTopic = topic && exportedTopic(settings, topic)?.startsWith('$SYS/') ? undefined : topic
   }
 
   /** Undefined: no rule sends this topic. @throws RecordError */
@@ -116,7 +121,7 @@ export class BridgeBatch implements Batch {
     if (topic === undefined)
       throw new RecordError('the `out` entry for this topic was removed or changed while the message was queued')
     const { properties, source, payloadStart: from, payloadEnd: to, expiresAtMs } = message
-    const retain = message.retain && !message.origin.isOutdated
+    const retain = message.retain && !message.origin.isOutdated && message.topic.name !== this.context.unretainedTopic
     if (retain && !this.context.onRetained(message)) return
     const start = this.#used
     const tagStart = start + (properties?.length ?? 0)

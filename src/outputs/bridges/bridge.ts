@@ -66,7 +66,7 @@ export class Bridge implements Sink {
     this.#outgoing = new BridgeOutgoing(settings, context)
     // Brokers from one disk image have the same stream. The remote broker keeps the last accepted offset for each, by their client ids.
     const clone = (settings.clientId ?? cloneId) === undefined ? '' : `/${fingerprint(this.#clientId)}`
-    this.#batches = new BatchContext(settings.out, this.#tag, (batch, end) => {
+    this.#batches = new BatchContext(settings, this.#tag, (batch, end) => {
       const { done } = batch
       batch.done = (result) => {
         if (result.type === 'confirmed') {

@@ -1,8 +1,11 @@
+import { cpSync } from 'node:fs'
 import { join } from 'node:path'
 import { expect, test } from 'vitest'
 import { initCluster } from '../../../src/base/platform/identity/cluster-directory.ts'
+import { AuthFiles } from '../../support/auth.ts'
 import { temporaryFolder } from '../../support/broker.ts'
 import { eventually, outputNode } from '../../support/stored-outputs.ts'
+import { breakingProxy, watch } from './kit.ts'
 
 type Site = Awaited<ReturnType<typeof outputNode>>
 
@@ -62,4 +65,33 @@ test('in a cluster, the state stays until no node has the bridge', async () => {
   await eventually(() => [states(a), states(b)]).toEqual([{ s: '1' }, { s: '1' }])
   await b.reload({ bridges: {} })
   await eventually(() => [states(a), states(b)]).toEqual([{}, {}])
+})
+
+test.each(['disconnected', 'blocked'])('after a crash, the state of a %s bridge is 0', async (how) => {
+  const first = await outputNode({ connectors: { far: { to: urlOf(await outputNode({})) } } })
+  await first.stored.create('b', { connector: 'far', out: ['t'] })
+  await eventually(() => states(first)).toEqual({ [usual]: '1' })
+  const { store } = first.node.broker.parts
+  await new Promise<void>((resolve) => store.whenDurable(store.sync(), resolve))
+  const files = new AuthFiles()
+  const filter = (path: string): boolean => !/(lock|\.sock)$/.test(path)
+  cpSync(join(first.files.folder, 'data'), join(files.folder, 'data'), { recursive: true, filter })
+  const { url: to } = await breakingProxy(0, () => 0)
+  const second = await outputNode({ connectors: how === 'blocked' ? {} : { far: { to } } }, files)
+  await eventually(() => states(second)).toEqual({ [usual]: '0' })
+})
+
+test.each([
+  ['local', '', {}],
+  ['local', 'site/', {}],
+  ['both', '', { s: '0' }],
+  ['both', 'site/', { s: '0' }],
+])('with state %s and the prefix "%s", no 1 stays on the remote broker', async (state, prefix, expected) => {
+  const remote = await outputNode({})
+  const b = { url: urlOf(remote), out: '#', state, stateTopic: 's', remotePrefix: prefix || undefined }
+  const there = await watch(Number(new URL(b.url).port))
+  const site = await outputNode({ bridges: { b } })
+  await eventually(() => there.got).toContain(`${prefix}s 1`)
+  await site.reload({ bridges: {} })
+  await eventually(() => states(remote, ['s', 'site/s'])).toEqual(expected)
 })
