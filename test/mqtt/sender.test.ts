@@ -52,23 +52,24 @@ function deliver(random: SeededRandom): void {
     const [retain, dup] = [random.once(3), qos > 0 && random.once(3)]
     const packetId = qos === 0 ? 0 : random.pick([1, 255, 256, 65_535])
     const ids = version === 5 && random.once(3) ? [1, 127, 128, 268_435_455].slice(0, 1 + random.below(4)) : undefined
-    const expected = {
-      ...expectedOf(original, setup.nowMs, version, ids),
-      qos,
-      retain,
-      dup,
-      ...(qos > 0 && { messageId: packetId }),
-    }
-    const fits = maximum === undefined || version !== 5 || encode(expected, 5).length <= maximum
+    const contentWith = (some: number[] | undefined) => expectedOf(original, setup.nowMs, version, some)
+    const header = { qos, retain, dup, ...(qos > 0 && { messageId: packetId }) }
+    const fits =
+      maximum === undefined || version !== 5 || encode({ ...contentWith(ids), ...header }, 5).length <= maximum
+    // Each identifier gets a copy, and only the last one has the packet ID.
+    const expected = [
+      ...(ids ?? []).slice(0, -1).map((id) => ({ ...contentWith([id]), qos: 0, retain, dup: false })),
+      { ...contentWith(ids?.slice(-1)), ...header },
+    ]
     const sent = line.connection.sender.send(original.message, qos, retain, dup, packetId, ids)
     expect(sent).toBe(fits)
     const got = received(line)
-    expect(got.length).toBe(fits ? 1 : 0)
-    for (const { packet, bytes } of got) {
+    expect(got.length).toBe(fits ? expected.length : 0)
+    for (const [at, { packet, bytes }] of got.entries()) {
       if (version === 5 && maximum !== undefined) expect(bytes.length).toBeLessThanOrEqual(maximum)
       const { payload, ...rest } = unaliased(packet as IPublishPacket, topics, Math.min(aliases, 32))
       expect((payload as Buffer).equals(original.packet.payload as Buffer)).toBe(true)
-      const { payload: _, ...expectedRest } = expected
+      const { payload: _, ...expectedRest } = expected[at]!
       expect(JSON.stringify(inOrder(rest))).toBe(JSON.stringify(inOrder(expectedRest)))
     }
   }
