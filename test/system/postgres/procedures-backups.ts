@@ -61,9 +61,10 @@ export function upgrade(scene: Scene): Promise<void> {
 export async function upgradeWithEarlySetting(scene: Scene): Promise<void> {
   const { site, a, b, c } = scene
   await upgradeOne(scene, a)
-  for (const machine of site.machines) machine.edit({ cluster: { freshAfterSeconds: 30 } })
+  for (const machine of site.machines)
+    machine.edit({ devices: { alarmBy: ['site'], attributes: { site: { filter: 'sites/+', value: 'payload.site' } } } })
   await a.godwit('config', 'reload')
-  await b.expectFailure(/freshAfterSeconds/, 'config', 'reload')
+  await b.expectFailure(/alarmBy/, 'config', 'reload')
   for (const machine of [b, c]) await upgradeOne(scene, machine)
 }
 
@@ -71,11 +72,15 @@ export function goBack(scene: Scene): Promise<void> {
   return restoreBackups(scene, () => upgrade(scene))
 }
 
-/** Both releases write the same store format, so the previous one must continue with the data of this one. */
+/** The previous release cannot read the store format of this one, and must leave the data as it is. */
 export async function goBackWithoutRestore(scene: Scene): Promise<void> {
   const { site, a } = scene
   const release = a.main
   await upgradeOne(scene, a)
   await pause()
-  await site.restart(a, () => (a.main = release))
+  await a.stop()
+  a.main = release
+  await a.expectFailedStart(/written by a newer version/)
+  a.main = main
+  await site.join(a)
 }
