@@ -86,7 +86,7 @@ test(
     await ui.follow('room_air')
     await press(main, 'Rewind')
     await page.locator('dialog').getByLabel('Position').fill('earliest')
-    await shows(page.locator('dialog'), 'This inserts up to 4 rows again')
+    await shows(page.locator('dialog'), 'This inserts up to 3 rows again')
   },
 )
 
